@@ -177,8 +177,7 @@ fn covers(later: &Message, earlier: &Message) -> bool {
 mod tests {
     use super::*;
     use crate::types::AppendOutcome::{Conflict, Matched};
-    use crate::types::Position;
-    use crate::types::WallTime;
+    use crate::types::{Position, WallTime};
     use std::time::Duration;
 
     fn acknowledgement(number: u64, through: Index) -> Message {
@@ -247,12 +246,8 @@ mod tests {
         let hint = Position { term: 0, index: 1 };
         for number in 0..1_000 {
             let outcome = Conflict { previous: 9, hint, last: 1 };
-            let promise = Duration::ZERO;
-            disk.hold(
-                write_id,
-                ServerId(1),
-                Message::HeartbeatReply { term: 1, round: number, promise, clock: WallTime::UNKNOWN },
-            );
+            let (promise, clock) = (Duration::ZERO, WallTime::UNKNOWN);
+            disk.hold(write_id, ServerId(1), Message::HeartbeatReply { term: 1, round: number, promise, clock });
             disk.hold(write_id, ServerId(1), Message::AppendReply { term: 1, number, outcome });
             disk.hold(write_id, ServerId(1), acknowledgement(number, 3));
         }

@@ -155,20 +155,11 @@ pub(super) fn voters_among(members: &[Member]) -> impl Iterator<Item = ServerId>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::tests::configuration;
+    use crate::raft::tests::{add, configuration, remove};
 
     /// Voters 1, 2 and 3 become 2, 3 and 10.
     fn replace_1_by_10() -> (Configuration, Vec<Member>) {
-        let changes = [
-            MemberChange::Remove { id: ServerId(1) },
-            MemberChange::Add {
-                id: ServerId(10),
-                role: MemberRole::Voter,
-                priority: 1,
-                address: String::new(),
-                metadata: Vec::new(),
-            },
-        ];
+        let changes = [remove(1), add(10, MemberRole::Voter)];
         let identities = BTreeMap::from([(ServerId(10), (Identity([10; 16]), None))]);
         let (target, settings) = target_of(&configuration(1..=3), &changes, &identities).expect("a valid change");
         (configuration(1..=3).learning(target.clone(), LogTime(9), settings), target)
@@ -183,10 +174,8 @@ mod tests {
         let (learning, target) = replace_1_by_10();
         let replaced = learning.reached(target, learning.settings.clone());
         let add = |id| {
-            let (role, priority, address, metadata) = (MemberRole::Voter, 1, String::new(), Vec::new());
-            let id = ServerId(id);
-            let add = MemberChange::Add { id, role, priority, address, metadata };
-            target_of(&replaced, &[add], &BTreeMap::from([(id, (Identity([10; 16]), None))]))
+            let identities = BTreeMap::from([(ServerId(id), (Identity([10; 16]), None))]);
+            target_of(&replaced, &[add(id, MemberRole::Voter)], &identities)
         };
         assert!(add(4).is_ok() && add(u64::MAX).is_ok());
         assert!(add(1).expect_err("a refusal").contains("never used again"));
@@ -215,10 +204,8 @@ mod tests {
         assert_eq!(voters(&joint), [2, 3, 10]);
         assert_eq!(joint.outgoing_voters, [1, 2, 3].map(ServerId));
         let reached = joint.reached(target, joint.settings.clone());
-        assert_eq!(
-            (voters(&reached), reached.outgoing_voters.len(), reached.change.is_none()),
-            (vec![2, 3, 10], 0, true)
-        );
+        assert_eq!(voters(&reached), [2, 3, 10]);
+        assert!(reached.outgoing_voters.is_empty() && reached.change.is_none());
     }
 
     #[test]

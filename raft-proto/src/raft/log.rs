@@ -232,14 +232,9 @@ mod tests {
 
     fn log(terms: &[Term]) -> Log {
         let mut log = Log::new(Position::default(), Vec::new(), 0, (LogTime(0), 0), Vec::new());
-        for (at, &term) in terms.iter().enumerate() {
-            let position = Position { index: at as u64 + 1, term };
-            log.append(&[Entry::new(
-                position,
-                LogTime(at as u64),
-                EntryKind::Commands,
-                bytes::Bytes::from_static(b"x"),
-            )]);
+        for (index, &term) in (1..).zip(terms) {
+            let payload = bytes::Bytes::from_static(b"x");
+            log.append(&[Entry::new(Position { index, term }, LogTime(index - 1), EntryKind::Commands, payload)]);
         }
         log
     }

@@ -29,28 +29,13 @@ fn majority_value(mut values: Vec<u64>) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{GroupSettings, Identity, Member, MemberRole};
+    use crate::types::MemberRole;
 
+    /// The learners have higher ids than the voters.
     fn configuration(voters: &[u64], learners: &[u64], outgoing: &[u64]) -> Configuration {
-        let member = |id: &u64, role| Member {
-            id: ServerId(*id),
-            role,
-            priority: 1,
-            identity: Identity([*id as u8; 16]),
-            address: String::new(),
-            metadata: Vec::new(),
-            name: None,
-        };
-        let mut members: Vec<_> = voters.iter().map(|id| member(id, MemberRole::Voter)).collect();
-        members.extend(learners.iter().map(|id| member(id, MemberRole::Learner)));
-        members.sort_by_key(|member| member.id);
-        Configuration {
-            members,
-            outgoing_voters: outgoing.iter().map(|id| ServerId(*id)).collect(),
-            removed: Vec::new(),
-            change: None,
-            settings: GroupSettings::default(),
-        }
+        let mut configuration = crate::raft::tests::configuration([voters, learners].concat());
+        configuration.members[voters.len()..].iter_mut().for_each(|member| member.role = MemberRole::Learner);
+        Configuration { outgoing_voters: outgoing.iter().copied().map(ServerId).collect(), ..configuration }
     }
 
     #[test]

@@ -8,19 +8,13 @@ fn vote(term: Term, index: Index, last_term: Term) -> Message {
     Message::Vote { term, last: Position { term: last_term, index }, is_transfer: false }
 }
 
-fn sent_votes(node: &mut Node) -> Vec<(ServerId, bool)> {
-    let effects = node.raft.take_effects();
-    let votes = effects.iter().filter_map(|effect| match effect {
-        Effect::Send { to, message: Message::VoteReply { granted, .. } } => Some((*to, *granted)),
+/// The votes and refusals among these effects, each with its receiver.
+fn votes_in(effects: Vec<Effect>) -> Vec<(ServerId, bool)> {
+    let vote = |effect| match effect {
+        Effect::Send { to, message: Message::VoteReply { granted, .. } } => Some((to, granted)),
         _ => None,
-    });
-    let votes = votes.collect();
-    for effect in effects {
-        if let Effect::Persist { write_id, record } = effect {
-            node.disk.push_back((write_id, record));
-        }
-    }
-    votes
+    };
+    effects.into_iter().filter_map(vote).collect()
 }
 
 #[test]
@@ -37,8 +31,7 @@ fn a_leader_is_elected_and_each_term_has_one_leader() {
 
 #[test]
 fn a_non_voter_that_loses_its_leader_reports_none() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     let learner = cluster.raft(3);
     let mut configuration = (**learner.configuration()).clone();
     configuration.members[2].role = MemberRole::Learner;
@@ -54,8 +47,7 @@ fn a_non_voter_that_loses_its_leader_reports_none() {
 
 #[test]
 fn a_server_remembers_when_it_last_heard_a_leader() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     cluster.pass(1_000);
     assert_eq!(cluster.raft(1).leader_contact(), Time::NEVER);
     let last = cluster.raft(2).leader_contact();
@@ -71,42 +63,32 @@ fn a_server_remembers_when_it_last_heard_a_leader() {
 
 #[test]
 fn a_server_votes_once_a_term() {
-    let mut cluster = Cluster::new(3);
-    let node = cluster.nodes.get_mut(&1).expect("a server");
+    let mut node = Node::with_log(0, &[]);
     node.raft.receive(Time(0), ServerId(2), vote(5, 1, 0));
     node.raft.receive(Time(0), ServerId(3), vote(5, 1, 0));
-    let mut votes = sent_votes(node);
-    while node.complete_write(Time(0)) {
-        votes.extend(sent_votes(node));
-    }
+    let mut votes = votes_in(node.run_disk());
     node.raft.receive(Time(0), ServerId(2), vote(5, 1, 0));
-    votes.extend(sent_votes(node));
+    votes.extend(votes_in(node.take_effects()));
     assert_eq!(votes, vec![(ServerId(2), true), (ServerId(3), false), (ServerId(2), true)]);
     assert_eq!(node.hard_state, HardState { term: 5, vote: Some(ServerId(2)) });
 }
 
 #[test]
 fn a_vote_leaves_only_when_it_is_durable() {
-    let mut cluster = Cluster::new(3);
-    let node = cluster.nodes.get_mut(&1).expect("a server");
+    let mut node = Node::with_log(0, &[]);
     node.raft.receive(Time(0), ServerId(2), vote(5, 1, 0));
-    assert!(sent_votes(node).is_empty(), "the vote is not on disk yet");
+    assert!(votes_in(node.take_effects()).is_empty(), "the vote is not on disk yet");
     assert!(node.complete_write(Time(0)));
-    assert_eq!(sent_votes(node), vec![(ServerId(2), true)]);
+    assert_eq!(votes_in(node.take_effects()), vec![(ServerId(2), true)]);
     assert_eq!(node.hard_state.vote, Some(ServerId(2)), "term and vote are one record");
 }
 
 #[test]
 fn a_candidate_with_an_older_log_gets_no_vote() {
     for (index, term, granted) in [(3, 2, true), (9, 1, false), (2, 2, false), (2, 3, true), (4, 2, true)] {
-        let mut cluster = Cluster::with_logs(&[(1, 2, &[1, 2]), (2, 2, &[]), (3, 2, &[])]);
-        let node = cluster.nodes.get_mut(&1).expect("a server");
+        let mut node = Node::with_log(2, &[1, 2]);
         node.raft.receive(Time(0), ServerId(2), vote(7, index, term));
-        let mut votes = sent_votes(node);
-        while node.complete_write(Time(0)) {
-            votes.extend(sent_votes(node));
-        }
-        assert_eq!(votes, vec![(ServerId(2), granted)], "last entry {index} of term {term}");
+        assert_eq!(votes_in(node.run_disk()), vec![(ServerId(2), granted)], "last entry {index} of term {term}");
     }
 }
 
@@ -114,19 +96,15 @@ fn a_candidate_with_an_older_log_gets_no_vote() {
 fn a_vote_survives_a_restart() {
     let mut restored = restored(3, 4, &[]);
     restored.hard_state.vote = Some(ServerId(2));
-    let mut raft = Raft::new(ServerId(1), Options::default(), restored, 1, Time(0));
+    let mut raft = start(1, restored);
     raft.receive(Time(0), ServerId(3), vote(4, 1, 0));
-    let refused = Effect::Send {
-        to: ServerId(3),
-        message: Message::VoteReply { term: 4, granted: false, clock: WallTime::UNKNOWN },
-    };
-    assert_eq!(raft.take_effects(), vec![refused]);
+    let message = Message::VoteReply { term: 4, granted: false, clock: WallTime::UNKNOWN };
+    assert_eq!(raft.take_effects(), [Effect::Send { to: ServerId(3), message }]);
 }
 
 #[test]
 fn a_pre_vote_changes_no_term() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     let term = cluster.raft(1).hard_state().term;
     cluster.isolate(3);
     cluster.pass(3000);
@@ -143,7 +121,7 @@ fn two_simultaneous_campaigns_elect_one_leader() {
         let mut cluster = Cluster::with_logs(&[(1, 2, &[1, 2]), (2, 2, &[1, 2]), (3, 2, shorter)]);
         cluster.isolate(1);
         for id in [2, 3] {
-            cluster.raft(id).campaign(Time(0));
+            cluster.campaign(id);
         }
         cluster.settle();
         assert_eq!(cluster.leader(), Some(first));
@@ -153,12 +131,10 @@ fn two_simultaneous_campaigns_elect_one_leader() {
 
 #[test]
 fn a_candidate_does_not_depose_a_leader_that_is_alive() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     let term = cluster.raft(1).hard_state().term;
-    let now = cluster.now;
     for id in [1, 2] {
-        cluster.raft(id).receive(now, ServerId(3), vote(term + 5, 99, term));
+        cluster.deliver(3, id, vote(term + 5, 99, term));
     }
     cluster.settle();
     assert_eq!(cluster.leader(), Some(1));
@@ -179,8 +155,7 @@ fn a_server_of_a_higher_term_can_rejoin() {
 
 #[test]
 fn a_leader_without_a_quorum_steps_down() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     cluster.isolate(1);
     cluster.pass(400);
     assert!(!cluster.raft(1).is_leader(), "dissertation §6.2");
@@ -191,8 +166,7 @@ fn a_leader_without_a_quorum_steps_down() {
 /// The messages of the leader wait behind a long one, of which parts arrive. Those of the followers arrive.
 #[test]
 fn parts_of_a_long_message_keep_a_leader_for_some_time() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     cluster.propose(1, b"x");
     cluster.pass(200);
     cluster.cut.extend([(1, 2), (1, 3)]);
@@ -212,8 +186,7 @@ fn parts_of_a_long_message_keep_a_leader_for_some_time() {
 
 #[test]
 fn parts_of_a_long_message_keep_a_follower_in_the_quorum() {
-    let mut cluster = Cluster::new(2);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(2);
     cluster.pass(200);
     cluster.cut.insert((2, 1));
     for _ in 0..15 {
@@ -229,10 +202,10 @@ fn parts_of_a_long_message_keep_a_follower_in_the_quorum() {
 #[test]
 fn a_candidate_counts_its_own_vote_once_durable() {
     let mut cluster = Cluster::new(1);
-    cluster.nodes.get_mut(&1).expect("a server").is_disk_stuck = true;
+    cluster.node(1).is_disk_stuck = true;
     cluster.pass(1000);
     assert_eq!(cluster.raft(1).role(), RoleName::Candidate);
-    cluster.nodes.get_mut(&1).expect("a server").is_disk_stuck = false;
+    cluster.node(1).is_disk_stuck = false;
     cluster.settle();
     assert_eq!(cluster.raft(1).role(), RoleName::Leader);
 }
@@ -242,11 +215,8 @@ fn the_first_wait_is_short_and_a_lone_voter_does_not_wait() {
     let timeout = Options::default().election_timeout;
     for seed in 0..50 {
         let raft = Raft::new(ServerId(1), Options::default(), restored(3, 0, &[]), seed, Time(0));
-        assert!(
-            raft.deadline() >= Time(0) + timeout / 4 && raft.deadline() < Time(0) + timeout * 3 / 4,
-            "{:?}",
-            raft.deadline()
-        );
+        let wait = raft.deadline().since(Time(0));
+        assert!((timeout / 4..timeout * 3 / 4).contains(&wait), "{wait:?}");
     }
     let mut alone = Cluster::new(1);
     alone.pass(5);
@@ -255,13 +225,11 @@ fn the_first_wait_is_short_and_a_lone_voter_does_not_wait() {
 
 #[test]
 fn an_early_pre_vote_after_a_start_is_harmless() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     let term = cluster.raft(1).hard_state().term;
     // Server 3 restarts, and campaigns before it hears from the leader.
-    let now = cluster.now;
-    *cluster.raft(3) = Raft::new(ServerId(3), Options::default(), restored(3, term, &[term]), 7, now);
-    cluster.raft(3).campaign(now);
+    *cluster.raft(3) = Raft::new(ServerId(3), Options::default(), restored(3, term, &[term]), 7, cluster.now);
+    cluster.campaign(3);
     cluster.settle();
     assert_eq!(cluster.leader(), Some(1));
     assert_eq!(cluster.raft(2).hard_state().term, term);
@@ -282,7 +250,7 @@ fn a_removed_server_does_not_campaign() {
 #[test]
 fn a_pre_vote_is_granted_only_for_a_later_term() {
     for (campaign_term, granted) in [(3, false), (4, false), (5, true)] {
-        let mut raft = Raft::new(ServerId(1), Options::default(), restored(3, 4, &[]), 7, Time(0));
+        let mut raft = start(1, restored(3, 4, &[]));
         raft.receive(Time(5), ServerId(3), Message::PreVote { campaign_term, last: Position { term: 4, index: 9 } });
         assert_eq!(sent(&mut raft), [(3, Message::PreVoteReply { term: 4, campaign_term, granted })]);
     }
@@ -292,7 +260,7 @@ fn a_pre_vote_is_granted_only_for_a_later_term() {
 fn a_silent_leader_counts_as_alive_for_an_election_timeout() {
     let timeout = Options::default().election_timeout;
     for (silence, granted) in [(timeout - Duration::from_nanos(1), false), (timeout, true)] {
-        let mut raft = Raft::new(ServerId(1), Options::default(), restored(3, 1, &[]), 7, Time(0));
+        let mut raft = start(1, restored(3, 1, &[]));
         raft.receive(Time(5), ServerId(2), Message::Heartbeat { term: 1, round: 1, commit: 1, log_time: LogTime(0) });
         raft.take_effects();
         let ask = Message::PreVote { campaign_term: 2, last: Position { term: 0, index: 1 } };
@@ -304,22 +272,18 @@ fn a_silent_leader_counts_as_alive_for_an_election_timeout() {
 
 #[test]
 fn a_new_term_forgets_the_leader_and_its_acknowledgements() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     let now = cluster.now;
-    let node = cluster.nodes.get_mut(&2).expect("a server");
-    node.is_disk_stuck = true;
+    cluster.node(2).is_disk_stuck = true;
     cluster.propose(1, b"not acknowledged by 2");
     assert!(cluster.nodes[&2].raft.is_leader_alive(now));
     // The leader told server 3 to campaign. Server 3 does, and dies.
     let last = Position { term: 1, index: 9 };
-    let request = Message::Vote { term: 2, last, is_transfer: true };
-    let raft = cluster.raft(2);
-    raft.receive(now, ServerId(3), request);
-    assert!(!raft.is_leader_alive(now), "it has heard from no leader in term 2");
+    cluster.deliver(3, 2, Message::Vote { term: 2, last, is_transfer: true });
+    assert!(!cluster.raft(2).is_leader_alive(now), "it has heard from no leader in term 2");
     cluster.isolate(3);
     cluster.carry_out(2);
-    cluster.nodes.get_mut(&2).expect("a server").is_disk_stuck = false;
+    cluster.node(2).is_disk_stuck = false;
     cluster.carry_out(2);
     let sent: Vec<_> = cluster.wire.drain(..).filter(|(from, ..)| *from == 2).map(|(_, _, message)| message).collect();
     assert_eq!(
@@ -330,14 +294,7 @@ fn a_new_term_forgets_the_leader_and_its_acknowledgements() {
 }
 
 fn hears_2_where_1_leads(id: u64) {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
-    let now = cluster.now;
-    cluster.raft(id).receive(
-        now,
-        ServerId(2),
-        Message::Heartbeat { term: 1, round: 1, commit: 1, log_time: LogTime(0) },
-    );
+    Cluster::elected(3).deliver(2, id, Message::Heartbeat { term: 1, round: 1, commit: 1, log_time: LogTime(0) });
 }
 
 #[test]
@@ -354,7 +311,7 @@ fn a_follower_panics_at_a_second_leader_of_its_term() {
 
 #[test]
 fn a_reconnected_peer_is_asked_only_for_a_missing_vote() {
-    let mut raft = Raft::new(ServerId(1), Options::default(), restored(5, 0, &[]), 7, Time(0));
+    let mut raft = start(1, restored(5, 0, &[]));
     let now = raft.deadline();
     raft.tick(now);
     sent(&mut raft);
@@ -384,7 +341,7 @@ fn a_candidate_asks_again_on_a_new_connection() {
     let mut cluster = Cluster::new(3);
     cluster.isolate(1);
     let now = cluster.now;
-    cluster.raft(1).campaign(now);
+    cluster.campaign(1);
     cluster.settle();
     assert_eq!(cluster.raft(1).role(), RoleName::PreCandidate);
     cluster.heal();
@@ -395,13 +352,11 @@ fn a_candidate_asks_again_on_a_new_connection() {
 
 #[test]
 fn followers_replace_a_dead_leader_at_once() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     cluster.propose(1, b"before");
     cluster.isolate(1);
-    let now = cluster.now;
     for id in [2, 3] {
-        assert!(cluster.raft(id).leader_died(now, ServerId(1), Duration::from_millis(10)));
+        assert!(cluster.report_death(id, 1));
         assert_eq!(cluster.raft(id).leader(), None);
     }
     // The first of the two to campaign wins: the other no longer refuses votes because of the old leader.
@@ -411,14 +366,13 @@ fn followers_replace_a_dead_leader_at_once() {
 
 #[test]
 fn a_wrong_report_at_one_server_deposes_no_leader() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     cluster.propose(1, b"before");
     cluster.pass(100);
-    let (term, now) = (cluster.raft(1).hard_state().term, cluster.now);
+    let term = cluster.raft(1).hard_state().term;
     // Only the link between the leader and server 3 is cut.
     cluster.cut.extend([(1, 3), (3, 1)]);
-    assert!(cluster.raft(3).leader_died(now, ServerId(1), Duration::from_millis(10)));
+    assert!(cluster.report_death(3, 1));
     cluster.pass(200);
     assert_eq!(cluster.leader(), Some(1));
     assert_eq!([1, 2, 3].map(|id| cluster.raft(id).hard_state().term), [term; 3]);
@@ -426,60 +380,44 @@ fn a_wrong_report_at_one_server_deposes_no_leader() {
 
 #[test]
 fn only_a_leader_is_suspected_and_once_a_term() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     cluster.pass(100);
-    let now = cluster.now;
-    let spread = Duration::from_millis(10);
-    assert!(!cluster.raft(3).leader_died(now, ServerId(2), spread), "it does not lead");
-    assert!(!cluster.raft(1).leader_died(now, ServerId(2), spread), "it leads itself");
-    assert!(cluster.raft(3).leader_died(now, ServerId(1), spread));
+    assert!(!cluster.report_death(3, 2), "it does not lead");
+    assert!(!cluster.report_death(1, 2), "it leads itself");
+    assert!(cluster.report_death(3, 1));
     // It hears from the leader again, and follows it.
     cluster.pass(100);
     assert_eq!(cluster.raft(3).leader(), Some(ServerId(1)));
-    let now = cluster.now;
-    assert!(!cluster.raft(3).leader_died(now, ServerId(1), spread));
+    assert!(!cluster.report_death(3, 1));
     let term = cluster.raft(1).hard_state().term;
-    cluster.raft(3).receive(
-        now,
-        ServerId(2),
-        Message::PreVote { campaign_term: term + 1, last: Position { term: 9, index: 99 } },
-    );
-    let refused = cluster
-        .raft(3)
-        .take_effects()
-        .into_iter()
-        .any(|effect| matches!(effect, Effect::Send { message: Message::PreVoteReply { granted: false, .. }, .. }));
+    cluster.deliver(2, 3, Message::PreVote { campaign_term: term + 1, last: Position { term: 9, index: 99 } });
+    let refused =
+        sent(cluster.raft(3)).iter().any(|it| matches!(it, (_, Message::PreVoteReply { granted: false, .. })));
     assert!(refused, "a server that hears a leader refuses votes again");
 }
 
 /// Server 3 lacks an entry and cannot win. Server 2 can, but campaigns while server 3 still follows the dead leader.
 #[test]
 fn followers_that_learn_of_a_death_in_turn_elect_at_once() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     cluster.cut.insert((1, 3));
     cluster.propose(1, b"server 3 lacks it");
     cluster.isolate(1);
-    let spread = Duration::from_millis(10);
-    let now = cluster.now;
-    assert!(cluster.raft(2).leader_died(now, ServerId(1), spread));
+    assert!(cluster.report_death(2, 1));
     let early = cluster.raft(2).deadline();
     cluster.now = early;
     cluster.raft(2).tick(early);
     cluster.settle();
     assert_eq!(cluster.raft(2).role(), RoleName::PreCandidate, "server 3 still relies on its leader");
-    assert!(cluster.raft(3).leader_died(early, ServerId(1), spread));
+    assert!(cluster.report_death(3, 1));
     cluster.pass(50);
     assert_eq!(cluster.leader(), Some(2));
 }
 
 #[test]
 fn a_wrong_suspicion_ends_when_the_leader_is_heard() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
-    let now = cluster.now;
-    assert!(cluster.raft(2).leader_died(now, ServerId(1), Duration::from_millis(10)));
+    let mut cluster = Cluster::elected(3);
+    assert!(cluster.report_death(2, 1));
     cluster.pass(1_000);
     assert_eq!((cluster.leader(), cluster.raft(2).leader()), (Some(1), Some(ServerId(1))));
     let (now, timeout) = (cluster.now, Options::default().election_timeout);

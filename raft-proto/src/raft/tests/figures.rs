@@ -60,25 +60,19 @@ fn figure_8_an_old_entry_does_not_commit_by_counting() {
     // (c): S1 leads term 4 and reaches S2 and S3. The test holds back the entry of term 4.
     cluster.isolate(5);
     cluster.isolate(4);
-    let now = cluster.now;
-    cluster.raft(1).campaign(now);
+    cluster.campaign(1);
     // Deliver votes, and remove every entry of term 4 from requests.
     for id in 1..=3 {
         cluster.carry_out(id);
     }
-    while let Some((from, to, message)) = cluster.wire.pop_front() {
+    while let Some((from, to, mut message)) = cluster.wire.pop_front() {
         if cluster.cut.contains(&(from, to)) {
             continue;
         }
-        let message = match message {
-            Message::Append { term, number, previous, commit, mut entries } => {
-                entries.retain(|entry| entry.term < 4);
-                Message::Append { term, number, previous, commit, entries }
-            }
-            other => other,
-        };
-        let now = cluster.now;
-        cluster.raft(to).receive(now, ServerId(from), message);
+        if let Message::Append { entries, .. } = &mut message {
+            entries.retain(|entry| entry.term < 4);
+        }
+        cluster.deliver(from, to, message);
         cluster.carry_out(to);
         if cluster.terms(3) == [0, 2] && cluster.raft(1).is_leader() {
             break;
@@ -89,7 +83,7 @@ fn figure_8_an_old_entry_does_not_commit_by_counting() {
     // Every acknowledgement of it arrives.
     let acknowledgements: Vec<_> = cluster.wire.drain(..).filter(|(_, to, _)| *to == 1).collect();
     for (from, _, message) in acknowledgements {
-        cluster.raft(1).receive(now, ServerId(from), message);
+        cluster.deliver(from, 1, message);
     }
     assert_eq!(cluster.raft(1).commit_index(), 1, "a majority has it, but it is not committed (§5.4.2)");
     // (d): S5 wins because its last term is later, and overwrites the entry everywhere.
@@ -114,8 +108,7 @@ fn figure_8_a_current_entry_commits_all_before_it() {
     let last = cluster.raft(1).last().index;
     assert_eq!(cluster.raft(1).commit_index(), last);
     cluster.heal();
-    let now = cluster.now;
-    cluster.raft(5).campaign(now);
+    cluster.campaign(5);
     cluster.settle();
     assert_ne!(cluster.leader(), Some(5), "S5 can no longer win (Leader Completeness)");
 }

@@ -1,26 +1,21 @@
 //! Reads by lease (dissertation §6.4.1): what a promise forbids, and when a leader may rely on it.
 
 use super::*;
-use crate::types::MemberChange;
+use crate::raft::ChangeRefusal;
+use crate::types::GroupSettings;
 
 const LEASE: Duration = Duration::from_millis(200);
 
 /// Three voters with leases. Server 1 leads, and both followers have promised.
 fn with_leases() -> Cluster {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
-    cluster.propose(1, b"first");
-    set_lease(&mut cluster, LEASE);
+    let mut cluster = led_by_1(3);
+    set_lease(&mut cluster, LEASE).expect("a valid change");
     cluster.pass(300);
     cluster
 }
 
-fn set_lease(cluster: &mut Cluster, lease: Duration) {
-    let settings = GroupSettings { lease, ..cluster.raft(1).configuration().settings.clone() };
-    let (now, abort_after) = (cluster.now, Duration::from_secs(1));
-    let changes = [MemberChange::SetSettings(settings)];
-    cluster.raft(1).change_members(now, &changes, &BTreeMap::new(), abort_after).expect("a valid change");
-    cluster.settle();
+fn set_lease(cluster: &mut Cluster, lease: Duration) -> Result<(), ChangeRefusal> {
+    cluster.change(1, &[MemberChange::SetSettings(GroupSettings { lease, ..GroupSettings::default() })])
 }
 
 impl Cluster {
@@ -70,9 +65,7 @@ fn a_lease_counts_from_when_its_round_was_sent() {
 
 #[test]
 fn without_the_setting_there_is_no_lease() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
-    cluster.propose(1, b"first");
+    let mut cluster = led_by_1(3);
     cluster.pass(300);
     assert_eq!(cluster.read_by_lease(1), None);
 }
@@ -88,12 +81,12 @@ fn a_pause_ends_the_lease() {
 fn a_promise_forbids_votes_and_campaigns() {
     let mut cluster = with_leases();
     let last = Position { term: 99, index: 99 };
-    let (now, term) = (cluster.now, cluster.raft(2).hard_state().term);
+    let term = cluster.raft(2).hard_state().term;
     // The leader counts as dead now, so only the promise forbids a vote.
     cluster.raft(2).leader_heard_at = None;
-    cluster.raft(2).receive(now, ServerId(3), Message::PreVote { campaign_term: term + 1, last });
-    cluster.raft(2).receive(now, ServerId(3), Message::Vote { term: term + 1, last, is_transfer: false });
-    cluster.raft(2).campaign(now);
+    cluster.deliver(3, 2, Message::PreVote { campaign_term: term + 1, last });
+    cluster.deliver(3, 2, Message::Vote { term: term + 1, last, is_transfer: false });
+    cluster.campaign(2);
     cluster.carry_out(2);
     let granted = |message: &Message| {
         matches!(message, Message::PreVoteReply { granted: true, .. } | Message::VoteReply { granted: true, .. })
@@ -106,23 +99,20 @@ fn a_promise_forbids_votes_and_campaigns() {
 #[test]
 fn no_leader_is_suspected_in_a_group_with_leases() {
     let mut cluster = with_leases();
-    let now = cluster.now;
-    assert!(!cluster.raft(2).leader_died(now, ServerId(1), Duration::from_millis(10)));
+    assert!(!cluster.report_death(2, 1));
 }
 
 #[test]
 fn a_transfer_overrides_promises_and_ends_the_lease() {
     let mut cluster = with_leases();
-    let now = cluster.now;
-    cluster.raft(1).transfer(now, Some(ServerId(3)), Duration::from_millis(100)).expect("a voter");
+    cluster.transfer(1, Some(3), Duration::from_millis(100)).expect("a voter");
     assert_eq!(cluster.read_by_lease(1), None, "it has told server 3 to campaign");
     cluster.settle();
     assert_eq!(cluster.leader(), Some(3));
 
     let mut cluster = with_leases();
     cluster.isolate(3);
-    let now = cluster.now;
-    cluster.raft(1).transfer(now, Some(ServerId(3)), Duration::from_millis(50)).expect("a voter");
+    cluster.transfer(1, Some(3), Duration::from_millis(50)).expect("a voter");
     cluster.pass(400);
     assert_eq!(cluster.leader(), Some(1));
     assert_eq!(
@@ -134,13 +124,11 @@ fn a_transfer_overrides_promises_and_ends_the_lease() {
 
 #[test]
 fn a_promise_needs_durable_settings() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
-    cluster.propose(1, b"first");
+    let mut cluster = led_by_1(3);
     for id in [2, 3] {
-        cluster.nodes.get_mut(&id).expect("a server").is_disk_stuck = true;
+        cluster.node(id).is_disk_stuck = true;
     }
-    set_lease(&mut cluster, LEASE);
+    set_lease(&mut cluster, LEASE).expect("a valid change");
     cluster.pass(250);
     assert_eq!(cluster.raft(2).promise, super::super::lease::Promise::default());
     assert_eq!(cluster.read_by_lease(1), None);
@@ -148,13 +136,11 @@ fn a_promise_needs_durable_settings() {
 
 #[test]
 fn an_answer_that_promises_nothing_renews_no_lease() {
-    let mut cluster = Cluster::new(5);
-    cluster.elect(1);
-    cluster.propose(1, b"first");
+    let mut cluster = led_by_1(5);
     for id in [4, 5] {
-        cluster.nodes.get_mut(&id).expect("a server").is_disk_stuck = true;
+        cluster.node(id).is_disk_stuck = true;
     }
-    set_lease(&mut cluster, LEASE);
+    set_lease(&mut cluster, LEASE).expect("a valid change");
     cluster.pass(150);
     assert!(cluster.read_by_lease(1).is_some(), "servers 2 and 3 have promised");
     // Now only servers 4 and 5 answer. Their disks do not have the settings, so they promise nothing.
@@ -191,29 +177,19 @@ fn a_restarted_server_waits_for_its_longest_lease() {
 #[test]
 fn a_lease_longer_than_the_election_timeout_is_refused() {
     let mut cluster = with_leases();
-    let (now, abort_after) = (cluster.now, Duration::from_secs(1));
-    let mut set = |lease| {
-        let settings = GroupSettings { lease, ..GroupSettings::default() };
-        let changes = [MemberChange::SetSettings(settings)];
-        cluster.raft(1).change_members(now, &changes, &BTreeMap::new(), abort_after)
-    };
     let timeout = Options::default().election_timeout;
-    let refused = set(timeout + Duration::from_nanos(1));
-    assert_eq!(set(timeout), Ok(()));
-    assert!(matches!(refused, Err(crate::raft::ChangeRefusal::Invalid(reason)) if reason.contains("election timeout")));
+    let refused = set_lease(&mut cluster, timeout + Duration::from_nanos(1));
+    assert_eq!(set_lease(&mut cluster, timeout), Ok(()));
+    assert!(matches!(refused, Err(ChangeRefusal::Invalid(reason)) if reason.contains("election timeout")));
 }
 
 /// Reads cause thousands of rounds, and an answer takes longer than 64 of them.
 #[test]
 fn a_lease_is_renewed_under_many_reads() {
     for (iterations_per_ms, one_way_ms) in [(2_u64, 5_u64), (10, 5)] {
-        let mut cluster = Cluster::new(3);
-        cluster.elect(1);
-        cluster.propose(1, b"first");
+        let mut cluster = led_by_1(3);
         let settings = GroupSettings { lease: Duration::from_millis(250), ..GroupSettings::default() };
-        let now = cluster.now;
-        let change = [MemberChange::SetSettings(settings)];
-        cluster.raft(1).change_members(now, &change, &BTreeMap::new(), Duration::from_secs(1)).expect("a valid change");
+        cluster.begin_change(1, &[MemberChange::SetSettings(settings)], 1_000).expect("a valid change");
         cluster.pass(300);
         let mut in_flight: VecDeque<(Time, (u64, u64, Message))> = VecDeque::new();
         for read in 0..1_000 * iterations_per_ms {
@@ -235,14 +211,10 @@ fn a_lease_is_renewed_under_many_reads() {
             let arrival = now + Duration::from_millis(one_way_ms);
             in_flight.extend(cluster.wire.drain(..).map(|message| (arrival, message)));
             while let Some((_, (from, to, message))) = in_flight.pop_front_if(|(at, _)| *at <= now) {
-                cluster.raft(to).receive(now, ServerId(from), message);
+                cluster.deliver(from, to, message);
                 cluster.carry_out(to);
             }
         }
-        let now = cluster.now;
-        assert!(
-            cluster.raft(1).read_by_lease(now).is_some(),
-            "{iterations_per_ms} iterations a ms, {one_way_ms} ms one way"
-        );
+        assert!(cluster.read_by_lease(1).is_some(), "{iterations_per_ms} iterations a ms, {one_way_ms} ms one way");
     }
 }

@@ -21,8 +21,7 @@ impl Cluster {
 
 #[test]
 fn log_time_passes_in_an_idle_group_and_without_a_leader() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     let first = cluster.propose(1, b"first");
     cluster.pass(5_000);
     cluster.isolate(1);
@@ -36,14 +35,12 @@ fn log_time_passes_in_an_idle_group_and_without_a_leader() {
 /// The entries of an idle leader bring the log time to servers that have just started. Heartbeats do the rest.
 #[test]
 fn an_idle_leader_appends_an_entry_once_an_hour() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     let before = cluster.terms(2).len();
     cluster.pass(5 * HOUR + 1_000);
     assert_eq!(cluster.terms(2).len(), before + 5);
     let restored = Restored { last_log_time: cluster.time_of(3, 7), ..restored(3, 1, &[1; 6]) };
-    cluster.nodes.get_mut(&3).expect("a server").raft =
-        Raft::new(ServerId(3), Options::default(), restored, 7, cluster.now);
+    *cluster.raft(3) = Raft::new(ServerId(3), Options::default(), restored, 7, cluster.now);
     cluster.pass(HOUR / 2);
     cluster.elect(3);
     let passed = Duration::from_nanos(cluster.time_at(3).0);
@@ -52,13 +49,11 @@ fn an_idle_leader_appends_an_entry_once_an_hour() {
 
 #[test]
 fn a_heartbeat_moves_the_log_time_by_hours_at_most() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     for term in 2..20 {
         for id in [2, 3] {
-            let now = cluster.now;
             let heartbeat = Message::Heartbeat { term, round: 1, commit: 0, log_time: LogTime::LAST };
-            cluster.raft(id).receive(now, ServerId(5 - id), heartbeat);
+            cluster.deliver(5 - id, id, heartbeat);
         }
     }
     cluster.elect(2);
@@ -68,8 +63,7 @@ fn a_heartbeat_moves_the_log_time_by_hours_at_most() {
 
 #[test]
 fn a_pause_without_a_leader_counts_only_so_far() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     let before = cluster.time_at(1);
     cluster.now = cluster.now + 3 * MAX_PAUSE;
     cluster.elect(2);
@@ -81,21 +75,13 @@ fn a_pause_without_a_leader_counts_only_so_far() {
 /// Otherwise the other servers would refuse the entries of every leader.
 #[test]
 fn log_time_stands_still_at_its_end() {
-    let mut raft = Raft::new(
-        ServerId(1),
-        Options::default(),
-        Restored { last_log_time: LogTime::LAST, ..restored(1, 1, &[1]) },
-        7,
-        Time(0),
-    );
-    let now = raft.deadline() + Duration::from_secs(5);
-    raft.tick(now);
-    while let Some(write_id) = raft.take_effects().into_iter().rev().find_map(|effect| match effect {
-        Effect::Persist { write_id, .. } => Some(write_id),
-        _ => None,
-    }) {
-        raft.persisted(now, write_id);
+    let mut node = Node::new(1, Restored { last_log_time: LogTime::LAST, ..restored(1, 1, &[1]) }, 7, Time(0));
+    let now = node.raft.deadline() + Duration::from_secs(5);
+    node.raft.tick(now);
+    node.take_effects();
+    while node.complete_write(now) {
+        node.take_effects();
     }
-    raft.propose(now + Duration::from_secs(5), vec![proposal(b"command")]).expect("it leads");
-    assert_eq!(raft.last_log_time(), LogTime::LAST);
+    node.raft.propose(now + Duration::from_secs(5), vec![proposal(b"command")]).expect("it leads");
+    assert_eq!(node.raft.last_log_time(), LogTime::LAST);
 }

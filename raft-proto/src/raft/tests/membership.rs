@@ -2,23 +2,18 @@
 
 use super::*;
 use crate::raft::{ChangeEnd, ChangeRefusal};
-use crate::types::{GroupSettings, MemberChange};
-
-fn add(id: u64, role: MemberRole) -> MemberChange {
-    MemberChange::Add { id: ServerId(id), role, priority: 1, address: String::new(), metadata: Vec::new() }
-}
-
-pub(super) fn remove(id: u64) -> MemberChange {
-    MemberChange::Remove { id: ServerId(id) }
-}
+use crate::types::GroupSettings;
 
 impl Cluster {
     /// Starts a server that has entry 1 and is no member yet.
     fn start_joiner(&mut self, id: u64, voters: u64) {
-        let restored = restored(voters, 0, &[]);
-        let log = restored.tail.clone();
-        let raft = Raft::new(ServerId(id), Options::default(), restored, 100 + id, self.now);
-        self.nodes.insert(id, Node::new(raft, HardState::default(), log));
+        self.nodes.insert(id, Node::new(id, restored(voters, 0, &[]), 100 + id, self.now));
+    }
+
+    /// Starts a server, and has server 1 add it as a learner to a group that began with three voters.
+    fn add_learner(&mut self, id: u64) {
+        self.start_joiner(id, 3);
+        self.change(1, &[add(id, MemberRole::Learner)]).expect("a valid change");
     }
 
     pub(super) fn change(&mut self, id: u64, changes: &[MemberChange]) -> Result<(), ChangeRefusal> {
@@ -32,7 +27,12 @@ impl Cluster {
     }
 
     /// Begins a change, and delivers no message yet.
-    fn begin_change(&mut self, id: u64, changes: &[MemberChange], milliseconds: u64) -> Result<(), ChangeRefusal> {
+    pub(super) fn begin_change(
+        &mut self,
+        id: u64,
+        changes: &[MemberChange],
+        milliseconds: u64,
+    ) -> Result<(), ChangeRefusal> {
         let (now, abort_after) = (self.now, Duration::from_millis(milliseconds));
         let identities = (1..=20).map(|id| (ServerId(id), (Identity([id as u8; 16]), None))).collect();
         self.raft(id).change_members(now, changes, &identities, abort_after)
@@ -44,8 +44,7 @@ impl Cluster {
         self.carry_out(id);
         while !self.nodes[&id].raft.configuration().is_joint() {
             let (from, to, message) = self.wire.pop_front().expect("one exchange of messages is enough");
-            let now = self.now;
-            self.raft(to).receive(now, ServerId(from), message);
+            self.deliver(from, to, message);
             if !self.nodes[&id].raft.configuration().is_joint() {
                 self.carry_out(to);
             }
@@ -80,14 +79,6 @@ impl Cluster {
     }
 }
 
-/// A group of `voters`. Server 1 leads, and has committed an entry in its term.
-pub(super) fn led_by_1(voters: u64) -> Cluster {
-    let mut cluster = Cluster::new(voters);
-    cluster.elect(1);
-    cluster.propose(1, b"first");
-    cluster
-}
-
 #[test]
 fn a_new_server_learns_then_votes_jointly_then_alone() {
     let mut cluster = led_by_1(3);
@@ -106,8 +97,7 @@ fn a_new_server_learns_then_votes_jointly_then_alone() {
 #[test]
 fn a_learner_is_added_by_one_entry_and_has_no_vote() {
     let mut cluster = led_by_1(3);
-    cluster.start_joiner(10, 3);
-    cluster.change(1, &[add(10, MemberRole::Learner)]).expect("a valid change");
+    cluster.add_learner(10);
     cluster.pass(300);
     assert_eq!(cluster.configurations(10), [(vec![1, 2, 3], vec![], vec![1, 2, 3, 10])]);
     cluster.isolate(2);
@@ -121,14 +111,12 @@ fn a_learner_is_added_by_one_entry_and_has_no_vote() {
 
 #[test]
 fn a_joint_change_needs_both_majorities() {
-    let set = |id, role| MemberChange::SetRole { id: ServerId(id), role };
     let mut cluster = led_by_1(3);
     for id in [10, 11, 12] {
-        cluster.start_joiner(id, 3);
-        cluster.change(1, &[add(id, MemberRole::Learner)]).expect("a valid change");
+        cluster.add_learner(id);
         cluster.pass(100);
     }
-    let mut changes: Vec<_> = [10, 11, 12].iter().map(|&id| set(id, MemberRole::Voter)).collect();
+    let mut changes: Vec<_> = [10, 11, 12].iter().map(|&id| set_role(id, MemberRole::Voter)).collect();
     changes.extend([remove(2), remove(3)]);
     let joint = cluster.change_until_joint(1, &changes);
     cluster.isolate(2);
@@ -163,7 +151,7 @@ fn a_removed_leader_hands_over_also_while_entries_are_on_their_way() {
     let mut cluster = led_by_1(3);
     let set_disks = |cluster: &mut Cluster, is_disk_stuck| {
         for id in [2, 3] {
-            cluster.nodes.get_mut(&id).expect("a server").is_disk_stuck = is_disk_stuck;
+            cluster.node(id).is_disk_stuck = is_disk_stuck;
         }
     };
     set_disks(&mut cluster, true);
@@ -174,7 +162,7 @@ fn a_removed_leader_hands_over_also_while_entries_are_on_their_way() {
         cluster.pass(5);
         let now = cluster.now;
         for id in [2, 3] {
-            cluster.nodes.get_mut(&id).expect("a server").complete_write(now);
+            cluster.node(id).complete_write(now);
         }
         cluster.settle();
     }
@@ -206,8 +194,7 @@ fn a_server_campaigns_until_its_removal_is_committed() {
     while cluster.raft(1).configuration().member(ServerId(1)).is_some() {
         cluster.carry_out(1);
         let Some((from, to, message)) = cluster.wire.pop_front() else { break };
-        let now = cluster.now;
-        cluster.raft(to).receive(now, ServerId(from), message);
+        cluster.deliver(from, to, message);
         if to != 1 {
             cluster.carry_out(to);
         }
@@ -234,7 +221,7 @@ fn a_change_waits_until_the_leader_has_committed_in_its_term() {
     cluster.isolate(1);
     let now = cluster.now;
     cluster.raft(1).follow(now, 7, None);
-    cluster.raft(1).campaign(now);
+    cluster.campaign(1);
     cluster.heal();
     cluster.raft(2).leader_heard_at = None;
     cluster.raft(3).leader_heard_at = None;
@@ -242,9 +229,7 @@ fn a_change_waits_until_the_leader_has_committed_in_its_term() {
     while !cluster.raft(1).is_leader() {
         cluster.carry_out(1);
         cluster.carry_out(2);
-        let Some((from, to, message)) = cluster.wire.pop_front() else { break };
-        cluster.raft(to).receive(now, ServerId(from), message);
-        cluster.carry_out(to);
+        cluster.deliver_next();
     }
     cluster.isolate(1);
     cluster.wire.clear();
@@ -273,25 +258,23 @@ fn there_is_one_change_at_a_time() {
 #[test]
 fn a_learner_votes_once_it_has_caught_up_and_answers() {
     let mut cluster = led_by_1(3);
-    cluster.start_joiner(10, 3);
-    cluster.change(1, &[add(10, MemberRole::Learner)]).expect("a valid change");
+    cluster.add_learner(10);
     cluster.pass(300);
     let last = cluster.propose(1, b"server 10 has it");
     assert!(cluster.raft(1).followers().any(|follower| follower == (ServerId(10), last)));
 
     // Server 10 answers heartbeats, but its disk is stuck.
-    cluster.nodes.get_mut(&10).expect("a server").is_disk_stuck = true;
+    cluster.node(10).is_disk_stuck = true;
     cluster.propose(1, b"server 10 lacks it");
     cluster.pass(300);
-    let promote = [MemberChange::SetRole { id: ServerId(10), role: MemberRole::Voter }];
-    cluster.change(1, &promote).expect("a valid change");
+    cluster.change(1, &[set_role(10, MemberRole::Voter)]).expect("a valid change");
     cluster.pass(1_000);
     assert_eq!((cluster.voters(1), cluster.raft(1).configuration().is_joint()), (vec![1, 2, 3], false));
     assert!(cluster.raft(1).followers().any(|follower| follower == (ServerId(10), last)));
 
     // Server 10 has the whole log, but has been silent for an election timeout, or for a little less.
     cluster.isolate(10);
-    cluster.nodes.get_mut(&10).expect("a server").is_disk_stuck = false;
+    cluster.node(10).is_disk_stuck = false;
     let (now, timeout) = (cluster.now, Options::default().election_timeout);
     for (silence, is_joint) in [(timeout, false), (timeout - Duration::from_nanos(1), true)] {
         let raft = cluster.raft(1);
@@ -312,9 +295,8 @@ fn a_change_is_refused_during_another_or_a_transfer() {
     assert_eq!(cluster.begin_change(1, &set(5), 1_000), Ok(()));
     assert_eq!(cluster.begin_change(1, &set(6), 1_000), Err(ChangeRefusal::InProgress), "not committed");
     cluster.settle();
-    let now = cluster.now;
     cluster.isolate(3);
-    cluster.raft(1).transfer(now, Some(ServerId(3)), Duration::from_secs(1)).expect("a voter");
+    cluster.transfer(1, Some(3), Duration::from_secs(1)).expect("a voter");
     assert_eq!(cluster.change(1, &set(6)), Err(ChangeRefusal::InProgress), "a leadership transfer is in progress");
     cluster.pass(1_500);
     assert_eq!(cluster.change(1, &set(6)), Ok(()));
@@ -323,19 +305,17 @@ fn a_change_is_refused_during_another_or_a_transfer() {
 #[test]
 fn impossible_changes_are_refused() {
     let mut cluster = led_by_1(3);
-    let refused = |cluster: &mut Cluster, changes: &[MemberChange]| match cluster.change(1, changes) {
+    let mut refusal = |changes: &[MemberChange]| match cluster.change(1, changes) {
         Err(ChangeRefusal::Invalid(reason)) => reason,
         other => panic!("{changes:?}: {other:?}"),
     };
-    assert!(refused(&mut cluster, &[add(3, MemberRole::Voter)]).contains("member already"));
-    assert!(
-        refused(&mut cluster, &[add(10, MemberRole::Voter), add(10, MemberRole::Learner)]).contains("member already")
-    );
-    assert!(refused(&mut cluster, &[remove(3), add(3, MemberRole::Voter)]).contains("never used again"));
-    assert!(refused(&mut cluster, &[add(30, MemberRole::Voter)]).contains("handshake"));
-    assert!(refused(&mut cluster, &[remove(4)]).contains("not a member"));
-    assert!(refused(&mut cluster, &[remove(1), remove(2), remove(3)]).contains("no voter"));
-    assert!(refused(&mut cluster, &[]).contains("nothing would change"));
+    assert!(refusal(&[add(3, MemberRole::Voter)]).contains("member already"));
+    assert!(refusal(&[add(10, MemberRole::Voter), add(10, MemberRole::Learner)]).contains("member already"));
+    assert!(refusal(&[remove(3), add(3, MemberRole::Voter)]).contains("never used again"));
+    assert!(refusal(&[add(30, MemberRole::Voter)]).contains("handshake"));
+    assert!(refusal(&[remove(4)]).contains("not a member"));
+    assert!(refusal(&[remove(1), remove(2), remove(3)]).contains("no voter"));
+    assert!(refusal(&[]).contains("nothing would change"));
     assert_eq!(cluster.configurations(1), []);
 }
 
@@ -368,8 +348,7 @@ fn settings_under_which_no_session_lives_are_refused() {
 #[test]
 fn an_id_is_never_used_again() {
     let mut cluster = led_by_1(3);
-    cluster.start_joiner(10, 3);
-    cluster.change(1, &[add(10, MemberRole::Learner)]).expect("a valid change");
+    cluster.add_learner(10);
     cluster.pass(100);
     cluster.change(1, &[remove(10)]).expect("a valid change");
     cluster.pass(100);
@@ -435,10 +414,9 @@ fn a_change_can_be_cancelled_until_its_joint_phase() {
 #[test]
 fn a_joint_change_outlives_its_deadline_and_its_leader() {
     let mut cluster = led_by_1(3);
-    cluster.start_joiner(10, 3);
-    cluster.change(1, &[add(10, MemberRole::Learner)]).expect("a valid change");
+    cluster.add_learner(10);
     cluster.pass(300);
-    let joint = cluster.change_until_joint(1, &[MemberChange::SetRole { id: ServerId(10), role: MemberRole::Voter }]);
+    let joint = cluster.change_until_joint(1, &[set_role(10, MemberRole::Voter)]);
     // All servers receive the joint entry, but their acknowledgements are lost.
     cluster.cut.extend([(2, 1), (3, 1), (10, 1)]);
     cluster.pass(20);
@@ -455,13 +433,12 @@ fn a_joint_change_outlives_its_deadline_and_its_leader() {
 #[test]
 fn a_joint_change_is_not_given_up_at_its_deadline() {
     let mut cluster = led_by_1(3);
-    cluster.start_joiner(10, 3);
-    cluster.change(1, &[add(10, MemberRole::Learner)]).expect("a valid change");
+    cluster.add_learner(10);
     cluster.pass(300);
-    cluster.change_until_joint(1, &[MemberChange::SetRole { id: ServerId(10), role: MemberRole::Voter }]);
+    cluster.change_until_joint(1, &[set_role(10, MemberRole::Voter)]);
     // The leader stays, but no other server gets the joint entry onto its disk in time.
     for (is_stuck, milliseconds) in [(true, 61_000), (false, 400)] {
-        [2, 3, 10].iter().for_each(|id| cluster.nodes.get_mut(id).expect("a server").is_disk_stuck = is_stuck);
+        [2, 3, 10].into_iter().for_each(|id| cluster.node(id).is_disk_stuck = is_stuck);
         cluster.pass(milliseconds);
     }
     assert_eq!(cluster.ends(1), [ChangeEnd::Done; 2]);
@@ -507,13 +484,12 @@ fn a_group_shrinks_to_one_member_and_grows_again() {
 #[test]
 fn a_voter_becomes_a_learner_and_a_learner_a_voter() {
     let mut cluster = led_by_1(3);
-    let set = |id, role| MemberChange::SetRole { id: ServerId(id), role };
-    cluster.change(1, &[set(3, MemberRole::Learner)]).expect("a valid change");
+    cluster.change(1, &[set_role(3, MemberRole::Learner)]).expect("a valid change");
     cluster.pass(200);
     assert_eq!(cluster.voters(3), [1, 2]);
     cluster.propose(1, b"all have it");
     assert_eq!(cluster.terms(3), cluster.terms(1));
-    cluster.change(1, &[set(3, MemberRole::Voter), set(2, MemberRole::Learner)]).expect("a valid change");
+    cluster.change(1, &[set_role(3, MemberRole::Voter), set_role(2, MemberRole::Learner)]).expect("a valid change");
     cluster.pass(200);
     assert_eq!(cluster.voters(2), [1, 3]);
     cluster.isolate(2);
@@ -544,8 +520,7 @@ impl Cluster {
 
 #[test]
 fn a_change_that_leaves_no_living_majority_is_refused() {
-    let demote = MemberChange::SetRole { id: ServerId(2), role: MemberRole::Learner };
-    for change in [remove(2), demote] {
+    for change in [remove(2), set_role(2, MemberRole::Learner)] {
         let mut cluster = led_by_1(3);
         cluster.isolate(3);
         cluster.pass(1_000);
@@ -576,8 +551,7 @@ fn a_change_waits_for_a_majority_of_its_new_voters() {
 
 #[test]
 fn a_leader_that_was_demoted_before_its_election_resigns() {
-    let demote = MemberChange::SetRole { id: ServerId(2), role: MemberRole::Learner };
-    for change in [demote, remove(2)] {
+    for change in [set_role(2, MemberRole::Learner), remove(2)] {
         let mut cluster = led_by_1(4);
         cluster.begin_change(1, std::slice::from_ref(&change), 60_000).expect("a valid change");
         // Run until server 1 has appended the target. No other server knows yet that it is committed.
@@ -585,10 +559,7 @@ fn a_leader_that_was_demoted_before_its_election_resigns() {
             |raft: &Raft| raft.configuration().change.is_none() && !raft.configuration().is_voter(ServerId(2));
         cluster.carry_out(1);
         while !is_target(&cluster.nodes[&1].raft) {
-            let (from, to, message) = cluster.wire.pop_front().expect("one exchange of messages is enough");
-            let now = cluster.now;
-            cluster.raft(to).receive(now, ServerId(from), message);
-            cluster.carry_out(to);
+            cluster.deliver_next();
         }
         // All others receive the entry, but their acknowledgements are lost.
         cluster.cut.extend([(2, 1), (3, 1), (4, 1)]);
@@ -598,8 +569,7 @@ fn a_leader_that_was_demoted_before_its_election_resigns() {
         for id in 2..=4 {
             cluster.raft(id).leader_heard_at = None;
         }
-        let now = cluster.now;
-        cluster.raft(2).campaign(now);
+        cluster.campaign(2);
         cluster.settle();
         assert!(cluster.leaders.values().any(|&leader| leader == 2), "servers 3 and 4 voted for it");
         cluster.pass(3_000);

@@ -19,30 +19,28 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Effect, Options, Persist, Raft, Restored, RoleName, WriteId};
+use super::{Effect, Options, Persist, Raft, Refusal, Restored, RoleName, TransferRefusal, WriteId};
 use crate::types::{
-    Configuration, Entry, EntryKind, GroupSettings, HardState, Identity, Index, LogTime, Member, MemberRole, Message,
+    Configuration, Entry, EntryKind, HardState, Identity, Index, LogTime, Member, MemberChange, MemberRole, Message,
     NewEntry, Position, ServerId, SnapshotMeta, Term, Time,
 };
 
 /// A configuration in which these servers vote.
 pub(super) fn configuration(ids: impl IntoIterator<Item = u64>) -> Configuration {
-    let member = |id| Member {
-        id: ServerId(id),
-        role: MemberRole::Voter,
-        priority: 1,
-        identity: Identity([id as u8; 16]),
-        address: String::new(),
-        metadata: Vec::new(),
-        name: None,
-    };
-    Configuration {
-        members: ids.into_iter().map(member).collect(),
-        outgoing_voters: Vec::new(),
-        removed: Vec::new(),
-        change: None,
-        settings: GroupSettings::default(),
-    }
+    let voter = |id| Member::voter(ServerId(id), Identity([id as u8; 16]), String::new());
+    Configuration { members: ids.into_iter().map(voter).collect(), ..Configuration::default() }
+}
+
+pub(super) fn add(id: u64, role: MemberRole) -> MemberChange {
+    MemberChange::Add { id: ServerId(id), role, priority: 1, address: String::new(), metadata: Vec::new() }
+}
+
+pub(super) fn remove(id: u64) -> MemberChange {
+    MemberChange::Remove { id: ServerId(id) }
+}
+
+fn set_role(id: u64, role: MemberRole) -> MemberChange {
+    MemberChange::SetRole { id: ServerId(id), role }
 }
 
 /// Raft does not look into an entry, and these take no revision.
@@ -56,20 +54,19 @@ fn entry(index: Index, term: Term) -> Entry {
     Entry::new(Position { term, index }, LogTime(index), kind, payload)
 }
 
+/// The first index and the term of each run of equal terms.
+fn term_runs(log: &[Entry]) -> Vec<(Index, Term)> {
+    log.chunk_by(|one, next| one.term == next.term).map(|run| (run[0].index, run[0].term)).collect()
+}
+
 /// A server's disk: entry 1, which bootstrapped the group, and entries of these terms after it.
 fn restored(voters: u64, term: Term, terms: &[Term]) -> Restored {
     let tail: Vec<_> = std::iter::once(&0).chain(terms).zip(1..).map(|(&term, index)| entry(index, term)).collect();
-    let mut term_runs: Vec<(Index, Term)> = Vec::new();
-    for entry in &tail {
-        if term_runs.last().is_none_or(|&(_, term)| term < entry.term) {
-            term_runs.push((entry.index, entry.term));
-        }
-    }
     Restored {
         hard_state: HardState { term, vote: None },
         longest_lease: Duration::ZERO,
         base: Position::default(),
-        term_runs,
+        term_runs: term_runs(&tail),
         last: tail.len() as u64,
         last_log_time: LogTime(tail.len() as u64),
         last_revision: 0,
@@ -77,6 +74,11 @@ fn restored(voters: u64, term: Term, terms: &[Term]) -> Restored {
         configurations: vec![(1, configuration(1..=voters))],
         tail,
     }
+}
+
+/// Starts server `id` from its disk. The test itself takes the effects.
+fn start(id: u64, restored: Restored) -> Raft {
+    Raft::new(ServerId(id), Options::default(), restored, 7, Time(0))
 }
 
 /// One server: its Raft instance, its disk, and what its host received.
@@ -95,6 +97,7 @@ struct Node {
 }
 
 /// Servers, the messages between them, and the time.
+#[derive(Default)]
 struct Cluster {
     nodes: BTreeMap<u64, Node>,
     wire: VecDeque<(u64, u64, Message)>,
@@ -110,26 +113,26 @@ impl Cluster {
         Self::with_logs(&(1..=voters).map(|id| (id, 0, &[][..])).collect::<Vec<_>>())
     }
 
+    /// A new group that has just elected server 1.
+    fn elected(voters: u64) -> Self {
+        let mut cluster = Self::new(voters);
+        cluster.elect(1);
+        cluster
+    }
+
     /// Servers with logs to begin with: (id, term, terms of the entries after entry 1).
     fn with_logs(logs: &[(u64, Term, &[Term])]) -> Self {
         let voters = logs.len() as u64;
-        let nodes = logs.iter().map(|&(id, term, terms)| {
-            let restored = restored(voters, term, terms);
-            let (hard_state, log) = (restored.hard_state, restored.tail.clone());
-            let raft = Raft::new(ServerId(id), Options::default(), restored, 100 + id, Time(0));
-            (id, Node::new(raft, hard_state, log))
-        });
-        Self {
-            nodes: nodes.collect(),
-            wire: VecDeque::new(),
-            cut: BTreeSet::new(),
-            now: Time(0),
-            leaders: BTreeMap::new(),
-        }
+        let node = |id, term, terms| Node::new(id, restored(voters, term, terms), 100 + id, Time(0));
+        Self { nodes: logs.iter().map(|&(id, term, terms)| (id, node(id, term, terms))).collect(), ..Self::default() }
+    }
+
+    fn node(&mut self, id: u64) -> &mut Node {
+        self.nodes.get_mut(&id).expect("a server")
     }
 
     fn raft(&mut self, id: u64) -> &mut Raft {
-        &mut self.nodes.get_mut(&id).expect("a server").raft
+        &mut self.node(id).raft
     }
 
     fn terms(&self, id: u64) -> Vec<Term> {
@@ -177,6 +180,19 @@ impl Cluster {
         }
     }
 
+    /// Gives a message to server `to` now. Its effects are not carried out yet.
+    fn deliver(&mut self, from: u64, to: u64, message: Message) {
+        let now = self.now;
+        self.raft(to).receive(now, ServerId(from), message);
+    }
+
+    /// Delivers the first message on the wire, also over a link that is cut, and carries out its effects.
+    fn deliver_next(&mut self) {
+        let (from, to, message) = self.wire.pop_front().expect("a message is on the wire");
+        self.deliver(from, to, message);
+        self.carry_out(to);
+    }
+
     /// Delivers messages until there are none.
     fn settle(&mut self) {
         let ids: Vec<_> = self.nodes.keys().copied().collect();
@@ -185,8 +201,7 @@ impl Cluster {
             if self.cut.contains(&(from, to)) || !self.nodes.contains_key(&to) {
                 continue;
             }
-            let now = self.now;
-            self.raft(to).receive(now, ServerId(from), message);
+            self.deliver(from, to, message);
             self.carry_out(to);
         }
     }
@@ -204,6 +219,11 @@ impl Cluster {
         }
     }
 
+    fn campaign(&mut self, id: u64) {
+        let now = self.now;
+        self.raft(id).campaign(now);
+    }
+
     /// Makes `id` campaign at once, and lets it win: all other servers forget their leader and do not campaign.
     fn elect(&mut self, id: u64) {
         for _ in 0..20 {
@@ -217,7 +237,7 @@ impl Cluster {
                     }
                 }
             }
-            self.raft(id).campaign(now);
+            self.campaign(id);
             self.settle();
             if self.nodes[&id].raft.is_leader() {
                 return;
@@ -226,11 +246,28 @@ impl Cluster {
         panic!("server {id} was not elected");
     }
 
-    fn propose(&mut self, id: u64, command: &'static [u8]) -> Index {
+    /// Proposes a command at server `id`. Nothing is written or sent yet.
+    fn try_propose(&mut self, id: u64, command: &[u8]) -> Result<Index, Refusal> {
         let now = self.now;
-        let indexes = self.raft(id).propose(now, vec![proposal(command)]).expect("it leads");
+        self.raft(id).propose(now, vec![proposal(command)]).map(|indexes| indexes.start)
+    }
+
+    fn propose(&mut self, id: u64, command: &[u8]) -> Index {
+        let index = self.try_propose(id, command).expect("it leads");
         self.settle();
-        indexes.start
+        index
+    }
+
+    /// Asks server `id` for a leadership transfer. Nothing is sent yet.
+    fn transfer(&mut self, id: u64, to: Option<u64>, abort_after: Duration) -> Result<ServerId, TransferRefusal> {
+        let now = self.now;
+        self.raft(id).transfer(now, to.map(ServerId), abort_after)
+    }
+
+    /// Tells server `id` that the process of `peer` died. Returns whether it will campaign within 10 ms.
+    fn report_death(&mut self, id: u64, peer: u64) -> bool {
+        let now = self.now;
+        self.raft(id).leader_died(now, ServerId(peer), Duration::from_millis(10))
     }
 
     fn leader(&self) -> Option<u64> {
@@ -240,9 +277,10 @@ impl Cluster {
 }
 
 impl Node {
-    fn new(raft: Raft, hard_state: HardState, log: Vec<Entry>) -> Self {
+    fn new(id: u64, restored: Restored, seed: u64, now: Time) -> Self {
+        let (hard_state, log) = (restored.hard_state, restored.tail.clone());
         Self {
-            raft,
+            raft: Raft::new(ServerId(id), Options::default(), restored, seed, now),
             disk: VecDeque::new(),
             is_disk_stuck: false,
             hard_state,
@@ -251,6 +289,32 @@ impl Node {
             reads: Vec::new(),
             other: Vec::new(),
         }
+    }
+
+    /// Server 1 of three, alone. Its log has entries of these terms after entry 1.
+    fn with_log(term: Term, terms: &[Term]) -> Self {
+        Self::new(1, restored(3, term, terms), 101, Time(0))
+    }
+
+    /// Gives the disk its records, and returns the other effects.
+    fn take_effects(&mut self) -> Vec<Effect> {
+        let mut others = Vec::new();
+        for effect in self.raft.take_effects() {
+            match effect {
+                Effect::Persist { write_id, record } => self.disk.push_back((write_id, record)),
+                other => others.push(other),
+            }
+        }
+        others
+    }
+
+    /// Makes all records durable, and returns the other effects.
+    fn run_disk(&mut self) -> Vec<Effect> {
+        let mut effects = self.take_effects();
+        while self.complete_write(Time(0)) {
+            effects.extend(self.take_effects());
+        }
+        effects
     }
 
     /// Makes the oldest record durable.
@@ -267,12 +331,19 @@ impl Node {
     }
 }
 
+/// A group of `voters`. Server 1 leads, and has committed a command in its term.
+fn led_by_1(voters: u64) -> Cluster {
+    let mut cluster = Cluster::elected(voters);
+    cluster.propose(1, b"first");
+    cluster
+}
+
 /// A server of a group of three whose entry 2 removes server 3. Entries through `commit` are committed.
 fn where_entry_2_removes_3(id: u64, commit: Index) -> Raft {
     let mut restored = restored(3, 1, &[1]);
     restored.commit = commit;
     restored.configurations.push((2, configuration(1..=3).with_members(configuration(1..=2).members)));
-    Raft::new(ServerId(id), Options::default(), restored, 7, Time(0))
+    start(id, restored)
 }
 
 /// The messages that a server sends now, each with its receiver.

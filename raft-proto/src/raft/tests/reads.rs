@@ -4,8 +4,7 @@ use super::*;
 
 #[test]
 fn a_read_covers_what_was_committed_before_it() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     let index = cluster.propose(1, b"x");
     cluster.raft(1).read(7).expect("it leads");
     cluster.settle();
@@ -14,8 +13,7 @@ fn a_read_covers_what_was_committed_before_it() {
 
 #[test]
 fn a_leader_that_was_replaced_answers_no_read() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     cluster.isolate(1);
     cluster.raft(1).read(7).expect("it still believes that it leads");
     cluster.settle();
@@ -26,24 +24,18 @@ fn a_leader_that_was_replaced_answers_no_read() {
 
 #[test]
 fn a_round_that_began_before_the_read_proves_nothing() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     let now = cluster.now;
     // A round is on the wire when the read arrives. Its answers arrive after the read.
     let (leader, replica) = cluster.raft(1).leading().expect("it leads");
     leader.send_heartbeats(replica, now);
     cluster.carry_out(1);
-    let early: Vec<_> = cluster.wire.drain(..).collect();
+    let early = std::mem::take(&mut cluster.wire);
     cluster.raft(1).read(7).expect("it leads");
     cluster.carry_out(1);
-    cluster.wire.clear();
-    for (from, to, message) in early {
-        cluster.raft(to).receive(now, ServerId(from), message);
-        cluster.carry_out(to);
-    }
-    while let Some((from, to, message)) = cluster.wire.pop_front() {
-        cluster.raft(to).receive(now, ServerId(from), message);
-        cluster.carry_out(to);
+    cluster.wire = early;
+    while !cluster.wire.is_empty() {
+        cluster.deliver_next();
     }
     assert!(cluster.nodes[&1].reads.is_empty());
     cluster.pass(100);
@@ -57,13 +49,10 @@ fn a_read_waits_for_the_first_commit_of_the_term() {
     let committed = cluster.raft(1).commit_index();
     // The no-op of a new leader is on no disk yet, so the leader does not know what is committed.
     let mut fresh = Cluster::with_logs(&[(1, 2, &[1, 2]), (2, 2, &[1, 2]), (3, 2, &[1, 2])]);
-    let now = fresh.now;
-    fresh.raft(1).campaign(now);
+    fresh.campaign(1);
     fresh.carry_out(1);
     while !fresh.raft(1).is_leader() {
-        let (from, to, message) = fresh.wire.pop_front().expect("an election in progress");
-        fresh.raft(to).receive(now, ServerId(from), message);
-        fresh.carry_out(to);
+        fresh.deliver_next();
     }
     fresh.raft(1).read(7).expect("it leads");
     fresh.carry_out(1);
@@ -75,12 +64,10 @@ fn a_read_waits_for_the_first_commit_of_the_term() {
 
 #[test]
 fn a_waiting_peer_is_sent_the_commit_index_at_once() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     let index = cluster.propose(1, b"x");
     assert!(cluster.raft(2).commit_index() < index, "the next heartbeat would tell it");
-    let now = cluster.now;
-    let index = cluster.raft(1).propose(now, vec![proposal(b"y")]).expect("it leads").start;
+    let index = cluster.try_propose(1, b"y").expect("it leads");
     cluster.raft(1).peer_awaits_commit(ServerId(2), index);
     cluster.settle();
     assert_eq!(cluster.raft(2).commit_index(), index);
@@ -91,9 +78,8 @@ fn a_waiting_peer_is_sent_the_commit_index_at_once() {
 
 #[test]
 fn a_follower_refuses_a_linearizable_read() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
-    assert_eq!(cluster.raft(2).read(7), Err(crate::raft::Refusal::NotLeader));
+    let mut cluster = Cluster::elected(3);
+    assert_eq!(cluster.raft(2).read(7), Err(Refusal::NotLeader));
 }
 
 #[test]
@@ -107,18 +93,16 @@ fn a_single_server_reads_at_once() {
 
 #[test]
 fn a_request_of_an_earlier_term_confirms_nothing_in_the_next() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     let old = cluster.raft(1).hard_state().term;
     cluster.elect(1);
     // A heartbeat and a request of the earlier term arrive late. Their numbers are higher than any of the new term.
-    let now = cluster.now;
     let previous = Position { term: 0, index: 1 };
     for message in [
         Message::Heartbeat { term: old, round: 1_000, commit: 1, log_time: LogTime(0) },
         Message::Append { term: old, number: 1_000, previous, commit: 1, entries: Vec::new() },
     ] {
-        cluster.raft(2).receive(now, ServerId(1), message);
+        cluster.deliver(1, 2, message);
     }
     cluster.settle();
     cluster.isolate(1);

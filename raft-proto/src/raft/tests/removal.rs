@@ -1,21 +1,25 @@
 //! What a server learns of its own removal. One wrong report must not end it.
 
-use super::membership::{led_by_1, remove};
 use super::*;
 use crate::raft::Role;
-use crate::types::MemberChange;
 
 /// Whether it waits for pre-votes, also if its role does not show that.
 fn is_asking(raft: &Raft) -> bool {
     matches!(raft.role, Role::PreCandidate { .. })
 }
 
-#[test]
-fn a_removed_server_learns_of_it_and_stops_campaigning() {
+/// A group of three that has removed server 3. That server is still isolated.
+fn where_3_missed_its_removal() -> Cluster {
     let mut cluster = led_by_1(3);
     cluster.isolate(3);
     cluster.change(1, &[remove(3)]).expect("a valid change");
     cluster.pass(2_000);
+    cluster
+}
+
+#[test]
+fn a_removed_server_learns_of_it_and_stops_campaigning() {
+    let mut cluster = where_3_missed_its_removal();
     let term = cluster.raft(1).hard_state().term;
     cluster.heal();
     cluster.pass(2_000);
@@ -28,8 +32,7 @@ fn a_removed_server_learns_of_it_and_stops_campaigning() {
 #[test]
 fn a_heartbeat_refutes_a_report_of_removal() {
     let mut cluster = led_by_1(3);
-    let now = cluster.now;
-    cluster.raft(3).receive(now, ServerId(2), Message::Removed { index: 99 });
+    cluster.deliver(2, 3, Message::Removed { index: 99 });
     assert!(cluster.raft(3).removal.exist());
     // The group writes nothing.
     cluster.pass(200);
@@ -51,21 +54,19 @@ fn only_a_committed_removal_is_reported() {
 #[test]
 fn a_wrong_removal_report_ends_when_a_leader_appends() {
     let mut cluster = led_by_1(3);
-    let now = cluster.now;
-    cluster.raft(3).receive(now, ServerId(2), Message::Removed { index: 99 });
+    cluster.deliver(2, 3, Message::Removed { index: 99 });
     assert!(cluster.raft(3).removal.exist());
     cluster.propose(1, b"still a member");
     assert!(!cluster.raft(3).removal.exist());
-    cluster.raft(3).receive(now, ServerId(2), Message::Removed { index: 1 });
+    cluster.deliver(2, 3, Message::Removed { index: 1 });
     assert!(!cluster.raft(3).removal.exist(), "it knows a later configuration that names it");
 }
 
 #[test]
 fn one_wrong_removal_report_stops_no_election() {
     let mut cluster = led_by_1(5);
-    let now = cluster.now;
     for id in 2..=4 {
-        cluster.raft(id).receive(now, ServerId(5), Message::Removed { index: 99 });
+        cluster.deliver(5, id, Message::Removed { index: 99 });
     }
     cluster.isolate(1);
     cluster.isolate(5);
@@ -82,9 +83,8 @@ fn one_wrong_removal_report_stops_no_election() {
 fn wrong_removal_reports_do_not_last() {
     let mut cluster = led_by_1(3);
     cluster.isolate(2);
-    let now = cluster.now;
     for from in [1, 3] {
-        cluster.raft(2).receive(now, ServerId(from), Message::Removed { index: 99 });
+        cluster.deliver(from, 2, Message::Removed { index: 99 });
     }
     cluster.pass(1_500);
     assert!(!is_asking(cluster.raft(2)), "no quorum would vote for it");
@@ -95,10 +95,7 @@ fn wrong_removal_reports_do_not_last() {
 /// Its host would otherwise see an election every few seconds, for as long as the server runs.
 #[test]
 fn a_removed_server_asks_rarely_and_stays_a_follower() {
-    let mut cluster = led_by_1(3);
-    cluster.isolate(3);
-    cluster.change(1, &[remove(3)]).expect("a valid change");
-    cluster.pass(2_000);
+    let mut cluster = where_3_missed_its_removal();
     cluster.heal();
     cluster.pass(2_000);
     assert!(cluster.raft(3).removed().is_some());
@@ -121,12 +118,11 @@ fn a_removed_server_asks_rarely_and_stays_a_follower() {
 fn a_pre_candidate_that_was_removed_stops_campaigning() {
     let mut cluster = led_by_1(3);
     cluster.isolate(3);
-    let now = cluster.now;
-    cluster.raft(3).campaign(now);
+    cluster.campaign(3);
     assert_eq!(cluster.raft(3).role(), RoleName::PreCandidate);
-    cluster.raft(3).receive(now, ServerId(2), Message::Removed { index: 99 });
+    cluster.deliver(2, 3, Message::Removed { index: 99 });
     assert!(is_asking(cluster.raft(3)), "servers 1 and 3 would be a quorum");
-    cluster.raft(3).receive(now, ServerId(1), Message::Removed { index: 99 });
+    cluster.deliver(1, 3, Message::Removed { index: 99 });
     assert_eq!((is_asking(cluster.raft(3)), cluster.raft(3).removed()), (false, Some(99)));
 }
 
@@ -135,8 +131,7 @@ fn a_pre_candidate_that_was_removed_stops_campaigning() {
 fn one_wrong_report_removes_no_server() {
     let mut cluster = led_by_1(3);
     let report = |cluster: &mut Cluster| {
-        let now = cluster.now;
-        cluster.raft(3).receive(now, ServerId(2), Message::Removed { index: 99 });
+        cluster.deliver(2, 3, Message::Removed { index: 99 });
         assert_eq!(cluster.raft(3).removed(), None);
     };
     report(&mut cluster);
@@ -161,10 +156,7 @@ fn a_removal_that_this_log_holds_needs_one_report() {
 /// Only one of the voters that the removed server knows is still a member.
 #[test]
 fn a_removal_that_is_reported_again_and_again_is_certain() {
-    let mut cluster = led_by_1(3);
-    cluster.isolate(3);
-    cluster.change(1, &[remove(3)]).expect("a valid change");
-    cluster.pass(2_000);
+    let mut cluster = where_3_missed_its_removal();
     cluster.heal();
     cluster.isolate(2);
     cluster.pass(20_000);
@@ -175,10 +167,9 @@ fn a_removal_that_is_reported_again_and_again_is_certain() {
 #[test]
 fn a_learner_that_misses_its_removal_is_told_once() {
     let mut cluster = led_by_1(3);
-    cluster.change(1, &[MemberChange::SetRole { id: ServerId(3), role: MemberRole::Learner }]).expect("a valid change");
+    cluster.change(1, &[set_role(3, MemberRole::Learner)]).expect("a valid change");
     cluster.pass(1_000);
-    let now = cluster.now;
-    cluster.raft(3).receive(now, ServerId(1), Message::Removed { index: 99 });
+    cluster.deliver(1, 3, Message::Removed { index: 99 });
     assert_eq!(cluster.raft(3).removed(), None, "the leader may go on");
     cluster.isolate(3);
     cluster.pass(2_000);
@@ -190,8 +181,7 @@ fn an_unknown_peer_removes_no_server() {
     let mut cluster = led_by_1(3);
     cluster.isolate(3);
     for _ in 0..2_000 {
-        let now = cluster.now;
-        cluster.raft(3).receive(now, ServerId(77), Message::Removed { index: 99 });
+        cluster.deliver(77, 3, Message::Removed { index: 99 });
         cluster.pass(5);
     }
     assert_eq!(cluster.raft(3).removed(), None);

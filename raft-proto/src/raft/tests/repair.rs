@@ -41,8 +41,7 @@ fn a_damaged_entry_is_neither_acknowledged_nor_denied() {
 
 #[test]
 fn damage_to_an_acknowledged_entry_is_no_lost_data() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     let index = cluster.propose(1, b"x");
     cluster.damage(2, &[index]);
     let now = cluster.now;
@@ -64,20 +63,18 @@ fn a_conflict_removes_a_damaged_entry() {
 
 #[test]
 fn a_leader_with_damage_makes_way() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     let applied = cluster.propose(1, b"x");
     cluster.damage(1, &[applied]);
     cluster.pass(150);
     assert!(cluster.leader().is_some_and(|leader| leader != 1));
 
     // The only voter goes on, unless it still needs the entry.
-    let mut cluster = Cluster::new(1);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(1);
     cluster.damage(1, &[2]);
     let next = cluster.propose(1, b"x");
     assert_eq!(cluster.raft(1).delivered_index(), next);
-    cluster.raft(1).propose(Time(0), vec![proposal(b"y")]).expect("it leads");
+    cluster.try_propose(1, b"y").expect("it leads");
     cluster.damage(1, &[next + 1]);
     cluster.pass(1_000);
     assert_eq!((cluster.leader(), cluster.raft(1).commit_index()), (None, next));
@@ -86,7 +83,7 @@ fn a_leader_with_damage_makes_way() {
 #[test]
 fn a_snapshot_for_a_repair_keeps_the_entries_behind_it() {
     let restored = Restored { commit: 5, ..restored(3, 1, &[1, 1, 1, 1, 1]) };
-    let mut raft = Raft::new(ServerId(1), Options::default(), restored, 7, Time(0));
+    let mut raft = start(1, restored);
     let offer =
         |raft: &mut Raft, index| raft.snapshot_offered(Time(0), ServerId(2), 1, FOR_REPAIR, meta(index, 1).position);
     assert_eq!(offer(&mut raft, 6), Stale, "nothing is damaged");

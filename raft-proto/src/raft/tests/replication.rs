@@ -14,28 +14,20 @@ fn append(term: Term, number: u64, previous: (Index, Term), entries: &[(Index, T
     }
 }
 
+/// The answers that a follower sends now. Its records go to its disk.
 fn answers(node: &mut Node) -> Vec<AppendOutcome> {
-    let mut outcomes = Vec::new();
-    for effect in node.raft.take_effects() {
-        match effect {
-            Effect::Send { message: Message::AppendReply { outcome, .. }, .. } => outcomes.push(outcome),
-            Effect::Persist { write_id, record } => node.disk.push_back((write_id, record)),
-            _ => {}
-        }
-    }
-    outcomes
-}
-
-fn follower(term: Term, terms: &[Term]) -> Node {
-    let mut cluster = Cluster::with_logs(&[(1, term, terms), (2, term, &[]), (3, term, &[])]);
-    cluster.nodes.remove(&1).expect("a server")
+    let outcome = |effect| match effect {
+        Effect::Send { message: Message::AppendReply { outcome, .. }, .. } => Some(outcome),
+        _ => None,
+    };
+    node.take_effects().into_iter().filter_map(outcome).collect()
 }
 
 const LEADER: ServerId = ServerId(2);
 
 #[test]
 fn an_acknowledgement_leaves_only_when_its_entries_are_durable() {
-    let mut node = follower(1, &[]);
+    let mut node = Node::with_log(1, &[]);
     node.raft.receive(Time(0), LEADER, append(1, 1, (1, 0), &[(2, 1), (3, 1)], 0));
     assert!(answers(&mut node).is_empty(), "the entries are not on disk yet");
     assert!(node.complete_write(Time(0)));
@@ -44,16 +36,15 @@ fn an_acknowledgement_leaves_only_when_its_entries_are_durable() {
 
 #[test]
 fn a_conflict_truncates() {
-    let mut node = follower(3, &[1, 1, 2]);
+    let mut node = Node::with_log(3, &[1, 1, 2]);
     node.raft.receive(Time(0), LEADER, append(3, 1, (2, 1), &[(3, 3)], 0));
-    answers(&mut node);
-    while node.complete_write(Time(0)) {}
+    node.run_disk();
     assert_eq!(node.log.iter().map(|entry| entry.term).collect::<Vec<_>>(), [0, 1, 3]);
 }
 
 #[test]
 fn a_late_request_truncates_nothing() {
-    let mut node = follower(1, &[1, 1, 1]);
+    let mut node = Node::with_log(1, &[1, 1, 1]);
     node.raft.receive(Time(0), LEADER, append(1, 1, (1, 0), &[(2, 1)], 0));
     assert_eq!(
         answers(&mut node),
@@ -65,7 +56,7 @@ fn a_late_request_truncates_nothing() {
 
 #[test]
 fn a_follower_without_capacity_takes_no_entries() {
-    let mut node = follower(2, &[1, 1, 1]);
+    let mut node = Node::with_log(2, &[1, 1, 1]);
     node.raft.note_capacity(false);
     node.raft.receive(Time(0), LEADER, append(2, 1, (4, 1), &[(5, 2), (6, 2)], 5));
     assert!(answers(&mut node).is_empty(), "the leader tries again later");
@@ -81,7 +72,7 @@ fn a_follower_without_capacity_takes_no_entries() {
 
 #[test]
 fn a_follower_without_capacity_still_truncates() {
-    let mut node = follower(3, &[1, 1, 2, 2]);
+    let mut node = Node::with_log(3, &[1, 1, 2, 2]);
     node.raft.note_capacity(false);
     node.raft.receive(Time(0), LEADER, append(3, 1, (2, 1), &[(3, 1), (4, 3)], 0));
     assert_eq!(answers(&mut node), vec![AppendOutcome::Matched { through: 3 }]);
@@ -90,14 +81,14 @@ fn a_follower_without_capacity_still_truncates() {
 
 #[test]
 fn a_follower_commits_only_what_matches_the_leader() {
-    let mut node = follower(2, &[1, 1, 1]);
+    let mut node = Node::with_log(2, &[1, 1, 1]);
     node.raft.receive(Time(0), LEADER, append(2, 1, (2, 1), &[], 4));
     assert_eq!(node.raft.commit_index(), 2, "entries 3 and 4 may differ from the leader's");
 }
 
 #[test]
 fn committed_entries_wait_for_the_own_disk() {
-    let mut node = follower(1, &[]);
+    let mut node = Node::with_log(1, &[]);
     node.raft.receive(Time(0), LEADER, append(1, 1, (1, 0), &[(2, 1), (3, 1)], 3));
     assert_eq!(node.raft.commit_index(), 3);
     assert_eq!(node.raft.deliverable(usize::MAX).expect("cached").len(), 1, "entry 1 only");
@@ -108,7 +99,7 @@ fn committed_entries_wait_for_the_own_disk() {
 
 #[test]
 fn the_late_completion_of_a_truncated_copy_counts_for_nothing() {
-    let mut node = follower(1, &[]);
+    let mut node = Node::with_log(1, &[]);
     node.raft.receive(Time(0), LEADER, append(1, 1, (1, 0), &[(2, 1), (3, 1)], 0));
     // Before the disk completes anything, another leader truncates them, and a third one appends the same entries
     // again.
@@ -125,22 +116,20 @@ fn the_late_completion_of_a_truncated_copy_counts_for_nothing() {
 
 #[test]
 fn a_leader_counts_itself_only_up_to_its_own_disk() {
-    let mut cluster = Cluster::new(2);
-    cluster.elect(1);
-    cluster.nodes.get_mut(&1).expect("a server").is_disk_stuck = true;
+    let mut cluster = Cluster::elected(2);
+    cluster.node(1).is_disk_stuck = true;
     let index = cluster.propose(1, b"x");
     assert!(cluster.raft(1).commit_index() < index, "server 2 has it, but this disk does not");
-    cluster.nodes.get_mut(&1).expect("a server").is_disk_stuck = false;
+    cluster.node(1).is_disk_stuck = false;
     cluster.settle();
     assert_eq!(cluster.raft(1).commit_index(), index);
 }
 
 #[test]
 fn a_commit_without_the_leaders_disk_is_not_applied_there() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     let before = cluster.nodes[&1].applied.len();
-    cluster.nodes.get_mut(&1).expect("a server").is_disk_stuck = true;
+    cluster.node(1).is_disk_stuck = true;
     let index = cluster.propose(1, b"x");
     assert_eq!(cluster.raft(1).commit_index(), index, "two of three have it durably");
     assert_eq!(cluster.nodes[&1].applied.len(), before, "the leader applies only what its own disk has");
@@ -148,8 +137,7 @@ fn a_commit_without_the_leaders_disk_is_not_applied_there() {
 
 #[test]
 fn lost_messages_are_sent_again() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     cluster.isolate(3);
     for _ in 0..10 {
         cluster.propose(1, b"server 3 is away");
@@ -168,42 +156,27 @@ fn logs_meet_after_one_round_trip_per_term() {
     cluster.elect(1);
     cluster.pass(100);
     assert_eq!(cluster.nodes[&2].log, cluster.nodes[&1].log);
-    let Message::Append { number, .. } = ({
-        cluster.propose(1, b"x");
-        cluster.isolate(2);
-        let now = cluster.now;
-        cluster.raft(1).propose(now, vec![proposal(b"y")]).expect("it leads");
-        cluster.raft(1).flush(now);
-        let effects = cluster.raft(1).take_effects();
-        effects
-            .into_iter()
-            .find_map(|effect| match effect {
-                Effect::Send { message: message @ Message::Append { .. }, .. } => Some(message),
-                _ => None,
-            })
-            .expect("a request")
-    }) else {
-        panic!("not a request")
-    };
+    cluster.propose(1, b"x");
+    cluster.isolate(2);
+    cluster.try_propose(1, b"y").expect("it leads");
+    let now = cluster.now;
+    cluster.raft(1).flush(now);
+    let (number, _) = requests_to_2(cluster.raft(1))[0];
     assert!(number < 20, "{number} requests for a thousand entries that differed");
 }
 
 #[test]
 fn a_peer_that_lost_acknowledged_entries_is_excluded() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     cluster.propose(1, b"x");
-    let (now, term) = (cluster.now, cluster.raft(1).hard_state().term);
+    let term = cluster.raft(1).hard_state().term;
     let last = cluster.raft(1).last();
     cluster.isolate(3);
     cluster.propose(1, b"y");
-    let number = {
-        let (leader, _) = cluster.raft(1).leading().expect("it leads");
-        leader.last_request
-    };
+    let (number, _) = cluster.raft(1).last_sent().expect("it leads");
     let hint = Position { term: 0, index: 1 };
     let denial = AppendOutcome::Conflict { previous: last.index, hint, last: 1 };
-    cluster.raft(1).receive(now, ServerId(3), Message::AppendReply { term, number, outcome: denial });
+    cluster.deliver(3, 1, Message::AppendReply { term, number, outcome: denial });
     cluster.settle();
     let lost = |effect: &Effect| matches!(effect, Effect::LostData { peer: ServerId(3), .. });
     assert!(cluster.nodes[&1].other.iter().any(lost), "{:?}", cluster.nodes[&1].other);
@@ -223,48 +196,43 @@ fn a_peer_that_lost_acknowledged_entries_is_excluded() {
 
 #[test]
 fn uncommitted_entries_keep_their_budget() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     cluster.isolate(1);
-    let now = cluster.now;
-    let large = proposal(&vec![0; 30 << 20]);
-    assert!(cluster.raft(1).propose(now, vec![large.clone()]).is_ok());
-    assert!(cluster.raft(1).propose(now, vec![large.clone()]).is_ok());
-    assert_eq!(cluster.raft(1).propose(now, vec![large.clone()]), Err(crate::raft::Refusal::Overloaded));
-    assert!(cluster.raft(1).propose(now, vec![proposal(b"x")]).is_ok(), "a proposal that fits is taken");
+    let large = vec![0; 30 << 20];
+    assert!(cluster.try_propose(1, &large).is_ok());
+    assert!(cluster.try_propose(1, &large).is_ok());
+    assert_eq!(cluster.try_propose(1, &large), Err(Refusal::Overloaded));
+    assert!(cluster.try_propose(1, b"x").is_ok(), "a proposal that fits is taken");
 }
 
 #[test]
 fn committed_durable_entries_leave_the_budget_once() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
-    cluster.nodes.get_mut(&1).expect("a server").is_disk_stuck = true;
+    let mut cluster = Cluster::elected(3);
+    cluster.node(1).is_disk_stuck = true;
     cluster.propose(1, b"a");
     let last = cluster.propose(1, b"bb");
     assert_eq!(cluster.raft(1).commit_index(), last, "the others have both");
     let now = cluster.now;
     for bytes in [Entry::OVERHEAD_BYTES * 2 + 3, Entry::OVERHEAD_BYTES + 2, 0] {
         assert_eq!(cluster.raft(1).uncommitted_bytes(), bytes);
-        cluster.nodes.get_mut(&1).expect("a server").complete_write(now);
+        cluster.node(1).complete_write(now);
     }
 }
 
 #[test]
 fn a_leader_with_a_slow_disk_keeps_to_its_budget() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     cluster.raft(1).replica.options.uncommitted_bytes = 1_000;
-    cluster.nodes.get_mut(&1).expect("a server").is_disk_stuck = true;
-    let now = cluster.now;
+    cluster.node(1).is_disk_stuck = true;
     let mut taken = 0;
-    while cluster.raft(1).propose(now, vec![proposal(&[7; 100])]).is_ok() {
+    while cluster.try_propose(1, &[7; 100]).is_ok() {
         cluster.settle();
         taken += 1;
         assert!(taken < 100, "committed entries still use the budget, because the own disk lacks them");
     }
     assert!(cluster.raft(1).commit_index() > 5);
     assert!(cluster.raft(1).uncommitted_bytes() <= 1_000);
-    cluster.nodes.get_mut(&1).expect("a server").is_disk_stuck = false;
+    cluster.node(1).is_disk_stuck = false;
     cluster.settle();
     cluster.propose(1, b"there is room again");
 }
@@ -279,7 +247,7 @@ fn a_stale_conflict_changes_nothing() {
     let (term, now) = (cluster.raft(1).hard_state().term, cluster.now);
     let hint = Position { term: 0, index: 1 };
     let outcome = AppendOutcome::Conflict { previous: index, hint, last: 1 };
-    cluster.raft(1).receive(now, ServerId(2), Message::AppendReply { term, number: 1, outcome });
+    cluster.deliver(2, 1, Message::AppendReply { term, number: 1, outcome });
     cluster.raft(1).flush(now);
     let effects = cluster.raft(1).take_effects();
     assert!(effects.is_empty(), "requests in flight are not sent again: {effects:?}");
@@ -289,15 +257,15 @@ fn a_stale_conflict_changes_nothing() {
 fn a_lone_voter_commits_only_durable_entries() {
     let mut cluster = Cluster::new(1);
     cluster.pass(1000);
-    cluster.nodes.get_mut(&1).expect("a server").is_disk_stuck = true;
+    cluster.node(1).is_disk_stuck = true;
     let first = cluster.propose(1, b"x");
     let second = cluster.propose(1, b"y");
     let now = cluster.now;
-    assert!(cluster.nodes.get_mut(&1).expect("a server").complete_write(now));
+    assert!(cluster.node(1).complete_write(now));
     cluster.carry_out(1);
     assert_eq!(cluster.raft(1).commit_index(), first, "the second is not on the disk yet");
     assert_eq!(cluster.nodes[&1].applied.last().map(|entry| entry.index), Some(first));
-    cluster.nodes.get_mut(&1).expect("a server").is_disk_stuck = false;
+    cluster.node(1).is_disk_stuck = false;
     cluster.settle();
     assert_eq!(cluster.raft(1).commit_index(), second);
 }
@@ -311,16 +279,13 @@ fn a_restarted_peer_gets_no_commit_index_before_it_answers() {
         cluster.propose(1, b"more");
     }
     cluster.pass(150);
-    let copy = restored(3, 1, &[1, 1]);
-    let (hard_state, log) = (copy.hard_state, copy.tail.clone());
-    let raft = Raft::new(ServerId(3), Options::default(), copy, 9, cluster.now);
-    cluster.nodes.insert(3, Node::new(raft, hard_state, log));
+    cluster.nodes.insert(3, Node::new(3, restored(3, 1, &[1, 1]), 9, cluster.now));
     let now = cluster.now;
     cluster.raft(1).peer_reconnected(now, ServerId(3));
     // An answer that server 3 sent before its restart arrives only now.
     let (term, through) = (cluster.raft(1).hard_state().term, cluster.raft(1).last().index);
     let answer = Message::AppendReply { term, number: 1, outcome: AppendOutcome::Matched { through } };
-    cluster.raft(1).receive(now, ServerId(3), answer);
+    cluster.deliver(3, 1, answer);
     cluster.pass(500);
     let applied = |id: u64| cluster.nodes[&id].applied.iter().map(Entry::position).collect::<Vec<_>>();
     assert!(applied(1).starts_with(&applied(3)), "server 3 applied {:?}, and server 1 {:?}", applied(3), applied(1));
@@ -328,8 +293,7 @@ fn a_restarted_peer_gets_no_commit_index_before_it_answers() {
 
 #[test]
 fn entries_wait_in_the_log_for_capacity() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     cluster.pass(100);
     let now = cluster.now;
     let entries_to_2 = |raft: &mut Raft| {
@@ -338,25 +302,19 @@ fn entries_wait_in_the_log_for_capacity() {
     };
     let raft = cluster.raft(1);
     raft.propose(now, vec![proposal(&[0; 1_000]); 3]).expect("it leads");
-    raft.set_capacity(ServerId(2), Capacity { bytes: 1_000, is_idle: false });
-    raft.flush(now);
-    assert_eq!((entries_to_2(raft), raft.waits_for_capacity(ServerId(2))), (0, true));
-    raft.set_capacity(ServerId(2), Capacity { bytes: 2_500, is_idle: false });
-    raft.flush(now);
-    assert_eq!((entries_to_2(raft), raft.waits_for_capacity(ServerId(2))), (2, true), "as many as fit");
-    raft.set_capacity(ServerId(2), Capacity { bytes: 10, is_idle: true });
-    raft.flush(now);
-    assert_eq!(
-        (entries_to_2(raft), raft.waits_for_capacity(ServerId(2))),
-        (1, false),
-        "any entry fits an idle connection"
-    );
+    let mut flush_with = |bytes, is_idle| {
+        raft.set_capacity(ServerId(2), Capacity { bytes, is_idle });
+        raft.flush(now);
+        (entries_to_2(raft), raft.waits_for_capacity(ServerId(2)))
+    };
+    assert_eq!(flush_with(1_000, false), (0, true));
+    assert_eq!(flush_with(2_500, false), (2, true), "as many as fit");
+    assert_eq!(flush_with(10, true), (1, false), "any entry fits an idle connection");
 }
 
 #[test]
 fn an_entry_that_found_no_capacity_is_not_read_again_before_it_fits() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     cluster.pass(100);
     cluster.isolate(2);
     cluster.propose(1, &[0; 1_000]);
@@ -380,8 +338,7 @@ fn an_entry_that_found_no_capacity_is_not_read_again_before_it_fits() {
 
 #[test]
 fn entries_from_the_disk_keep_to_frames_and_the_window() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     cluster.pass(100);
     let (now, last) = (cluster.now, cluster.raft(1).last().index);
     // Twice as much as the window of server 2 takes. It leaves the memory before it can be sent.
@@ -400,8 +357,7 @@ fn entries_from_the_disk_keep_to_frames_and_the_window() {
 
 #[test]
 fn a_slow_window_is_not_sent_again() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     cluster.pass(100);
     let (now, term) = (cluster.now, cluster.raft(1).hard_state().term);
     let raft = cluster.raft(1);
@@ -415,11 +371,8 @@ fn a_slow_window_is_not_sent_again() {
     // The follower acknowledges one every 200 ms. A request counts as lost after 300 ms.
     for ((number, through), at) in requests.into_iter().zip(1..) {
         let now = now + Duration::from_millis(200) * at;
-        raft.receive(
-            now,
-            ServerId(2),
-            Message::AppendReply { term, number, outcome: AppendOutcome::Matched { through } },
-        );
+        let outcome = AppendOutcome::Matched { through };
+        raft.receive(now, ServerId(2), Message::AppendReply { term, number, outcome });
         let (leader, replica) = raft.leading().expect("it leads");
         leader.retry_silent_peers(replica, now);
         raft.flush(now);

@@ -16,35 +16,15 @@ pub(super) fn meta(index: Index, term: Term) -> SnapshotMeta {
     }
 }
 
-fn node(term: Term, terms: &[Term]) -> Node {
-    let mut cluster = Cluster::with_logs(&[(1, term, terms), (2, term, &[]), (3, term, &[])]);
-    cluster.nodes.remove(&1).expect("a server")
-}
-
-fn run_disk(node: &mut Node) -> Vec<Effect> {
-    let mut seen = Vec::new();
-    loop {
-        for effect in node.raft.take_effects() {
-            match effect {
-                Effect::Persist { write_id, record } => node.disk.push_back((write_id, record)),
-                other => seen.push(other),
-            }
-        }
-        if !node.complete_write(Time(0)) {
-            return seen;
-        }
-    }
-}
-
 #[test]
 fn a_snapshot_replaces_a_log_that_does_not_reach_it() {
-    let mut node = node(3, &[1, 2, 2]);
+    let mut node = Node::with_log(3, &[1, 2, 2]);
     let position = Position { term: 3, index: 50 };
     assert_eq!(node.raft.snapshot_offered(Time(0), ServerId(2), 3, 4, position), Offer::Wanted);
     assert!(node.raft.install_snapshot(Time(0), ServerId(2), 3, 4, meta(50, 3)));
     assert_eq!((node.raft.last(), node.raft.commit_index()), (position, 50));
     assert!(node.raft.deliverable(usize::MAX).is_ok_and(|entries| entries.is_empty()));
-    let effects = run_disk(&mut node);
+    let effects = node.run_disk();
     assert!(
         effects.contains(&Effect::Restore(meta(50, 3))),
         "the state machine is restored once the record is durable: {effects:?}"
@@ -52,13 +32,13 @@ fn a_snapshot_replaces_a_log_that_does_not_reach_it() {
     node.raft.restored(50);
     let next = Message::Append { term: 3, number: 5, previous: position, commit: 51, entries: vec![entry(51, 3)] };
     node.raft.receive(Time(0), ServerId(2), next);
-    run_disk(&mut node);
+    node.run_disk();
     assert_eq!(node.raft.deliverable(usize::MAX).expect("cached").len(), 1);
 }
 
 #[test]
 fn a_restore_waits_until_its_record_is_durable() {
-    let mut node = node(3, &[]);
+    let mut node = Node::with_log(3, &[]);
     node.raft.install_snapshot(Time(0), ServerId(2), 3, 4, meta(50, 3));
     let effects = node.raft.take_effects();
     assert!(!effects.iter().any(|effect| matches!(effect, Effect::Restore(_))));
@@ -70,14 +50,9 @@ fn a_restore_waits_until_its_record_is_durable() {
 
 #[test]
 fn a_stale_snapshot_is_refused() {
-    let mut node = node(3, &[1, 2, 2]);
-    let heard = Message::Append {
-        term: 3,
-        number: 1,
-        previous: Position { term: 2, index: 4 },
-        commit: 4,
-        entries: Vec::new(),
-    };
+    let mut node = Node::with_log(3, &[1, 2, 2]);
+    let previous = Position { term: 2, index: 4 };
+    let heard = Message::Append { term: 3, number: 1, previous, commit: 4, entries: Vec::new() };
     node.raft.receive(Time(0), ServerId(2), heard);
     assert_eq!(node.raft.commit_index(), 4);
     let old = Position { term: 2, index: 3 };
@@ -94,25 +69,23 @@ fn a_stale_snapshot_is_refused() {
 
 #[test]
 fn a_snapshot_removes_a_conflicting_tail() {
-    let mut node = node(3, &[1, 2, 2, 2, 2]);
+    let mut node = Node::with_log(3, &[1, 2, 2, 2, 2]);
     assert!(node.raft.install_snapshot(Time(0), ServerId(2), 3, 4, meta(4, 3)));
     assert_eq!(node.raft.last().index, 4, "entries 5 and 6 followed a different entry 4");
 }
 
 #[test]
 fn a_log_that_holds_the_snapshots_last_entry_stays() {
-    let mut node = node(3, &[1, 2, 2, 2, 2]);
+    let mut node = Node::with_log(3, &[1, 2, 2, 2, 2]);
     assert!(!node.raft.install_snapshot(Time(0), ServerId(2), 3, 4, meta(4, 2)), "nothing to restore");
     assert_eq!((node.raft.last().index, node.raft.commit_index()), (6, 4));
 }
 
 #[test]
 fn a_peer_that_needs_compacted_entries_gets_a_snapshot() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     cluster.isolate(3);
-    let options = Options { cache_bytes: 0, ..Options::default() };
-    cluster.raft(1).replica.options = options;
+    cluster.raft(1).replica.options.cache_bytes = 0;
     for _ in 0..5 {
         cluster.propose(1, b"x");
     }
@@ -129,8 +102,7 @@ fn a_peer_that_needs_compacted_entries_gets_a_snapshot() {
 
 #[test]
 fn compacted_entries_in_memory_serve_slow_peers() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3);
     cluster.isolate(3);
     cluster.propose(1, b"x");
     let index = cluster.raft(1).commit_index();
@@ -143,14 +115,14 @@ fn compacted_entries_in_memory_serve_slow_peers() {
 
 #[test]
 fn a_request_may_begin_before_the_snapshot() {
-    let mut node = node(3, &[]);
+    let mut node = Node::with_log(3, &[]);
     node.raft.install_snapshot(Time(0), ServerId(2), 3, 4, meta(50, 3));
-    run_disk(&mut node);
+    node.run_disk();
     node.raft.restored(50);
     let entries = (48..=52).map(|index| entry(index, 3)).collect();
     let previous = Position { term: 3, index: 47 };
     node.raft.receive(Time(0), ServerId(2), Message::Append { term: 3, number: 9, previous, commit: 0, entries });
-    run_disk(&mut node);
+    node.run_disk();
     assert_eq!(node.raft.last().index, 52);
     assert_eq!(node.raft.commit_index(), 50, "the commit index never goes back");
 }

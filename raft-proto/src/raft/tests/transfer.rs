@@ -1,29 +1,16 @@
 //! Leadership transfer (dissertation §3.10) and priorities.
 
 use super::*;
-use crate::raft::{Refusal, TransferEnd, TransferRefusal};
-use crate::types::MemberChange;
+use crate::raft::TransferEnd;
 
 const TIMEOUT: Duration = Duration::from_millis(500);
 
-fn led_by_1() -> Cluster {
-    led_by_1_of(3)
-}
-
-fn led_by_1_of(voters: u64) -> Cluster {
-    let mut cluster = Cluster::new(voters);
-    cluster.elect(1);
-    cluster.propose(1, b"first");
-    cluster
-}
-
 /// Voters with these priorities. Server 1 leads.
 fn with_priorities<const N: usize>(priorities: [u8; N]) -> Cluster {
-    let mut cluster = led_by_1_of(N as u64);
+    let mut cluster = led_by_1(N as u64);
     let set = |(id, &priority)| MemberChange::SetPriority { id: ServerId(id), priority };
     let changes: Vec<_> = (1..).zip(&priorities).map(set).collect();
-    let now = cluster.now;
-    cluster.raft(1).change_members(now, &changes, &BTreeMap::new(), TIMEOUT).expect("a valid change");
+    cluster.begin_change(1, &changes, 500).expect("a valid change");
     // With the next heartbeat, the followers set their timers by the new priorities.
     cluster.pass(150);
     cluster
@@ -31,9 +18,8 @@ fn with_priorities<const N: usize>(priorities: [u8; N]) -> Cluster {
 
 #[test]
 fn leadership_is_transferred_without_a_timeout() {
-    let mut cluster = led_by_1();
-    let now = cluster.now;
-    assert_eq!(cluster.raft(1).transfer(now, Some(ServerId(3)), TIMEOUT), Ok(ServerId(3)));
+    let mut cluster = led_by_1(3);
+    assert_eq!(cluster.transfer(1, Some(3), TIMEOUT), Ok(ServerId(3)));
     cluster.settle();
     assert_eq!(cluster.leader(), Some(3), "at once, although the voters have just heard from server 1");
     cluster.pass(100);
@@ -42,14 +28,13 @@ fn leadership_is_transferred_without_a_timeout() {
 
 #[test]
 fn the_target_catches_up_while_proposals_are_refused() {
-    let mut cluster = led_by_1();
+    let mut cluster = led_by_1(3);
     cluster.isolate(3);
     cluster.propose(1, b"3 lacks it");
-    let now = cluster.now;
-    cluster.raft(1).transfer(now, Some(ServerId(3)), TIMEOUT).expect("a voter");
-    let refused = cluster.raft(1).propose(now, vec![proposal(b"refused")]);
+    cluster.transfer(1, Some(3), TIMEOUT).expect("a voter");
+    let refused = cluster.try_propose(1, b"refused");
     assert_eq!(refused, Err(Refusal::Transferring));
-    assert_eq!(cluster.raft(1).transfer(now, None, TIMEOUT), Err(TransferRefusal::InProgress));
+    assert_eq!(cluster.transfer(1, None, TIMEOUT), Err(TransferRefusal::InProgress));
     cluster.settle();
     assert_eq!(cluster.leader(), Some(1), "the target is not told before it has the whole log");
     cluster.heal();
@@ -69,12 +54,11 @@ fn given_up(cluster: &Cluster) -> Vec<(u64, TransferEnd)> {
 
 #[test]
 fn a_transfer_that_fails_ends_at_its_deadline() {
-    let mut cluster = led_by_1();
+    let mut cluster = led_by_1(3);
     // Server 3 answers heartbeats, but its disk is stuck.
-    cluster.nodes.get_mut(&3).expect("a server").is_disk_stuck = true;
+    cluster.node(3).is_disk_stuck = true;
     cluster.propose(1, b"not on the disk of server 3");
-    let now = cluster.now;
-    cluster.raft(1).transfer(now, Some(ServerId(3)), TIMEOUT).expect("a voter");
+    cluster.transfer(1, Some(3), TIMEOUT).expect("a voter");
     cluster.pass(450);
     assert_eq!(cluster.raft(1).transferring_to(), Some(ServerId(3)));
     cluster.pass(150);
@@ -85,48 +69,43 @@ fn a_transfer_that_fails_ends_at_its_deadline() {
 
 #[test]
 fn a_transfer_to_a_dead_server_ends_soon() {
-    let mut cluster = led_by_1();
+    let mut cluster = led_by_1(3);
     cluster.isolate(3);
-    let now = cluster.now;
-    cluster.raft(1).transfer(now, Some(ServerId(3)), Duration::MAX).expect("it answered a moment ago");
+    cluster.transfer(1, Some(3), Duration::MAX).expect("it answered a moment ago");
     cluster.pass(400);
     assert_eq!(given_up(&cluster), [(3, TransferEnd::Silent)]);
     cluster.propose(1, b"it still leads");
-    let now = cluster.now;
-    let again = cluster.raft(1).transfer(now, Some(ServerId(3)), Duration::MAX);
+    let again = cluster.transfer(1, Some(3), Duration::MAX);
     assert_eq!(again, Err(TransferRefusal::Silent(ServerId(3))));
 }
 
 #[test]
 fn a_transfer_to_a_server_that_does_not_take_over_ends_soon() {
-    let mut cluster = led_by_1();
+    let mut cluster = led_by_1(3);
     for (id, has_capacity) in [(2, true), (3, false)] {
         cluster.raft(id).note_capacity(has_capacity);
     }
-    let now = cluster.now;
     // Both have the whole log. The leader does not know that the disk of server 3 is full.
-    assert_eq!(cluster.raft(1).transfer(now, None, Duration::MAX), Ok(ServerId(3)));
+    assert_eq!(cluster.transfer(1, None, Duration::MAX), Ok(ServerId(3)));
     cluster.pass(4_000);
     assert_eq!(given_up(&cluster), [(3, TransferEnd::TimedOut)]);
-    let now = cluster.now;
-    assert_eq!(cluster.raft(1).transfer(now, None, Duration::MAX), Ok(ServerId(2)), "the next one is tried");
+    assert_eq!(cluster.transfer(1, None, Duration::MAX), Ok(ServerId(2)), "the next one is tried");
     cluster.pass(100);
     assert_eq!(cluster.leader(), Some(2));
 }
 
 /// Makes the disk of a server stuck, and says so to its Raft instance.
 fn stick_disk(cluster: &mut Cluster, id: u64) {
-    cluster.nodes.get_mut(&id).expect("a server").is_disk_stuck = true;
+    cluster.node(id).is_disk_stuck = true;
     let now = cluster.now;
     cluster.raft(id).note_stuck_disk(now, true);
 }
 
 #[test]
 fn a_leader_whose_disk_is_stuck_makes_way_at_once() {
-    let mut cluster = led_by_1();
+    let mut cluster = led_by_1(3);
     // The followers do not have this entry yet.
-    let now = cluster.now;
-    let index = cluster.raft(1).propose(now, vec![proposal(b"x")]).expect("it leads").start;
+    let index = cluster.try_propose(1, b"x").expect("it leads");
     stick_disk(&mut cluster, 1);
     cluster.settle();
     let leader = cluster.leader().expect("no time has passed");
@@ -137,7 +116,7 @@ fn a_leader_whose_disk_is_stuck_makes_way_at_once() {
 
 #[test]
 fn a_stuck_leader_steps_down_if_no_voter_takes_over() {
-    let mut cluster = led_by_1();
+    let mut cluster = led_by_1(3);
     [2, 3].into_iter().for_each(|id| cluster.raft(id).note_capacity(false));
     stick_disk(&mut cluster, 1);
     cluster.settle();
@@ -157,13 +136,11 @@ fn a_lone_leader_waits_for_its_stuck_disk() {
 
 #[test]
 fn a_transfer_to_a_server_that_loses_its_vote_ends() {
-    let mut cluster = led_by_1_of(4);
-    let now = cluster.now;
-    let demote = MemberChange::SetRole { id: ServerId(4), role: MemberRole::Learner };
-    cluster.raft(1).change_members(now, &[demote], &BTreeMap::new(), TIMEOUT).expect("a valid change");
+    let mut cluster = led_by_1(4);
+    cluster.begin_change(1, &[set_role(4, MemberRole::Learner)], 500).expect("a valid change");
     // The change is not committed yet, so server 4 is still a voter. It lacks an entry.
     cluster.cut.insert((1, 4));
-    cluster.raft(1).transfer(now, Some(ServerId(4)), Duration::MAX).expect("a voter");
+    cluster.transfer(1, Some(4), Duration::MAX).expect("a voter");
     cluster.settle();
     cluster.pass(100);
     assert_eq!(given_up(&cluster), [(4, TransferEnd::NotVoter)]);
@@ -171,13 +148,13 @@ fn a_transfer_to_a_server_that_loses_its_vote_ends() {
 
 #[test]
 fn a_transfer_can_be_cancelled() {
-    let mut cluster = led_by_1();
+    let mut cluster = led_by_1(3);
     let now = cluster.now;
     assert_eq!(cluster.raft(2).cancel_transfer(now), Err(TransferRefusal::NotLeader));
     assert_eq!(cluster.raft(1).cancel_transfer(now), Err(TransferRefusal::NothingToCancel));
     cluster.isolate(3);
     cluster.propose(1, b"3 lacks it");
-    cluster.raft(1).transfer(now, Some(ServerId(3)), Duration::MAX).expect("a voter");
+    cluster.transfer(1, Some(3), Duration::MAX).expect("a voter");
     assert_eq!(cluster.raft(1).cancel_transfer(now), Ok(ServerId(3)));
     cluster.propose(1, b"taken at once");
     assert_eq!(given_up(&cluster), [(3, TransferEnd::Cancelled)]);
@@ -188,10 +165,9 @@ fn a_transfer_can_be_cancelled() {
 
 #[test]
 fn a_transfer_ends_with_the_leadership() {
-    let mut cluster = led_by_1();
+    let mut cluster = led_by_1(3);
     cluster.isolate(3);
-    let now = cluster.now;
-    cluster.raft(1).transfer(now, Some(ServerId(3)), Duration::from_secs(3600)).expect("a voter");
+    cluster.transfer(1, Some(3), Duration::from_secs(3600)).expect("a voter");
     cluster.elect(2);
     cluster.elect(1);
     cluster.propose(1, b"taken");
@@ -200,35 +176,31 @@ fn a_transfer_ends_with_the_leadership() {
 #[test]
 fn the_best_voter_has_the_highest_priority_then_longest_log() {
     let mut cluster = with_priorities([1, 1, 2]);
-    let now = cluster.now;
-    assert_eq!(cluster.raft(1).transfer(now, None, TIMEOUT), Ok(ServerId(3)));
-    let mut cluster = led_by_1();
+    assert_eq!(cluster.transfer(1, None, TIMEOUT), Ok(ServerId(3)));
+    let mut cluster = led_by_1(3);
     cluster.cut.insert((1, 3));
     cluster.propose(1, b"3 lacks it");
-    let now = cluster.now;
-    assert_eq!(cluster.raft(1).transfer(now, None, TIMEOUT), Ok(ServerId(2)));
+    assert_eq!(cluster.transfer(1, None, TIMEOUT), Ok(ServerId(2)));
 }
 
 #[test]
 fn a_server_that_cannot_lead_is_no_target() {
-    let mut cluster = led_by_1();
-    let now = cluster.now;
-    assert_eq!(cluster.raft(1).transfer(now, Some(ServerId(1)), TIMEOUT), Err(TransferRefusal::IsLeader(ServerId(1))));
-    assert_eq!(cluster.raft(1).transfer(now, Some(ServerId(7)), TIMEOUT), Err(TransferRefusal::NotVoter(ServerId(7))));
-    assert_eq!(cluster.raft(2).transfer(now, None, TIMEOUT), Err(TransferRefusal::NotLeader));
+    let mut cluster = led_by_1(3);
+    assert_eq!(cluster.transfer(1, Some(1), TIMEOUT), Err(TransferRefusal::IsLeader(ServerId(1))));
+    assert_eq!(cluster.transfer(1, Some(7), TIMEOUT), Err(TransferRefusal::NotVoter(ServerId(7))));
+    assert_eq!(cluster.transfer(2, None, TIMEOUT), Err(TransferRefusal::NotLeader));
     cluster.isolate(1);
     cluster.now = cluster.now + Duration::from_secs(1);
-    let now = cluster.now;
-    assert_eq!(cluster.raft(1).transfer(now, None, TIMEOUT), Err(TransferRefusal::NoTarget));
+    assert_eq!(cluster.transfer(1, None, TIMEOUT), Err(TransferRefusal::NoTarget));
 }
 
 #[test]
 fn a_stale_timeout_now_is_ignored() {
-    let mut cluster = led_by_1();
-    let (now, term) = (cluster.now, cluster.raft(1).hard_state().term);
-    cluster.raft(2).receive(now, ServerId(3), Message::TimeoutNow { term });
+    let mut cluster = led_by_1(3);
+    let term = cluster.raft(1).hard_state().term;
+    cluster.deliver(3, 2, Message::TimeoutNow { term });
     assert_eq!(cluster.raft(2).role(), RoleName::Follower, "server 3 does not lead");
-    cluster.raft(2).receive(now, ServerId(1), Message::TimeoutNow { term: term - 1 });
+    cluster.deliver(1, 2, Message::TimeoutNow { term: term - 1 });
     assert_eq!(cluster.raft(2).role(), RoleName::Follower);
 }
 
@@ -288,7 +260,7 @@ fn a_leader_of_priority_0_transfers_as_soon_as_it_can() {
 
 #[test]
 fn a_leader_with_a_full_disk_makes_way_for_one_with_capacity() {
-    let mut cluster = led_by_1();
+    let mut cluster = led_by_1(3);
     cluster.raft(1).note_capacity(false);
     cluster.raft(2).note_capacity(false);
     cluster.pass(10_000);

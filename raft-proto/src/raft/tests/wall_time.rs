@@ -1,7 +1,7 @@
 //! The time of day that all replicas agree on: it follows the median of the clocks, and never goes back.
 
 use super::*;
-use crate::types::{GroupClock, MemberChange, Reading, WallTime};
+use crate::types::{GroupClock, Reading, WallTime};
 
 const SECOND: i64 = 1_000;
 const HOUR: i64 = 3_600 * SECOND;
@@ -24,8 +24,14 @@ impl Cluster {
     }
 
     fn reset_time(&mut self, leader: u64) {
-        let (now, changes) = (self.now, [MemberChange::ResetWallTime]);
-        self.raft(leader).change_members(now, &changes, &BTreeMap::new(), Duration::MAX).expect("a valid change");
+        self.begin_change(leader, &[MemberChange::ResetWallTime], 60_000).expect("a valid change");
+    }
+
+    /// As [`Cluster::with_clocks`], for `voters` right clocks. The group has had a command, with the true time of day.
+    fn on_time(voters: usize) -> Self {
+        let mut cluster = Self::with_clocks(&vec![0; voters]);
+        assert_eq!(cluster.error_at(1), 0);
+        cluster
     }
 
     /// By how many milliseconds the wall time is ahead, for a command that server `id` proposes now.
@@ -58,8 +64,7 @@ fn wall_time_follows_the_median_of_the_clocks() {
 
 #[test]
 fn wall_time_stays_within_a_quarter_of_a_second() {
-    let mut cluster = Cluster::with_clocks(&[0]);
-    assert_eq!(cluster.error_at(1), 0);
+    let mut cluster = Cluster::on_time(1);
     cluster.set_clock(1, 260);
     cluster.pass(200);
     assert_eq!(cluster.error_at(1), 260);
@@ -68,8 +73,7 @@ fn wall_time_stays_within_a_quarter_of_a_second() {
 #[test]
 fn one_wrong_clock_does_not_move_the_wall_time() {
     for (wrong, error) in (1..=3).flat_map(|id| [(id, YEAR), (id, -YEAR), (id, 230 * YEAR)]) {
-        let mut cluster = Cluster::with_clocks(&[0, 0, 0]);
-        assert_eq!(cluster.error_at(1), 0);
+        let mut cluster = Cluster::on_time(3);
         cluster.set_clock(wrong, error);
         cluster.pass(1_000);
         assert_eq!(cluster.error_at(1), 0);
@@ -102,8 +106,7 @@ fn a_wall_time_that_is_ahead_runs_at_half_speed() {
 /// Log time stands still while all servers are stopped. To Raft, that is a step of all wall clocks.
 #[test]
 fn the_first_command_after_a_long_stop_has_the_time_of_day() {
-    let mut cluster = Cluster::with_clocks(&[0, 0, 0]);
-    assert_eq!(cluster.error_at(1), 0);
+    let mut cluster = Cluster::on_time(3);
     (1..=3).for_each(|id| cluster.set_clock(id, 31 * DAY));
     cluster.elect(2);
     assert_eq!(cluster.error_at(2), 31 * DAY);
@@ -111,8 +114,7 @@ fn the_first_command_after_a_long_stop_has_the_time_of_day() {
 
 #[test]
 fn a_start_with_a_clock_years_ahead_costs_nothing() {
-    let mut cluster = Cluster::with_clocks(&[0]);
-    assert_eq!(cluster.error_at(1), 0);
+    let mut cluster = Cluster::on_time(1);
     for error in [10 * YEAR, 0] {
         cluster.set_clock(1, error);
         cluster.pass(1_000);
@@ -122,8 +124,7 @@ fn a_start_with_a_clock_years_ahead_costs_nothing() {
 
 #[test]
 fn clocks_that_stay_far_ahead_are_reached_in_steps() {
-    let mut cluster = Cluster::with_clocks(&[0]);
-    assert_eq!(cluster.error_at(1), 0);
+    let mut cluster = Cluster::on_time(1);
     cluster.set_clock(1, 100 * DAY);
     cluster.pass(200);
     let errors = [(); 4].map(|()| {
@@ -144,8 +145,7 @@ fn clocks_that_were_never_set_are_no_reason_to_wait() {
 
 #[test]
 fn a_reset_sets_the_wall_time_to_the_clocks() {
-    let mut cluster = Cluster::with_clocks(&[0, 0, 0]);
-    assert_eq!(cluster.error_at(1), 0);
+    let mut cluster = Cluster::on_time(3);
     for (leader, error) in [(1, 10 * YEAR), (2, 0)] {
         (1..=3).for_each(|id| cluster.set_clock(id, error));
         cluster.pass(200);
@@ -159,8 +159,7 @@ fn a_reset_sets_the_wall_time_to_the_clocks() {
 
 #[test]
 fn a_reset_takes_no_report_from_before_it() {
-    let mut cluster = Cluster::with_clocks(&[0, 0, 0]);
-    assert_eq!(cluster.error_at(1), 0);
+    let mut cluster = Cluster::on_time(3);
     (1..=3).for_each(|id| cluster.set_clock(id, 10 * YEAR));
     cluster.pass(400);
     (1..=3).for_each(|id| cluster.set_clock(id, 0));
@@ -172,8 +171,7 @@ fn a_reset_takes_no_report_from_before_it() {
 
 #[test]
 fn jumps_have_their_limit_again_after_a_reset() {
-    let mut cluster = Cluster::with_clocks(&[0]);
-    assert_eq!(cluster.error_at(1), 0);
+    let mut cluster = Cluster::on_time(1);
     cluster.reset_time(1);
     cluster.pass(200);
     cluster.set_clock(1, 10 * YEAR);
@@ -183,8 +181,7 @@ fn jumps_have_their_limit_again_after_a_reset() {
 
 #[test]
 fn the_first_command_after_a_full_disk_has_the_time_of_day() {
-    let mut cluster = Cluster::with_clocks(&[0]);
-    assert_eq!(cluster.error_at(1), 0);
+    let mut cluster = Cluster::on_time(1);
     cluster.raft(1).note_capacity(false);
     cluster.set_clock(1, HOUR);
     cluster.pass(200);
@@ -204,17 +201,14 @@ fn clocks_that_agree_cost_no_entry() {
 
 #[test]
 fn late_answers_do_not_slow_the_wall_time() {
-    let mut cluster = Cluster::with_clocks(&[0, 0, 0]);
-    assert_eq!(cluster.error_at(1), 0);
+    let mut cluster = Cluster::on_time(3);
     let (before, term) = (cluster.terms(1).len(), cluster.raft(1).hard_state().term);
     let (_, round) = cluster.raft(1).last_sent().expect("it leads");
     let clock = WallTime(BEGIN as u64 * 1_000_000 + cluster.now.0);
-    let now = cluster.now + Duration::from_secs(5);
+    cluster.now = cluster.now + Duration::from_secs(5);
     for from in [2, 3] {
-        let answer = Message::HeartbeatReply { term, round, promise: Duration::ZERO, clock };
-        cluster.raft(1).receive(now, ServerId(from), answer);
+        cluster.deliver(from, 1, Message::HeartbeatReply { term, round, promise: Duration::ZERO, clock });
     }
-    cluster.now = now;
     cluster.pass(5);
     assert_eq!((cluster.leader(), cluster.terms(1).len()), (Some(1), before));
 }
@@ -223,19 +217,18 @@ fn late_answers_do_not_slow_the_wall_time() {
 fn a_vote_that_waited_for_the_disk_has_a_fresh_clock() {
     let mut cluster = Cluster::new(2);
     (1..=2).for_each(|id| cluster.set_clock(id, 0));
-    cluster.nodes.get_mut(&2).expect("a server").is_disk_stuck = true;
-    cluster.raft(1).campaign(Time(0));
+    cluster.node(2).is_disk_stuck = true;
+    cluster.campaign(1);
     cluster.settle();
     cluster.now = Time(0) + Duration::from_millis(700);
-    cluster.nodes.get_mut(&2).expect("a server").is_disk_stuck = false;
+    cluster.node(2).is_disk_stuck = false;
     cluster.settle();
     assert_eq!(cluster.error_at(1), 0);
 }
 
 #[test]
 fn a_leader_that_was_paused_for_hours_reads_the_clocks() {
-    let mut cluster = Cluster::with_clocks(&[0]);
-    assert_eq!(cluster.error_at(1), 0);
+    let mut cluster = Cluster::on_time(1);
     cluster.now = cluster.now + Duration::from_secs(24 * 3600);
     cluster.pass(200);
     assert_eq!(cluster.error_at(1), 0);
@@ -244,14 +237,13 @@ fn a_leader_that_was_paused_for_hours_reads_the_clocks() {
 /// The member leaves an entry with the greatest reading and a late log time, and votes with the greatest clock.
 #[test]
 fn a_confused_member_moves_the_wall_time_by_hours_at_most() {
-    let mut cluster = Cluster::with_clocks(&[0, 0, 0]);
-    assert_eq!(cluster.error_at(1), 0);
+    let mut cluster = Cluster::on_time(3);
     let (now, previous, log_time) = (cluster.now, cluster.raft(2).last(), cluster.raft(2).last_log_time());
     let next = Position { term: previous.term + 1, index: previous.index + 1 };
     let payload = Reading { earliest: WallTime::LAST, latest: WallTime::LAST }.payload();
     let entries = vec![Entry::new(next, log_time + crate::raft::MAX_PAUSE, EntryKind::NoOp, payload)];
     let forged = Message::Append { term: next.term, number: 1, previous, commit: 0, entries };
-    cluster.raft(2).receive(now, ServerId(3), forged);
+    cluster.deliver(3, 2, forged);
     cluster.raft(3).set_wall_clock(now, WallTime(u64::MAX));
     cluster.isolate(1);
     cluster.elect(2);

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use super::super::*;
 use super::invariants;
 use super::server::{Event, Server};
-use super::state::{Bounds, Committed, EventCode, HIGHEST_INDEX, HIGHEST_TERM, Known, MOST_IN_FLIGHT, Outcome, State};
+use super::state::{Bounds, EventCode, HIGHEST_INDEX, HIGHEST_TERM, Known, MOST_IN_FLIGHT, Outcome, State};
 
 /// Progress is printed once for this many new states.
 const STATES_PER_REPORT: usize = 250_000;
@@ -77,21 +77,9 @@ impl Search {
     pub(super) fn new(bounds: Bounds, servers: [Server; 3]) -> Self {
         assert!(bounds.in_flight <= MOST_IN_FLIGHT && bounds.index as usize <= HIGHEST_INDEX);
         assert!(bounds.term as usize <= HIGHEST_TERM);
-        let mut known = Known::new();
-        let origin = State {
-            servers: servers.map(|server| known.number_of(server)),
-            flights: [0; MOST_IN_FLIGHT],
-            in_flight: 0,
-            duplicates: 0,
-            crashes: 0,
-            reads: 0,
-            reconnects: 0,
-            timeouts: 0,
-            transfers: 0,
-            leaders: [0; HIGHEST_TERM + 1],
-            committed: [Committed::default(); HIGHEST_INDEX],
-            committed_through: 1,
-        };
+        let mut known = Known::default();
+        let servers = servers.map(|server| known.number_of(server));
+        let origin = State { servers, committed_through: 1, ..State::default() };
         Self { bounds, known, seen: Fingerprints::new(), ways: Vec::new(), origin }
     }
 

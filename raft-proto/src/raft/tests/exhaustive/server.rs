@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::super::*;
-use crate::types::{AppendOutcome, NewEntry};
+use crate::types::AppendOutcome;
 
 /// The election timeout of a small world, and the time that passes when it is due.
 const TIMEOUT: Duration = Duration::from_nanos(1_000);
@@ -139,9 +139,7 @@ impl Server {
             }
             Event::HeartbeatTimer => self.raft.tick(now),
             Event::Propose => {
-                self.raft
-                    .propose(now, vec![NewEntry::of_engine(EntryKind::Commands, Bytes::new())])
-                    .map_err(|refusal| format!("refused: {refusal:?}"))?;
+                self.raft.propose(now, vec![proposal(b"")]).map_err(|refusal| format!("refused: {refusal:?}"))?;
             }
             // The id of a read is the index that it must cover. So its answer can be checked without more state.
             Event::Read { committed } => {
@@ -218,20 +216,19 @@ impl Server {
         if crashed {
             return Ok(());
         }
-        if next.raft.replica.hard_state.term < self.raft.replica.hard_state.term {
+        let (before, after) = (&self.raft.replica, &next.raft.replica);
+        if after.hard_state.term < before.hard_state.term {
             return Err("the term went back".to_owned());
         }
-        if next.raft.replica.commit < self.raft.replica.commit
-            || next.raft.replica.delivered < self.raft.replica.delivered
-        {
+        if after.commit < before.commit || after.delivered < before.delivered {
             return Err("the commit index or the last applied index went back".to_owned());
         }
-        let led = self.raft.is_leader() && self.raft.replica.hard_state.term == next.raft.replica.hard_state.term;
+        let led = self.raft.is_leader() && before.hard_state.term == after.hard_state.term;
         let kept = |index| next.raft.term_at(index) == self.raft.term_at(index);
         if led && !(1..=self.raft.last().index).all(kept) {
             return Err("a leader removed entries of its own log".to_owned());
         }
-        let own_vote = HardState { term: next.raft.replica.hard_state.term, vote: Some(self.id()) };
+        let own_vote = HardState { term: after.hard_state.term, vote: Some(self.id()) };
         if next.raft.is_leader() && !self.raft.is_leader() && next.disk.hard_state != own_vote {
             return Err(format!("it leads, but its disk holds {:?}", next.disk.hard_state));
         }
@@ -264,15 +261,9 @@ impl Disk {
 
 /// Starts a Raft instance from a disk.
 fn open(id: ServerId, disk: &Disk, message_bytes: usize) -> Raft {
-    let mut term_runs: Vec<(Index, Term)> = Vec::new();
-    for entry in &disk.log {
-        if term_runs.last().is_none_or(|&(_, term)| term < entry.term) {
-            term_runs.push((entry.index, entry.term));
-        }
-    }
     let restored = Restored {
         hard_state: disk.hard_state,
-        term_runs,
+        term_runs: term_runs(&disk.log),
         last: disk.log.len() as u64,
         tail: disk.log.clone(),
         ..restored(3, 0, &[])

@@ -62,7 +62,7 @@ pub(super) struct Committed {
 }
 
 /// One state: three servers, the messages between them, and the history that the invariants need.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct State {
     pub(super) servers: [u32; 3],
     /// The messages in flight, ascending. Only the first `in_flight` are in use.
@@ -162,6 +162,7 @@ pub(super) enum Outcome {
 pub(super) type EventCode = u32;
 
 /// Every server, message and step that the search has found so far.
+#[derive(Default)]
 pub(super) struct Known {
     pub(super) servers: Vec<KnownServer>,
     pub(super) messages: Vec<KnownMessage>,
@@ -172,17 +173,6 @@ pub(super) struct Known {
 }
 
 impl Known {
-    pub(super) fn new() -> Self {
-        Self {
-            servers: Vec::new(),
-            messages: Vec::new(),
-            outcomes: Vec::new(),
-            server_numbers: HashMap::new(),
-            message_numbers: HashMap::new(),
-            steps: HashMap::new(),
-        }
-    }
-
     pub(super) fn number_of(&mut self, server: Server) -> u32 {
         let exact = exact_words(&server).into_boxed_slice();
         if let Some(&number) = self.server_numbers.get(&exact) {
