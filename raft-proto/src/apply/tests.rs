@@ -167,8 +167,7 @@ fn a_host_that_is_gone_at_close_is_no_failure() {
 
 #[test]
 fn a_failure_behind_all_commands_was_at_the_last_one() {
-    let mut replica = Replica::new(0);
-    let seen = replica.commands(&["a", "late"]);
+    let seen = Replica::new(0).commands(&["a", "late"]);
     assert_eq!(seen.stop, Some(Stop::Failed { reason: "apply of command 2 failed: behind all commands".into() }));
 }
 

@@ -5,6 +5,14 @@ fn name(name: &str) -> FileName {
     FileName(name.to_owned())
 }
 
+fn create(file: &str, data: &'static [u8]) -> DiskStep {
+    DiskStep::Create { file: name(file), data: Bytes::from_static(data) }
+}
+
+fn sync(file: &str) -> DiskStep {
+    DiskStep::Sync { file: name(file) }
+}
+
 fn run_job(disk: &mut Disk, steps: Vec<DiskStep>) -> Ending {
     let mut io_queues = IoQueues::default();
     io_queues.submit(disk, DiskWorkId(99), DiskWork::Job(steps));
@@ -15,21 +23,17 @@ fn run_job(disk: &mut Disk, steps: Vec<DiskStep>) -> Ending {
     }
 }
 
-fn segment(disk: &mut Disk, sectors: u64) {
-    let file = name("segment");
-    run_job(
-        disk,
-        vec![
-            DiskStep::CreateBlank { file: file.clone(), length: sectors * 512 },
-            DiskStep::Sync { file },
-            DiskStep::SyncDirectory,
-        ],
-    )
-    .unwrap();
+/// A disk with the synced file `segment`, of two pages.
+fn disk_with_segment() -> Disk {
+    let mut disk = Disk::default();
+    let create = DiskStep::CreateBlank { file: name("segment"), length: 8192 };
+    run_job(&mut disk, vec![create, sync("segment"), DiskStep::SyncDirectory]).unwrap();
+    disk
 }
 
-fn page(byte: u8) -> LogData {
-    LogData::new(vec![byte; 4096])
+/// A log write that fills a page of the segment with the byte 7.
+fn write_page(offset: u64) -> DiskWork {
+    DiskWork::WriteLog { file: name("segment"), offset, data: LogData::new(vec![7; 4096]) }
 }
 
 fn visible(disk: &Disk, file: &str) -> Option<Bytes> {
@@ -44,13 +48,8 @@ fn synced(disk: &Disk, file: &str) -> Option<Bytes> {
 fn a_completed_log_write_survives_a_power_cut() {
     for seed in 0..50 {
         let mut rng = Rng::with_seed(seed);
-        let (mut disk, mut io_queues) = (Disk::default(), IoQueues::new(seed % 2 == 0));
-        segment(&mut disk, 16);
-        io_queues.submit(
-            &disk,
-            DiskWorkId(1),
-            DiskWork::WriteLog { file: name("segment"), offset: 4096, data: page(7) },
-        );
+        let (mut disk, mut io_queues) = (disk_with_segment(), IoQueues::new(seed % 2 == 0));
+        io_queues.submit(&disk, DiskWorkId(1), write_page(4096));
         io_queues.complete_log_write(&mut disk, &mut rng).unwrap().1.unwrap();
         io_queues.kill(&mut disk, &mut rng);
         disk.power_cut(&mut rng);
@@ -63,9 +62,8 @@ fn a_crash_may_tear_lose_or_leave_unsynced_a_log_write() {
     let (mut lost, mut whole, mut torn, mut only_visible) = (0, 0, 0, 0);
     for seed in 0..200 {
         let mut rng = Rng::with_seed(seed);
-        let (mut disk, mut io_queues) = (Disk::default(), IoQueues::new(false));
-        segment(&mut disk, 16);
-        io_queues.submit(&disk, DiskWorkId(1), DiskWork::WriteLog { file: name("segment"), offset: 0, data: page(7) });
+        let (mut disk, mut io_queues) = (disk_with_segment(), IoQueues::new(false));
+        io_queues.submit(&disk, DiskWorkId(1), write_page(0));
         io_queues.kill(&mut disk, &mut rng);
         let written = |content: Bytes| content[..4096].iter().filter(|&&byte| byte == 7).count();
         only_visible += usize::from(visible(&disk, "segment") != synced(&disk, "segment"));
@@ -86,10 +84,7 @@ fn a_file_without_a_synced_name_may_be_lost() {
     for seed in 0..100 {
         let mut rng = Rng::with_seed(seed);
         let mut disk = Disk::default();
-        let file = name("a");
-        let steps =
-            vec![DiskStep::Create { file: file.clone(), data: Bytes::from_static(b"x") }, DiskStep::Sync { file }];
-        run_job(&mut disk, steps).unwrap();
+        run_job(&mut disk, vec![create("a", b"x"), sync("a")]).unwrap();
         assert_eq!(synced(&disk, "a"), None);
         disk.power_cut(&mut rng);
         kept += usize::from(visible(&disk, "a").is_some());
@@ -102,12 +97,9 @@ fn a_rename_leaves_the_old_or_the_new_file() {
     for seed in 0..100 {
         let mut rng = Rng::with_seed(seed);
         let mut disk = Disk::default();
-        let create =
-            |file: &str, data: &'static [u8]| DiskStep::Create { file: name(file), data: Bytes::from_static(data) };
-        let old = vec![create("m", b"old"), DiskStep::Sync { file: name("m") }, DiskStep::SyncDirectory];
-        run_job(&mut disk, old).unwrap();
+        run_job(&mut disk, vec![create("m", b"old"), sync("m"), DiskStep::SyncDirectory]).unwrap();
         let rename = DiskStep::Rename { from: name("t"), to: name("m") };
-        run_job(&mut disk, vec![create("t", b"new"), DiskStep::Sync { file: name("t") }, rename]).unwrap();
+        run_job(&mut disk, vec![create("t", b"new"), sync("t"), rename]).unwrap();
         disk.power_cut(&mut rng);
         let content = visible(&disk, "m").unwrap();
         assert!(&content[..] == b"old" || &content[..] == b"new");
@@ -118,10 +110,8 @@ fn a_rename_leaves_the_old_or_the_new_file() {
 fn a_synced_file_may_keep_its_name_without_its_directory() {
     for seed in 0..100 {
         let mut disk = Disk { ignores_directory_syncs: true, ..Disk::default() };
-        let [old, new, lost] = ["old", "new", "lost"].map(name);
-        let create = |file: &FileName| DiskStep::Create { file: file.clone(), data: Bytes::from_static(b"x") };
-        let rename = DiskStep::Rename { from: old.clone(), to: new };
-        run_job(&mut disk, vec![create(&old), DiskStep::Sync { file: old }, rename, create(&lost)]).unwrap();
+        let rename = DiskStep::Rename { from: name("old"), to: name("new") };
+        run_job(&mut disk, vec![create("old", b"x"), sync("old"), rename, create("lost", b"x")]).unwrap();
         run_job(&mut disk, vec![DiskStep::SyncDirectory]).unwrap();
         assert_eq!((synced(&disk, "old"), synced(&disk, "lost")), (None, None));
         disk.power_cut(&mut Rng::with_seed(seed));
@@ -132,16 +122,14 @@ fn a_synced_file_may_keep_its_name_without_its_directory() {
 #[test]
 fn a_failed_sync_is_not_repaired_by_a_later_one() {
     let mut rng = Rng::with_seed(1);
-    let mut disk = Disk::default();
-    segment(&mut disk, 16);
-    let file = name("segment");
+    let mut disk = disk_with_segment();
     disk.fail_next_sync();
-    let write = DiskStep::Write { file: file.clone(), offset: 0, data: Bytes::from_static(&[7; 512]) };
-    run_job(&mut disk, vec![write.clone(), DiskStep::Sync { file: file.clone() }]).unwrap_err();
-    run_job(&mut disk, vec![DiskStep::Sync { file: file.clone() }]).unwrap();
+    let write = DiskStep::Write { file: name("segment"), offset: 0, data: Bytes::from_static(&[7; 512]) };
+    run_job(&mut disk, vec![write.clone(), sync("segment")]).unwrap_err();
+    run_job(&mut disk, vec![sync("segment")]).unwrap();
     assert_eq!(visible(&disk, "segment").unwrap()[0], 7);
     assert_eq!(synced(&disk, "segment").unwrap()[0], crate::types::BLANK);
-    run_job(&mut disk, vec![write, DiskStep::Sync { file }]).unwrap();
+    run_job(&mut disk, vec![write, sync("segment")]).unwrap();
     disk.power_cut(&mut rng);
     assert_eq!(visible(&disk, "segment").unwrap()[0], 7);
 }
@@ -149,11 +137,10 @@ fn a_failed_sync_is_not_repaired_by_a_later_one() {
 #[test]
 fn no_log_write_completes_after_a_failed_one() {
     let mut rng = Rng::with_seed(1);
-    let (mut disk, mut io_queues) = (Disk::default(), IoQueues::new(true));
-    segment(&mut disk, 16);
+    let (mut disk, mut io_queues) = (disk_with_segment(), IoQueues::new(true));
     io_queues.fail_next_log_write();
     for id in 1..3 {
-        io_queues.submit(&disk, DiskWorkId(id), DiskWork::WriteLog { file: name("segment"), offset: 0, data: page(7) });
+        io_queues.submit(&disk, DiskWorkId(id), write_page(0));
     }
     io_queues.complete_log_write(&mut disk, &mut rng).unwrap().1.unwrap_err();
     io_queues.complete_log_write(&mut disk, &mut rng).unwrap().1.unwrap_err();

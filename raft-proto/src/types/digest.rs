@@ -207,6 +207,7 @@ impl fmt::Display for Divergence {
 
 #[cfg(test)]
 mod tests {
+    use super::DigestAnswer::{Given, Missing, Unable};
     use super::*;
 
     fn digest(number: u64) -> StateDigest {
@@ -220,7 +221,6 @@ mod tests {
 
     #[test]
     fn a_comparison_has_one_of_four_results() {
-        use DigestAnswer::{Given, Missing, Unable};
         let [a, b] = [1, 2].map(|number| Given(digest(number)));
         assert_eq!(check(Some(1), &[a, a, Missing]).result(), CheckResult::Agreed);
         assert_eq!(check(Some(1), &[a, a, b]).result(), CheckResult::Diverged);
@@ -232,7 +232,6 @@ mod tests {
 
     #[test]
     fn only_a_replica_that_differs_from_a_majority_is_odd() {
-        use DigestAnswer::{Given, Unable};
         let [a, b] = [1, 2].map(|number| Given(digest(number)));
         let odd = |check: ConsistencyCheck| {
             (1..=4).filter(|&id| check.differs_from_majority(ServerId(id))).collect::<Vec<_>>()
@@ -245,7 +244,6 @@ mod tests {
 
     #[test]
     fn a_comparison_is_displayed_as_a_sentence() {
-        use DigestAnswer::{Given, Missing, Unable};
         let [a, b] = [0x0a0b_0c0d_0e0f_1011, 2].map(|number| Given(digest(number)));
         let check = check(Some(0x0a0b_0c0d_0e0f_1011), &[a, a, b, Unable, Missing]);
         assert_eq!(

@@ -112,10 +112,8 @@ mod tests {
     #[test]
     fn the_name_of_a_cluster_fits_into_a_line() {
         assert!([&"a".repeat(64), "Läden 東京"].into_iter().all(|name| ClusterId::new(name).is_some()));
-        assert!(
-            ["", &"a".repeat(65), "a\nb", "\x1b[2J", "a\u{202e}b"]
-                .into_iter()
-                .all(|name| ClusterId::new(name).is_none())
-        );
+        for wrong in ["", &"a".repeat(65), "a\nb", "\x1b[2J", "a\u{202e}b"] {
+            assert_eq!(ClusterId::new(wrong), None, "{wrong:?}");
+        }
     }
 }

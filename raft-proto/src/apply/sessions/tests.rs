@@ -8,7 +8,7 @@ use super::digests::MAX_KEPT;
 use super::table::{MAX_ABANDONED, MAX_APPLIED};
 use super::*;
 use crate::types::{
-    CommandsBuilder, ConsistencyCheck, DigestAnswer, HostDigest, Member, MemberRole, NewEntry, Position, ServerId,
+    CommandsBuilder, ConsistencyCheck, DigestAnswer, HostDigest, Identity, Member, NewEntry, Position, ServerId,
     StateDigest,
 };
 
@@ -66,14 +66,19 @@ struct Script {
 }
 
 impl Script {
+    /// A log whose first entry opens a session.
+    fn with_session() -> (Self, SessionId) {
+        let mut script = Self::default();
+        let session = script.open();
+        (script, session)
+    }
+
     /// Adds an entry. Its revision is its index, also if the engine makes such entries, which is not so in a real log.
     fn add(&mut self, entry: NewEntry) -> Revision {
         self.now += 1;
         let index = self.entries.len() as u64 + 1;
-        let before = index - u64::from(entry.count);
-        self.entries.push(Entry::numbered(Position { term: 3, index }, LogTime(self.now), before, entry));
-        let last = self.entries.last_mut().expect("it was just added");
-        last.last_revision = index;
+        let entry = Entry::numbered(Position { term: 3, index }, LogTime(self.now), 0, entry);
+        self.entries.push(Entry { last_revision: index, ..entry });
         index
     }
 
@@ -85,34 +90,17 @@ impl Script {
         SessionId(self.add(NewEntry::session_open()))
     }
 
-    fn command(
-        &mut self,
-        session: SessionId,
-        sequence: u64,
-        lowest_outstanding: u64,
-        command: &'static str,
-    ) -> Revision {
+    fn command(&mut self, session: SessionId, sequence: u64, lowest_outstanding: u64, command: &str) -> Revision {
         let key = SessionKey { session, sequence, lowest_outstanding };
         self.add(NewEntry::command(Some(&key), command.as_bytes()))
     }
 
-    fn settings(&mut self, settings: GroupSettings) {
-        let member = Member {
-            id: ServerId(1),
-            role: MemberRole::Voter,
-            priority: 1,
-            identity: crate::types::Identity([1; 16]),
-            address: "a".into(),
-            metadata: Vec::new(),
-            name: None,
-        };
-        let configuration = Configuration {
-            members: vec![member],
-            outgoing_voters: Vec::new(),
-            removed: Vec::new(),
-            change: None,
-            settings,
-        };
+    /// Adds a configuration with these limits for sessions. `expiry` is in nanoseconds.
+    fn settings(&mut self, expiry: u64, max_sessions: u32, session_reply_bytes: u32) {
+        let session_expiry = Duration::from_nanos(expiry);
+        let settings = GroupSettings { session_expiry, max_sessions, session_reply_bytes, ..GroupSettings::default() };
+        let members = vec![Member::voter(ServerId(1), Identity([1; 16]), "a".into())];
+        let configuration = Configuration { members, settings, ..Configuration::default() };
         self.add(NewEntry::of_engine(EntryKind::Configuration, codec::encode(&configuration).into()));
     }
 
@@ -128,11 +116,6 @@ impl Script {
     }
 }
 
-fn settings(expiry: u64, max_sessions: u32, session_reply_bytes: u32) -> GroupSettings {
-    let session_expiry = Duration::from_nanos(expiry);
-    GroupSettings { session_expiry, max_sessions, session_reply_bytes, ..GroupSettings::default() }
-}
-
 /// The reply to a repeated command, with its revision.
 #[track_caller]
 fn repeated(decision: &Decision) -> (Revision, &[u8]) {
@@ -142,8 +125,7 @@ fn repeated(decision: &Decision) -> (Revision, &[u8]) {
 
 #[test]
 fn a_recovery_ends_all_sessions() {
-    let mut script = Script::default();
-    let session = script.open();
+    let (mut script, session) = Script::with_session();
     script.command(session, 1, 1, "a");
     script.add(NewEntry::of_engine(EntryKind::Recovery, Bytes::new()));
     script.command(session, 1, 1, "a");
@@ -168,8 +150,7 @@ fn lineages_with_equal_revisions_share_no_session() {
 
 #[test]
 fn a_retry_is_not_applied_and_gets_the_first_reply() {
-    let mut script = Script::default();
-    let session = script.open();
+    let (mut script, session) = Script::with_session();
     let first = script.command(session, 1, 1, "incr");
     script.command(session, 2, 1, "other");
     script.command(session, 1, 1, "incr");
@@ -199,8 +180,7 @@ fn commands_without_a_session_pass_unchanged() {
 
 #[test]
 fn applied_and_abandoned_commands_are_told_apart() {
-    let mut script = Script::default();
-    let session = script.open();
+    let (mut script, session) = Script::with_session();
     script.command(session, 1, 1, "one");
     script.command(session, 5, 4, "five");
     script.command(session, 1, 1, "one");
@@ -220,8 +200,7 @@ fn applied_and_abandoned_commands_are_told_apart() {
 
 #[test]
 fn a_command_is_applied_although_later_ones_came_first() {
-    let mut script = Script::default();
-    let session = script.open();
+    let (mut script, session) = Script::with_session();
     for sequence in 2..=SessionKey::WINDOW {
         script.command(session, sequence, 1, "x");
     }
@@ -234,8 +213,7 @@ fn a_command_is_applied_although_later_ones_came_first() {
 
 #[test]
 fn a_command_with_an_invalid_key_is_not_applied() {
-    let mut script = Script::default();
-    let session = script.open();
+    let (mut script, session) = Script::with_session();
     script.command(session, 0, 0, "no sequence");
     script.command(session, SessionKey::WINDOW + 1, 1, "too far ahead");
     script.command(session, u64::MAX, 1, "too far ahead");
@@ -248,8 +226,7 @@ fn a_command_with_an_invalid_key_is_not_applied() {
 
 #[test]
 fn ranges_of_abandoned_sequences_are_bounded() {
-    let mut script = Script::default();
-    let session = script.open();
+    let (mut script, session) = Script::with_session();
     let last = 2 * MAX_ABANDONED as u64 + 4;
     for sequence in (2..=last).step_by(2) {
         script.command(session, sequence, sequence, "even");
@@ -267,8 +244,7 @@ fn ranges_of_abandoned_sequences_are_bounded() {
 
 #[test]
 fn a_lowest_sequence_above_the_commands_own_is_tolerated() {
-    let mut script = Script::default();
-    let session = script.open();
+    let (mut script, session) = Script::with_session();
     let first = script.command(session, 2, 9, "two");
     script.command(session, 2, 9, "two");
     let (replica, decisions) = script.run();
@@ -277,8 +253,7 @@ fn a_lowest_sequence_above_the_commands_own_is_tolerated() {
 
 #[test]
 fn commands_of_an_unknown_session_are_not_applied() {
-    let mut script = Script::default();
-    let session = script.open();
+    let (mut script, session) = Script::with_session();
     script.command(SessionId(77), 1, 1, "x");
     script.add(NewEntry::session_close(session));
     script.command(session, 1, 1, "x");
@@ -293,7 +268,7 @@ fn commands_of_an_unknown_session_are_not_applied() {
 #[test]
 fn a_session_expires_by_the_log_time_of_the_entry_at_hand() {
     let mut script = Script::default();
-    script.settings(settings(10, 8, 1000));
+    script.settings(10, 8, 1000);
     let (used, renewed, idle) = (script.open(), script.open(), script.open());
     script.now = 11;
     script.command(used, 1, 1, "in its last nanosecond");
@@ -319,7 +294,7 @@ fn a_session_expires_by_the_log_time_of_the_entry_at_hand() {
 #[test]
 fn a_session_too_many_ends_the_least_recently_used_one() {
     let mut script = Script::default();
-    script.settings(settings(1000, 2, 1000));
+    script.settings(1000, 2, 1000);
     let (first, second) = (script.open(), script.open());
     script.renew(first);
     let third = script.open();
@@ -327,20 +302,17 @@ fn a_session_too_many_ends_the_least_recently_used_one() {
     script.command(second, 1, 1, "second");
     script.command(third, 1, 1, "third");
     assert_eq!(script.run().0.applied, ["first", "third"]);
-    script.settings(settings(1000, 0, 1000));
+    script.settings(1000, 0, 1000);
     script.open();
     let (replica, decisions) = script.run();
-    assert_eq!(
-        (replica.sessions.len(), decisions.last()),
-        (0, Some(&Decision::Expired)),
-        "the group allows no session"
-    );
+    assert_eq!(replica.sessions.len(), 0);
+    assert_eq!(decisions.last(), Some(&Decision::Expired), "the group allows no session");
 }
 
 #[test]
 fn the_oldest_replies_are_dropped_beyond_the_limit() {
     let mut script = Script::default();
-    script.settings(settings(1000, 8, 20));
+    script.settings(1000, 8, 20);
     let session = script.open();
     script.command(session, 1, 1, "123456789");
     script.command(session, 2, 1, "123456789");
@@ -354,7 +326,7 @@ fn the_oldest_replies_are_dropped_beyond_the_limit() {
     assert_eq!((&decisions[6], &decisions[9]), (&Decision::Forgotten, &Decision::Forgotten));
     assert_eq!((repeated(&decisions[7]).0, repeated(&decisions[8]).0), (4, 5));
     // A lower limit removes replies at once.
-    script.settings(settings(1000, 8, 10));
+    script.settings(1000, 8, 10);
     script.command(session, 2, 1, "again");
     script.command(session, 3, 1, "again");
     let (_, decisions) = script.run();
@@ -365,7 +337,7 @@ fn the_oldest_replies_are_dropped_beyond_the_limit() {
 fn eventful() -> Script {
     let mut random = fastrand::Rng::with_seed(7);
     let mut script = Script::default();
-    script.settings(settings(200, 4, 100));
+    script.settings(200, 4, 100);
     let mut sessions = vec![script.open()];
     for _ in 0..3000 {
         script.now += random.u64(..6);
@@ -374,10 +346,7 @@ fn eventful() -> Script {
             0..3 => sessions.push(script.open()),
             3 => drop(script.add(NewEntry::session_close(session))),
             4..6 => drop(script.renew(session)),
-            6 => {
-                let bounds = settings(random.u64(60..300), random.u32(1..6), random.u32(0..200));
-                script.settings(bounds);
-            }
+            6 => script.settings(random.u64(60..300), random.u32(1..6), random.u32(0..200)),
             7..15 => script.plain("plain"),
             _ => {
                 let sequence = random.u64(1..6);
@@ -390,6 +359,18 @@ fn eventful() -> Script {
     script
 }
 
+/// What happened to a request, without its position in a batch.
+fn by_kind(decision: &Decision) -> Decision {
+    match decision {
+        Decision::Applied(_) => Decision::Applied(0),
+        decision => decision.clone(),
+    }
+}
+
+fn kinds(decisions: &[Decision]) -> Vec<Decision> {
+    decisions.iter().map(by_kind).collect()
+}
+
 #[test]
 fn boundaries_of_batches_make_no_difference() {
     let script = eventful();
@@ -400,17 +381,17 @@ fn boundaries_of_batches_make_no_difference() {
         let (mut rest, mut others) = (&script.entries[..], Vec::new());
         while !rest.is_empty() {
             let (batch, later) = rest.split_at(random.usize(1..=rest.len().min(50)));
-            others.extend(replica.take(batch).into_iter().map(by_kind));
+            others.extend(replica.take(batch));
             rest = later;
             if random.u8(..4) == 0 {
                 replica.sessions.digests();
             }
         }
-        assert_eq!(others, decisions.iter().cloned().map(by_kind).collect::<Vec<_>>());
+        assert_eq!(kinds(&others), kinds(&decisions));
         assert_eq!(replica.applied, whole.applied);
         assert_eq!(replica.sessions.digests(), whole.sessions.digests());
     }
-    let count = |kind: &Decision| decisions.iter().filter(|decision| by_kind((*decision).clone()) == *kind).count();
+    let count = |kind: &Decision| decisions.iter().filter(|decision| *decision == kind).count();
     let counts = [Decision::Expired, Decision::Forgotten, Decision::Abandoned].map(|decision| count(&decision));
     assert!(counts.iter().all(|&count| count > 50), "{counts:?}");
     assert!(decisions.iter().filter(|decision| matches!(decision, Decision::Repeated(_))).count() > 100);
@@ -450,11 +431,8 @@ fn boundaries_of_entries_make_no_difference() {
     for included in [0, 1000] {
         let [mut one, mut many] = [(); 2].map(|()| Replica { included, ..Replica::default() });
         let decisions = one.take(&single);
-        let mut others = Vec::new();
-        for batch in packed.chunks(30) {
-            others.extend(many.take(batch).into_iter().map(by_kind));
-        }
-        assert_eq!(others, decisions.into_iter().map(by_kind).collect::<Vec<_>>());
+        let others: Vec<_> = packed.chunks(30).flat_map(|batch| many.take(batch)).collect();
+        assert_eq!(kinds(&others), kinds(&decisions));
         assert_eq!(many.applied, one.applied);
         assert_eq!(many.sessions.digests(), one.sessions.digests());
     }
@@ -471,15 +449,7 @@ fn a_host_whose_state_ends_inside_an_entry_gets_the_rest() {
         assert_eq!(replica.applied, ["a", "b", "c"][included as usize - 20..]);
         let expected =
             (21..=23).map(|revision| if revision <= included { done(revision) } else { Decision::Applied(0) });
-        assert_eq!(decisions.into_iter().map(by_kind).collect::<Vec<_>>(), expected.collect::<Vec<_>>());
-    }
-}
-
-/// What happened to a request, without its position in a batch.
-fn by_kind(decision: Decision) -> Decision {
-    match decision {
-        Decision::Applied(_) => Decision::Applied(0),
-        decision => decision,
+        assert_eq!(kinds(&decisions), expected.collect::<Vec<_>>());
     }
 }
 
@@ -509,11 +479,7 @@ fn a_snapshot_restores_the_sessions_unchanged() {
         let mut source = Replica::default();
         source.take(before);
         let mut target = Replica { sessions: through_bytes(&mut source.sessions, &mut random), ..source };
-        let others = target.take(after);
-        assert_eq!(
-            others.into_iter().map(by_kind).collect::<Vec<_>>(),
-            decisions[before.len()..].iter().cloned().map(by_kind).collect::<Vec<_>>()
-        );
+        assert_eq!(kinds(&target.take(after)), kinds(&decisions[before.len()..]));
         assert_eq!(target.sessions.digests(), whole.sessions.digests());
     }
 }
@@ -543,7 +509,7 @@ fn a_server_that_lacks_replies_decides_like_all_others() {
         assert_eq!(replica.applied.len(), applied, "no command that the host's state includes is applied again");
         for (index, (decision, other)) in decisions.iter().zip(&others).enumerate().skip(included as usize) {
             let is_unknown = matches!((decision, other), (Decision::Repeated(_), Decision::Forgotten));
-            let is_equal = by_kind(decision.clone()) == by_kind(other.clone()) || is_same_reply(decision, other);
+            let is_equal = by_kind(decision) == by_kind(other) || is_same_reply(decision, other);
             assert!(is_equal || is_unknown, "{index}: {decision:?}, {other:?}");
         }
         assert_eq!(replica.sessions.digests().0, whole.sessions.digests().0);
@@ -559,8 +525,7 @@ fn is_same_reply(one: &Decision, other: &Decision) -> bool {
 
 #[test]
 fn commands_behind_a_failed_one_are_not_settled() {
-    let mut script = Script::default();
-    let session = script.open();
+    let (mut script, session) = Script::with_session();
     script.command(session, 1, 1, "fine");
     script.command(session, 2, 1, "fails");
     script.command(session, 2, 1, "fails");
@@ -571,16 +536,17 @@ fn commands_behind_a_failed_one_are_not_settled() {
     assert_eq!((admitted.decision(1), admitted.decision(3)), (Decision::Applied(0), Decision::Pending));
 }
 
+fn read(bytes: &[u8]) -> Result<Sessions, StoredError> {
+    let mut reader = SessionsReader::default();
+    reader.push(bytes)?;
+    reader.finish()
+}
+
 #[test]
 fn damaged_bytes_are_refused_and_never_panic() {
     let (mut replica, _) = eventful().run();
     let (bytes, is_last) = replica.sessions.freeze().next_piece(usize::MAX);
     assert!(is_last);
-    let read = |bytes: &[u8]| {
-        let mut reader = SessionsReader::default();
-        reader.push(bytes)?;
-        reader.finish()
-    };
     assert!(read(&bytes).is_ok());
     for length in [0, 3, 4, 40, bytes.len() - 1] {
         assert!(read(&bytes[..length]).is_err(), "{length}");
@@ -655,7 +621,7 @@ fn a_snapshot_holds_the_digests_of_its_state() {
 #[test]
 fn sessions_have_the_documented_bytes() {
     let mut script = Script::default();
-    script.settings(settings(0x0102, 3, 0x40));
+    script.settings(0x0102, 3, 0x40);
     let session = script.open();
     script.command(session, 9, 8, "abc");
     let (mut replica, _) = script.run();
@@ -731,10 +697,10 @@ fn a_snapshot_keeps_the_wall_time() {
         (0..admitted.len()).map(|at| admitted.command(at).wall_time.0).collect::<Vec<_>>()
     };
     for (before, after) in (0..script.entries.len()).map(|at| script.entries.split_at(at)) {
-        let (mut sessions, mut reader) = (Sessions::default(), SessionsReader::default());
+        let mut sessions = Sessions::default();
         let mut times = times_of(&mut sessions, before);
-        reader.push(&sessions.freeze().next_piece(usize::MAX).0).unwrap();
-        times.extend(times_of(&mut reader.finish().unwrap(), after));
+        let mut restored = read(&sessions.freeze().next_piece(usize::MAX).0).unwrap();
+        times.extend(times_of(&mut restored, after));
         assert_eq!(times, [5_100, 5_200, 5_250, 5_300, 9_100, 9_200], "a snapshot after {} entries", before.len());
     }
 }
