@@ -1,0 +1,218 @@
+//! The sessions in a snapshot, and the digests of the state that are kept with them.
+
+use super::*;
+use crate::apply::sessions::digests::MAX_KEPT;
+use crate::types::{ConsistencyCheck, DigestAnswer, HostDigest, StateDigest};
+
+/// The sessions after they were written and read back, in pieces of random length.
+fn through_bytes(sessions: &mut Sessions, random: &mut fastrand::Rng) -> Sessions {
+    let mut frozen = sessions.freeze();
+    let mut reader = SessionsReader::default();
+    loop {
+        let (mut piece, is_last) = frozen.next_piece(random.usize(1..600));
+        while !piece.is_empty() {
+            let some = piece.split_to(random.usize(1..=piece.len()));
+            reader.push(&some).unwrap();
+        }
+        if is_last {
+            return reader.finish().unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_snapshot_restores_the_sessions_unchanged() {
+    let script = eventful();
+    let (mut whole, decisions) = script.run();
+    let mut random = fastrand::Rng::with_seed(9);
+    for _ in 0..20 {
+        let (before, after) = script.entries.split_at(random.usize(1..script.entries.len()));
+        let mut source = Replica::default();
+        source.take(before);
+        let mut target = Replica { sessions: through_bytes(&mut source.sessions, &mut random), ..source };
+        assert_eq!(kinds(&target.take(after)), kinds(&decisions[before.len()..]));
+        assert_eq!(target.sessions.digests(), whole.sessions.digests());
+    }
+}
+
+#[test]
+fn a_frozen_table_does_not_change() {
+    let script = eventful();
+    let (before, after) = script.entries.split_at(1500);
+    let mut replica = Replica::default();
+    replica.take(before);
+    let frozen = replica.sessions.freeze();
+    let expected = replica.sessions.digests().1;
+    replica.take(after);
+    assert_ne!(replica.sessions.digests().1, expected);
+    assert_eq!(frozen.digest(), expected);
+}
+
+fn read(bytes: &[u8]) -> Result<Sessions, StoredError> {
+    let mut reader = SessionsReader::default();
+    reader.push(bytes)?;
+    reader.finish()
+}
+
+#[test]
+fn damaged_bytes_are_refused_and_never_panic() {
+    let (mut replica, _) = eventful().run();
+    let (bytes, is_last) = replica.sessions.freeze().next_piece(usize::MAX);
+    assert!(is_last);
+    assert!(read(&bytes).is_ok());
+    for length in [0, 3, 4, 40, bytes.len() - 1] {
+        assert!(read(&bytes[..length]).is_err(), "{length}");
+    }
+    let twice = [&bytes[..], &bytes[..]].concat();
+    assert!(read(&twice).is_err());
+    for at in 0..bytes.len() {
+        let mut damaged = bytes.to_vec();
+        damaged[at] ^= 0x80;
+        // Some damage gives other valid sessions. None may cause a panic.
+        let _ = read(&damaged);
+    }
+}
+
+/// These bytes are documented in docs/disk-format.md.
+#[test]
+fn sessions_have_the_documented_bytes() {
+    let mut script = Script::default();
+    script.settings(0x0102, 3, 0x40);
+    let session = script.open();
+    script.command(session, 9, 8, "abc");
+    let (mut replica, _) = script.run();
+    replica.sessions.digested(3, HostDigest([0xdd; 32]));
+    let (bytes, _) = replica.sessions.freeze().next_piece(usize::MAX);
+    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    let expected = [
+        // Length, head: log time, expiry, most sessions, bytes of replies, sessions, replies.
+        "7d000000",
+        "00000000",
+        "0300000000000000",
+        "0201000000000000",
+        "03000000",
+        "40000000",
+        "0100000000000000",
+        "0100000000000000",
+        // The clock: the wall time of the last command, two estimates, the times at half and at full speed. No jump is held
+        // back, there was none, and no reset waits.
+        &"0300000000000000".repeat(5),
+        &"0000000000000000".repeat(3),
+        "00",
+        // The revision at which the lineage began, and its first bytes.
+        "0000000000000000",
+        "0000000000000000",
+        // Length, session: id, used by, used at, lowest, one sequence applied: 9 as command 3; known from 1 on, one range
+        // abandoned: 1 to 7.
+        "5c000000",
+        "01000000",
+        "0200000000000000",
+        "0300000000000000",
+        "0300000000000000",
+        "0800000000000000",
+        "0100000000000000",
+        "0900000000000000",
+        "0300000000000000",
+        "0100000000000000",
+        "0100000000000000",
+        "0100000000000000",
+        "0800000000000000",
+        // Length, reply: command 3 of term 3, not rejected, three bytes.
+        "20000000",
+        "02000000",
+        "0300000000000000",
+        "0300000000000000",
+        "00",
+        "0300000000000000",
+        "313a2e",
+        // Length, digest: the request's entry, the host's digest; the sessions' follows.
+        "30000000",
+        "03000000",
+        "0300000000000000",
+        &"dd".repeat(32),
+    ];
+    assert_eq!(hex[..hex.len() - 8], expected.concat());
+}
+
+#[test]
+fn a_snapshot_keeps_the_wall_time() {
+    let reading = |time| {
+        let reading = crate::types::Reading { earliest: WallTime(time), latest: WallTime(time) };
+        NewEntry::of_engine(EntryKind::NoOp, reading.payload())
+    };
+    let mut script = Script::default();
+    for time in [5_000, 4_000, 9_000] {
+        script.add(reading(time));
+        for _ in 0..2 {
+            script.now += 99;
+            script.plain("command");
+        }
+    }
+    let times_of = |sessions: &mut Sessions, entries: &[Entry]| {
+        let (admitted, _) = sessions.admit(entries.to_vec(), 0);
+        (0..admitted.len()).map(|at| admitted.command(at).wall_time.0).collect::<Vec<_>>()
+    };
+    for (before, after) in (0..script.entries.len()).map(|at| script.entries.split_at(at)) {
+        let mut sessions = Sessions::default();
+        let mut times = times_of(&mut sessions, before);
+        let mut restored = read(&sessions.freeze().next_piece(usize::MAX).0).unwrap();
+        times.extend(times_of(&mut restored, after));
+        assert_eq!(times, [5_100, 5_200, 5_250, 5_300, 9_100, 9_200], "a snapshot after {} entries", before.len());
+    }
+}
+
+// ---- digests ----
+
+const ME: ServerId = ServerId(2);
+
+/// A consistency check at an entry: the digest of the majority, and the answer of this server.
+fn check_result(index: Index, majority: Option<StateDigest>, mine: DigestAnswer) -> ConsistencyCheck {
+    let others = majority.map_or(DigestAnswer::Unable, DigestAnswer::Given);
+    ConsistencyCheck { index, majority, replicas: vec![(ServerId(1), others), (ME, mine), (ServerId(3), others)] }
+}
+
+#[test]
+fn a_state_is_judged_by_its_digest_at_the_request() {
+    let (mut replica, _) = eventful().run();
+    let own = replica.sessions.digested(9, HostDigest::from(1));
+    let other = StateDigest { host: HostDigest::from(2), ..own };
+    let judge = |sessions: &Sessions, majority, mine| sessions.check_state(&check_result(9, majority, mine), ME);
+    assert_eq!(judge(&replica.sessions, Some(own), DigestAnswer::Given(own)), Ok(()));
+    let stopped = judge(&replica.sessions, Some(other), DigestAnswer::Given(own)).unwrap_err();
+    assert_eq!((stopped.own, stopped.check.majority), (Some(own), Some(other)));
+    // The leader need not have its answer. A state that was rebuilt since may be right, although the answer was wrong.
+    assert!(judge(&replica.sessions, Some(other), DigestAnswer::Missing).is_err());
+    assert_eq!(judge(&replica.sessions, Some(own), DigestAnswer::Given(other)), Ok(()));
+    // Without a majority, no replica stops.
+    assert_eq!(judge(&replica.sessions, None, DigestAnswer::Given(own)), Ok(()));
+    // The sessions are compared, too.
+    let sessions = StateDigest { sessions: own.sessions ^ 1, ..own };
+    assert!(judge(&replica.sessions, Some(sessions), DigestAnswer::Given(own)).is_err());
+}
+
+#[test]
+fn a_state_without_a_digest_is_judged_by_its_servers_answer() {
+    let sessions = Sessions::default();
+    let [one, other] = [1, 2].map(|revision| StateDigest { host: HostDigest::from(revision), sessions: 0 });
+    let judge = |mine| sessions.check_state(&check_result(9, Some(one), mine), ME);
+    assert!(judge(DigestAnswer::Given(other)).is_err());
+    for fine in [DigestAnswer::Given(one), DigestAnswer::Unable, DigestAnswer::Missing] {
+        assert_eq!(judge(fine), Ok(()), "{fine:?}");
+    }
+}
+
+#[test]
+fn a_snapshot_holds_the_digests_of_its_state() {
+    let (mut replica, _) = eventful().run();
+    let mut random = fastrand::Rng::with_seed(4);
+    let before = replica.sessions.digests();
+    let given: Vec<_> =
+        (1..=MAX_KEPT as u64 + 2).map(|at| replica.sessions.digested(at, HostDigest::from(at))).collect();
+    assert_eq!(replica.sessions.digests(), before, "kept digests do not change the digest of the sessions");
+    let restored = through_bytes(&mut replica.sessions, &mut random);
+    for (index, own) in (1..).zip(given) {
+        let other = StateDigest { host: HostDigest::from(0), ..own };
+        let judged = restored.check_state(&check_result(index, Some(other), DigestAnswer::Missing), ME);
+        assert_eq!(judged.is_err(), index > 2, "the latest {MAX_KEPT} digests are kept: {index}");
+    }
+}
