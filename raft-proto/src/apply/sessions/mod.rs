@@ -34,6 +34,9 @@ mod tests;
 pub use digests::consistency_check;
 pub use stored::{FrozenSessions, SessionsReader, StoredError};
 
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
 use self::digests::Digests;
 use self::replies::Replies;
 use self::table::{Bounds, Table, Verdict};
@@ -42,7 +45,6 @@ use crate::types::{
     Ballot, ClusterId, Commands, Configuration, Entry, EntryKind, GroupClock, GroupId, GroupSettings, Index, LogTime,
     PackedCommand, Reached, Revision, SessionId, SessionKey, Term, WallTime,
 };
-use bytes::Bytes;
 
 /// The longest reply that is kept for retries, in bytes.
 pub const MAX_REPLY_BYTES: usize = 1 << 20;
@@ -62,8 +64,8 @@ impl<'a> From<&'a [u8]> for Answer<'a> {
     }
 }
 
-/// The reply to a command, from when it was applied.
-#[derive(Clone, PartialEq, Eq, Debug)]
+/// The reply to a command, from when it was applied. A snapshot has its fields in this order.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Reply {
     /// The revision of the command.
     pub revision: Revision,
@@ -371,10 +373,8 @@ impl Sessions {
         if let Some(key) = key {
             let session = key.session;
             self.table.expire(&mut |session| changes.0.push(ReplyChange::End { session }));
-            match self
-                .table
-                .decide(key, revision, &mut |revision| changes.0.push(ReplyChange::Forget { session, revision }))
-            {
+            let forgotten = &mut |revision| changes.0.push(ReplyChange::Forget { session, revision });
+            match self.table.decide(key, revision, forgotten) {
                 Verdict::Unknown => return Decision::Expired,
                 Verdict::Forgotten => return Decision::Forgotten,
                 Verdict::Abandoned => return Decision::Abandoned,

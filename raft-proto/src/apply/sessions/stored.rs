@@ -16,7 +16,7 @@ use super::replies::{Kept, Replies};
 use super::table::{Bounds, MAX_ABANDONED, MAX_APPLIED, Session, Table};
 use super::{Answer, MAX_REPLY_BYTES, Reply, Sessions};
 use crate::codec::{self, CodecError};
-use crate::types::{GroupClock, Index, LogTime, Revision, SessionId, SessionKey, StateDigest, Term};
+use crate::types::{GroupClock, Index, LogTime, Revision, SessionId, SessionKey, StateDigest};
 
 /// The longest record in bytes. It holds a reply.
 const MAX_RECORD_BYTES: usize = MAX_REPLY_BYTES + 1024;
@@ -25,16 +25,7 @@ const MAX_RECORD_BYTES: usize = MAX_REPLY_BYTES + 1024;
 /// revisions.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 enum Record {
-    Head {
-        log_time: LogTime,
-        expiry_nanoseconds: u64,
-        max_sessions: u32,
-        reply_bytes: u32,
-        sessions: u64,
-        replies: u64,
-        clock: GroupClock,
-        beginning: Beginning,
-    },
+    Head(Head),
     Session {
         id: SessionId,
         used_by: Revision,
@@ -44,12 +35,7 @@ enum Record {
         known_from: u64,
         abandoned: Vec<(u64, u64)>,
     },
-    Reply {
-        revision: Revision,
-        term: Term,
-        rejected: Option<i32>,
-        bytes: Bytes,
-    },
+    Reply(Reply),
     /// The digest of the state at the request at `index`. These records come last, in order of index, and the head does
     /// not count them.
     Digest {
@@ -58,20 +44,33 @@ enum Record {
     },
 }
 
+/// The first record. `sessions` and `replies` count the records that follow.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+struct Head {
+    log_time: LogTime,
+    expiry_nanoseconds: u64,
+    max_sessions: u32,
+    reply_bytes: u32,
+    sessions: u64,
+    replies: u64,
+    clock: GroupClock,
+    beginning: Beginning,
+}
+
 /// A copy of the sessions, from when a snapshot began.
 #[derive(Debug)]
 pub struct FrozenSessions {
-    head: Option<Record>,
+    head: Option<Head>,
     sessions: btree_map::IntoIter<SessionId, Arc<Session>>,
     replies: BTreeMap<SessionId, Arc<Kept>>,
     /// The replies of the last session, and the revision of the last one that was written.
     current: Option<(Arc<Kept>, Revision)>,
-    digests: std::vec::IntoIter<(Index, StateDigest)>,
+    digests: btree_map::IntoIter<Index, StateDigest>,
 }
 
 impl FrozenSessions {
     pub(super) fn new(table: &Table, replies: &Replies, digests: &Digests, clock: GroupClock) -> Self {
-        let head = Record::Head {
+        let head = Head {
             log_time: table.now,
             expiry_nanoseconds: u64::try_from(table.bounds.expiry.as_nanos()).unwrap_or(u64::MAX),
             max_sessions: table.bounds.sessions,
@@ -86,7 +85,7 @@ impl FrozenSessions {
             sessions: table.sessions.clone().into_iter(),
             replies: replies.sessions.clone(),
             current: None,
-            digests: digests.0.iter().map(|(&index, &digest)| (index, digest)).collect::<Vec<_>>().into_iter(),
+            digests: digests.0.clone().into_iter(),
         }
     }
 
@@ -106,13 +105,12 @@ impl FrozenSessions {
 
     fn next_record(&mut self) -> Option<Record> {
         if let Some(head) = self.head.take() {
-            return Some(head);
+            return Some(Record::Head(head));
         }
         if let Some((kept, last)) = &mut self.current {
             if let Some((&revision, reply)) = kept.replies.range(*last + 1..).next() {
                 *last = revision;
-                let Reply { revision, term, rejected, bytes } = reply.clone();
-                return Some(Record::Reply { revision, term, rejected, bytes });
+                return Some(Record::Reply(reply.clone()));
             }
             self.current = None;
         }
@@ -189,25 +187,14 @@ impl SessionsReader {
     }
 
     fn take(&mut self, record: Record) -> Result<(), StoredError> {
-        let Sessions { table, replies, digests, clock: restored } = &mut self.sessions;
+        let Sessions { table, replies, digests, clock } = &mut self.sessions;
         match (record, &mut self.missing) {
-            (
-                Record::Head {
-                    log_time,
-                    expiry_nanoseconds,
-                    max_sessions,
-                    reply_bytes,
-                    sessions,
-                    replies: count,
-                    clock,
-                    beginning,
-                },
-                missing @ None,
-            ) => {
-                *missing = Some((sessions, count));
-                (table.now, table.beginning, *restored) = (log_time, beginning, clock);
-                table.bounds = Bounds { expiry: Duration::from_nanos(expiry_nanoseconds), sessions: max_sessions };
-                replies.bound = reply_bytes;
+            (Record::Head(head), missing @ None) => {
+                *missing = Some((head.sessions, head.replies));
+                (table.now, table.beginning, *clock) = (head.log_time, head.beginning, head.clock);
+                let expiry = Duration::from_nanos(head.expiry_nanoseconds);
+                table.bounds = Bounds { expiry, sessions: head.max_sessions };
+                replies.bound = head.reply_bytes;
             }
             (
                 Record::Session { id, used_by, used_at, lowest, applied, known_from, abandoned },
@@ -224,7 +211,7 @@ impl SessionsReader {
                 let abandoned = abandoned.into();
                 table.insert(id, Session { used: (used_by, used_at), lowest, applied, abandoned, known_from });
             }
-            (Record::Reply { revision, term, rejected, bytes }, Some((_, missing @ 1..))) => {
+            (Record::Reply(Reply { revision, term, rejected, bytes }), Some((_, missing @ 1..))) => {
                 *missing -= 1;
                 if revision == 0 || !self.unanswered.remove(&revision) || bytes.len() > replies.bound as usize {
                     return damaged("a reply belongs to no command");
