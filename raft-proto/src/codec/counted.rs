@@ -80,12 +80,8 @@ impl<'a, 'de, T> Counted<'a, 'de, T> {
         Self { inner, input, is_sequence: false }
     }
 
-    fn around<U>(&self, inner: U) -> Counted<'a, 'de, U> {
-        Counted::new(inner, self.input)
-    }
-
-    fn around_sequence<U>(&self, inner: U) -> Counted<'a, 'de, U> {
-        Counted { inner, input: self.input, is_sequence: true }
+    fn sequence(inner: T, input: &'a Input<'de>) -> Self {
+        Self { inner, input, is_sequence: true }
     }
 
     fn check<E: serde::de::Error>(&self, count: Option<usize>) -> Result<(), E> {
@@ -103,11 +99,10 @@ macro_rules! plain {
 }
 
 macro_rules! wrapped {
-    ($($method:ident($($name:ident: $kind:ty),*) $around:ident)*) => {
+    ($($method:ident($($name:ident: $kind:ty),*) $wrap:ident)*) => {
         $(#[inline]
         fn $method<V: Visitor<'de>>(self, $($name: $kind,)* visitor: V) -> Result<V::Value, D::Error> {
-            let visitor = self.$around(visitor);
-            self.inner.$method($($name,)* visitor)
+            self.inner.$method($($name,)* Counted::$wrap(visitor, self.input))
         })*
     };
 }
@@ -123,14 +118,14 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Counted<'_, 'de, D> {
     }
 
     wrapped! {
-        deserialize_option() around
-        deserialize_newtype_struct(name: &'static str) around
-        deserialize_seq() around_sequence
-        deserialize_tuple(length: usize) around
-        deserialize_tuple_struct(name: &'static str, length: usize) around
-        deserialize_map() around_sequence
-        deserialize_struct(name: &'static str, fields: &'static [&'static str]) around
-        deserialize_enum(name: &'static str, variants: &'static [&'static str]) around
+        deserialize_option() new
+        deserialize_newtype_struct(name: &'static str) new
+        deserialize_seq() sequence
+        deserialize_tuple(length: usize) new
+        deserialize_tuple_struct(name: &'static str, length: usize) new
+        deserialize_map() sequence
+        deserialize_struct(name: &'static str, fields: &'static [&'static str]) new
+        deserialize_enum(name: &'static str, variants: &'static [&'static str]) new
     }
 
     #[inline]
@@ -155,30 +150,25 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Counted<'_, 'de, V> {
     }
 
     fn visit_some<D: Deserializer<'de>>(self, deserializer: D) -> Result<V::Value, D::Error> {
-        let deserializer = self.around(deserializer);
-        self.inner.visit_some(deserializer)
+        self.inner.visit_some(Counted::new(deserializer, self.input))
     }
 
     fn visit_newtype_struct<D: Deserializer<'de>>(self, deserializer: D) -> Result<V::Value, D::Error> {
-        let deserializer = self.around(deserializer);
-        self.inner.visit_newtype_struct(deserializer)
+        self.inner.visit_newtype_struct(Counted::new(deserializer, self.input))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, access: A) -> Result<V::Value, A::Error> {
         self.check(access.size_hint())?;
-        let access = self.around(access);
-        self.inner.visit_seq(access)
+        self.inner.visit_seq(Counted::new(access, self.input))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, access: A) -> Result<V::Value, A::Error> {
         self.check(access.size_hint())?;
-        let access = self.around(access);
-        self.inner.visit_map(access)
+        self.inner.visit_map(Counted::new(access, self.input))
     }
 
     fn visit_enum<A: EnumAccess<'de>>(self, access: A) -> Result<V::Value, A::Error> {
-        let access = self.around(access);
-        self.inner.visit_enum(access)
+        self.inner.visit_enum(Counted::new(access, self.input))
     }
 }
 
@@ -187,8 +177,7 @@ impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for Counted<'_, 'de, S> 
 
     #[inline]
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<S::Value, D::Error> {
-        let deserializer = self.around(deserializer);
-        self.inner.deserialize(deserializer)
+        self.inner.deserialize(Counted::new(deserializer, self.input))
     }
 }
 
@@ -197,8 +186,7 @@ impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for Counted<'_, 'de, A> {
 
     #[inline]
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, A::Error> {
-        let seed = self.around(seed);
-        self.inner.next_element_seed(seed)
+        self.inner.next_element_seed(Counted::new(seed, self.input))
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -210,13 +198,11 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Counted<'_, 'de, A> {
     type Error = A::Error;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, A::Error> {
-        let seed = self.around(seed);
-        self.inner.next_key_seed(seed)
+        self.inner.next_key_seed(Counted::new(seed, self.input))
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, A::Error> {
-        let seed = self.around(seed);
-        self.inner.next_value_seed(seed)
+        self.inner.next_value_seed(Counted::new(seed, self.input))
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -242,13 +228,11 @@ impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Counted<'_, 'de, A> {
     }
 
     fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, A::Error> {
-        let seed = self.around(seed);
-        self.inner.newtype_variant_seed(seed)
+        self.inner.newtype_variant_seed(Counted::new(seed, self.input))
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value, A::Error> {
-        let visitor = self.around(visitor);
-        self.inner.tuple_variant(length, visitor)
+        self.inner.tuple_variant(length, Counted::new(visitor, self.input))
     }
 
     fn struct_variant<V: Visitor<'de>>(
@@ -256,7 +240,6 @@ impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Counted<'_, 'de, A> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, A::Error> {
-        let visitor = self.around(visitor);
-        self.inner.struct_variant(fields, visitor)
+        self.inner.struct_variant(fields, Counted::new(visitor, self.input))
     }
 }
