@@ -111,14 +111,11 @@ impl IoQueues {
             "a log write goes beyond the end of {}",
             file.0
         );
-        if std::mem::take(&mut self.fail_next_log_write) {
-            self.log_failed = true;
-            crash_write(inode, offset, data, Kept::random(rng), rng.bool(), rng);
-            return Some((id, failed(super::INJECTED_ERROR)));
-        }
+        let is_injected = std::mem::take(&mut self.fail_next_log_write);
+        self.log_failed |= is_injected;
         if self.log_failed {
             crash_write(inode, offset, data, Kept::random(rng), rng.bool(), rng);
-            return Some((id, failed("an earlier write failed")));
+            return Some((id, failed(if is_injected { super::INJECTED_ERROR } else { "an earlier write failed" })));
         }
         inode.write_synced(offset, data);
         Some((id, Ok(DiskDone::Done)))

@@ -14,7 +14,7 @@ use crate::types::{Index, Message, ServerId};
 pub struct WriteId(pub u64);
 
 /// What is durable of one group's records.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Durability {
     /// The write id of the last record.
     pub(super) issued: WriteId,
@@ -34,14 +34,7 @@ pub(super) struct Durability {
 impl Durability {
     /// At a start: recovery found the log through `durable` on the disk.
     pub(super) fn new(durable: Index) -> Self {
-        Self {
-            issued: WriteId(0),
-            persisted: WriteId(0),
-            hard_state: WriteId(0),
-            appends: VecDeque::new(),
-            durable,
-            held: VecDeque::new(),
-        }
+        Self { durable, ..Self::default() }
     }
 
     /// The last index that is durable, like every index before it, in its latest copy.

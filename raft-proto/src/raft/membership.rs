@@ -320,7 +320,7 @@ impl Raft {
 
     /// Whether a member lacks entries that it acknowledged to this leader. It is sent none any more.
     pub fn has_lost_data(&self, id: ServerId) -> bool {
-        self.leadership().and_then(|leader| leader.peers.get(&id)).is_some_and(Progress::has_lost_data)
+        self.peer(id).is_some_and(Progress::has_lost_data)
     }
 
     /// How far the disk of each other member has the log, as this leader knows it, in order of id. Empty if this server

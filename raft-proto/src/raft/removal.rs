@@ -53,8 +53,7 @@ impl Raft {
         let (at, configuration) = self.replica.configuration_at(self.replica.commit);
         let knows_better = at >= index && configuration.member(self.replica.id).is_some();
         // This server asks only voters, and a leader tells those that it removes.
-        let latest = self.configuration();
-        let may_know = latest.is_voter(from) || latest.outgoing_voters.contains(&from) || self.leader() == Some(from);
+        let may_know = self.configuration().is_voter(from) || self.leader() == Some(from);
         if self.is_leader() || knows_better || !may_know {
             return;
         }

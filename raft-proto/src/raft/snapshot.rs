@@ -66,8 +66,7 @@ impl Leader {
 impl Raft {
     /// Whether this server leads, and `to` still needs the snapshot that it is being sent.
     pub fn is_sending_snapshot(&self, to: ServerId) -> bool {
-        let peer = self.leadership().and_then(|leader| leader.peers.get(&to));
-        peer.is_some_and(Progress::is_sent_snapshot)
+        self.peer(to).is_some_and(Progress::is_sent_snapshot)
     }
 
     /// Another part of the snapshot to `to` was sent.

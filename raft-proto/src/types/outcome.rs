@@ -2,7 +2,6 @@
 //! (docs/wire-format.md).
 
 use std::fmt;
-
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -153,36 +152,33 @@ pub enum Unknown {
 
 impl fmt::Display for NotApplied {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let text: String = match self {
-        Self::NotLeader { leader: Some(leader) } => format!("server {leader} leads, not this one"),
-        Self::NotLeader { leader: None } => "this server does not lead, and knows no leader".into(),
-        Self::Removed => "this server was removed from the group".into(),
-        Self::Overloaded => "too many bytes are not committed yet".into(),
-        Self::TooLarge => "longer than the leader allows (max_entry_bytes)".into(),
-        Self::DiskFull => "the log cannot grow: the disk is full, or a warning names another cause".into(),
+        f.write_str(match self {
+        Self::NotLeader { leader: Some(leader) } => return write!(f, "server {leader} leads, not this one"),
+        Self::NotLeader { leader: None } => "this server does not lead, and knows no leader",
+        Self::Removed => "this server was removed from the group",
+        Self::Overloaded => "too many bytes are not committed yet",
+        Self::TooLarge => "longer than the leader allows (max_entry_bytes)",
+        Self::DiskFull => "the log cannot grow: the disk is full, or a warning names another cause",
         Self::DiskStalled => {
-            "the disk of this server does not answer: ask another server, or try again later".into()
+            "the disk of this server does not answer: ask another server, or try again later"
         }
-        Self::Closed => "the server is closed, or the group is not started on it".into(),
-        Self::Stopped => "the group or the server stopped because of a failure: its status says why".into(),
+        Self::Closed => "the server is closed, or the group is not started on it",
+        Self::Stopped => "the group or the server stopped because of a failure: its status says why",
         Self::Busy => {
-            "another such request is in progress (wait for it, or cancel it), or there is nothing to do".into()
+            "another such request is in progress (wait for it, or cancel it), or there is nothing to do"
         }
-        Self::Bootstrapping => "the group is not bootstrapped yet".into(),
-        Self::Transferring => "a leadership transfer is in progress".into(),
+        Self::Bootstrapping => "the group is not bootstrapped yet",
+        Self::Transferring => "a leadership transfer is in progress",
         Self::Abandoned => {
             "the client has abandoned this command by a higher `lowest_outstanding`: propose it with a new sequence"
-                .into()
         }
         Self::Compacted => {
             "the revision is from before the group was bootstrapped anew or recovered, and its command may be lost: make a \
              linearizable read"
-                .into()
         }
-        Self::Cancelled => "it was cancelled".into(),
-        Self::Failed(message) | Self::Invalid(message) | Self::DeadlineExceeded(message) => message.clone(),
-    };
-        f.write_str(&text)
+        Self::Cancelled => "it was cancelled",
+        Self::Failed(message) | Self::Invalid(message) | Self::DeadlineExceeded(message) => message,
+})
     }
 }
 
