@@ -215,11 +215,6 @@ impl Applier {
 
     // ---- the whole state ----
 
-    /// The sessions, for those who check them.
-    pub fn sessions(&mut self) -> &mut Sessions {
-        &mut self.sessions
-    }
-
     /// The state is that of a snapshot now, with these sessions.
     fn restored(&mut self, sessions: Sessions, snapshot: &SnapshotMeta) {
         self.sessions = sessions;

@@ -153,32 +153,29 @@ pub enum Unknown {
 impl fmt::Display for NotApplied {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-        Self::NotLeader { leader: Some(leader) } => return write!(f, "server {leader} leads, not this one"),
-        Self::NotLeader { leader: None } => "this server does not lead, and knows no leader",
-        Self::Removed => "this server was removed from the group",
-        Self::Overloaded => "too many bytes are not committed yet",
-        Self::TooLarge => "longer than the leader allows (max_entry_bytes)",
-        Self::DiskFull => "the log cannot grow: the disk is full, or a warning names another cause",
-        Self::DiskStalled => {
-            "the disk of this server does not answer: ask another server, or try again later"
-        }
-        Self::Closed => "the server is closed, or the group is not started on it",
-        Self::Stopped => "the group or the server stopped because of a failure: its status says why",
-        Self::Busy => {
-            "another such request is in progress (wait for it, or cancel it), or there is nothing to do"
-        }
-        Self::Bootstrapping => "the group is not bootstrapped yet",
-        Self::Transferring => "a leadership transfer is in progress",
-        Self::Abandoned => {
-            "the client has abandoned this command by a higher `lowest_outstanding`: propose it with a new sequence"
-        }
-        Self::Compacted => {
-            "the revision is from before the group was bootstrapped anew or recovered, and its command may be lost: make a \
-             linearizable read"
-        }
-        Self::Cancelled => "it was cancelled",
-        Self::Failed(message) | Self::Invalid(message) | Self::DeadlineExceeded(message) => message,
-})
+            Self::NotLeader { leader: Some(leader) } => return write!(f, "server {leader} leads, not this one"),
+            Self::NotLeader { leader: None } => "this server does not lead, and knows no leader",
+            Self::Removed => "this server was removed from the group",
+            Self::Overloaded => "too many bytes are not committed yet",
+            Self::TooLarge => "longer than the leader allows (max_entry_bytes)",
+            Self::DiskFull => "the log cannot grow: the disk is full, or a warning names another cause",
+            Self::DiskStalled => "the disk of this server does not answer: ask another server, or try again later",
+            Self::Closed => "the server is closed, or the group is not started on it",
+            Self::Stopped => "the group or the server stopped because of a failure: its status says why",
+            Self::Busy => "another such request is in progress (wait for it, or cancel it), or there is nothing to do",
+            Self::Bootstrapping => "the group is not bootstrapped yet",
+            Self::Transferring => "a leadership transfer is in progress",
+            Self::Abandoned => {
+                "the client has abandoned this command by a higher `lowest_outstanding`: propose it with a new \
+                 sequence"
+            }
+            Self::Compacted => {
+                "the revision is from before the group was bootstrapped anew or recovered, and its command may be \
+                 lost: make a linearizable read"
+            }
+            Self::Cancelled => "it was cancelled",
+            Self::Failed(message) | Self::Invalid(message) | Self::DeadlineExceeded(message) => message,
+        })
     }
 }
 
