@@ -20,7 +20,7 @@ pub struct Batch {
     pub(super) changes: ReplyChanges,
     /// The entries that were proposed at this server.
     pub(super) proposed: Vec<Placed>,
-    /// The last entry, if it asks for a digest or has the check result.
+    /// The last entry, if it is a digest request or a check result.
     pub(super) digest_entry: Option<Entry>,
 }
 
@@ -62,7 +62,7 @@ impl Batch {
         self.admitted.entries()
     }
 
-    /// Makes room for the results.
+    /// Prepares `results` for this batch.
     pub fn begin(&self, results: &mut Results) {
         results.begin(self.len(), !self.proposed.is_empty() || !self.changes.is_empty());
     }

@@ -281,7 +281,7 @@ impl Executor {
         &self.applier
     }
 
-    /// The sessions, for those who check them.
+    /// The sessions, for tests and the simulator.
     pub fn sessions(&mut self) -> &mut Sessions {
         &mut self.applier.sessions
     }

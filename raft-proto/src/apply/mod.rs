@@ -200,11 +200,12 @@ impl Applier {
     /// # Panics
     /// If the log has not come so far.
     pub fn read(&self, after: ReadPoint) -> Result<StateAt, NotApplied> {
-        let is_behind = matches!(after, ReadPoint::Revision(it) if (1..self.sessions.first_revision()).contains(&it));
+        let is_compacted =
+            matches!(after, ReadPoint::Revision(it) if (1..self.sessions.first_revision()).contains(&it));
         match self.over {
             Some(Over::Stopped) => Err(NotApplied::Stopped),
             Some(Over::Closed) => Err(NotApplied::Closed),
-            None if is_behind => Err(NotApplied::Compacted),
+            None if is_compacted => Err(NotApplied::Compacted),
             None => {
                 assert!(self.reached.covers(after), "a read of {after:?} comes at {:?}", self.reached);
                 let (log_time, wall_time) = (self.sessions.log_time(), self.sessions.wall_time());

@@ -61,8 +61,7 @@ impl Results {
         Self { bytes: Vec::new(), places: Vec::new(), limit_bytes, are_needed: true }
     }
 
-    /// Forgets all results, and makes room for those of a batch with so many commands. If nobody needs them, they are
-    /// not kept.
+    /// Forgets all results, and prepares for a batch with so many commands. Results that are not needed are not kept.
     pub(super) fn begin(&mut self, commands: usize, are_needed: bool) {
         self.release();
         self.places.clear();

@@ -199,7 +199,7 @@ fn a_host_with_a_state_of_its_own_gets_the_rest() {
 }
 
 #[test]
-fn a_read_of_an_earlier_lineage_is_behind() {
+fn a_read_of_an_earlier_lineage_is_refused() {
     let mut replica = Replica::new(101);
     replica.commands(&["a"]);
     replica.last_revision = 100;
@@ -226,7 +226,7 @@ fn a_replica_that_differs_stops_before_the_check_result() {
 
 /// This server once gave a wrong digest. Its host cannot give that of an earlier state.
 #[test]
-fn a_state_that_has_passed_a_check_result_is_not_judged_again() {
+fn a_state_that_has_passed_a_check_result_is_not_checked_again() {
     let digest = |host: u64| StateDigest { host: host.into(), sessions: 0 };
     let replicas = vec![(ME, DigestAnswer::Given(digest(8))), (ServerId(2), DigestAnswer::Given(digest(7)))];
     let check = crate::codec::encode(&ConsistencyCheck { index: 1, majority: Some(digest(7)), replicas });

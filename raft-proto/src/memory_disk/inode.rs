@@ -46,7 +46,7 @@ pub(super) struct Inode {
     synced: Vec<u8>,
     /// Sectors that a sync would write.
     unsynced: Sectors,
-    /// Sectors that a failed sync gave up: visible, marked clean, and never written.
+    /// Sectors that a failed sync abandoned: visible, marked clean, and never written.
     abandoned: Sectors,
 }
 
@@ -113,7 +113,7 @@ impl Inode {
         self.synced.clone_from(&self.visible);
     }
 
-    /// Makes the content durable, except the sectors that an earlier failed sync gave up.
+    /// Makes the content durable, except the sectors that an earlier failed sync abandoned.
     pub(super) fn sync(&mut self) {
         self.synced.resize(self.visible.len(), 0);
         for sector in self.unsynced.take() {

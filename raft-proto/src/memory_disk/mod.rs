@@ -80,7 +80,7 @@ pub struct Disk {
     pub forgets_names: bool,
     /// How many bytes all files may have together.
     pub capacity_bytes: Option<u64>,
-    /// Overwriting needs as much room as new bytes do, as on btrfs.
+    /// Overwriting needs as much space as new bytes do, as on btrfs.
     pub copies_on_write: bool,
     fail_next_sync: bool,
 }
@@ -149,7 +149,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Makes a file's content durable, except what an earlier failed sync gave up.
+    /// Makes a file's content durable, except what an earlier failed sync abandoned.
     pub fn sync(&mut self, file: &FileName) -> Result<(), Failure> {
         self.open(file)?;
         let fails = std::mem::take(&mut self.fail_next_sync);
@@ -195,7 +195,7 @@ impl Disk {
         }
     }
 
-    /// Leaves room for this many more bytes, or for any number.
+    /// Leaves capacity for this many more bytes, or for any number.
     pub fn set_capacity(&mut self, more_bytes: Option<u64>) {
         self.capacity_bytes = more_bytes.map(|more| self.used_bytes() + more);
     }
@@ -307,7 +307,7 @@ impl Disk {
         self.inodes.values().map(|inode| inode.visible().len() as u64).sum()
     }
 
-    /// Fails if there is no room to write these bytes of an existing file.
+    /// Fails if there is no space to write these bytes of an existing file.
     fn reserve_range(&self, file: &FileName, offset: u64, length: u64) -> Result<(), Failure> {
         let end = offset + length;
         let new_bytes = self.content(file).map_or(0, |content| end.saturating_sub(content.len() as u64));
@@ -322,7 +322,7 @@ impl Disk {
         Err(Failure { error: error("open", file, "too many open files"), lack: Some(Lack::Descriptors) })
     }
 
-    /// Fails if there is no room for `more_bytes`. `grows` says that the file is new or would become longer.
+    /// Fails if there is no space for `more_bytes`. `grows` says that the file is new or would become longer.
     fn reserve(&self, action: &'static str, file: &FileName, more_bytes: u64, grows: bool) -> Result<(), Failure> {
         let has_capacity =
             more_bytes == 0 || self.capacity_bytes.is_none_or(|capacity| self.used_bytes() + more_bytes <= capacity);

@@ -1,7 +1,7 @@
 //! AppendEntries at a follower (§5.3): the consistency check, truncation on conflict and only then, acknowledgements.
 //!
-//! A follower without room takes no entries ([`Raft::note_capacity`]). It does not answer such a request. So the leader sends it
-//! again after an election timeout, one request at a time, until the follower has room.
+//! A follower without capacity takes no entries ([`Raft::note_capacity`]). It does not answer such a request. So the leader
+//! sends it again after an election timeout, one request at a time, until the follower has capacity.
 
 use super::Raft;
 use super::durability::WriteId;
@@ -57,7 +57,7 @@ impl Replica {
             entries.retain(|entry| entry.index > base);
         }
         self.append_missing(entries);
-        // Without room, the log ends before the first missing entry.
+        // Without capacity, the log ends before the first missing entry.
         let matched = end.min(self.log.last().index);
         self.learn_commit(commit.min(matched));
         if matched > known || matched == end {
@@ -65,9 +65,9 @@ impl Replica {
         }
     }
 
-    /// Appends the entries that the log does not hold yet, if there is room. Entries are removed only where one *conflicts*
-    /// (same index, other term): a late request that is shorter than the log removes nothing (§5.3; Figure 2, AppendEntries
-    /// receiver 3).
+    /// Appends the entries that the log does not hold yet, if there is capacity. Entries are removed only where one
+    /// *conflicts* (same index, other term): a late request that is shorter than the log removes nothing (§5.3; Figure 2,
+    /// AppendEntries receiver 3).
     fn append_missing(&mut self, mut entries: Vec<Entry>) {
         let held = entries.iter().take_while(|entry| self.log.holds(entry.position())).count();
         let missing = entries.split_off(held);

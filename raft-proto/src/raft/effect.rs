@@ -107,7 +107,7 @@ pub enum ChangeEnd {
     Cancelled,
 }
 
-/// Why a leader gave up a leadership transfer. It still leads.
+/// Why a leader aborted a leadership transfer. It still leads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TransferEnd {
     /// The target did not take over before the deadline.

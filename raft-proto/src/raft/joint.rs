@@ -141,7 +141,7 @@ impl Configuration {
     }
 
     /// The configuration after a change was aborted: the servers that it had added are removed.
-    pub(super) fn given_up(&self, change: &Change) -> Self {
+    pub(super) fn aborted(&self, change: &Change) -> Self {
         let stays = |member: &&Member| !change.added.contains(&member.id);
         self.with_members(self.members.iter().filter(stays).cloned().collect())
     }
@@ -209,10 +209,10 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_is_given_up_removes_the_servers_it_added() {
+    fn an_aborted_change_removes_the_servers_it_added() {
         let (learning, _) = replace_1_by_10();
-        let given_up = learning.given_up(learning.change.as_ref().expect("a change in progress"));
-        assert_eq!(given_up.members, configuration(1..=3).members);
-        assert_eq!(given_up.removed, [ServerId(10)], "the id is used, and is never used again");
+        let aborted = learning.aborted(learning.change.as_ref().expect("a change in progress"));
+        assert_eq!(aborted.members, configuration(1..=3).members);
+        assert_eq!(aborted.removed, [ServerId(10)], "the id is used, and is never used again");
     }
 }

@@ -216,11 +216,11 @@ impl Leader {
             let reached = configuration.reached(change.target.clone(), configuration.settings.clone());
             self.end_change(replica, now, reached, ChangeEnd::Done);
         } else if self.change.is_cancelled {
-            self.end_change(replica, now, configuration.given_up(change), ChangeEnd::Cancelled);
+            self.end_change(replica, now, configuration.aborted(change), ChangeEnd::Cancelled);
         } else if self.have_caught_up(replica, now, change) {
             self.append_configuration(replica, now, configuration.joint(change));
         } else if self.log_time(replica, now) >= change.deadline {
-            self.end_change(replica, now, configuration.given_up(change), ChangeEnd::DeadlineExceeded);
+            self.end_change(replica, now, configuration.aborted(change), ChangeEnd::DeadlineExceeded);
         }
         Ok(())
     }

@@ -168,7 +168,7 @@ struct Leader {
     reluctant: Option<ServerId>,
     /// The first heartbeat after this time checks whether a quorum still answers.
     check_quorum_at: Time,
-    /// The log time of the last entry when the term began, and the clock at that moment.
+    /// The log time when the term began, and the clock at that moment.
     log_time_origin: (LogTime, Time),
     /// The last reading of the wall clocks that this leader appended, and its log time.
     last_reading: (Reading, LogTime),
@@ -341,7 +341,7 @@ impl Raft {
         }
     }
 
-    /// Sends what a leader gathered since the last flush: entries to peers that have room, and a round for new reads.
+    /// Sends what a leader gathered since the last flush: entries to peers that have capacity, and a round for new reads.
     pub fn flush(&mut self, now: Time) {
         let Some((leader, replica)) = self.leading() else { return };
         leader.open_read_round(replica, now);

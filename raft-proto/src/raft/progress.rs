@@ -64,11 +64,11 @@ pub(super) struct InFlight {
 
 /// How long the leader waits for the answer to a request with entries of `bytes`, if `retry_after` is enough for a short
 /// one. A long entry that is sent again while it is on its way takes the link twice as long.
-fn patience(retry_after: Duration, bytes: usize) -> Duration {
+fn request_timeout(retry_after: Duration, bytes: usize) -> Duration {
     retry_after + TIME_OF_LONG_BYTES * u32::try_from(bytes / LONG_BYTES).unwrap_or(u32::MAX)
 }
 
-/// How much the connection to a peer can take, as the caller reports it. Entries leave the log only when there is room.
+/// How much the connection to a peer can take, as the caller reports it. Entries are sent only when they fit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Capacity {
     /// Bytes of entries that fit.
@@ -87,12 +87,12 @@ impl Capacity {
     /// What a request costs beyond its entries, in bytes.
     const REQUEST_BYTES: usize = 256;
 
-    /// Whether there is room for a request whose first entry costs `first_bytes`.
+    /// Whether a request fits whose first entry costs `first_bytes`.
     pub(super) fn fits(self, first_bytes: usize) -> bool {
         self.is_idle || self.bytes >= first_bytes + Self::REQUEST_BYTES
     }
 
-    /// Takes the room of a request whose entries cost `bytes`.
+    /// Takes the capacity for a request whose entries cost `bytes`.
     pub(super) fn take(&mut self, bytes: usize) {
         *self = Self { bytes: self.bytes.saturating_sub(bytes + Self::REQUEST_BYTES), is_idle: false };
     }
@@ -125,7 +125,7 @@ pub(super) struct Progress {
     pub(super) promised_until: Time,
     /// Whether entries for the peer are being read from the disk.
     pub(super) fetching: bool,
-    /// An entry that was read from the disk and then found no room: its index and its cost in bytes. Without it, the entry
+    /// An entry that was read from the disk and then did not fit: its index and its cost in bytes. Without it, the entry
     /// would be read again and again.
     pub(super) dropped: Option<(Index, usize)>,
     /// How much the connection to the peer can take.
@@ -249,7 +249,7 @@ impl Progress {
         match &mut self.state {
             ProgressState::Probe { outstanding, retry_at } => {
                 *outstanding = Some(request);
-                *retry_at = now + patience(retry_after, bytes);
+                *retry_at = now + request_timeout(retry_after, bytes);
             }
             ProgressState::Replicate { in_flight, in_flight_bytes } => {
                 in_flight.push_back(InFlight { last, bytes, sent_at: now });
@@ -352,7 +352,7 @@ impl Progress {
             ProgressState::Probe { outstanding: Some(_), retry_at } => *retry_at,
             ProgressState::Probe { outstanding: None, .. } | ProgressState::LostData => Time::NEVER,
             ProgressState::Replicate { in_flight, .. } => {
-                let deadline = |request: &InFlight| request.sent_at + patience(retry_after, request.bytes);
+                let deadline = |request: &InFlight| request.sent_at + request_timeout(retry_after, request.bytes);
                 in_flight.front().map_or(Time::NEVER, deadline)
             }
             ProgressState::Snapshot { deadline } => *deadline,

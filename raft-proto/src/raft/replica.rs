@@ -39,9 +39,9 @@ pub(super) struct Replica {
     pub(super) configurations: Vec<(Index, Arc<Configuration>)>,
     /// The group's time at a moment of this server's clock, as a leader last told it.
     pub(super) group_time: (LogTime, Time),
-    /// An installed snapshot whose mark is not durable yet.
+    /// An installed snapshot whose record is not durable yet.
     pub(super) pending_restore: Option<(WriteId, SnapshotMeta)>,
-    /// Whether this server has room for entries. Without room it takes none from a leader, and leads only if no other voter
+    /// Whether this server has capacity for entries. If not, it takes none from a leader, and leads only if no other voter
     /// takes over.
     pub(super) has_capacity: bool,
     /// Whether the disk makes no progress. Such a server leads only if there is no other voter.
@@ -67,7 +67,7 @@ pub fn configuration_in(entry: &Entry) -> Result<Option<Configuration>, CodecErr
 }
 
 impl Replica {
-    /// Whether this server could lead: its disk has room, and is not stuck.
+    /// Whether this server could lead: its disk has capacity, and is not stuck.
     pub(super) fn can_write(&self) -> bool {
         self.has_capacity && !self.is_disk_stuck
     }

@@ -8,7 +8,7 @@ use super::{Effect, Leader, Raft, StepDown};
 use crate::types::{AppendOutcome, Entry, Index, Message, Position, ServerId, Term, Time};
 
 impl Leader {
-    /// Sends to every peer the entries that it lacks and has room for.
+    /// Sends to every peer the entries that it lacks and has capacity for.
     pub(super) fn replicate(&mut self, replica: &mut Replica, now: Time) {
         let peers: Vec<_> = self.peers.keys().copied().collect();
         for to in peers {
@@ -48,7 +48,7 @@ impl Leader {
         !is_probe
     }
 
-    /// Sends entries that were read from the disk: as many as the peer has room for, in requests that fit a frame.
+    /// Sends entries that were read from the disk: as many as the peer has capacity for, in requests that fit a frame.
     /// Sends nothing if the peer needs other entries by now.
     fn send_fetched(&mut self, replica: &mut Replica, now: Time, to: ServerId, entries: &[Entry]) {
         let Some(peer) = self.peers.get_mut(&to).filter(|peer| peer.fetching) else { return };
@@ -181,19 +181,19 @@ impl Raft {
         }
     }
 
-    /// For each peer: what is left of the room that was last reported, and whether more could be sent if there were
+    /// For each peer: what is left of the capacity that was last reported, and whether more could be sent if there were
     /// more.
     pub fn capacities(&self) -> impl Iterator<Item = (ServerId, Capacity, bool)> + '_ {
         let peers = self.leadership().into_iter().flat_map(|leader| &leader.peers);
         peers.map(|(&to, peer)| (to, peer.capacity, self.could_send_to(peer)))
     }
 
-    /// What is left of the room that was last reported.
+    /// What is left of the capacity that was last reported.
     pub fn capacity(&self, to: ServerId) -> Option<Capacity> {
         self.peer(to).map(|peer| peer.capacity)
     }
 
-    /// Sends a peer about `share_bytes` of the entries that it lacks: at least one request, if there is room.
+    /// Sends a peer about `share_bytes` of the entries that it lacks: at least one request, if there is capacity.
     pub fn replicate_to(&mut self, now: Time, to: ServerId, share_bytes: usize) {
         let Some((leader, replica)) = self.leading() else { return };
         let left = |leader: &Leader| leader.peers.get(&to).map_or(0, |peer| peer.capacity.bytes);
@@ -201,7 +201,7 @@ impl Raft {
         while leader.send_append(replica, now, to) && before - left(leader) < share_bytes {}
     }
 
-    /// Whether entries could be sent to a peer at once if its connection had room.
+    /// Whether entries could be sent to a peer at once if its connection had capacity.
     pub fn waits_for_capacity(&self, to: ServerId) -> bool {
         self.peer(to).is_some_and(|peer| self.could_send_to(peer))
     }
@@ -216,7 +216,7 @@ impl Raft {
         self.peer(to).is_some_and(|peer| peer.fetching)
     }
 
-    /// Takes the entries that an [`Effect::Fetch`] asked for, and sends them as far as there is room.
+    /// Takes the entries that an [`Effect::Fetch`] asked for, and sends them as far as there is capacity.
     pub fn fetched(&mut self, now: Time, to: ServerId, entries: Vec<Entry>) {
         let Some((leader, replica)) = self.leading() else { return };
         leader.send_fetched(replica, now, to, &entries);

@@ -48,7 +48,7 @@ impl Raft {
         matches!(self.role, Role::Candidate { is_transfer: true, .. })
     }
 
-    /// Whether it could lead: it is a voter with a priority above 0, and its disk has room, is not stuck and has no damage.
+    /// Whether it could lead: it is a voter with a priority above 0, and its disk has capacity, is not stuck and has no damage.
     pub fn is_fit_to_lead(&self) -> bool {
         let replica = &self.replica;
         let is_sound = replica.can_write() && replica.damaged.is_empty();

@@ -3,7 +3,7 @@
 //! The leader stops taking proposals and brings the log of the target up to its own. Then it sends `TimeoutNow`, and
 //! the target campaigns at once. Its vote requests say why, so voters may grant them although the leader is alive.
 //!
-//! The leader gives the transfer up when the target does not answer for an election timeout, loses its vote, or does not
+//! The leader aborts the transfer when the target does not answer for an election timeout, loses its vote, or does not
 //! take over; when the deadline passes; and when an operator cancels it. It then leads as before: no log holds anything of
 //! a transfer.
 
@@ -19,8 +19,8 @@ use crate::types::{FIRST_INDEX, Index, Message, ServerId, Term, Time};
 /// After a failed transfer, a leader that should not lead waits for this many election timeouts before it tries again.
 const TIMEOUTS_AFTER_FAILURE: u32 = 10;
 
-/// So many election timeouts after the target was first told to campaign, the leader gives up. A disk that is full or does not
-/// answer can keep the target from it.
+/// So many election timeouts after the target was first told to campaign, the leader aborts the transfer. A disk that is
+/// full or does not answer can keep the target from it.
 const TIMEOUTS_TO_TAKE_OVER: u32 = 3;
 
 /// Why a leadership transfer was refused. Nothing has changed.
@@ -57,7 +57,7 @@ pub enum TransferRefusal {
 pub(super) struct Transfer {
     /// The target: the server that is to lead.
     pub(super) to: ServerId,
-    /// When the leader gives up.
+    /// When the leader aborts it.
     pub(super) deadline: Time,
     /// Whether the target was sent `TimeoutNow` since the last heartbeat.
     pub(super) is_told: bool,
@@ -114,7 +114,7 @@ impl Raft {
     }
 
     /// The leader wants this server to lead: it campaigns at once, without pre-votes. If its disk is full or stuck, it
-    /// does not answer, and the leader gives up.
+    /// does not answer, and the leader aborts the transfer.
     pub(super) fn on_timeout_now(&mut self, now: Time, from: ServerId, term: Term) {
         let is_from_leader = matches!(self.role, Role::Follower { leader: Some(leader) } if leader == from);
         if term == self.replica.hard_state.term && is_from_leader && self.may_campaign() && self.replica.can_write() {
@@ -122,7 +122,7 @@ impl Raft {
         }
     }
 
-    /// Learns whether this server has room for entries: on its disk, and before its state machine.
+    /// Learns whether this server has capacity for entries: on its disk, and before its state machine.
     pub fn note_capacity(&mut self, has_capacity: bool) {
         self.replica.has_capacity = has_capacity;
     }
@@ -168,7 +168,7 @@ impl Leader {
         self.advance_transfer(replica, now);
     }
 
-    /// Gives the transfer in progress up.
+    /// Aborts the transfer in progress.
     fn end_transfer(&mut self, replica: &mut Replica, now: Time, end: TransferEnd) {
         if let Some(Transfer { to, told_at, .. }) = self.transfer.take() {
             self.failed_transfers += 1;
@@ -192,7 +192,7 @@ impl Leader {
         }
     }
 
-    /// Tells the target to campaign as soon as it has the whole log, or gives the transfer up.
+    /// Tells the target to campaign as soon as it has the whole log, or aborts the transfer.
     pub(super) fn advance_transfer(&mut self, replica: &mut Replica, now: Time) {
         let Some(transfer) = self.transfer else { return };
         if let Some(end) = self.transfer_failed(replica, now, &transfer) {
@@ -219,8 +219,8 @@ impl Leader {
     /// - A server whose disk is full refuses proposals.
     /// - A server with damaged entries cannot send them to a peer.
     ///
-    /// A voter whose disk is full does not take over, and this server does not know whose disk has room. So it tries one after
-    /// the other, the best one first.
+    /// A voter whose disk is full does not take over, and this server does not know whose disk has capacity. So it tries one
+    /// after the other, the best one first.
     pub(super) fn transfer_if_unfit(&mut self, replica: &mut Replica, now: Time) {
         let is_busy = self.transfer.is_some() || replica.configuration().change.is_some();
         let is_fit = replica.has_capacity && replica.damaged.is_empty() && replica.priority_of(replica.id) > 0;

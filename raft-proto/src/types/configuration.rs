@@ -123,7 +123,7 @@ pub enum MemberChange {
         /// The new address, as `host:port`.
         address: String,
     },
-    /// Changes the host's bytes of a member.
+    /// Changes the metadata of a member.
     SetMetadata {
         /// The member.
         id: ServerId,

@@ -2,8 +2,8 @@
 //! check and CockroachDB's consistency check).
 //!
 //! A *digest request* is an entry of the log. So every replica takes the digest at the same index. The leader compares
-//! the digests. If they differ, it appends the result to the log as a *check result*. So every replica gets the check result,
-//! even one that was down, and a replica that differs from the majority stops there, also after a restart.
+//! the digests. If they differ, it appends the result to the log as a *check result*. So every replica gets it, even one
+//! that was down, and a replica that differs from the majority stops there, also after a restart.
 
 use std::fmt;
 
@@ -67,7 +67,7 @@ impl DigestAnswer {
     }
 }
 
-/// The result of comparing the replicas of a group at one entry. If they differ, it is the payload of a
+/// The digests of the replicas of a group at one entry. If they differ, it is the payload of a
 /// [`super::EntryKind::CheckResult`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -81,7 +81,7 @@ pub struct ConsistencyCheck {
     pub replicas: Vec<(ServerId, DigestAnswer)>,
 }
 
-/// The check result of a [`ConsistencyCheck`].
+/// The result of a [`ConsistencyCheck`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum CheckResult {
@@ -96,7 +96,7 @@ pub enum CheckResult {
 }
 
 impl ConsistencyCheck {
-    /// The check result.
+    /// Its result.
     pub fn result(&self) -> CheckResult {
         let mut given = self.replicas.iter().filter_map(|(_, answer)| answer.given());
         let reference = self.majority.or_else(|| given.next());
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_comparison_has_one_of_four_results() {
+    fn a_consistency_check_has_one_of_four_results() {
         let [a, b] = [1, 2].map(|number| Given(digest(number)));
         assert_eq!(check(Some(1), &[a, a, Missing]).result(), CheckResult::Agreed);
         assert_eq!(check(Some(1), &[a, a, b]).result(), CheckResult::Diverged);
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_comparison_is_displayed_as_a_sentence() {
+    fn a_consistency_check_is_displayed_as_a_sentence() {
         let [a, b] = [0x0a0b_0c0d_0e0f_1011, 2].map(|number| Given(digest(number)));
         let check = check(Some(0x0a0b_0c0d_0e0f_1011), &[a, a, b, Unable, Missing]);
         assert_eq!(

@@ -98,11 +98,11 @@ impl ServerId {
     }
 }
 
-/// One attempt of a bootstrap coordinator to bootstrap groups (`endpoint/bootstrap/named.rs`). Ballots are ordered, and no two
-/// bootstrap coordinators have the same one.
+/// One attempt of a coordinator to bootstrap groups (`endpoint/bootstrap/named.rs`). Ballots are ordered, and no two
+/// coordinators have the same one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Ballot {
-    /// The bootstrap coordinator raises it above that of other bootstrap coordinators.
+    /// The coordinator raises it above that of other coordinators.
     pub number: u64,
     /// The server with the first name among the initial members.
     pub coordinator: ServerId,

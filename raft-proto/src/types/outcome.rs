@@ -122,7 +122,7 @@ impl NotApplied {
     pub fn passes_by_itself(&self, forwards: bool) -> bool {
         match self {
             Self::Bootstrapping | Self::Transferring | Self::Overloaded => true,
-            // A leader whose disk is full makes way for a server that has room.
+            // A leader whose disk is full makes way for a server that has capacity.
             Self::NotLeader { .. } | Self::DiskFull => forwards,
             _ => false,
         }

@@ -14,7 +14,7 @@ impl SessionId {
         Bytes::copy_from_slice(&self.0.to_le_bytes())
     }
 
-    /// Reads such bytes; `None` if it is malformed.
+    /// Reads such a payload; `None` if it is malformed.
     pub fn read(payload: &[u8]) -> Option<Self> {
         Some(Self(u64::from_le_bytes(payload.try_into().ok()?)))
     }
@@ -25,7 +25,7 @@ impl SessionId {
 pub struct SessionKey {
     /// The session of the command.
     pub session: SessionId,
-    /// The revision of the command in its session. The client counts from 1 and never uses a number for two commands.
+    /// The number of the command in its session. The client counts from 1 and never uses a number for two commands.
     pub sequence: u64,
     /// The lowest sequence that the client may still retry. The session forgets the commands below it. At least 1, at
     /// most `sequence`, and less than [`SessionKey::WINDOW`] below `sequence`.

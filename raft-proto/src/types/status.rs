@@ -80,7 +80,7 @@ pub struct GroupStatus {
     /// The entry that removed this server from the group, as far as it knows.
     pub removed: Option<Index>,
     /// The latest consistency check that this server has learned of since it started. The leader learns of every
-    /// consistency check, the others only of those that found a difference.
+    /// check, the others only of those that found a difference.
     pub consistency_check: Option<Arc<ConsistencyCheck>>,
     /// The difference for which the group stopped, if this replica's state is not the majority's.
     pub divergence: Option<Arc<Divergence>>,

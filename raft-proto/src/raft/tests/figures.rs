@@ -2,8 +2,8 @@
 
 use super::*;
 
-/// Figure 7: the leader of term 8 has entries 1 to 10 of these terms. Here they are entries 2 to 11, after the entry
-/// that bootstrapped the group.
+/// Figure 7: the leader of term 8 has entries 1 to 10 of these terms. Here they are entries 2 to 11, after the
+/// bootstrap entry.
 const LEADER: &[Term] = &[1, 1, 1, 4, 4, 5, 5, 6, 6, 6];
 
 fn a_follower_of_figure_7_becomes_equal(log: &[Term]) {

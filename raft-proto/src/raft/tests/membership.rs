@@ -147,7 +147,7 @@ fn a_removed_leader_steps_down_once_that_is_committed() {
 }
 
 #[test]
-fn a_removed_leader_hands_over_also_while_entries_are_on_their_way() {
+fn a_removed_leader_transfers_also_with_entries_in_flight() {
     let mut cluster = led_by_1(3);
     let set_disks = |cluster: &mut Cluster, is_disk_stuck| {
         for id in [2, 3] {
@@ -357,7 +357,7 @@ fn an_id_is_never_used_again() {
 }
 
 #[test]
-fn a_stuck_change_is_given_up_by_log_time() {
+fn a_stuck_change_is_aborted_by_log_time() {
     let mut cluster = led_by_1(3);
     cluster.change_within(1, &[add(10, MemberRole::Voter), remove(3)], 1_000).expect("a valid change");
     cluster.pass(500);
@@ -431,7 +431,7 @@ fn a_joint_change_outlives_its_deadline_and_its_leader() {
 }
 
 #[test]
-fn a_joint_change_is_not_given_up_at_its_deadline() {
+fn a_joint_change_is_not_aborted_at_its_deadline() {
     let mut cluster = led_by_1(3);
     cluster.add_learner(10);
     cluster.pass(300);

@@ -59,7 +59,7 @@ fn term_runs(log: &[Entry]) -> Vec<(Index, Term)> {
     log.chunk_by(|one, next| one.term == next.term).map(|run| (run[0].index, run[0].term)).collect()
 }
 
-/// A server's disk: entry 1, which bootstrapped the group, and entries of these terms after it.
+/// A server's disk: the bootstrap entry, and entries of these terms after it.
 fn restored(voters: u64, term: Term, terms: &[Term]) -> Restored {
     let tail: Vec<_> = std::iter::once(&0).chain(terms).zip(1..).map(|(&term, index)| entry(index, term)).collect();
     Restored {

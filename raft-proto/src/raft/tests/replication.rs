@@ -234,7 +234,7 @@ fn a_leader_with_a_slow_disk_keeps_to_its_budget() {
     assert!(cluster.raft(1).uncommitted_bytes() <= 1_000);
     cluster.node(1).is_disk_stuck = false;
     cluster.settle();
-    cluster.propose(1, b"there is room again");
+    cluster.propose(1, b"the budget allows it again");
 }
 
 #[test]

@@ -43,8 +43,8 @@ fn the_target_catches_up_while_proposals_are_refused() {
     assert_eq!(cluster.terms(3), cluster.terms(1));
 }
 
-/// The transfers that server 1 gave up, and why.
-fn given_up(cluster: &Cluster) -> Vec<(u64, TransferEnd)> {
+/// The transfers that server 1 aborted, and why.
+fn aborted(cluster: &Cluster) -> Vec<(u64, TransferEnd)> {
     let end = |effect: &Effect| match effect {
         Effect::TransferEnded { to, end } => Some((to.0, *end)),
         _ => None,
@@ -63,7 +63,7 @@ fn a_transfer_that_fails_ends_at_its_deadline() {
     assert_eq!(cluster.raft(1).transferring_to(), Some(ServerId(3)));
     cluster.pass(150);
     assert_eq!(cluster.raft(1).transferring_to(), None);
-    assert_eq!(given_up(&cluster), [(3, TransferEnd::TimedOut)]);
+    assert_eq!(aborted(&cluster), [(3, TransferEnd::TimedOut)]);
     cluster.propose(1, b"it still leads");
 }
 
@@ -73,7 +73,7 @@ fn a_transfer_to_a_dead_server_ends_soon() {
     cluster.isolate(3);
     cluster.transfer(1, Some(3), Duration::MAX).expect("it answered a moment ago");
     cluster.pass(400);
-    assert_eq!(given_up(&cluster), [(3, TransferEnd::Silent)]);
+    assert_eq!(aborted(&cluster), [(3, TransferEnd::Silent)]);
     cluster.propose(1, b"it still leads");
     let again = cluster.transfer(1, Some(3), Duration::MAX);
     assert_eq!(again, Err(TransferRefusal::Silent(ServerId(3))));
@@ -88,7 +88,7 @@ fn a_transfer_to_a_server_that_does_not_take_over_ends_soon() {
     // Both have the whole log. The leader does not know that the disk of server 3 is full.
     assert_eq!(cluster.transfer(1, None, Duration::MAX), Ok(ServerId(3)));
     cluster.pass(4_000);
-    assert_eq!(given_up(&cluster), [(3, TransferEnd::TimedOut)]);
+    assert_eq!(aborted(&cluster), [(3, TransferEnd::TimedOut)]);
     assert_eq!(cluster.transfer(1, None, Duration::MAX), Ok(ServerId(2)), "the next one is tried");
     cluster.pass(100);
     assert_eq!(cluster.leader(), Some(2));
@@ -143,7 +143,7 @@ fn a_transfer_to_a_server_that_loses_its_vote_ends() {
     cluster.transfer(1, Some(4), Duration::MAX).expect("a voter");
     cluster.settle();
     cluster.pass(100);
-    assert_eq!(given_up(&cluster), [(4, TransferEnd::NotVoter)]);
+    assert_eq!(aborted(&cluster), [(4, TransferEnd::NotVoter)]);
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn a_transfer_can_be_cancelled() {
     cluster.transfer(1, Some(3), Duration::MAX).expect("a voter");
     assert_eq!(cluster.raft(1).cancel_transfer(now), Ok(ServerId(3)));
     cluster.propose(1, b"taken at once");
-    assert_eq!(given_up(&cluster), [(3, TransferEnd::Cancelled)]);
+    assert_eq!(aborted(&cluster), [(3, TransferEnd::Cancelled)]);
     cluster.heal();
     cluster.pass(500);
     assert_eq!(cluster.leader(), Some(1), "server 3 was never told to campaign");

@@ -185,7 +185,7 @@ fn the_first_command_after_a_full_disk_has_the_time_of_day() {
     cluster.raft(1).note_capacity(false);
     cluster.set_clock(1, HOUR);
     cluster.pass(200);
-    // Commands that have waited come before Raft is told of the room.
+    // Commands that have waited come before Raft learns that there is capacity again.
     assert_eq!(cluster.error_at(1), HOUR);
 }
 

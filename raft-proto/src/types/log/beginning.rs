@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wild_clock_leaves_capacity_for_a_higher_floor() {
+    fn a_wild_clock_leaves_room_for_a_higher_floor() {
         assert!(first_revision(WallTime(u64::MAX), 0, None) <= MAX_REVISION_FLOOR - (1 << 50));
     }
 }

@@ -11,7 +11,7 @@ use crate::types::{
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum EntryKind {
-    /// The bootstrap entry: the arguments that the group was bootstrapped with, and the identity of every member.
+    /// The first entry of a group: the arguments that it was bootstrapped with, and the identity of every member.
     BootstrapEntry = 1,
     /// The first entry of a leader's term. Once it is committed, so are the entries of earlier terms (§5.4.2, §8).
     /// An idle leader also appends one an hour, for its log time. Empty, a [`Reading`] of the clocks, or

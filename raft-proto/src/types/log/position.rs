@@ -27,7 +27,7 @@ pub const MAX_INDEX: Index = 1 << 63;
 /// up at once.
 pub const MAX_STEP: u64 = 1 << 52;
 
-/// The index of the entry that bootstraps the group. That entry has term 0 and is committed from the start.
+/// The index of the bootstrap entry. That entry has term 0 and is committed from the start.
 pub const FIRST_INDEX: Index = 1;
 
 /// The index and the term of an entry. They identify it within its group.

@@ -172,32 +172,32 @@ fn check_result(index: Index, majority: Option<StateDigest>, mine: DigestAnswer)
 }
 
 #[test]
-fn a_state_is_judged_by_its_digest_at_the_request() {
+fn a_state_is_checked_by_its_digest_at_the_request() {
     let (mut replica, _) = eventful().run();
     let own = replica.sessions.digested(9, HostDigest::from(1));
     let other = StateDigest { host: HostDigest::from(2), ..own };
-    let judge = |sessions: &Sessions, majority, mine| sessions.check_state(&check_result(9, majority, mine), ME);
-    assert_eq!(judge(&replica.sessions, Some(own), DigestAnswer::Given(own)), Ok(()));
-    let stopped = judge(&replica.sessions, Some(other), DigestAnswer::Given(own)).unwrap_err();
+    let check = |sessions: &Sessions, majority, mine| sessions.check_state(&check_result(9, majority, mine), ME);
+    assert_eq!(check(&replica.sessions, Some(own), DigestAnswer::Given(own)), Ok(()));
+    let stopped = check(&replica.sessions, Some(other), DigestAnswer::Given(own)).unwrap_err();
     assert_eq!((stopped.own, stopped.check.majority), (Some(own), Some(other)));
     // The leader need not have its answer. A state that was rebuilt since may be right, although the answer was wrong.
-    assert!(judge(&replica.sessions, Some(other), DigestAnswer::Missing).is_err());
-    assert_eq!(judge(&replica.sessions, Some(own), DigestAnswer::Given(other)), Ok(()));
+    assert!(check(&replica.sessions, Some(other), DigestAnswer::Missing).is_err());
+    assert_eq!(check(&replica.sessions, Some(own), DigestAnswer::Given(other)), Ok(()));
     // Without a majority, no replica stops.
-    assert_eq!(judge(&replica.sessions, None, DigestAnswer::Given(own)), Ok(()));
+    assert_eq!(check(&replica.sessions, None, DigestAnswer::Given(own)), Ok(()));
     // The sessions are compared, too.
     let sessions = StateDigest { sessions: own.sessions ^ 1, ..own };
-    assert!(judge(&replica.sessions, Some(sessions), DigestAnswer::Given(own)).is_err());
+    assert!(check(&replica.sessions, Some(sessions), DigestAnswer::Given(own)).is_err());
 }
 
 #[test]
-fn a_state_without_a_digest_is_judged_by_its_servers_answer() {
+fn a_state_without_a_digest_is_checked_by_its_servers_answer() {
     let sessions = Sessions::default();
     let [one, other] = [1, 2].map(|revision| StateDigest { host: HostDigest::from(revision), sessions: 0 });
-    let judge = |mine| sessions.check_state(&check_result(9, Some(one), mine), ME);
-    assert!(judge(DigestAnswer::Given(other)).is_err());
+    let check = |mine| sessions.check_state(&check_result(9, Some(one), mine), ME);
+    assert!(check(DigestAnswer::Given(other)).is_err());
     for fine in [DigestAnswer::Given(one), DigestAnswer::Unable, DigestAnswer::Missing] {
-        assert_eq!(judge(fine), Ok(()), "{fine:?}");
+        assert_eq!(check(fine), Ok(()), "{fine:?}");
     }
 }
 
@@ -212,7 +212,7 @@ fn a_snapshot_holds_the_digests_of_its_state() {
     let restored = through_bytes(&mut replica.sessions, &mut random);
     for (index, own) in (1..).zip(given) {
         let other = StateDigest { host: HostDigest::from(0), ..own };
-        let judged = restored.check_state(&check_result(index, Some(other), DigestAnswer::Missing), ME);
-        assert_eq!(judged.is_err(), index > 2, "the latest {MAX_KEPT} digests are kept: {index}");
+        let checked = restored.check_state(&check_result(index, Some(other), DigestAnswer::Missing), ME);
+        assert_eq!(checked.is_err(), index > 2, "the latest {MAX_KEPT} digests are kept: {index}");
     }
 }

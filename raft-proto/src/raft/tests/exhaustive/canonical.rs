@@ -320,7 +320,7 @@ impl Words<'_> {
             confirmed_round,
             promised_until: _, // For leases only.
             fetching,
-            dropped: _,     // There is always room.
+            dropped: _,     // There is always capacity.
             capacity: _,    // Likewise.
             commit_told: _, // No host waits for a commit here.
             commit_wanted: _,
