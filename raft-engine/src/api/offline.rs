@@ -7,9 +7,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 
 use raft_proto::endpoint::{self, DirectoryReport, Recovered, Recovery, RecoveryRefusal, RecoveryRequest};
-use raft_proto::types::{ClusterId, DiskDone, DiskWork, DiskWorkId, GroupId, Position, RecoveryOptions, ServerId};
+use raft_proto::types::{DiskDone, DiskWork, DiskWorkId, GroupId, Position, RecoveryOptions, ServerId};
 
 use crate::callback::caught;
+use crate::config::cluster_id;
 use crate::disk::lock::DirectoryLock;
 use crate::disk::{Directory, DirectoryFiles, Disk};
 use crate::error::OpenError;
@@ -82,10 +83,7 @@ pub fn recover_quorum(
     options: RecoveryOptions,
 ) -> Result<Recovered, OfflineError> {
     let _guard = SurvivesFileLimit::new();
-    let name = ClusterId::new(cluster).ok_or_else(|| {
-        let message = format!("the cluster's name must have {}", ClusterId::FORM);
-        OpenError::Config(crate::config::ConfigError::Conflict { message })
-    })?;
+    let name = cluster_id(cluster).map_err(OpenError::Config)?;
     let request =
         RecoveryRequest { cluster: name, server: ServerId(id), group, last, options, clock: Clock::new().wall().1 };
     let (lock, mut files) = take(directory)?;

@@ -15,7 +15,7 @@ use raft_proto::types::{GroupId, Revision};
 
 use super::group::Group;
 use crate::callback::{call, caught, is_in_callback};
-use crate::config::{Config, ConfigError, Dispatch};
+use crate::config::{Config, ConfigError, Dispatch, load_credentials};
 use crate::disk::lock::DirectoryLock;
 use crate::disk::opening::open_log;
 use crate::disk::{Directory, Disk};
@@ -92,7 +92,7 @@ impl Server {
     pub fn open(mut config: Config) -> Result<Self, OpenError> {
         let _guard = sys::SurvivesFileLimit::new();
         config.check()?;
-        let loaded = config.load_credentials()?;
+        let loaded = load_credentials(&config.sources, &config.owner())?;
         if loaded.is_none() || config.plaintext == Plaintext::Migrate {
             // Any program could claim the name of a member.
             config.settings.replace_after = None;

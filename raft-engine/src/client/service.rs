@@ -6,19 +6,18 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use raft_proto::types::Subject;
 
 use crate::api::server::Server;
 pub use crate::callback::is_in_callback;
-use crate::config::ConfigError;
-use crate::config::{check_encryption, set_encryption};
+use crate::config::{ConfigError, check_encryption, cluster_id, load_credentials, set_encryption};
 use crate::error::OpenError;
 use crate::net::line::{Deadline, Failure, Line};
 use crate::net::plaintext::Plaintext;
-use crate::net::tls::{self, Loaded, Owner, Sources, Update, Watch};
+use crate::net::tls::{self, Owner, Sources, Update, Watch};
 use crate::os::forks::Unshared;
 use crate::os::sync::{Mutex, lock};
 pub use crate::os::sys::{boot_time, spawn};
-use raft_proto::types::{ClusterId, Subject};
 
 /// The files of the credentials are read again when they are needed, but not more often than this.
 const READ_EVERY: Duration = Duration::from_millis(500);
@@ -47,10 +46,7 @@ impl Credentials {
     /// Reads the files. `None` if connections are not encrypted.
     fn load(&self, owner: Owner) -> Result<Option<Arc<Keys>>, ConfigError> {
         check_encryption(&self.sources, self.plaintext)?;
-        if self.sources.is_empty() {
-            return Ok(None);
-        }
-        let loaded = Loaded::new(&self.sources, &owner).map_err(|message| ConfigError::Credentials { message })?;
+        let Some(loaded) = load_credentials(&self.sources, &owner)? else { return Ok(None) };
         let latest = Arc::new(Mutex::new(loaded.credentials()));
         let for_watch = latest.clone();
         let report = Box::new(move |update| {
@@ -170,9 +166,7 @@ impl Dialler {
     /// # Errors
     /// They cannot be used, or no cluster can have this name.
     pub fn new(cluster: &str, credentials: &Credentials) -> Result<Self, ConfigError> {
-        if ClusterId::new(cluster).is_none() {
-            return Err(ConfigError::Conflict { message: format!("the cluster's name must have {}", ClusterId::FORM) });
-        }
+        cluster_id(cluster)?;
         let keys = credentials.load(Owner { cluster: cluster.into(), subject: Subject::Client })?;
         Ok(Self { keys, plaintext: credentials.plaintext })
     }

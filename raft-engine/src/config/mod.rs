@@ -1,12 +1,12 @@
 //! The configuration of a server: names, addresses, limits, times. It is checked as a whole when the server is opened.
 
 pub(crate) mod listed;
+mod table;
 
 use std::path::PathBuf;
-use std::time::Duration;
 
-use raft_proto::endpoint::{InitialMember, Settings};
-use raft_proto::types::{ClusterId, Entry, ServerId, ServerName, Subject, is_plain};
+use raft_proto::endpoint::Settings;
+use raft_proto::types::{ClusterId, Entry, ServerId, Subject, is_plain};
 
 use crate::monitoring::history::Log;
 use crate::net::plaintext::Plaintext;
@@ -17,7 +17,7 @@ use crate::net::tls::{Loaded, Owner, Sources, UriTemplate, may_hold_secret};
 #[non_exhaustive]
 pub enum ConfigError {
     /// There is no setting of this name.
-    #[error("there is no setting `{key}`; there are {names} and peer.ID", names = NAMES.join(", "))]
+    #[error("there is no setting `{key}`; there are {names} and peer.ID", names = table::names().join(", "))]
     UnknownKey {
         /// The name as given, unless it may hold a secret.
         key: String,
@@ -81,39 +81,6 @@ pub struct Config {
     pub(crate) sources: Sources,
 }
 
-/// The settings that [`Config::set`] knows, except `peer.ID`.
-pub(crate) const NAMES: [&str; 29] = [
-    "election_timeout_ms",
-    "heartbeat_ms",
-    "disk_stall_timeout_ms",
-    "scrub_interval_ms",
-    "revision_floor",
-    "max_entry_bytes",
-    "in_flight_bytes",
-    "uncommitted_bytes",
-    "queue_bytes",
-    "cache_bytes",
-    "connection_bytes",
-    "segment_bytes",
-    "snapshot_log_bytes",
-    "snapshot_bytes_per_second",
-    "log_bytes",
-    "forwarding",
-    "forward_bytes",
-    "balance_leaders",
-    "id",
-    "name",
-    "initial_members",
-    "replace_after_ms",
-    "plaintext",
-    "secret",
-    "secret_file",
-    "tls_ca",
-    "tls_certificate",
-    "tls_key",
-    "tls_identity",
-];
-
 /// An upper bound of what the queue counts for an entry besides its bytes: its header and its session.
 const BESIDE_AN_ENTRY: usize = 4096;
 
@@ -166,51 +133,17 @@ impl Config {
     /// There is no such setting, or the value is invalid; the configuration is unchanged. [`Config::check`] checks that
     /// the settings fit together.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
-        let settings = &mut self.settings;
-        match key {
-            "election_timeout_ms" => settings.election_timeout = milliseconds(key, value)?,
-            "heartbeat_ms" => settings.heartbeat_interval = milliseconds(key, value)?,
-            "disk_stall_timeout_ms" => settings.disk_stall_timeout = milliseconds(key, value)?,
-            "scrub_interval_ms" => settings.scrub_interval = interval(key, value)?,
-            "revision_floor" => {
-                let floor = value.parse().ok().filter(|floor| *floor <= raft_proto::types::MAX_REVISION_FLOOR);
-                settings.revision_floor = floor.ok_or_else(|| bad(key, "a whole number, at most 7881299347898368"))?;
-            }
-            "max_entry_bytes" => settings.max_entry_bytes = size(key, value)?,
-            "in_flight_bytes" => settings.in_flight_bytes = size(key, value)?,
-            "uncommitted_bytes" => settings.uncommitted_bytes = size(key, value)?,
-            "queue_bytes" => settings.queue_bytes = size(key, value)?,
-            "cache_bytes" => settings.cache_bytes = size(key, value)?,
-            "connection_bytes" => settings.connection_bytes = size(key, value)?,
-            "segment_bytes" => settings.segment_bytes = positive(key, value)?,
-            "snapshot_log_bytes" => settings.snapshot_log_bytes = positive(key, value)?,
-            "snapshot_bytes_per_second" => {
-                settings.snapshot_bytes_per_second = value.parse().map_err(|_| bad(key, "a number of bytes, or 0"))?;
-            }
-            "log_bytes" => settings.log_bytes = positive(key, value)?,
-            "forwarding" => settings.forwarding = on_or_off(key, value)?,
-            "balance_leaders" => settings.balance_leaders = on_or_off(key, value)?,
-            "forward_bytes" => settings.forward_bytes = size(key, value)?,
-            "id" if value == "auto" => self.id = 0,
-            "id" => self.id = positive(key, value).map_err(|_| bad(key, "auto, or a whole number above 0"))?,
-            "name" => settings.name = Some(name(value).ok_or_else(|| bad(key, ServerName::FORM))?),
-            "initial_members" => {
-                let initial_members = value.split(',').map(|it| initial_member(it.trim())).collect::<Option<_>>();
-                settings.initial_members =
-                    initial_members.ok_or_else(|| bad(key, "NAME=HOST:PORT, separated by commas"))?;
-            }
-            "replace_after_ms" if value == "off" => settings.replace_after = None,
-            "replace_after_ms" => settings.replace_after = Some(milliseconds(key, value)?),
-            _ if ENCRYPTION.contains(&key) => set_encryption(&mut self.sources, &mut self.plaintext, key, value)?,
-            _ => {
-                let id = key.strip_prefix("peer.").and_then(|id| id.parse().ok()).filter(|&id| id != 0);
-                let id = id.ok_or_else(|| unknown(key))?;
-                if !is_address(value) {
-                    return Err(bad(key, "HOST:PORT"));
-                }
-                settings.peer_addresses.insert(ServerId(id), value.into());
-            }
+        let found = table::fields(&mut self.id, &mut self.settings).into_iter().find(|(name, _)| *name == key);
+        if let Some((_, field)) = found {
+            return field.set(value).map_err(|expected| bad(key, expected));
         }
+        let Some(id) = key.strip_prefix("peer.").and_then(|id| id.parse().ok()).filter(|&id| id != 0) else {
+            return set_encryption(&mut self.sources, &mut self.plaintext, key, value);
+        };
+        if !is_address(value) {
+            return Err(bad(key, "HOST:PORT"));
+        }
+        self.settings.peer_addresses.insert(ServerId(id), value.into());
         Ok(())
     }
 
@@ -221,9 +154,7 @@ impl Config {
     pub fn check(&self) -> Result<(), ConfigError> {
         let conflict = |message: String| Err(ConfigError::Conflict { message });
         let settings = &self.settings;
-        if ClusterId::new(self.cluster.clone()).is_none() {
-            return conflict(format!("the cluster's name must have {}", ClusterId::FORM));
-        }
+        cluster_id(&self.cluster)?;
         if self.id == 0 && settings.name.is_none() {
             return conflict("a server's id must not be 0 or `auto`, unless it has a `name`".into());
         }
@@ -281,22 +212,27 @@ impl Config {
     pub(crate) fn owner(&self) -> Owner {
         Owner { cluster: self.cluster.clone(), subject: Subject::of_server(ServerId(self.id), self.settings.name) }
     }
+}
 
-    /// Reads the files with credentials. `None` if connections are not encrypted.
-    pub(crate) fn load_credentials(&self) -> Result<Option<Loaded>, ConfigError> {
-        if self.sources.is_empty() {
-            return Ok(None);
-        }
-        let loaded = Loaded::new(&self.sources, &self.owner());
-        loaded.map(Some).map_err(|message| ConfigError::Credentials { message })
+/// Checks the name of a cluster.
+pub(crate) fn cluster_id(name: &str) -> Result<ClusterId, ConfigError> {
+    let message = format!("the cluster's name must have {}", ClusterId::FORM);
+    ClusterId::new(name).ok_or(ConfigError::Conflict { message })
+}
+
+/// Reads the files with credentials. `None` if connections are not encrypted.
+pub(crate) fn load_credentials(sources: &Sources, owner: &Owner) -> Result<Option<Loaded>, ConfigError> {
+    if sources.is_empty() {
+        return Ok(None);
     }
+    Loaded::new(sources, owner).map(Some).map_err(|message| ConfigError::Credentials { message })
 }
 
 /// The settings of encryption, which servers and operators share.
 pub(crate) const ENCRYPTION: [&str; 7] =
     ["plaintext", "secret", "secret_file", "tls_ca", "tls_certificate", "tls_key", "tls_identity"];
 
-/// Changes one of [`ENCRYPTION`].
+/// Changes one of [`ENCRYPTION`]. Any other key is unknown.
 pub(crate) fn set_encryption(
     sources: &mut Sources,
     plaintext: &mut Plaintext,
@@ -354,18 +290,6 @@ fn path(key: &str, value: &str) -> Result<PathBuf, ConfigError> {
     std::path::absolute(value).ok().filter(|_| !may_hold_secret(value)).ok_or_else(|| bad(key, expected))
 }
 
-/// Events repeat a name, so a secret in its place is refused here.
-fn name(text: &str) -> Option<ServerName> {
-    ServerName::new(text).filter(|_| !may_hold_secret(text))
-}
-
-/// Reads `NAME=HOST:PORT` or `NAME=HOST:PORT/METADATA`.
-fn initial_member(text: &str) -> Option<InitialMember> {
-    let (named, rest) = text.split_once('=')?;
-    let (address, metadata) = rest.split_once('/').unwrap_or((rest, ""));
-    is_address(address).then_some(InitialMember::new(name(named)?, address.into(), metadata.into()))
-}
-
 fn bad(key: &str, expected: &'static str) -> ConfigError {
     ConfigError::BadValue { key: key.into(), expected }
 }
@@ -374,51 +298,18 @@ fn unknown(key: &str) -> ConfigError {
     ConfigError::UnknownKey { key: if may_hold_secret(key) { "(not shown)" } else { key }.into() }
 }
 
-fn positive(key: &str, value: &str) -> Result<u64, ConfigError> {
-    // Far from the largest number, so that a sum of two settings never overflows.
-    let number = value.parse::<u64>().ok().filter(|&number| number > 0 && number <= u64::MAX / 4);
-    number.ok_or_else(|| bad(key, "a whole number above 0"))
-}
-
-fn on_or_off(key: &str, value: &str) -> Result<bool, ConfigError> {
-    match value {
-        "on" => Ok(true),
-        "off" => Ok(false),
-        _ => Err(bad(key, "on or off")),
-    }
-}
-
-fn size(key: &str, value: &str) -> Result<usize, ConfigError> {
-    usize::try_from(positive(key, value)?).map_err(|_| bad(key, "a size that fits into memory"))
-}
-
-fn milliseconds(key: &str, value: &str) -> Result<Duration, ConfigError> {
-    let number = positive(key, value)?;
-    // More than a day is a mistake of the unit.
-    if number > 86_400_000 {
-        return Err(bad(key, "milliseconds, at most a day"));
-    }
-    Ok(Duration::from_millis(number))
-}
-
-/// The time between two runs of something slow; `None` if it never runs.
-fn interval(key: &str, value: &str) -> Result<Option<Duration>, ConfigError> {
-    match value.parse() {
-        Ok(0) => Ok(None),
-        Ok(number @ 1_000..=31_622_400_000) => Ok(Some(Duration::from_millis(number))),
-        _ => Err(bad(key, "milliseconds, from a second to a year, or 0 for never")),
-    }
-}
-
 /// Whether this has the form `host:port` (`[v6]:port`).
-pub(crate) fn is_address(address: &str) -> bool {
+fn is_address(address: &str) -> bool {
     let parts = address.rsplit_once(':');
     parts.is_some_and(|(host, port)| !host.is_empty() && is_plain(host) && port.parse::<u16>().is_ok())
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
+    use crate::net::tls::generate_secret;
 
     fn config() -> Config {
         Config::new("cluster", 1, "data", "127.0.0.1:0")
@@ -435,13 +326,13 @@ mod tests {
 
     #[test]
     fn every_setting_named_in_an_error_exists() {
-        for name in NAMES {
+        for name in table::names() {
             let value = match name {
                 "plaintext" => "anywhere",
                 "forwarding" | "balance_leaders" => "off",
                 "name" => "shop-2",
                 "initial_members" => "shop-1=a:1, shop-2=b:1/b:2",
-                "secret" => &crate::net::tls::generate_secret().unwrap(),
+                "secret" => &generate_secret().unwrap(),
                 "tls_identity" => "spiffe://example.org/{id}",
                 _ => "4096",
             };
@@ -519,7 +410,7 @@ mod tests {
 
     #[test]
     fn credentials_and_plaintext_must_fit_together() {
-        let secret = crate::net::tls::generate_secret().unwrap();
+        let secret = generate_secret().unwrap();
         for (plaintext, has_secret, is_allowed) in [
             ("loopback", false, true),
             ("loopback", true, true),
@@ -540,7 +431,7 @@ mod tests {
     #[test]
     fn a_secret_is_neither_shown_nor_repeated() {
         let mut config = config();
-        let secret = crate::net::tls::generate_secret().unwrap();
+        let secret = generate_secret().unwrap();
         config.set("secret", &secret).unwrap();
         assert!(!format!("{config:?}").contains(&secret[20..40]));
         let refused = config.set("secret", &secret[..secret.len() - 1]).expect_err("a character is missing");
@@ -549,19 +440,17 @@ mod tests {
 
     #[test]
     fn a_secret_in_the_wrong_place_is_not_repeated() {
-        let secret = crate::net::tls::generate_secret().unwrap();
+        let secret = generate_secret().unwrap();
         let key = "-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEIGFiY2RlZmdoaWprbG1u\n";
         for (text, part) in [(&*secret, &secret[30..50]), (&secret[20..], &secret[30..50]), (key, "MC4CAQAwBQ")] {
             let set = |name: &str, value: &str| {
                 let mut config = config();
                 let refused = config.set(name, value).err();
-                let unread = config.load_credentials().err();
-                format!(
-                    "{refused:?} {unread:?} {config:?} {}",
-                    refused.clone().map_or(String::new(), |it| it.to_string())
-                )
+                let unread = load_credentials(&config.sources, &config.owner()).err();
+                let message = refused.as_ref().map(ToString::to_string).unwrap_or_default();
+                format!("{refused:?} {unread:?} {config:?} {message}")
             };
-            for name in NAMES.into_iter().chain(["peer.2", "no_such_setting"]) {
+            for name in table::names().into_iter().chain(["peer.2", "no_such_setting"]) {
                 assert!(!set(name, text).contains(part), "{name}: {}", set(name, text));
             }
             assert!(!set(text, "1").contains(part), "{}", set(text, "1"));

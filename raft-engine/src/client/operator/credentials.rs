@@ -1,12 +1,11 @@
 //! What proves to a cluster that a program is its operator.
 
-use raft_proto::types::{ClusterId, Subject};
+use raft_proto::types::Subject;
 
 use super::connection::Way;
-use crate::config::ConfigError;
-use crate::config::{ENCRYPTION, check_encryption, set_encryption};
+use crate::config::{ConfigError, ENCRYPTION, check_encryption, cluster_id, load_credentials, set_encryption};
 use crate::net::plaintext::Plaintext;
-use crate::net::tls::{Loaded, Owner, Sources};
+use crate::net::tls::{Owner, Sources};
 
 /// The name of a cluster, and what proves to its servers that a program is an operator.
 ///
@@ -49,16 +48,9 @@ impl Credentials {
     /// Reads the files, and makes what connections need.
     pub(super) fn load(&self) -> Result<Way, ConfigError> {
         check_encryption(&self.sources, self.plaintext)?;
-        let cluster = ClusterId::new(self.cluster.clone()).ok_or_else(|| ConfigError::Conflict {
-            message: format!("the cluster's name must have {}", ClusterId::FORM),
-        })?;
-        let credentials = if self.sources.is_empty() {
-            None
-        } else {
-            let owner = Owner { cluster: self.cluster.clone(), subject: Subject::Operator };
-            let loaded = Loaded::new(&self.sources, &owner).map_err(|message| ConfigError::Credentials { message })?;
-            Some(loaded.credentials())
-        };
+        let cluster = cluster_id(&self.cluster)?;
+        let owner = Owner { cluster: self.cluster.clone(), subject: Subject::Operator };
+        let credentials = load_credentials(&self.sources, &owner)?.map(|loaded| loaded.credentials());
         Ok(Way { cluster, credentials, plaintext: self.plaintext })
     }
 }

@@ -1,0 +1,143 @@
+//! The table of settings: the name of each, its field, and its values as text. Those of encryption are in [`ENCRYPTION`].
+
+use std::time::Duration;
+
+use raft_proto::endpoint::{InitialMember, Settings};
+use raft_proto::types::{MAX_REVISION_FLOOR, ServerName};
+
+use super::{ENCRYPTION, is_address};
+use crate::net::tls::may_hold_secret;
+
+/// Each setting with its field, in the order in which operators see them.
+pub(super) fn fields<'a>(id: &'a mut u64, settings: &'a mut Settings) -> [(&'static str, Field<'a>); 22] {
+    [
+        ("election_timeout_ms", Field::Time(&mut settings.election_timeout)),
+        ("heartbeat_ms", Field::Time(&mut settings.heartbeat_interval)),
+        ("disk_stall_timeout_ms", Field::Time(&mut settings.disk_stall_timeout)),
+        ("scrub_interval_ms", Field::Interval(&mut settings.scrub_interval)),
+        ("revision_floor", Field::RevisionFloor(&mut settings.revision_floor)),
+        ("max_entry_bytes", Field::MemorySize(&mut settings.max_entry_bytes)),
+        ("in_flight_bytes", Field::MemorySize(&mut settings.in_flight_bytes)),
+        ("uncommitted_bytes", Field::MemorySize(&mut settings.uncommitted_bytes)),
+        ("queue_bytes", Field::MemorySize(&mut settings.queue_bytes)),
+        ("cache_bytes", Field::MemorySize(&mut settings.cache_bytes)),
+        ("connection_bytes", Field::MemorySize(&mut settings.connection_bytes)),
+        ("segment_bytes", Field::DiskSize(&mut settings.segment_bytes)),
+        ("snapshot_log_bytes", Field::DiskSize(&mut settings.snapshot_log_bytes)),
+        ("snapshot_bytes_per_second", Field::Rate(&mut settings.snapshot_bytes_per_second)),
+        ("log_bytes", Field::DiskSize(&mut settings.log_bytes)),
+        ("forwarding", Field::Flag(&mut settings.forwarding)),
+        ("forward_bytes", Field::MemorySize(&mut settings.forward_bytes)),
+        ("balance_leaders", Field::Flag(&mut settings.balance_leaders)),
+        ("id", Field::Id(id)),
+        ("name", Field::Name(&mut settings.name)),
+        ("initial_members", Field::Members(&mut settings.initial_members)),
+        ("replace_after_ms", Field::TimeOrOff(&mut settings.replace_after)),
+    ]
+}
+
+/// The settings that [`Config::set`](super::Config::set) knows, except `peer.ID`.
+pub(super) fn names() -> Vec<&'static str> {
+    fields(&mut 0, &mut Settings::default()).into_iter().map(|(name, _)| name).chain(ENCRYPTION).collect()
+}
+
+/// The field of a setting, by the kind of its values.
+pub(super) enum Field<'a> {
+    Time(&'a mut Duration),
+    TimeOrOff(&'a mut Option<Duration>),
+    Interval(&'a mut Option<Duration>),
+    MemorySize(&'a mut usize),
+    DiskSize(&'a mut u64),
+    Rate(&'a mut u64),
+    RevisionFloor(&'a mut u64),
+    Flag(&'a mut bool),
+    Id(&'a mut u64),
+    Name(&'a mut Option<ServerName>),
+    Members(&'a mut Vec<InitialMember>),
+}
+
+impl Field<'_> {
+    /// Reads a value into the field. The error says what a valid value looks like.
+    pub(super) fn set(self, value: &str) -> Result<(), &'static str> {
+        match self {
+            Self::Time(time) => *time = milliseconds(value)?,
+            Self::TimeOrOff(time) if value == "off" => *time = None,
+            Self::TimeOrOff(time) => *time = Some(milliseconds(value)?),
+            Self::Interval(time) => *time = interval(value)?,
+            Self::MemorySize(bytes) => *bytes = positive(value)?.try_into().or(Err("a size that fits into memory"))?,
+            Self::DiskSize(bytes) => *bytes = positive(value)?,
+            Self::Rate(bytes) => *bytes = value.parse().or(Err("a number of bytes, or 0"))?,
+            Self::RevisionFloor(floor) => {
+                let number = value.parse().ok().filter(|&number| number <= MAX_REVISION_FLOOR);
+                *floor = number.ok_or("a whole number, at most 7881299347898368")?;
+            }
+            Self::Flag(is_on) if matches!(value, "on" | "off") => *is_on = value == "on",
+            Self::Flag(_) => return Err("on or off"),
+            Self::Id(id) if value == "auto" => *id = 0,
+            Self::Id(id) => *id = positive(value).or(Err("auto, or a whole number above 0"))?,
+            Self::Name(name) => *name = Some(server_name(value).ok_or(ServerName::FORM)?),
+            Self::Members(members) => {
+                let read = value.split(',').map(|text| initial_member(text.trim())).collect::<Option<_>>();
+                *members = read.ok_or("NAME=HOST:PORT, separated by commas")?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The value, as [`Field::set`] takes it.
+    pub(super) fn text(self) -> String {
+        match self {
+            Self::Time(time) | Self::TimeOrOff(Some(time)) => time.as_millis().to_string(),
+            Self::TimeOrOff(None) | Self::Flag(false) => "off".into(),
+            Self::Flag(true) => "on".into(),
+            Self::Interval(time) => time.unwrap_or_default().as_millis().to_string(),
+            Self::MemorySize(bytes) => bytes.to_string(),
+            Self::Id(0) => "auto".into(),
+            Self::DiskSize(number) | Self::Rate(number) | Self::RevisionFloor(number) | Self::Id(number) => {
+                number.to_string()
+            }
+            Self::Name(name) => name.map(|name| name.to_string()).unwrap_or_default(),
+            Self::Members(members) => members.iter().map(member_text).collect::<Vec<_>>().join(","),
+        }
+    }
+}
+
+fn positive(value: &str) -> Result<u64, &'static str> {
+    // Far from the largest number, so that a sum of two settings never overflows.
+    value.parse().ok().filter(|number| (1..=u64::MAX / 4).contains(number)).ok_or("a whole number above 0")
+}
+
+fn milliseconds(value: &str) -> Result<Duration, &'static str> {
+    match positive(value)? {
+        number @ ..=86_400_000 => Ok(Duration::from_millis(number)),
+        // More than a day is a mistake of the unit.
+        _ => Err("milliseconds, at most a day"),
+    }
+}
+
+/// The time between two runs of something slow; `None` if it never runs.
+fn interval(value: &str) -> Result<Option<Duration>, &'static str> {
+    match value.parse() {
+        Ok(0) => Ok(None),
+        Ok(number @ 1_000..=31_622_400_000) => Ok(Some(Duration::from_millis(number))),
+        _ => Err("milliseconds, from a second to a year, or 0 for never"),
+    }
+}
+
+/// Events repeat a name, so a secret in its place is refused here.
+fn server_name(text: &str) -> Option<ServerName> {
+    ServerName::new(text).filter(|_| !may_hold_secret(text))
+}
+
+/// Reads `NAME=HOST:PORT` or `NAME=HOST:PORT/METADATA`.
+fn initial_member(text: &str) -> Option<InitialMember> {
+    let (name, rest) = text.split_once('=')?;
+    let (address, metadata) = rest.split_once('/').unwrap_or((rest, ""));
+    is_address(address).then_some(InitialMember::new(server_name(name)?, address.into(), metadata.into()))
+}
+
+fn member_text(member: &InitialMember) -> String {
+    // Metadata may be private.
+    let metadata = if member.metadata.is_empty() { "" } else { "/..." };
+    format!("{}={}{metadata}", member.name, member.address)
+}
