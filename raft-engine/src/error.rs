@@ -57,6 +57,13 @@ pub enum OpenError {
     },
 }
 
+impl OpenError {
+    /// Converts the error of the system, if this action fails.
+    pub(crate) fn system<E: ToString>(action: &'static str) -> impl Fn(E) -> Self {
+        move |error| Self::System { action, message: error.to_string() }
+    }
+}
+
 /// Why a request was not accepted. It is certainly not applied, and has no completion.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]

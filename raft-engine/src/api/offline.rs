@@ -12,7 +12,7 @@ use raft_proto::types::{DiskDone, DiskWork, DiskWorkId, GroupId, Position, Recov
 use crate::callback::caught;
 use crate::config::cluster_id;
 use crate::disk::lock::DirectoryLock;
-use crate::disk::{Directory, DirectoryFiles, Disk};
+use crate::disk::{Completed, Directory, DirectoryFiles, Disk};
 use crate::error::OpenError;
 use crate::os::clock::Clock;
 use crate::os::sys::SurvivesFileLimit;
@@ -88,11 +88,9 @@ pub fn recover_quorum(
         RecoveryRequest { cluster: name, server: ServerId(id), group, last, options, clock: Clock::new().wall().1 };
     let (lock, mut files) = take(directory)?;
     let mut seed = [0; 32];
-    getrandom::fill(&mut seed)
-        .map_err(|error| OpenError::System { action: "drawing a seed", message: error.to_string() })?;
+    getrandom::fill(&mut seed).map_err(OpenError::system("drawing a seed"))?;
     let recovery = guarded(directory, || Recovery::open(&mut files, &request, seed))?;
-    let (report, completions) = mpsc::channel();
-    let disk = open_disk(&lock, report)?;
+    let (disk, completions) = open_disk(&lock)?;
     let recovered = guarded(directory, move || carry_out(recovery, disk, &completions))?;
     if let Some(work) = guarded(directory, || endpoint::admit_group(&mut files, group, seed))? {
         write_manifest(&lock, work)?;
@@ -100,23 +98,21 @@ pub fn recover_quorum(
     Ok(recovered)
 }
 
-fn write_manifest(lock: &DirectoryLock, work: DiskWork) -> Result<(), OfflineError> {
-    let (report, completions) = mpsc::channel();
-    let mut disk = open_disk(lock, report)?;
+fn write_manifest(lock: &DirectoryLock, work: DiskWork) -> Result<(), OpenError> {
+    let (mut disk, completions) = open_disk(lock)?;
     disk.submit(DiskWorkId(1), work);
     let (_, result) = completions.recv().expect("the disk reports the end of all work");
-    let failed = |message: String| OfflineError::from(OpenError::System { action: "writing the manifest", message });
+    let failed = OpenError::system("writing the manifest");
     match result {
-        Ok(DiskDone::Lacking(lacking)) => Err(failed(lacking.error.to_string())),
-        Ok(_) => Ok(()),
-        Err(error) => Err(failed(error.to_string())),
+        Ok(DiskDone::Lacking(lacking)) => Err(failed(lacking.error)),
+        other => other.map(drop).map_err(failed),
     }
 }
 
-fn open_disk(lock: &DirectoryLock, report: mpsc::Sender<crate::disk::Completed>) -> Result<Disk, OpenError> {
-    let report: crate::disk::Report = Arc::new(move |completed| drop(report.send(completed)));
-    Disk::open(lock.directory(), &report)
-        .map_err(|error| OpenError::System { action: "starting the threads of the disk", message: error.to_string() })
+fn open_disk(lock: &DirectoryLock) -> Result<(Disk, mpsc::Receiver<Completed>), OpenError> {
+    let (sender, completions) = mpsc::channel();
+    let disk = Disk::open(lock.directory(), Arc::new(move |completed| drop(sender.send(completed))));
+    Ok((disk.map_err(OpenError::system("starting the threads of the disk"))?, completions))
 }
 
 /// Locks the directory of a server, and leaves any other directory as it is.
@@ -138,7 +134,7 @@ fn guarded<T>(directory: &Path, body: impl FnOnce() -> Result<T, RecoveryRefusal
 fn carry_out(
     mut recovery: Recovery,
     mut disk: Disk,
-    completions: &mpsc::Receiver<crate::disk::Completed>,
+    completions: &mpsc::Receiver<Completed>,
 ) -> Result<Recovered, RecoveryRefusal> {
     loop {
         for (id, work) in recovery.take_work() {
@@ -147,8 +143,8 @@ fn carry_out(
         if let Some(outcome) = recovery.outcome() {
             return outcome.clone();
         }
-        let (id, result) = match disk.take_write() {
-            Some(write) => disk.written(write.carry_out()),
+        let (id, result) = match disk.log.take_write() {
+            Some(write) => disk.log.written(write.carry_out()),
             None => completions.recv().expect("the disk reports the end of all work"),
         };
         recovery.complete(id, result);

@@ -124,7 +124,7 @@ impl Server {
         let server = Self { handle: Arc::new(Handle { open }) };
         let watching = server.handle.open.watch.as_ref().map(Watch::start).transpose();
         if let (Some(Some(thread)), Life::Open { threads, .. }) =
-            (watching.map_err(system("starting raft-tls"))?, &mut *lock(&server.handle.open.life))
+            (watching.map_err(OpenError::system("starting raft-tls"))?, &mut *lock(&server.handle.open.life))
         {
             threads.push(thread);
         }
@@ -136,7 +136,7 @@ impl Server {
                 event_loop::run(&ownership, &shared, &queue);
                 drop(directory_lock);
             };
-            let thread = sys::spawn(name, body).map_err(system("starting a thread"))?;
+            let thread = sys::spawn(name, body).map_err(OpenError::system("starting a thread"))?;
             if let Life::Open { threads, .. } = &mut *lock(&server.handle.open.life) {
                 threads.push(thread);
             }
@@ -362,11 +362,6 @@ impl Drop for Handle {
     }
 }
 
-/// An error of the system, with the action that failed.
-fn system<E: Into<io::Error>>(action: &'static str) -> impl Fn(E) -> OpenError {
-    move |error| OpenError::System { action, message: error.into().to_string() }
-}
-
 /// Puts together the event loop, and starts the threads that it needs besides its own.
 fn assemble(
     config: &Config,
@@ -376,24 +371,23 @@ fn assemble(
     listener: Unshared<TcpListener>,
     credentials: Option<Arc<Credentials>>,
 ) -> Result<(EventLoop, Vec<JoinHandle<()>>), OpenError> {
-    let poll = Poll::new().map_err(system("making a poll"))?;
-    let waker = mio::Waker::new(poll.registry(), WAKER).map_err(system("making a waker"))?;
+    let poll = Poll::new().map_err(OpenError::system("making a poll"))?;
+    let waker = mio::Waker::new(poll.registry(), WAKER).map_err(OpenError::system("making a waker"))?;
     let inbox = Arc::new(Inbox::new(LoopWaker(waker), config.settings.queue_bytes));
 
     let for_disk = inbox.clone();
-    let report: crate::disk::Report = Arc::new(move |completed| for_disk.report(Input::Disk(completed)));
-    let disk = Disk::open(directory, &report).map_err(system("starting the threads of the disk"))?;
+    let report = Arc::new(move |completed| for_disk.report(Input::Disk(completed)));
+    let disk = Disk::open(directory, report).map_err(OpenError::system("starting the threads of the disk"))?;
 
-    let listen = listener.local_addr().map_err(system("naming the listener"))?;
+    let listen = listener.local_addr().map_err(OpenError::system("naming the listener"))?;
     let for_resolver = inbox.clone();
     let resolver = Resolver::new(Arc::new(move |resolved| for_resolver.report(Input::Resolved(resolved))));
-    let registry = poll.registry().try_clone().map_err(system("making a poll"))?;
+    let registry = poll.registry().try_clone().map_err(OpenError::system("making a poll"))?;
     let user_timeout = (10 * config.settings.election_timeout).max(LEAST_USER_TIMEOUT);
-    let seed =
-        getrandom::u64().map_err(|error| OpenError::System { action: "drawing a seed", message: error.to_string() })?;
+    let seed = getrandom::u64().map_err(OpenError::system("drawing a seed"))?;
     let security = Security::new(credentials, config.plaintext, seed);
     let sockets = Sockets::new(registry, listener, LISTENER, FIRST_CONNECTION, resolver, user_timeout, security)
-        .map_err(system("polling the listener"))?;
+        .map_err(OpenError::system("polling the listener"))?;
 
     let mut threads = Vec::new();
     let for_snapshots = inbox.clone();
@@ -402,18 +396,19 @@ fn assemble(
     let snapshots = match config.dispatch {
         Dispatch::Host => [(); 2].map(|()| SnapshotWriter::Here(Sources::new(report.clone()))),
         Dispatch::Threaded => {
-            let (sender, thread) = SnapshotWriter::start_thread(report).map_err(system("starting raft-snapshot"))?;
+            let (sender, thread) =
+                SnapshotWriter::start_thread(report).map_err(OpenError::system("starting raft-snapshot"))?;
             threads.push(thread);
             [sender.clone(), sender].map(SnapshotWriter::Thread)
         }
     };
     let [called, polled] =
         snapshots.map(|snapshots| Dispatcher::new(Tools { directory: directory.clone(), snapshots }));
-    let signal = Arc::new(Signal::new().map_err(system("making a descriptor"))?);
+    let signal = Arc::new(Signal::new().map_err(OpenError::system("making a descriptor"))?);
     let status = ServerStatus {
         engine: endpoint.server_status(),
         listen,
-        log_mode: disk.log_mode(),
+        log_mode: disk.log.mode_name(),
         accept_error: None,
         is_closed: false,
         queued_bytes: 0,

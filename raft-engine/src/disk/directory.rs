@@ -9,7 +9,7 @@
 
 use std::fs::{DirBuilder, File};
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -161,11 +161,7 @@ impl Directory {
     }
 }
 
-fn open_at(
-    directory: impl std::os::fd::AsFd,
-    path: impl rustix::path::Arg + Copy,
-    flags: OFlags,
-) -> Result<OwnedFd, Errno> {
+fn open_at(directory: impl AsFd, path: impl rustix::path::Arg + Copy, flags: OFlags) -> Result<OwnedFd, Errno> {
     retry_on_intr(|| fs::openat(&directory, path, flags | OFlags::CLOEXEC, Mode::RUSR | Mode::WUSR))
 }
 

@@ -14,7 +14,7 @@ use super::{Completed, Directory, Failure, PROBE_NAME, WriteMode, lack_of_writin
 use crate::os::forks::Unshared;
 
 /// The writes that wait.
-pub(super) struct LogWriter {
+pub(crate) struct LogWriter {
     directory: Arc<Directory>,
     mode: WriteMode,
     /// The segment of the last write, kept open.
@@ -41,7 +41,7 @@ pub(crate) struct LogWrite {
 
 /// A write that has ended.
 pub(crate) struct Written {
-    pub(crate) completed: Completed,
+    completed: Completed,
     memory: WriteMemory,
 }
 
@@ -102,11 +102,9 @@ impl LogWriter {
         self.open_file = Some((name.clone(), file.clone()));
         Ok(file)
     }
-}
 
-impl LogWriter {
-    /// The name for the status.
-    pub(super) fn name(&self) -> &'static str {
+    /// How the log is written, for the status.
+    pub(crate) fn mode_name(&self) -> &'static str {
         match self.mode {
             WriteMode::Direct => "direct",
             WriteMode::Buffered => "buffered",
@@ -125,8 +123,8 @@ impl LogWriter {
         self.open_file.take_if(|(open_name, _)| open_name == name);
     }
 
-    /// The next write, unless one is being carried out.
-    pub(super) fn take_write(&mut self) -> Option<LogWrite> {
+    /// The next write, unless one is being carried out. The caller calls [`LogWrite::carry_out`], and then [`LogWriter::written`].
+    pub(crate) fn take_write(&mut self) -> Option<LogWrite> {
         if self.is_writing {
             return None;
         }
@@ -137,7 +135,7 @@ impl LogWriter {
     }
 
     /// That write has ended. Returns what to report.
-    pub(super) fn written(&mut self, written: Written) -> Completed {
+    pub(crate) fn written(&mut self, written: Written) -> Completed {
         let Written { completed: (id, result), memory } = written;
         self.is_writing = false;
         self.memory = memory;
@@ -161,8 +159,9 @@ fn can_write_directly(directory: &Directory) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use raft_proto::types::Lack;
+
+    use super::*;
 
     #[test]
     fn a_log_write_to_a_full_disk_can_be_submitted_again() {

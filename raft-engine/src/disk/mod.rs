@@ -19,6 +19,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use raft_proto::types::{DiskDone, DiskError, DiskStep, DiskWork, DiskWorkId, FileName, Lack, Lacking};
 use rustix::fs::OFlags;
 
 pub(crate) use directory::Directory;
@@ -28,7 +29,6 @@ pub(crate) use log::{LogWrite, Written};
 use self::files::Files;
 use self::io_queue::IoQueue;
 use self::log::LogWriter;
-use raft_proto::types::{DiskDone, DiskError, DiskStep, DiskWork, DiskWorkId, FileName, Lack, Lacking};
 
 /// The lock file in the data directory. The endpoint does not see it.
 pub(crate) const LOCK_NAME: &str = "LOCK";
@@ -46,7 +46,7 @@ pub(crate) type Report = Arc<dyn Fn(Completed) + Send + Sync>;
 
 /// The disk of an open server. Dropping it waits for the work in flight.
 pub(crate) struct Disk {
-    log: LogWriter,
+    pub(crate) log: LogWriter,
     jobs: IoQueue,
     reads: IoQueue,
     is_closing: Arc<AtomicBool>,
@@ -54,23 +54,17 @@ pub(crate) struct Disk {
 
 impl Disk {
     /// Starts the threads for a directory.
-    pub(crate) fn open(directory: &Arc<Directory>, report: &Report) -> Result<Self, io::Error> {
+    pub(crate) fn open(directory: &Arc<Directory>, report: Report) -> io::Result<Self> {
         let log = LogWriter::open(directory.clone());
         let is_closing = Arc::new(AtomicBool::new(false));
         let files = Arc::new(Files::new(directory.clone(), is_closing.clone()));
-        let for_reads = files.clone();
-        let jobs = IoQueue::start("raft-files", report.clone(), move |work| files.carry_out(work))?;
-        let reads = IoQueue::start("raft-reads", report.clone(), move |work| for_reads.carry_out(work))?;
+        let jobs = IoQueue::start("raft-files", files.clone(), report.clone())?;
+        let reads = IoQueue::start("raft-reads", files, report)?;
         Ok(Self { log, jobs, reads, is_closing })
     }
 
-    /// How the log is written, for the status.
-    pub(crate) fn log_mode(&self) -> &'static str {
-        self.log.name()
-    }
-
     /// Submits work. The result comes through the report. Log writes wait until the caller carries them out
-    /// ([`Disk::take_write`]).
+    /// ([`LogWriter::take_write`]).
     pub(crate) fn submit(&mut self, id: DiskWorkId, work: DiskWork) {
         match work {
             DiskWork::WriteLog { file, offset, data } => self.log.submit(id, file, offset, data),
@@ -96,16 +90,6 @@ impl Disk {
     /// Stops filling new segments, because the server is closing.
     pub(crate) fn stop_filling(&self) {
         self.is_closing.store(true, Ordering::Relaxed);
-    }
-
-    /// The next log write that the caller must carry out, with [`LogWrite::carry_out`]. Then it calls [`Disk::written`].
-    pub(crate) fn take_write(&mut self) -> Option<LogWrite> {
-        self.log.take_write()
-    }
-
-    /// The write that [`Disk::take_write`] returned has ended.
-    pub(crate) fn written(&mut self, written: Written) -> Completed {
-        self.log.written(written)
     }
 }
 
@@ -142,16 +126,12 @@ pub(crate) fn may_open_later(error: &io::Error) -> bool {
 
 fn lack_of_opening(error: &io::Error) -> Option<Lack> {
     match error.raw_os_error() {
-        _ if is_out_of_descriptors(error) => Some(Lack::Descriptors),
+        Some(libc::EMFILE | libc::ENFILE) => Some(Lack::Descriptors),
         _ if is_full(error) => Some(Lack::Space),
         _ if error.kind() == io::ErrorKind::OutOfMemory => Some(Lack::Memory),
         Some(libc::EAGAIN | libc::EINTR) => Some(Lack::Memory),
         _ => None,
     }
-}
-
-fn is_out_of_descriptors(error: &io::Error) -> bool {
-    matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
 }
 
 fn is_full(error: &io::Error) -> bool {

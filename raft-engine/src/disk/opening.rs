@@ -39,11 +39,9 @@ pub(crate) fn open_log(config: &Config, directory: &Arc<Directory>) -> Result<En
 /// Reads the directory once. A panic is reported as a refusal: it comes from what the log holds.
 fn recover(config: &Config, directory: &Arc<Directory>) -> Result<Result<Endpoint, endpoint::OpenError>, OpenError> {
     let mut seed = [0; 32];
-    getrandom::fill(&mut seed)
-        .map_err(|error| OpenError::System { action: "drawing a seed", message: error.to_string() })?;
+    getrandom::fill(&mut seed).map_err(OpenError::system("drawing a seed"))?;
     let cluster = ClusterId::new(config.cluster.clone()).expect("checked with the configuration");
-    let random =
-        getrandom::u64().map_err(|error| OpenError::System { action: "drawing an id", message: error.to_string() })?;
+    let random = getrandom::u64().map_err(OpenError::system("drawing an id"))?;
     let mut files = DirectoryFiles::new(directory.clone());
     let open = || {
         let id = match config.id {

@@ -24,11 +24,11 @@ struct TestDisk {
 
 impl TestDisk {
     fn new(root: PathBuf) -> Self {
+        std::fs::create_dir_all(&root).unwrap();
         let directory = tempfile::tempdir_in(root).unwrap();
         let (sender, reported) = channel();
-        let report: Report = Arc::new(move |completed| drop(sender.send(completed)));
         let held = Directory::open(directory.path()).unwrap();
-        let disk = Disk::open(&held, &report).unwrap();
+        let disk = Disk::open(&held, Arc::new(move |completed| drop(sender.send(completed)))).unwrap();
         Self { directory, held, disk, reported, last_id: 0 }
     }
 
@@ -42,9 +42,9 @@ impl TestDisk {
     /// Carries out the log writes that wait.
     fn write_log(&mut self) -> Vec<Completed> {
         let mut completed = Vec::new();
-        while let Some(write) = self.disk.take_write() {
-            assert!(self.disk.take_write().is_none(), "one write at a time");
-            completed.push(self.disk.written(write.carry_out()));
+        while let Some(write) = self.disk.log.take_write() {
+            assert!(self.disk.log.take_write().is_none(), "one write at a time");
+            completed.push(self.disk.log.written(write.carry_out()));
         }
         completed
     }
@@ -68,12 +68,8 @@ fn block(byte: u8, blocks: usize) -> LogData {
 
 /// In the build directory, whose disk allows direct writes, and in memory.
 fn test_disks() -> Vec<TestDisk> {
-    let mut test_disks = Vec::new();
-    for root in [PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..").join("target"), "/dev/shm".into()] {
-        std::fs::create_dir_all(&root).unwrap();
-        test_disks.push(TestDisk::new(root));
-    }
-    test_disks
+    let roots = [PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..").join("target"), "/dev/shm".into()];
+    roots.map(TestDisk::new).into()
 }
 
 #[test]
@@ -95,7 +91,7 @@ fn log_writes_complete_in_order_at_their_offsets() {
         let content = std::fs::read(test.directory.path().join("segment")).unwrap();
         for (at, block) in content.chunks(LogData::ALIGNMENT).enumerate() {
             let expected = if at < 60 { at as u8 + 1 } else { BLANK };
-            assert!(block.iter().all(|&byte| byte == expected), "block {at} of {}", test.disk.log_mode());
+            assert!(block.iter().all(|&byte| byte == expected), "block {at} of {}", test.disk.log.mode_name());
         }
     }
 }
@@ -295,11 +291,8 @@ fn log_writes_of_any_length_arrive() {
         let segment = name("segment");
         test.run(DiskWork::Job(vec![DiskStep::CreateBlank { file: segment.clone(), length: 4 << 20 }])).unwrap();
         for blocks in [1, 3, 4, 5, 512, 513, 2] {
-            test.submit(DiskWork::WriteLog {
-                file: segment.clone(),
-                offset: 4096,
-                data: block(blocks as u8 | 1, blocks),
-            });
+            let data = block(blocks as u8 | 1, blocks);
+            test.submit(DiskWork::WriteLog { file: segment.clone(), offset: 4096, data });
             assert!(test.write_log()[0].1.is_ok());
             let content = std::fs::read(test.directory.path().join("segment")).unwrap();
             assert_eq!(content[..4096], [BLANK; 4096]);

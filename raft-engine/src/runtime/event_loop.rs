@@ -129,7 +129,7 @@ pub(crate) fn run(ownership: &Ownership<Box<EventLoop>>, shared: &Arc<Shared>, q
                 let Some(acquired) = call_hosts(event_loop, ownership, shared, queue) else { break };
                 event_loop = acquired;
             }
-            owned = match event_loop.disk.take_write() {
+            owned = match event_loop.disk.log.take_write() {
                 Some(write) => {
                     has_work_waited = queue.has_work();
                     write_log(event_loop, write, ownership, shared)
@@ -160,7 +160,7 @@ fn write_log(
     shared.sync.add(took, 1);
     match ownership.acquire_again(Blocking::Write, took) {
         Some(mut event_loop) => {
-            let (id, result) = event_loop.disk.written(written);
+            let (id, result) = event_loop.disk.log.written(written);
             event_loop.events.push(Event::Disk { id, result });
             Some(event_loop)
         }
@@ -285,8 +285,8 @@ impl EventLoop {
         self.sockets.stop_listening();
         self.disk.stop_filling();
         while !self.endpoint.is_log_closed() {
-            if let Some(write) = self.disk.take_write() {
-                let (id, result) = self.disk.written(write.carry_out());
+            if let Some(write) = self.disk.log.take_write() {
+                let (id, result) = self.disk.log.written(write.carry_out());
                 self.events.push(Event::Disk { id, result });
                 self.drive();
                 continue;
@@ -299,7 +299,7 @@ impl EventLoop {
             for (input, cost_bytes) in self.spare_inputs.drain(..) {
                 match input {
                     Input::Disk(completed) => self.completed.push(completed),
-                    Input::Written(written) => self.completed.push(self.disk.written(written)),
+                    Input::Written(written) => self.completed.push(self.disk.log.written(written)),
                     other => self.inputs.push_back((other, cost_bytes)),
                 }
             }
@@ -412,7 +412,7 @@ impl EventLoop {
             Input::Start(start) => self.start(*start),
             Input::Event(event) => self.events.push(event),
             Input::Written(written) => {
-                let (id, result) = self.disk.written(written);
+                let (id, result) = self.disk.log.written(written);
                 self.events.push(Event::Disk { id, result });
             }
             Input::Disk((id, result)) => self.events.push(Event::Disk { id, result }),
