@@ -33,7 +33,7 @@ use crate::os::sync::{Condvar, Mutex, lock, wait};
 use crate::os::sys;
 use crate::requests::responder::Waiter;
 use crate::runtime::dispatch::{Dispatcher, Queue, dispatch};
-use crate::runtime::event_loop::{self, EventLoop, FIRST_CONNECTION, LISTENER, WAKER};
+use crate::runtime::event_loop::{EventLoop, WAKER};
 use crate::runtime::input::{Input, Start};
 use crate::runtime::machine::{Host, Tools};
 use crate::runtime::ownership::Ownership;
@@ -42,6 +42,7 @@ use crate::runtime::shared::{LoopWaker, Shared};
 use crate::runtime::signal::Signal;
 use crate::runtime::snapshots::{SendReport, SnapshotWriter, Sources};
 use crate::runtime::submission::Inbox;
+use crate::runtime::threads;
 use crate::runtime::work::ApplyBudget;
 use crate::runtime::work_queue::WorkQueue;
 
@@ -133,7 +134,7 @@ impl Server {
             let (ownership, shared, queue) = (ownership.clone(), shared.clone(), queue.clone());
             let directory_lock = directory_lock.clone();
             let body = move || {
-                event_loop::run(&ownership, &shared, &queue);
+                threads::run(&ownership, &shared, &queue);
                 drop(directory_lock);
             };
             let thread = sys::spawn(name, body).map_err(OpenError::system("starting a thread"))?;
@@ -386,7 +387,7 @@ fn assemble(
     let user_timeout = (10 * config.settings.election_timeout).max(LEAST_USER_TIMEOUT);
     let seed = getrandom::u64().map_err(OpenError::system("drawing a seed"))?;
     let security = Security::new(credentials, config.plaintext, seed);
-    let sockets = Sockets::new(registry, listener, LISTENER, FIRST_CONNECTION, resolver, user_timeout, security)
+    let sockets = Sockets::new(registry, listener, resolver, user_timeout, security)
         .map_err(OpenError::system("polling the listener"))?;
 
     let mut threads = Vec::new();

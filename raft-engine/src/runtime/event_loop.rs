@@ -1,5 +1,5 @@
 //! The event loop. One iteration of it: sleep until something happens, take everything that happened, give it to the endpoint, and
-//! carry out the endpoint's effects. Any thread can run it; `ownership.rs` says which one does.
+//! carry out the endpoint's effects. Any of the server's threads can run it (`threads.rs`).
 //!
 //! Frames go to the system before the log write begins, so that the followers work while this server's disk does
 //! (dissertation §10.2.1). Both come before the state machines, which the same thread calls between two iterations.
@@ -15,33 +15,25 @@ use raft_proto::endpoint::{self, Effect, Endpoint, Event, HostEvent, NotApplied,
 use raft_proto::types::{GroupId, GroupMap, NewEntry, Time};
 
 use super::cell::GroupCell;
-use super::dispatch::{Queue, carry_out, dispatch};
+use super::dispatch::Queue;
 use super::input::{Input, Start, StartAnswer, Way};
 use super::machine::Host;
-use super::ownership::{Blocking, Ownership};
 use super::poll::Poller;
 use super::shared::{Shared, Stream};
 use super::submission::Rejection;
-use super::work::{ApplyBudget, Work};
-use super::work_queue::Taken;
-use crate::callback::caught;
-use crate::config::Dispatch;
-use crate::disk::{Completed, Disk, LogWrite};
+use super::work::Work;
+use crate::callback::call;
+use crate::disk::{Disk, Written};
 use crate::error::{Refused, StartError};
-use crate::monitoring::status::ServerStatus;
-use crate::net::sockets::Sockets;
+use crate::net::sockets::{LISTENER, Sockets};
 use crate::net::tls::Update;
 use crate::os::clock::Clock;
 use crate::os::sync::lock;
 use crate::requests::proposal::{OpenEntry, Responders};
 use crate::requests::table::{Open, OpenRequest, OpenRequests, RequestKind};
 
-/// Wakes the poll.
+/// Wakes the poll. The other tokens belong to the sockets.
 pub(crate) const WAKER: Token = Token(0);
-/// The listener.
-pub(crate) const LISTENER: Token = Token(1);
-/// Streams from here on.
-pub(crate) const FIRST_CONNECTION: usize = 8;
 
 /// Carrying out effects can cause new events at once (bytes were sent, a dial failed). They go to the endpoint in the same iteration, at most
 /// this many times.
@@ -54,22 +46,20 @@ const POSTPONED_FOR: Duration = Duration::from_millis(100);
 /// A loop that has not looked at its sockets for this time was held up. It looks again before the endpoint acts on timeouts:
 /// heartbeats may have come meanwhile.
 const HELD_UP_AFTER: Duration = Duration::from_millis(20);
-/// A log write of this many bytes takes longer than a change of threads. So another thread runs the loop meanwhile.
-const LONG_WRITE_BYTES: usize = 192 << 10;
 /// The longest sleep: the system counts milliseconds in 32 bits.
 const LONGEST_SLEEP: Duration = Duration::from_secs(3600);
 
 /// The endpoint, and everything that carries out its effects.
 pub(crate) struct EventLoop {
     endpoint: Endpoint,
-    clock: Clock,
+    pub(super) clock: Clock,
     poll: Poll,
     polled: Events,
     pub(crate) shared: Arc<Shared>,
     pub(crate) queue: Arc<Queue>,
     pub(crate) poller: Arc<Poller>,
     sockets: Sockets,
-    disk: Disk,
+    pub(super) disk: Disk,
     requests: OpenRequests,
     /// How many requests the loop has taken.
     request_count: u64,
@@ -80,7 +70,6 @@ pub(crate) struct EventLoop {
     /// Bytes that were given to the endpoint since the inbox was last told.
     processed_bytes: usize,
     events: Vec<Event>,
-    completed: Vec<Completed>,
     /// Work that gathers for the dispatch.
     work: Vec<Work>,
     /// The same for a program that polls.
@@ -104,117 +93,7 @@ pub(crate) struct EventLoop {
     /// When the loop last looked at them.
     looked_at: Time,
     has_begun: bool,
-    is_closing: bool,
-}
-
-/// What the threads of a server do: they run the event loop, and call the hosts in between, until the server closes or fails.
-pub(crate) fn run(ownership: &Ownership<Box<EventLoop>>, shared: &Arc<Shared>, queue: &Arc<Queue>) {
-    while let Some(event_loop) = ownership.acquire() {
-        // The thread that owned the loop may have left work for the hosts.
-        let mut owned = call_hosts(event_loop, ownership, shared, queue);
-        // Work for the hosts waits while this thread writes to the log and tells the peers, but not longer.
-        let mut has_work_waited = false;
-        while let Some(mut event_loop) = owned {
-            let is_over = match caught(|| event_loop.run()) {
-                Ok(Ok(())) if !event_loop.is_closing => None,
-                Ok(result) => Some(result.err().map(|error| format!("polling failed: {error}"))),
-                Err(panic) => Some(Some(defect(&panic))),
-            };
-            if let Some(failure) = is_over {
-                end(event_loop, failure, shared);
-                ownership.end();
-                break;
-            }
-            if std::mem::take(&mut has_work_waited) {
-                let Some(acquired) = call_hosts(event_loop, ownership, shared, queue) else { break };
-                event_loop = acquired;
-            }
-            owned = match event_loop.disk.log.take_write() {
-                Some(write) => {
-                    has_work_waited = queue.has_work();
-                    write_log(event_loop, write, ownership, shared)
-                }
-                None => call_hosts(event_loop, ownership, shared, queue),
-            };
-        }
-    }
-    // A server that failed still answers its host, until it is closed.
-    if shared.dispatch == Dispatch::Threaded {
-        while dispatch(shared, queue, ApplyBudget::ALL, None).is_ok() {}
-    }
-}
-
-/// Writes to the log. Releases the loop meanwhile. Returns `None` if the other thread has acquired it.
-fn write_log(
-    event_loop: Box<EventLoop>,
-    write: LogWrite,
-    ownership: &Ownership<Box<EventLoop>>,
-    shared: &Shared,
-) -> Option<Box<EventLoop>> {
-    let clock = event_loop.clock;
-    let blocking = if write.length() < LONG_WRITE_BYTES { Blocking::Write } else { Blocking::Wait };
-    ownership.release(event_loop, blocking);
-    let began = clock.now();
-    let written = write.carry_out();
-    let took = clock.now().since(began);
-    shared.sync.add(took, 1);
-    match ownership.acquire_again(Blocking::Write, took) {
-        Some(mut event_loop) => {
-            let (id, result) = event_loop.disk.log.written(written);
-            event_loop.events.push(Event::Disk { id, result });
-            Some(event_loop)
-        }
-        None => {
-            shared.inbox.report(Input::Written(written));
-            None
-        }
-    }
-}
-
-/// Does the work for the state machines, if no other thread does it. Releases the loop meanwhile. Returns `None` if
-/// another thread has acquired it.
-fn call_hosts(
-    event_loop: Box<EventLoop>,
-    ownership: &Ownership<Box<EventLoop>>,
-    shared: &Arc<Shared>,
-    queue: &Arc<Queue>,
-) -> Option<Box<EventLoop>> {
-    if shared.dispatch == Dispatch::Host {
-        return Some(event_loop);
-    }
-    let mut work = VecDeque::new();
-    let Taken::Work(dispatcher) = queue.take(usize::MAX, Some(Duration::ZERO), &mut work) else {
-        return Some(event_loop);
-    };
-    let clock = event_loop.clock;
-    let began = clock.now();
-    ownership.release(event_loop, Blocking::Call);
-    carry_out(dispatcher, work, ApplyBudget::ALL, shared, queue);
-    // Another thread may have queued more meanwhile.
-    while let Ok(1..) = dispatch(shared, queue, ApplyBudget::ALL, Some(Duration::ZERO)) {}
-    ownership.acquire_again(Blocking::Call, clock.now().since(began))
-}
-
-fn defect(panic: &str) -> String {
-    format!("the engine {panic}; this is a defect: please report it")
-}
-
-/// Closes the log, and ends all open requests.
-fn end(mut event_loop: Box<EventLoop>, failure: Option<String>, shared: &Shared) {
-    let closed =
-        failure.map_or_else(|| caught(|| event_loop.close_log()), |failure| Ok(Err(io::Error::other(failure))));
-    let reason = match closed {
-        Ok(Ok(())) => None,
-        Ok(Err(error)) => Some(error.to_string()),
-        Err(panic) => Some(defect(&panic)),
-    };
-    let is_ended = caught(|| event_loop.finish(reason.as_deref()));
-    // Dropping it waits for the disk, and may run into the same defect.
-    let _ = caught(|| drop(event_loop));
-    if let Err(panic) = is_ended {
-        shared.inbox.end(Rejection::Stopped);
-        publish_stop(shared, &format!("ending the loop {panic}"));
-    }
+    pub(super) is_closing: bool,
 }
 
 impl EventLoop {
@@ -244,7 +123,6 @@ impl EventLoop {
             spare_inputs: Vec::new(),
             processed_bytes: 0,
             events: Vec::new(),
-            completed: Vec::new(),
             work: Vec::new(),
             postponed: Vec::new(),
             polled_work: Vec::new(),
@@ -263,7 +141,7 @@ impl EventLoop {
     }
 
     /// One iteration.
-    fn run(&mut self) -> io::Result<()> {
+    pub(super) fn run(&mut self) -> io::Result<()> {
         if !std::mem::replace(&mut self.has_begun, true) {
             // Opening the endpoint queued disk work.
             self.drive();
@@ -280,14 +158,13 @@ impl EventLoop {
     }
 
     /// Lets the endpoint close its log. Only events of the disk count; requests that still come are refused at the end.
-    fn close_log(&mut self) -> io::Result<()> {
+    pub(super) fn close_log(&mut self) -> io::Result<()> {
         self.events.clear();
         self.sockets.stop_listening();
         self.disk.stop_filling();
         while !self.endpoint.is_log_closed() {
             if let Some(write) = self.disk.log.take_write() {
-                let (id, result) = self.disk.log.written(write.carry_out());
-                self.events.push(Event::Disk { id, result });
+                self.written(write.carry_out());
                 self.drive();
                 continue;
             }
@@ -296,14 +173,12 @@ impl EventLoop {
             self.shared.inbox.awake();
             result.or_else(|error| if error.kind() == io::ErrorKind::Interrupted { Ok(()) } else { Err(error) })?;
             self.shared.inbox.take(&mut self.spare_inputs, std::mem::take(&mut self.processed_bytes));
-            for (input, cost_bytes) in self.spare_inputs.drain(..) {
+            for (input, cost_bytes) in std::mem::take(&mut self.spare_inputs) {
                 match input {
-                    Input::Disk(completed) => self.completed.push(completed),
-                    Input::Written(written) => self.completed.push(self.disk.log.written(written)),
+                    Input::Disk(_) | Input::Written(_) => self.take_input(input),
                     other => self.inputs.push_back((other, cost_bytes)),
                 }
             }
-            self.events.extend(self.completed.drain(..).map(|(id, result)| Event::Disk { id, result }));
             self.drive();
         }
         Ok(())
@@ -411,10 +286,7 @@ impl EventLoop {
             }
             Input::Start(start) => self.start(*start),
             Input::Event(event) => self.events.push(event),
-            Input::Written(written) => {
-                let (id, result) = self.disk.log.written(written);
-                self.events.push(Event::Disk { id, result });
-            }
+            Input::Written(written) => self.written(written),
             Input::Disk((id, result)) => self.events.push(Event::Disk { id, result }),
             Input::Postponed(group) => self.postponed.push((self.clock.now() + POSTPONED_FOR, group)),
             Input::Resolved(resolved) => self.sockets.resolved(resolved, &mut self.events),
@@ -427,6 +299,12 @@ impl EventLoop {
                 self.is_closing = true;
             }
         }
+    }
+
+    /// A log write has ended.
+    pub(super) fn written(&mut self, written: Written) {
+        let (id, result) = self.disk.log.written(written);
+        self.events.push(Event::Disk { id, result });
     }
 
     /// Gives a request its id.
@@ -467,7 +345,7 @@ impl EventLoop {
     fn start(&mut self, start: Start) {
         let Start { group, host, applied, mode, answer } = start;
         if self.cells.get(&group).is_some() {
-            let _ = crate::callback::call(|| drop(host));
+            let _ = call(|| drop(host));
             return answer.complete(Err(StartError::AlreadyStarted(group)));
         }
         let cell = Arc::new(GroupCell::new(group, matches!(host, Host::Polls(_)), self.shared.inbox.limit_bytes()));
@@ -641,14 +519,14 @@ impl EventLoop {
     }
 
     /// Ends all open requests: the server is closed, or stopped for a reason. Every request ends once, even if the endpoint failed.
-    fn finish(&mut self, stopped: Option<&str>) {
+    pub(super) fn finish(&mut self, stopped: Option<&str>) {
         let (rejection, refused, reason, not_applied) = match stopped {
             None => (Rejection::Closed, Refused::Closed, Unknown::Closed, NotApplied::Closed),
             Some(_) => (Rejection::Stopped, Refused::Stopped, Unknown::Stopped, NotApplied::Stopped),
         };
         let not_applied = Completion::not_applied(not_applied);
         if let Some(reason) = stopped {
-            publish_stop(&self.shared, reason);
+            self.shared.publish_stop(reason);
         }
         let left = self.shared.inbox.end(rejection);
         let inputs: Vec<Input> = self.inputs.drain(..).map(|(input, _)| input).chain(left).collect();
@@ -692,17 +570,10 @@ impl EventLoop {
             }
             Input::Start(start) => {
                 let Start { host, answer, .. } = *start;
-                let _ = crate::callback::call(|| drop(host));
+                let _ = call(|| drop(host));
                 answer.complete(Err(refused.clone().into()));
             }
             _ => (),
         }
     }
-}
-
-fn publish_stop(shared: &Shared, reason: &str) {
-    let mut published = lock(&shared.status);
-    let mut status = ServerStatus::clone(&published);
-    status.engine.stopped.get_or_insert_with(|| reason.to_owned());
-    *published = Arc::new(status);
 }

@@ -20,6 +20,7 @@ pub(crate) mod shared;
 pub(crate) mod signal;
 pub(crate) mod snapshots;
 pub(crate) mod submission;
+pub(crate) mod threads;
 pub(crate) mod work;
 pub(crate) mod work_queue;
 

@@ -122,6 +122,11 @@ impl Shared {
         status
     }
 
+    /// Shows in the status that the server has stopped, unless it has a reason already.
+    pub(crate) fn publish_stop(&self, reason: &str) {
+        Arc::make_mut(&mut lock(&self.status)).engine.stopped.get_or_insert_with(|| reason.to_owned());
+    }
+
     /// A forked child has none of the threads, and their locks may be held for ever: refuses its calls.
     pub(crate) fn check_process(&self) -> Result<(), Refused> {
         if self.forks == forks::count() { Ok(()) } else { Err(Refused::Forked) }

@@ -16,6 +16,8 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use mio::net::{TcpListener, TcpStream};
 use mio::{Interest, Registry, Token};
+use raft_proto::endpoint::{About, ConnectionId, Event, EventLimit, Frame, HostEvent, Topic};
+use raft_proto::types::Time;
 use rustix::net::{RecvFlags, sockopt};
 use socket2::SockRef;
 
@@ -26,8 +28,11 @@ use self::security::HANDSHAKES_PER_ITERATION;
 pub(crate) use self::security::Security;
 use super::resolve::Resolver;
 use crate::os::forks::Unshared;
-use raft_proto::endpoint::{About, ConnectionId, Event, EventLimit, Frame, HostEvent, Topic};
-use raft_proto::types::Time;
+
+/// The token of the listener in the poll.
+pub(crate) const LISTENER: Token = Token(1);
+/// The token of a connection is this number plus its place in [`Sockets::connections`].
+const FIRST_TOKEN: usize = 8;
 
 /// The most accepted connections at once: 256 of servers, and the 8 that the endpoint grants to operators. Further ones are
 /// closed immediately.
@@ -58,9 +63,6 @@ const ITERATION_BYTES: usize = 1 << 20;
 pub(crate) struct Sockets {
     registry: Registry,
     listener: Unshared<TcpListener>,
-    listener_token: Token,
-    /// The token of a connection is this number plus its place in `connections`.
-    first_token: usize,
     connections: Vec<Option<Connection>>,
     free: Vec<usize>,
     /// The places of the connections that the endpoint knows.
@@ -94,20 +96,16 @@ impl Sockets {
     pub(crate) fn new(
         registry: Registry,
         mut listener: Unshared<TcpListener>,
-        listener_token: Token,
-        first_token: usize,
         resolver: Resolver,
         user_timeout: Duration,
         security: Security,
     ) -> io::Result<Self> {
-        registry.register(&mut *listener, listener_token, Interest::READABLE)?;
+        registry.register(&mut *listener, LISTENER, Interest::READABLE)?;
         // On Linux, the connections that it accepts have the same options.
         configure(&*listener, user_timeout);
         Ok(Self {
             registry,
             listener,
-            listener_token,
-            first_token,
             connections: Vec::new(),
             free: Vec::new(),
             places: BTreeMap::new(),
@@ -134,7 +132,7 @@ impl Sockets {
             self.connections.push(None);
             self.connections.len() - 1
         });
-        let token = Token(self.first_token + place);
+        let token = Token(FIRST_TOKEN + place);
         let interest = Interest::READABLE | Interest::WRITABLE;
         if let Err(error) = self.registry.register(&mut *connection.stream, token, interest) {
             self.free.push(place);
@@ -201,7 +199,7 @@ impl Sockets {
 
     /// Notes that a connection is ready, as the poll reported.
     pub(crate) fn ready(&mut self, event: &mio::event::Event, events: &mut Vec<Event>) {
-        let Some(place) = event.token().0.checked_sub(self.first_token) else { return };
+        let Some(place) = event.token().0.checked_sub(FIRST_TOKEN) else { return };
         let Some(Some(connection)) = self.connections.get_mut(place) else { return };
         if matches!(connection.state, State::Connecting { .. }) {
             match connection.connected() {
@@ -263,7 +261,7 @@ impl Sockets {
             self.rest(now + ACCEPT_REST);
         } else if self.accept_at.is_some() {
             // The poll reports connections that have come meanwhile.
-            match self.registry.register(&mut *self.listener, self.listener_token, Interest::READABLE) {
+            match self.registry.register(&mut *self.listener, LISTENER, Interest::READABLE) {
                 Ok(()) => self.accept_at = None,
                 Err(_) => self.accept_at = Some(now + ACCEPT_PAUSE),
             }

@@ -15,7 +15,6 @@ use crate::net::plaintext::Plaintext;
 use crate::os::sys;
 
 const BOUND: Duration = Duration::from_secs(20);
-const LISTENER: Token = Token(1);
 
 struct Side {
     poll: Poll,
@@ -46,7 +45,7 @@ impl Side {
             move |resolved| drop(sender.lock().unwrap().send(resolved))
         }));
         let registry = poll.registry().try_clone().unwrap();
-        let sockets = Sockets::new(registry, Unshared::new(listener), LISTENER, 8, resolver, BOUND, security).unwrap();
+        let sockets = Sockets::new(registry, Unshared::new(listener), resolver, BOUND, security).unwrap();
         Self {
             poll,
             sockets,
