@@ -123,9 +123,6 @@ pub struct Group {
 /// A proposal joins an entry whose deadline comes at most so much earlier. It then has that one.
 const CLOSE_DEADLINES: Duration = Duration::from_millis(10);
 
-/// What a request without data costs the queue's budget, in bytes.
-const REQUEST_BYTES: usize = 64;
-
 impl Group {
     pub(crate) fn new(shared: Arc<Shared>, cell: Arc<GroupCell>) -> Self {
         Self { shared, cell }
@@ -171,8 +168,7 @@ impl Group {
         self.refuse_in_callback()?;
         let waiter = Arc::new(Waiter::default());
         self.submit_proposals(proposal, Some(Responder::Waiter(waiter.clone())), Way::Once)?;
-        let completion = result_of(waiter.wait(timeout).ok_or(CallError::Unknown(Unknown::TimedOut))?)?;
-        Ok(Applied::of(completion))
+        result_of(waiter.wait(timeout).ok_or(CallError::Unknown(Unknown::TimedOut))?).map(Applied::of)
     }
 
     /// Submits many proposals, in this order. All of them are accepted or none, and each has a completion of its own.
@@ -198,8 +194,7 @@ impl Group {
         let submit = |waiter| {
             self.submit_proposals(std::iter::once(proposal), Some(Responder::Waiter(waiter)), Way::Until(deadline))
         };
-        let completion = self.wait_by(deadline, submit)?;
-        Ok(Applied::of(completion))
+        self.wait_by(deadline, submit).map(Applied::of)
     }
 
     /// Copies proposals into the queue, behind the last commands of this group that wait there. The answers go to the
@@ -267,8 +262,8 @@ impl Group {
     /// # Errors
     /// [`NotApplied::Failed`](crate::NotApplied::Failed) has the message of the state machine.
     pub fn query(&self, request: Bytes, consistency: Consistency, timeout: Duration) -> Result<Answered, CallError> {
-        let kind = || RequestKind::Query(Box::new(request.clone()));
-        let completion = self.wait_for(kind, Request::Read { consistency }, request.len(), timeout)?;
+        let kind = RequestKind::Query(Box::new(request));
+        let completion = self.wait_for(kind, Request::Read { consistency }, timeout)?;
         Ok(Answered { revision: completion.revision, result: completion.result })
     }
 
@@ -282,9 +277,8 @@ impl Group {
         queries: impl IntoIterator<Item = QueryRequest>,
         timeout: Duration,
     ) -> Result<(), Refused> {
-        let open = |QueryRequest { tag, consistency, request }| {
-            (tag, consistency, request.len(), RequestKind::Query(Box::new(request)))
-        };
+        let open =
+            |QueryRequest { tag, consistency, request }| (tag, consistency, RequestKind::Query(Box::new(request)));
         self.submit_reads(queries.into_iter().map(open), timeout)
     }
 
@@ -294,7 +288,7 @@ impl Group {
     /// # Errors
     /// The state did not become fresh enough; the read may be repeated.
     pub fn read_barrier(&self, consistency: Consistency, timeout: Duration) -> Result<Revision, CallError> {
-        Ok(self.wait_for(|| RequestKind::Read, Request::Read { consistency }, 0, timeout)?.revision)
+        Ok(self.wait_for(RequestKind::Read, Request::Read { consistency }, timeout)?.revision)
     }
 
     /// As [`Group::read_barrier`], but submits many reads. All of them are accepted or none, and each has a completion of its
@@ -307,7 +301,7 @@ impl Group {
         reads: impl IntoIterator<Item = ReadRequest>,
         timeout: Duration,
     ) -> Result<(), Refused> {
-        let open = |ReadRequest { tag, consistency }| (tag, consistency, 0, RequestKind::Read);
+        let open = |ReadRequest { tag, consistency }| (tag, consistency, RequestKind::Read);
         self.submit_reads(reads.into_iter().map(open), timeout)
     }
 
@@ -455,19 +449,19 @@ impl Group {
         self.cell.status_at(self.shared.clock.now())
     }
 
-    /// Submits reads: each has a tag, a consistency, the length of its query, and its kind.
+    /// Submits reads: each has a tag, a consistency and a kind.
     fn submit_reads(
         &self,
-        reads: impl Iterator<Item = (u64, Consistency, usize, RequestKind)>,
+        reads: impl Iterator<Item = (u64, Consistency, RequestKind)>,
         timeout: Duration,
     ) -> Result<(), Refused> {
         let reads: Vec<_> = reads.collect();
         if reads.is_empty() {
             return Ok(());
         }
-        let cost_bytes = reads.iter().map(|(_, _, query_bytes, _)| REQUEST_BYTES + query_bytes).sum();
+        let cost_bytes = reads.iter().map(|(_, _, kind)| kind.cost_bytes()).sum();
         let charge = self.shared.charge(cost_bytes)?;
-        let open = |(tag, consistency, _, kind)| {
+        let open = |(tag, consistency, kind)| {
             let open =
                 OpenRequest { group: self.id(), responder: Responder::Stream(tag), kind, _charge: charge.clone() };
             (open, Request::Read { consistency })
@@ -501,26 +495,20 @@ impl Group {
         events
     }
 
-    /// Submits a request that is no proposal, and waits for its end. `query_bytes` is the length of its query.
-    fn wait_for(
-        &self,
-        kind: impl Fn() -> RequestKind,
-        request: Request,
-        query_bytes: usize,
-        timeout: Duration,
-    ) -> Result<Completion, CallError> {
+    /// Submits a request that is no proposal, and waits for its end.
+    fn wait_for(&self, kind: RequestKind, request: Request, timeout: Duration) -> Result<Completion, CallError> {
         let deadline = self.deadline(timeout);
         self.wait_by(deadline, |waiter| {
-            self.submit_request(Responder::Waiter(waiter), kind(), request.clone(), query_bytes, deadline)
+            self.submit_request(Responder::Waiter(waiter), kind.clone(), request.clone(), deadline)
         })
     }
 
     fn operate(&self, request: Request, timeout: Duration) -> Result<Completion, CallError> {
-        self.wait_for(|| RequestKind::Operation, request, 0, timeout)
+        self.wait_for(RequestKind::Operation, request, timeout)
     }
 
     fn operate_submit(&self, tag: u64, request: Request, timeout: Duration) -> Result<(), Refused> {
-        self.submit_request(Responder::Stream(tag), RequestKind::Operation, request, 0, self.deadline(timeout))
+        self.submit_request(Responder::Stream(tag), RequestKind::Operation, request, self.deadline(timeout))
     }
 
     fn submit_request(
@@ -528,10 +516,9 @@ impl Group {
         responder: Responder,
         kind: RequestKind,
         request: Request,
-        query_bytes: usize,
         deadline: Time,
     ) -> Result<(), Refused> {
-        let cost_bytes = REQUEST_BYTES + query_bytes;
+        let cost_bytes = kind.cost_bytes();
         let open = OpenRequest { group: self.id(), responder, kind, _charge: self.shared.charge(cost_bytes)? };
         self.shared.submit(Input::Request { open, request, deadline }, cost_bytes)
     }

@@ -112,22 +112,19 @@ impl Server {
             let report = Box::new(move |update| for_watch.report(Input::Credentials(update)));
             Watch::new(config.sources.clone(), config.owner(), loaded, report)
         });
-        let closed = Condvar::new();
+        let poller = event_loop.poller.clone();
         let open = Arc::new(Open {
             shared: shared.clone(),
             queue: queue.clone(),
-            poller: event_loop.poller.clone(),
+            poller,
             watch,
             life,
-            closed,
+            closed: Condvar::new(),
         });
         // From here on, dropping the handle stops the threads.
-        let server = Self { handle: Arc::new(Handle { open }) };
-        let watching = server.handle.open.watch.as_ref().map(Watch::start).transpose();
-        if let (Some(Some(thread)), Life::Open { threads, .. }) =
-            (watching.map_err(OpenError::system("starting raft-tls"))?, &mut *lock(&server.handle.open.life))
-        {
-            threads.push(thread);
+        let server = Self { handle: Arc::new(Handle { open: open.clone() }) };
+        if let Some(watch) = &open.watch {
+            open.join_at_close(watch.start().map_err(OpenError::system("starting raft-tls"))?);
         }
         let ownership = Arc::new(Ownership::new(Box::new(event_loop)));
         for name in ["raft-1", "raft-2", "raft-3"] {
@@ -137,10 +134,7 @@ impl Server {
                 threads::run(&ownership, &shared, &queue);
                 drop(directory_lock);
             };
-            let thread = sys::spawn(name, body).map_err(OpenError::system("starting a thread"))?;
-            if let Life::Open { threads, .. } = &mut *lock(&server.handle.open.life) {
-                threads.push(thread);
-            }
+            open.join_at_close([sys::spawn(name, body).map_err(OpenError::system("starting a thread"))?]);
         }
         Ok(server)
     }
@@ -246,10 +240,8 @@ impl Server {
     /// Numbers for monitoring, of the server and of all its groups. Printed, they have the format that Prometheus reads.
     /// Never blocks.
     pub fn metrics(&self) -> Metrics {
-        let shared = self.shared();
-        let cells: Vec<_> = lock(&shared.groups).values().cloned().collect();
-        let groups = cells.into_iter().filter_map(|cell| Group::new(shared.clone(), cell).metrics());
-        Metrics::new(self.status(), &shared.sync, groups.collect())
+        let cells: Vec<_> = lock(&self.shared().groups).values().cloned().collect();
+        self.shared().metrics(cells)
     }
 
     /// A group that was started on this server.
@@ -295,6 +287,12 @@ impl Server {
 }
 
 impl Open {
+    fn join_at_close(&self, started: impl IntoIterator<Item = JoinHandle<()>>) {
+        if let Life::Open { threads, .. } = &mut *lock(&self.life) {
+            threads.extend(started);
+        }
+    }
+
     /// Makes the threads end, and [`Server::dispatch`] return.
     fn begin_close(&self) {
         self.shared.inbox.close(Input::Close);
@@ -455,15 +453,15 @@ fn listen(config: &Config, is_encrypted: bool) -> Result<Unshared<TcpListener>, 
 mod tests {
     use std::io::Write;
 
+    use raft_proto::apply::{Completion, Unknown};
+    use raft_proto::endpoint::{Consistency, MemberSpec};
+    use raft_proto::types::{GroupSettings, ServerId};
+
     use super::*;
     use crate::api::group::ReadRequest;
     use crate::error::CallError;
     use crate::machine::state_machine::{ApplyBatch, ApplyFailure, SnapshotReader, SnapshotSource};
     use crate::requests::proposal::Proposal;
-    use raft_proto::apply::{Completion, Unknown};
-    use raft_proto::endpoint::Consistency;
-    use raft_proto::endpoint::MemberSpec;
-    use raft_proto::types::{GroupSettings, ServerId};
 
     const BOUND: Duration = Duration::from_secs(30);
 
@@ -498,20 +496,11 @@ mod tests {
         let server = Server::open(Config::new("test", 1, root.path().join("data"), "127.0.0.1:0")).unwrap();
         let (sender, completions) = std::sync::mpsc::channel();
         let (open_gate, gate) = std::sync::mpsc::channel();
-        let address = server.status().listen.to_string();
-        let member = MemberSpec::new(ServerId(1), address);
-        let machine = Box::new(Gated { completions: sender, gate });
-        let group = server
-            .start_group(
-                GroupId(1),
-                machine,
-                StartMode::Bootstrap { members: vec![member], settings: GroupSettings::default() },
-            )
-            .unwrap();
+        let members = vec![MemberSpec::new(ServerId(1), server.status().listen.to_string())];
+        let mode = StartMode::Bootstrap { members, settings: GroupSettings::default() };
+        let group = server.start_group(GroupId(1), Box::new(Gated { completions: sender, gate }), mode).unwrap();
         // This one waits for a command that will never come.
-        group
-            .read_barrier_submit([ReadRequest { tag: 1_000, consistency: Consistency::AtLeast(1_000_000) }], BOUND)
-            .unwrap();
+        group.read_barrier_submit([ReadRequest::new(1_000, Consistency::AtLeast(1_000_000))], BOUND).unwrap();
         // When the defect strikes, some are open in the endpoint, some are on their way, and some are still queued.
         let batch = |first: u64| (first..first + 10).map(|tag| Proposal { tag, data: b"x", session: None });
         let mut expected = 0;

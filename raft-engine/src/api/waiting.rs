@@ -65,28 +65,12 @@ impl Group {
     }
 
     /// The time until a deadline.
-    pub(crate) fn left(&self, deadline: Time) -> Duration {
+    fn left(&self, deadline: Time) -> Duration {
         if deadline == Time::NEVER { Duration::MAX } else { deadline.since(self.shared().clock.now()) }
     }
 
-    /// Calls `submit` until the queue has room.
-    pub(crate) fn submit_by<T>(
-        &self,
-        deadline: Time,
-        mut submit: impl FnMut() -> Result<T, Refused>,
-    ) -> Result<T, Refused> {
-        loop {
-            match submit() {
-                Err(Refused::Full { .. }) if !self.left(deadline).is_zero() => {
-                    let seen = Leadership::of(self.cell().status().as_deref());
-                    self.cell().wait_for_leadership(seen, PAUSE.min(self.left(deadline)));
-                }
-                done => return done,
-            }
-        }
-    }
-
-    /// Submits a request that the endpoint ends at the deadline, and waits for its end.
+    /// Submits a request that the endpoint ends at the deadline, and waits for its end. While the queue is full, calls `submit`
+    /// again.
     pub(crate) fn wait_by(
         &self,
         deadline: Time,
@@ -94,7 +78,13 @@ impl Group {
     ) -> Result<Completion, CallError> {
         self.refuse_in_callback()?;
         let waiter = Arc::new(Waiter::default());
-        self.submit_by(deadline, || submit(waiter.clone()))?;
+        while let Err(refused) = submit(waiter.clone()) {
+            if !matches!(refused, Refused::Full { .. }) || self.left(deadline).is_zero() {
+                return Err(refused.into());
+            }
+            let seen = Leadership::of(self.cell().status().as_deref());
+            self.cell().wait_for_leadership(seen, PAUSE.min(self.left(deadline)));
+        }
         result_of(waiter.wait_for_endpoint(self.left(deadline)).ok_or(CallError::Unknown(Unknown::TimedOut))?)
     }
 }

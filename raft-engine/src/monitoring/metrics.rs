@@ -214,22 +214,12 @@ pub struct Metrics {
     pub groups: Vec<GroupMetrics>,
 }
 
-impl Metrics {
-    pub(crate) fn new(server: ServerStatus, sync: &Histogram, groups: Vec<GroupMetrics>) -> Self {
-        Self { server, sync: sync.read(), groups }
-    }
-}
-
 impl fmt::Display for Metrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { server, sync, groups } = self;
         let mut page = Page { text: f, server: server.engine.id };
-        page.server(
-            "queued_bytes",
-            "gauge",
-            "Bytes of requests that wait for the engine.",
-            server.queued_bytes as u64,
-        )?;
+        let queued = server.queued_bytes as u64;
+        page.server("queued_bytes", "gauge", "Bytes of requests that wait for the engine.", queued)?;
         page.server("log_bytes", "gauge", "Length of the log on disk.", server.engine.log_bytes)?;
         page.server("log_writes_total", "counter", "Writes to the log.", server.engine.log_writes)?;
         let peers = server.engine.connected_peers.len() as u64;

@@ -14,6 +14,7 @@ use super::proposal::Responders;
 use super::responder::Responder;
 
 /// The kind of a request that is no proposal.
+#[derive(Clone)]
 pub(crate) enum RequestKind {
     /// An operation of an operator, for example a membership change.
     Operation,
@@ -21,6 +22,16 @@ pub(crate) enum RequestKind {
     Read,
     /// A query that the state machine answers.
     Query(Box<Bytes>),
+}
+
+impl RequestKind {
+    /// What a request without data costs the queue's budget, in bytes.
+    const LEAST_BYTES: usize = 64;
+
+    /// What the request costs the queue's budget, in bytes.
+    pub(crate) fn cost_bytes(&self) -> usize {
+        Self::LEAST_BYTES + if let Self::Query(query) = self { query.len() } else { 0 }
+    }
 }
 
 /// One open request that is no proposal.

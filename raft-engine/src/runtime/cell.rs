@@ -49,6 +49,7 @@ impl GroupCell {
             sessions: Budget::new(queue_bytes),
         }
     }
+
     /// The latest status.
     pub(crate) fn status(&self) -> Option<Arc<GroupStatus>> {
         lock(&self.status).clone()
@@ -84,13 +85,12 @@ impl GroupCell {
     }
 
     /// Waits until the group is bootstrapped, or its term or its leader changes; at most for `timeout`. May also return
-    /// without a reason. Returns whether there was a change.
-    pub(crate) fn wait_for_leadership(&self, seen: Leadership, timeout: Duration) -> bool {
-        let mut published = lock(&self.status);
+    /// without a reason.
+    pub(crate) fn wait_for_leadership(&self, seen: Leadership, timeout: Duration) {
+        let published = lock(&self.status);
         if Leadership::of(published.as_deref()) == seen {
-            published = wait(&self.leadership_changed, published, Some(timeout));
+            drop(wait(&self.leadership_changed, published, Some(timeout)));
         }
-        Leadership::of(published.as_deref()) != seen
     }
 }
 

@@ -46,25 +46,24 @@ pub(crate) struct Tools {
 /// The task that the host must do next, with what it needs.
 enum Current {
     /// The commands of the batch from `part.start` on. The host was last shown this part.
-    Apply {
-        part: Range<usize>,
-    },
-    Query {
-        request: Bytes,
-        at: StateAt,
-    },
+    Apply { part: Range<usize> },
+    /// A query, and the state that answers it.
+    Query { request: Bytes, at: StateAt },
+    /// A snapshot begins, with these sessions.
     Snapshot(Box<FrozenSessions>),
     /// The file of a snapshot waits for a descriptor. The host was warned.
-    Unopened {
-        file: FileName,
-        meta: SnapshotMeta,
-        with_host: bool,
-    },
-    Restore {
-        reader: Box<SnapshotReader>,
-        sessions: Box<Sessions>,
-    },
+    Unopened(StoredSnapshot),
+    /// A snapshot whose sessions are read already.
+    Restore { reader: Box<SnapshotReader>, sessions: Box<Sessions> },
+    /// A digest, for a consistency check.
     Digest,
+}
+
+/// A snapshot to restore.
+struct StoredSnapshot {
+    file: FileName,
+    meta: SnapshotMeta,
+    with_host: bool,
 }
 
 /// The state machine of a group.
@@ -144,33 +143,26 @@ impl Machine {
                 apply::Task::BeginSnapshot { sessions, .. } => self.current = Some(Current::Snapshot(sessions)),
                 apply::Task::WriteSnapshot => tools.snapshots.run(snapshots::Task::Step(group)),
                 apply::Task::Restore { file, meta, with_host } => {
-                    self.open(file, meta, with_host, false, tools, shared)
+                    self.open(StoredSnapshot { file, meta, with_host }, false, tools, shared);
                 }
                 apply::Task::Digest { .. } => self.current = Some(Current::Digest),
             }
         }
-        !matches!(self.current, Some(Current::Unopened { .. }))
+        !matches!(self.current, Some(Current::Unopened(_)))
     }
 
     /// Tries again to open the snapshot that waits for a descriptor, if there is one.
     pub(crate) fn resume(&mut self, tools: &Tools, shared: &Shared) {
-        let unopened = self.current.take_if(|current| matches!(current, Current::Unopened { .. }));
-        if let Some(Current::Unopened { file, meta, with_host }) = unopened {
-            self.open(file, meta, with_host, true, tools, shared);
+        let unopened = self.current.take_if(|current| matches!(current, Current::Unopened(_)));
+        if let Some(Current::Unopened(snapshot)) = unopened {
+            self.open(snapshot, true, tools, shared);
         }
     }
 
     /// Opens a snapshot to restore, and reads its sessions.
-    fn open(
-        &mut self,
-        file: FileName,
-        meta: SnapshotMeta,
-        with_host: bool,
-        has_waited: bool,
-        tools: &Tools,
-        shared: &Shared,
-    ) {
-        let (group, opened) = (self.outlet.cell.id, tools.directory.file(&file));
+    fn open(&mut self, snapshot: StoredSnapshot, has_waited: bool, tools: &Tools, shared: &Shared) {
+        let (group, file) = (self.outlet.cell.id, &snapshot.file);
+        let opened = tools.directory.file(file);
         let mut warn = |text: String| {
             let warning = HostEvent::Warning { group: Some(group), message: format!("group {group}: {text}") };
             shared.record(&warning);
@@ -181,20 +173,19 @@ impl Machine {
                 if !has_waited {
                     warn(format!("open {}: {error}; this is tried again", file.0));
                 }
-                self.current =
-                    (!self.executor.applier().is_over()).then_some(Current::Unopened { file, meta, with_host });
+                self.current = (!self.executor.applier().is_over()).then_some(Current::Unopened(snapshot));
                 return shared.inbox.report(Input::Postponed(group));
             }
             Ok(_) if has_waited => warn(format!("{} is opened after all", file.0)),
             _ => (),
         }
         let read = opened.and_then(|opened| {
-            let mut reader = Box::new(SnapshotReader::new(opened, &tools.directory, group, &meta));
+            let mut reader = Box::new(SnapshotReader::new(opened, &tools.directory, group, &snapshot.meta));
             Ok((Box::new(reader.take_sessions()?), reader))
         });
         match read {
             _ if self.executor.applier().is_over() => (),
-            Ok((sessions, reader)) if with_host => self.current = Some(Current::Restore { reader, sessions }),
+            Ok((sessions, reader)) if snapshot.with_host => self.current = Some(Current::Restore { reader, sessions }),
             Ok((sessions, _)) => self.finish(apply::TaskResult::Restore(Ok(sessions)), shared),
             Err(error) => self.finish(apply::TaskResult::Restore(Err(format!("{}: {error}", file.0))), shared),
         }
@@ -212,7 +203,7 @@ impl Machine {
                 Task::Query(Query { request, revision: *revision, log_time: *log_time, wall_time: *wall_time })
             }
             Current::Snapshot(_) => Task::Snapshot,
-            Current::Unopened { .. } => return None,
+            Current::Unopened(_) => return None,
             Current::Restore { reader, .. } => Task::Restore(reader),
             Current::Digest => Task::Digest,
         };
@@ -271,7 +262,7 @@ impl Machine {
             (Current::Restore { reader, sessions }, TaskResult::Done) => {
                 apply::TaskResult::Restore(reader.check_files_were_taken().map(|()| sessions))
             }
-            (Current::Restore { .. } | Current::Unopened { .. }, other) => {
+            (Current::Restore { .. } | Current::Unopened(_), other) => {
                 apply::TaskResult::Restore(Err(failure(other).message))
             }
             (Current::Digest, TaskResult::Digest(digest)) => apply::TaskResult::Digest(Ok(digest)),

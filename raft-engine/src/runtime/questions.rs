@@ -5,13 +5,15 @@ use raft_proto::endpoint::{OperatorAnswer, Question};
 use raft_proto::types::{EventReport, GroupId, LogLevel};
 
 use super::shared::Shared;
-use crate::monitoring::metrics::Metrics;
 
 /// Answers a question about the server and one group. If that group is not started, the answer is about the server alone.
 pub(crate) fn answer(shared: &Shared, group: GroupId, question: Question) -> OperatorAnswer {
     match question {
         Question::Events { least } => OperatorAnswer::Events(events(shared, group, least)),
-        Question::Metrics => OperatorAnswer::Metrics(metrics(shared, group).lines().map(str::to_owned).collect()),
+        Question::Metrics => {
+            let text = shared.metrics(shared.cell(group)).to_string();
+            OperatorAnswer::Metrics(text.lines().map(str::to_owned).collect())
+        }
         Question::Settings => OperatorAnswer::Settings(shared.settings.clone()),
     }
 }
@@ -21,9 +23,4 @@ fn events(shared: &Shared, group: GroupId, least: LogLevel) -> Vec<EventReport> 
     events.extend(shared.cell(group).into_iter().flat_map(|cell| cell.history.reports(least)));
     events.sort_by_key(|event| event.at_ms);
     events
-}
-
-fn metrics(shared: &Shared, group: GroupId) -> String {
-    let group = shared.cell(group).and_then(|cell| cell.metrics(shared.clock.now()));
-    Metrics::new(shared.server_status(), &shared.sync, group.into_iter().collect()).to_string()
 }

@@ -15,7 +15,7 @@ use super::submission::{Inbox, Rejection, Wake};
 use crate::config::Dispatch;
 use crate::error::Refused;
 use crate::monitoring::history::{History, Log, PastEvent};
-use crate::monitoring::metrics::Histogram;
+use crate::monitoring::metrics::{Histogram, Metrics};
 use crate::monitoring::peers::PeerWatch;
 use crate::monitoring::status::ServerStatus;
 use crate::os::clock::Clock;
@@ -118,8 +118,15 @@ impl Shared {
     pub(crate) fn server_status(&self) -> ServerStatus {
         let mut status = ServerStatus::clone(&lock(&self.status));
         status.is_closed = self.is_closed.load(Ordering::Acquire);
-        status.queued_bytes = self.queued_bytes();
+        // What the requests hold that are not answered, or for proposals not begun: the larger of the two.
+        status.queued_bytes = self.inbox.queued_bytes().max(self.open_requests.held_bytes());
         status
+    }
+
+    /// The numbers of the server and of these groups.
+    pub(crate) fn metrics(&self, cells: impl IntoIterator<Item = Arc<GroupCell>>) -> Metrics {
+        let groups = cells.into_iter().filter_map(|cell| cell.metrics(self.clock.now())).collect();
+        Metrics { server: self.server_status(), sync: self.sync.read(), groups }
     }
 
     /// Shows in the status that the server has stopped, unless it has a reason already.
@@ -217,11 +224,6 @@ impl Shared {
     /// The host was called with such completions.
     pub(crate) fn has_delivered(&self, completions: usize) {
         self.undelivered.fetch_sub(completions, Ordering::SeqCst);
-    }
-
-    /// What the requests hold that are not answered, or for proposals not begun: the larger of the two.
-    pub(crate) fn queued_bytes(&self) -> usize {
-        self.inbox.queued_bytes().max(self.open_requests.held_bytes())
     }
 
     /// Whether a request was refused for lack of room, and the host waits to be told that there is room again.

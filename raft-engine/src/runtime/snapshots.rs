@@ -13,8 +13,7 @@ use raft_proto::endpoint::Report;
 use raft_proto::types::{GroupId, SnapshotSection};
 
 use crate::callback::{call, caught};
-use crate::machine::snapshot_files::Packing;
-use crate::machine::snapshot_files::SnapshotFile;
+use crate::machine::snapshot_files::{Packing, SnapshotFile};
 use crate::machine::state_machine::SnapshotSource;
 use crate::os::sync::{Mutex, lock};
 use crate::os::sys;
@@ -45,11 +44,7 @@ impl SnapshotWriter {
     pub(crate) fn start_thread(report: SendReport) -> io::Result<(mpsc::Sender<Task>, JoinHandle<()>)> {
         let (sender, receiver) = mpsc::channel();
         let mut sources = Sources::new(report);
-        let thread = sys::spawn("raft-snapshot", move || {
-            while let Ok(task) = receiver.recv() {
-                sources.run(task);
-            }
-        })?;
+        let thread = sys::spawn("raft-snapshot", move || receiver.iter().for_each(|task| sources.run(task)))?;
         Ok((sender, thread))
     }
 

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use super::sync::{Mutex, lock};
+use super::sync::{Mutex, MutexGuard, lock};
 
 /// Wakes the loop. Called at most once for each sleep.
 pub(crate) trait Wake {
@@ -53,12 +53,6 @@ struct State<T> {
 }
 
 impl<T> State<T> {
-    /// Notes that something urgent was queued. Returns whether the loop must be woken for it.
-    fn must_wake(&mut self) -> bool {
-        self.is_urgent = true;
-        std::mem::take(&mut self.is_asleep)
-    }
-
     fn check_capacity(&self, cost_bytes: usize, limit_bytes: usize) -> Result<(), Rejection> {
         match self.rejection {
             Some(rejection) => Err(rejection),
@@ -84,16 +78,11 @@ impl<T, W: Wake> Inbox<T, W> {
 
     /// Queues a request of the host. After an error, nothing is queued.
     pub(crate) fn submit(&self, item: T, cost_bytes: usize) -> Result<(), Rejection> {
-        let must_wake = {
-            let mut state = lock(&self.state);
-            state.check_capacity(cost_bytes, self.limit_bytes)?;
-            state.bytes += cost_bytes;
-            state.items.push((item, cost_bytes));
-            state.must_wake()
-        };
-        if must_wake {
-            self.waker.wake();
-        }
+        let mut state = lock(&self.state);
+        state.check_capacity(cost_bytes, self.limit_bytes)?;
+        state.bytes += cost_bytes;
+        state.items.push((item, cost_bytes));
+        self.unlock_and_wake(state);
         Ok(())
     }
 
@@ -106,25 +95,20 @@ impl<T, W: Wake> Inbox<T, W> {
         cost_bytes: usize,
         add: impl FnOnce(Option<&mut T>) -> Option<T>,
     ) -> Result<(), Rejection> {
-        let must_wake = {
-            let mut guard = lock(&self.state);
-            let state = &mut *guard;
-            state.check_capacity(cost_bytes, self.limit_bytes)?;
-            let last = state.last_of.get(&key).map(|&at| &mut state.items[at]);
-            let (last, last_cost) = last.map(|(item, cost)| (item, cost)).unzip();
-            match add(last) {
-                Some(item) => {
-                    state.last_of.insert(key, state.items.len());
-                    state.items.push((item, cost_bytes));
-                }
-                None => *last_cost.expect("only to an item can something be added") += cost_bytes,
+        let mut guard = lock(&self.state);
+        let state = &mut *guard;
+        state.check_capacity(cost_bytes, self.limit_bytes)?;
+        let last = state.last_of.get(&key).map(|&at| &mut state.items[at]);
+        let (last, last_cost) = last.map(|(item, cost)| (item, cost)).unzip();
+        match add(last) {
+            Some(item) => {
+                state.last_of.insert(key, state.items.len());
+                state.items.push((item, cost_bytes));
             }
-            state.bytes += cost_bytes;
-            state.must_wake()
-        };
-        if must_wake {
-            self.waker.wake();
+            None => *last_cost.expect("only to an item can something be added") += cost_bytes,
         }
+        state.bytes += cost_bytes;
+        self.unlock_and_wake(guard);
         Ok(())
     }
 
@@ -146,55 +130,50 @@ impl<T, W: Wake> Inbox<T, W> {
 
     /// Wakes the loop if it sleeps while quiet reports are queued.
     pub(crate) fn nudge(&self) {
-        let must_wake = {
-            let mut state = lock(&self.state);
-            !state.items.is_empty() && state.must_wake()
-        };
-        if must_wake {
-            self.waker.wake();
+        let state = lock(&self.state);
+        if !state.items.is_empty() {
+            self.unlock_and_wake(state);
         }
     }
 
     /// Wakes the loop if it sleeps.
     pub(crate) fn wake(&self) {
-        let must_wake = lock(&self.state).must_wake();
-        if must_wake {
+        self.unlock_and_wake(lock(&self.state));
+    }
+
+    /// Notes that something urgent was queued, releases the lock, and then wakes the loop if it sleeps.
+    fn unlock_and_wake(&self, mut state: MutexGuard<'_, State<T>>) {
+        state.is_urgent = true;
+        if std::mem::take(&mut state.is_asleep) {
+            drop(state);
             self.waker.wake();
         }
     }
 
     /// Queues a report. Returns it if the loop has ended.
     fn push(&self, item: T, may_wake: bool) -> Option<T> {
-        let must_wake = {
-            let mut state = lock(&self.state);
-            if state.is_ended {
-                return Some(item);
-            }
-            state.items.push((item, 0));
-            may_wake && state.must_wake()
-        };
-        if must_wake {
-            self.waker.wake();
+        let mut state = lock(&self.state);
+        if state.is_ended {
+            return Some(item);
+        }
+        state.items.push((item, 0));
+        if may_wake {
+            self.unlock_and_wake(state);
         }
         None
     }
 
     /// Refuses requests from now on, and queues `last` behind all accepted ones. Only the first call has an effect.
     pub(crate) fn close(&self, last: T) {
-        let must_wake = {
-            let mut state = lock(&self.state);
-            if state.rejection == Some(Rejection::Closed) {
-                return;
-            }
-            state.rejection = Some(Rejection::Closed);
-            if !state.is_ended {
-                state.items.push((last, 0));
-            }
-            state.must_wake()
-        };
-        if must_wake {
-            self.waker.wake();
+        let mut state = lock(&self.state);
+        if state.rejection == Some(Rejection::Closed) {
+            return;
         }
+        state.rejection = Some(Rejection::Closed);
+        if !state.is_ended {
+            state.items.push((last, 0));
+        }
+        self.unlock_and_wake(state);
     }
 
     /// For the loop: swaps the queued items and their costs with `empty`, an empty vector. Also returns

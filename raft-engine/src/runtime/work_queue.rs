@@ -48,12 +48,10 @@ impl<W, D, A: Announce> WorkQueue<W, D, A> {
 
     /// Appends work, in order.
     pub(crate) fn push(&self, work: impl IntoIterator<Item = W>) {
-        let must_wake = {
-            let mut state = lock(&self.state);
-            state.work.extend(work);
-            self.must_wake_worker(&state)
-        };
-        if must_wake {
+        let mut state = lock(&self.state);
+        state.work.extend(work);
+        if self.must_wake_worker(&state) {
+            drop(state);
             self.changed.notify_one();
         }
     }
