@@ -59,6 +59,12 @@ fn model(program: impl Fn() + Sync + Send + 'static) {
     builder.check(program);
 }
 
+/// Starts a thread that shares a value with this one.
+fn spawn<T: 'static, R: 'static>(shared: &Arc<T>, body: impl FnOnce(&T) -> R + 'static) -> thread::JoinHandle<R> {
+    let shared = shared.clone();
+    thread::spawn(move || body(&shared))
+}
+
 /// Stands for the loop's poll. A wake before the sleep is not lost.
 #[derive(Clone, Default)]
 struct Poll(Arc<(Mutex<usize>, Condvar)>);
@@ -80,17 +86,22 @@ impl Wake for Poll {
     }
 }
 
-/// The loop: takes until it has `count` items. If a wake is lost, it hangs, and loom reports a deadlock.
+/// One iteration of the loop. If a wake is lost, it hangs, and loom reports a deadlock.
+fn take(inbox: &Inbox<u32, Poll>, poll: &Poll, processed_bytes: usize) -> Vec<(u32, usize)> {
+    if inbox.may_sleep() {
+        poll.sleep();
+    }
+    inbox.awake();
+    let mut taken = Vec::new();
+    inbox.take(&mut taken, processed_bytes);
+    taken
+}
+
+/// The loop: takes until it has `count` items.
 fn take_all(inbox: &Inbox<u32, Poll>, poll: &Poll, count: usize) -> Vec<u32> {
     let mut all = Vec::new();
     while all.len() < count {
-        if inbox.may_sleep() {
-            poll.sleep();
-        }
-        inbox.awake();
-        let mut taken = Vec::new();
-        inbox.take(&mut taken, 0);
-        all.extend(taken.into_iter().map(|(item, _)| item));
+        all.extend(take(inbox, poll, 0).into_iter().map(|(item, _)| item));
     }
     all
 }
@@ -100,17 +111,11 @@ fn a_submission_is_taken_once_and_wakes_the_loop() {
     model(|| {
         let poll = Poll::default();
         let inbox = Arc::new(Inbox::new(poll.clone(), 100));
-        let host = {
-            let inbox = inbox.clone();
-            thread::spawn(move || {
-                inbox.submit(1, 10).unwrap();
-                inbox.submit(2, 10).unwrap();
-            })
-        };
-        let disk = {
-            let inbox = inbox.clone();
-            thread::spawn(move || inbox.report(10))
-        };
+        let host = spawn(&inbox, |inbox| {
+            inbox.submit(1, 10).unwrap();
+            inbox.submit(2, 10).unwrap();
+        });
+        let disk = spawn(&inbox, |inbox| inbox.report(10));
         let mut taken = take_all(&inbox, &poll, 3);
         let place = |item| taken.iter().position(|taken| *taken == item).unwrap();
         assert!(place(1) < place(2), "one thread's submissions stay in order");
@@ -135,25 +140,14 @@ fn requests_that_join_another_are_taken_once() {
                 None => Some(more),
             }
         };
-        let host = {
-            let inbox = inbox.clone();
-            thread::spawn(move || {
-                inbox.submit_to(7, 10, join(1)).unwrap();
-                inbox.submit_to(7, 10, join(2)).unwrap();
-            })
-        };
-        let other = {
-            let inbox = inbox.clone();
-            thread::spawn(move || inbox.submit_to(7, 10, join(4)).unwrap())
-        };
+        let host = spawn(&inbox, move |inbox| {
+            inbox.submit_to(7, 10, join(1)).unwrap();
+            inbox.submit_to(7, 10, join(2)).unwrap();
+        });
+        let other = spawn(&inbox, move |inbox| inbox.submit_to(7, 10, join(4)).unwrap());
         let (mut sum, mut cost) = (0, 0);
         while sum < 7 {
-            if inbox.may_sleep() {
-                poll.sleep();
-            }
-            inbox.awake();
-            let mut taken = Vec::new();
-            inbox.take(&mut taken, cost);
+            let taken = take(&inbox, &poll, cost);
             cost = taken.iter().map(|(_, cost)| cost).sum();
             sum += taken.iter().map(|(item, _)| item).sum::<u32>();
         }
@@ -169,13 +163,10 @@ fn a_nudge_wakes_the_loop_for_a_quiet_report() {
     model(|| {
         let poll = Poll::default();
         let inbox = Arc::new(Inbox::new(poll.clone(), 100));
-        let dispatch = {
-            let inbox = inbox.clone();
-            thread::spawn(move || {
-                inbox.report_quietly(1);
-                inbox.nudge();
-            })
-        };
+        let dispatch = spawn(&inbox, |inbox| {
+            inbox.report_quietly(1);
+            inbox.nudge();
+        });
         assert_eq!(take_all(&inbox, &poll, 1), [1]);
         dispatch.join().unwrap();
     });
@@ -186,14 +177,8 @@ fn the_loop_takes_all_requests_accepted_before_a_close() {
     model(|| {
         let poll = Poll::default();
         let inbox = Arc::new(Inbox::new(poll.clone(), 100));
-        let host = {
-            let inbox = inbox.clone();
-            thread::spawn(move || inbox.submit(1, 10))
-        };
-        let closer = {
-            let inbox = inbox.clone();
-            thread::spawn(move || inbox.close(99))
-        };
+        let host = spawn(&inbox, |inbox| inbox.submit(1, 10));
+        let closer = spawn(&inbox, |inbox| inbox.close(99));
         let mut taken = Vec::new();
         while taken.last() != Some(&99) {
             taken.append(&mut take_all(&inbox, &poll, 1));
@@ -251,12 +236,7 @@ fn work(queue: &Queue) {
 fn two_workers_do_all_work_once_and_in_order() {
     model(|| {
         let queue = Arc::new(Queue::new(Vec::new(), Descriptor::default()));
-        let workers: Vec<_> = (0..2)
-            .map(|_| {
-                let queue = queue.clone();
-                thread::spawn(move || work(&queue))
-            })
-            .collect();
+        let workers = [spawn(&queue, work), spawn(&queue, work)];
         queue.push([1]);
         queue.push([2, 3]);
         queue.close();
@@ -271,21 +251,16 @@ fn two_workers_do_all_work_once_and_in_order() {
 fn new_work_wakes_a_sleeping_worker() {
     model(|| {
         let queue = Arc::new(Queue::new(Vec::new(), Descriptor::default()));
-        let worker = {
-            let queue = queue.clone();
-            thread::spawn(move || {
-                let mut all = Vec::new();
-                while all.len() < 2 {
-                    let mut taken = VecDeque::new();
-                    let Taken::Work(done) = queue.take(1, None, &mut taken) else {
-                        panic!("an open queue ended the wait")
-                    };
-                    all.extend(taken);
-                    queue.give_back(done, VecDeque::new());
-                }
-                all
-            })
-        };
+        let worker = spawn(&queue, |queue| {
+            let mut all = Vec::new();
+            while all.len() < 2 {
+                let mut taken = VecDeque::new();
+                let Taken::Work(done) = queue.take(1, None, &mut taken) else { panic!("an open queue ended the wait") };
+                all.extend(taken);
+                queue.give_back(done, VecDeque::new());
+            }
+            all
+        });
         queue.push([1]);
         queue.push([2]);
         assert_eq!(worker.join().unwrap(), [1, 2]);
@@ -297,19 +272,16 @@ fn the_descriptor_shows_work_that_no_thread_does() {
     model(|| {
         let descriptor = Descriptor::default();
         let queue = Arc::new(Queue::new(Vec::new(), descriptor.clone()));
-        let pusher = {
-            let queue = queue.clone();
-            thread::spawn(move || queue.push([1, 2]))
-        };
+        let pusher = spawn(&queue, |queue| queue.push([1, 2]));
         // A host that takes one piece at a time, without waiting.
         let mut taken = VecDeque::new();
-        if let Taken::Work(done) = queue.take(1, Some(std::time::Duration::ZERO), &mut taken) {
+        if let Taken::Work(done) = queue.take(1, Some(Duration::ZERO), &mut taken) {
             queue.give_back(done, VecDeque::new());
         }
         pusher.join().unwrap();
         assert!(*descriptor.0.lock().unwrap(), "one or two pieces are left");
         while taken.len() < 2 {
-            let Taken::Work(done) = queue.take(1, Some(std::time::Duration::ZERO), &mut taken) else {
+            let Taken::Work(done) = queue.take(1, Some(Duration::ZERO), &mut taken) else {
                 panic!("the work that is left was not given out")
             };
             queue.give_back(done, VecDeque::new());
@@ -326,24 +298,21 @@ fn one_thread_owns_the_loop_and_none_loses_it() {
         let ownership = Arc::new(Ownership::new(0));
         let run = |ownership: &Ownership<u32>| {
             let mut runs = 0;
-            while let Some(iteration) = ownership.acquire() {
-                let mut held = Some(iteration);
-                while let Some(iteration) = held {
+            while let Some(event_loop) = ownership.acquire() {
+                let mut held = Some(event_loop);
+                while let Some(event_loop) = held {
                     runs += 1;
-                    if iteration == 2 {
+                    if event_loop == 2 {
                         ownership.end();
                         return runs;
                     }
-                    ownership.release(iteration + 1, Blocking::Write);
+                    ownership.release(event_loop + 1, Blocking::Write);
                     held = ownership.acquire_again(Blocking::Write, Duration::ZERO);
                 }
             }
             runs
         };
-        let other = {
-            let ownership = ownership.clone();
-            thread::spawn(move || run(&ownership))
-        };
+        let other = spawn(&ownership, run);
         assert_eq!(run(&ownership) + other.join().unwrap(), 3);
     });
 }
@@ -356,8 +325,8 @@ fn the_watching_thread_acquires_a_free_loop() {
         let host = {
             let (ownership, called) = (ownership.clone(), called.clone());
             thread::spawn(move || {
-                let Some(iteration) = ownership.acquire() else { return };
-                ownership.release(iteration, Blocking::Call);
+                let Some(event_loop) = ownership.acquire() else { return };
+                ownership.release(event_loop, Blocking::Call);
                 // A callback that returns only when another thread has run an iteration.
                 let mut is_over = called.0.lock().unwrap();
                 while !*is_over {
@@ -382,11 +351,11 @@ fn the_third_thread_takes_an_iteration_when_two_wait() {
     model(|| {
         let ownership = Arc::new(Ownership::new(()));
         let run = Arc::new((Mutex::new(false), Condvar::new()));
-        let waiting = |rest| {
+        let waiting = |blocking| {
             let (ownership, run) = (ownership.clone(), run.clone());
             thread::spawn(move || {
-                let Some(iteration) = ownership.acquire() else { return };
-                ownership.release(iteration, rest);
+                let Some(event_loop) = ownership.acquire() else { return };
+                ownership.release(event_loop, blocking);
                 // This ends only when the third thread has run an iteration.
                 let mut is_over = run.0.lock().unwrap();
                 while !*is_over {
