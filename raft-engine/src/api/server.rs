@@ -69,7 +69,7 @@ struct Open {
     queue: Arc<Queue>,
     poller: Arc<Poller>,
     /// `None` if connections are not encrypted.
-    watch: Option<Watch>,
+    watch: Option<Arc<Watch>>,
     life: Mutex<Life>,
     closed: Condvar,
 }
@@ -261,7 +261,7 @@ impl Server {
         if self.shared().is_closed.load(Ordering::Acquire) {
             return Err(Refused::Closed.into());
         }
-        let watch = self.handle.open.watch.as_ref();
+        let watch = self.handle.open.watch.as_deref();
         watch.map_or(Ok(()), Watch::reload).map_err(|message| ReloadError::Unusable { message })
     }
 

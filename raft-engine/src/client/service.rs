@@ -61,7 +61,7 @@ impl Credentials {
 
 /// Credentials that follow their files.
 struct Keys {
-    watch: Watch,
+    watch: Arc<Watch>,
     latest: Arc<Mutex<Arc<tls::Credentials>>>,
     fresh_until: Mutex<Deadline>,
 }

@@ -2,7 +2,6 @@
 //! nothing longer than a deadline.
 
 use std::collections::VecDeque;
-use std::fmt;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, mpsc};
@@ -14,16 +13,13 @@ use raft_proto::types::{Subject, Time};
 use rustix::net::RecvFlags;
 
 use super::resolve::Resolver;
-use super::tls;
+use super::tls::{self, TLS_RECORDS};
 use crate::net::plaintext::Plaintext;
 use crate::os::clock::Clock;
 use crate::os::forks::Unshared;
 
 /// How much is received at a time.
 const BUFFER_BYTES: usize = 16 << 10;
-
-/// The first byte of an alert and of a handshake (RFC 8446, section 5.1).
-const TLS_RECORDS: [u8; 2] = [21, 22];
 
 /// When the time of a call is over.
 #[derive(Clone, Copy)]
@@ -46,33 +42,27 @@ impl Deadline {
 }
 
 /// Why a connection cannot be used any more.
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
+    #[error("it did not answer in time")]
     TimedOut,
-    /// The server closed it.
+    #[error("the server closed the connection")]
     Closed,
     /// The system of the server says that no process listens at the address.
+    #[error("no program listens there")]
     NotListening,
     /// The TLS handshake failed, for this reason.
+    #[error("{0}")]
     Untrusted(String),
     /// The first bytes of the other side are not those of a server that speaks as this operator does.
+    #[error("{0}")]
     Foreign(String),
     /// The server refused the operator, or is not the wanted one.
+    #[error("{0}")]
     Refused(String),
     /// What happened, for people.
+    #[error("{0}")]
     Broken(String),
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::TimedOut => "it did not answer in time",
-            Self::Closed => "the server closed the connection",
-            Self::NotListening => "no program listens there",
-            Self::Untrusted(message) | Self::Foreign(message) | Self::Refused(message) | Self::Broken(message) => {
-                message
-            }
-        })
-    }
 }
 
 impl From<io::Error> for Failure {
@@ -234,10 +224,10 @@ impl Write for Timed<'_> {
 mod tests {
     use std::net::TcpListener;
 
-    use super::super::tls::{Loaded, Owner, Sources};
-    use super::*;
-    use crate::net::tls::generate_secret;
     use raft_proto::types::ServerId;
+
+    use super::*;
+    use crate::net::tls::{Loaded, Owner, Sources, generate_secret};
 
     const BOUND: Duration = Duration::from_secs(30);
 
@@ -249,7 +239,7 @@ mod tests {
         rustix::net::listen(&silent, 0).unwrap();
         let _first = TcpStream::connect(addresses[0]).unwrap();
         let stream = open(addresses.to_vec(), |_| true, Deadline::after(Duration::from_secs(2)));
-        assert_eq!(stream.ok().expect("the second one answers").peer_addr().unwrap(), addresses[1]);
+        assert_eq!(stream.expect("the second one answers").peer_addr().unwrap(), addresses[1]);
     }
 
     #[test]

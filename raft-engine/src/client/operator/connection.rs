@@ -14,8 +14,7 @@ use crate::net::line::{Deadline, Failure, Line};
 use crate::net::plaintext::Plaintext;
 use crate::net::tls;
 
-/// A server closes connections until it has recovered its log. For so long, an operator tries again after a pause.
-pub(super) const START_TIME: Duration = Duration::from_secs(1);
+/// The pause before a server that has closed the connection is dialled again.
 const PAUSE: Duration = Duration::from_millis(10);
 
 impl Failure {
@@ -41,18 +40,9 @@ pub(super) struct Way {
 }
 
 impl Way {
-    /// Connects to server `to` at `address`; `None`: to any server that is there.
+    /// Connects to server `to` at `address`; `None`: to any server that is there. For `start_time`, tries again if the server
+    /// closes the connection.
     pub(super) fn dial(
-        &self,
-        address: &str,
-        to: Option<ServerId>,
-        deadline: Deadline,
-    ) -> Result<Connection, OperatorError> {
-        self.dial_during(START_TIME, address, to, deadline)
-    }
-
-    /// As [`Way::dial`]. For `start_time`, tries again if the server closes the connection.
-    pub(super) fn dial_during(
         &self,
         start_time: Duration,
         address: &str,
@@ -62,12 +52,12 @@ impl Way {
         if is_in_callback() {
             return Err(OperatorError::InCallback);
         }
-        let patience = Deadline::after(start_time);
+        let retry_until = Deadline::after(start_time);
         let mut was_closed = false;
         loop {
             let failure = match self.try_dial(address, to, deadline) {
                 // A server that has just started is not ready yet.
-                Err(Failure::Closed) if patience.left().is_ok() && deadline.left().is_ok() => {
+                Err(Failure::Closed) if retry_until.left().is_ok() && deadline.left().is_ok() => {
                     was_closed = true;
                     std::thread::park_timeout(PAUSE);
                     continue;
@@ -105,14 +95,10 @@ pub(super) struct Connection {
     client: OperatorClient,
     received: Bytes,
     address: String,
-    server: ServerId,
+    pub(super) server: ServerId,
 }
 
 impl Connection {
-    pub(super) fn server(&self) -> ServerId {
-        self.server
-    }
-
     /// Whether the server has said nothing since its last answer, not even that it closes the connection.
     pub(super) fn is_open(&self) -> bool {
         self.line.is_silent()

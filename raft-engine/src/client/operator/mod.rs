@@ -11,15 +11,21 @@ mod error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::connection::{Connection, START_TIME, Way};
+use raft_proto::endpoint::{
+    GroupStatus, NotApplied, OperatorAnswer, OperatorRequest, Outcome, ServerStatus as EngineStatus,
+};
+use raft_proto::types::{
+    ConsistencyCheck, EventReport, GroupId, GroupSummary, Index, LogLevel, MemberChange, Revision, ServerHealth,
+    ServerId,
+};
+
+use self::connection::{Connection, Way};
 pub use self::credentials::Credentials;
 pub use self::error::{ConnectFailure, OperatorError};
 use crate::net::line::Deadline;
-use raft_proto::endpoint::{GroupStatus, NotApplied, ServerStatus as EngineStatus};
-use raft_proto::endpoint::{OperatorAnswer, OperatorRequest, Outcome};
-use raft_proto::types::{ConsistencyCheck, MemberChange};
-use raft_proto::types::{EventReport, GroupId, GroupSummary, Index, LogLevel, Revision, ServerHealth, ServerId};
 
+/// A server closes connections until it has recovered its log. For so long, an operator tries again.
+const START_TIME: Duration = Duration::from_secs(1);
 /// How many leaders are asked, one after the other, before a request is given up. Leaders seldom change twice in a row.
 const MAX_HOPS: usize = 4;
 
@@ -109,8 +115,8 @@ impl Operator {
         timeout: Duration,
     ) -> Result<Self, OperatorError> {
         let way = credentials.load()?;
-        let connection = way.dial_during(start_time, &address, None, Deadline::after(timeout))?;
-        Ok(Self { way, address, server: connection.server(), connection: Some(connection) })
+        let connection = way.dial(start_time, &address, None, Deadline::after(timeout))?;
+        Ok(Self { way, address, server: connection.server, connection: Some(connection) })
     }
 
     /// The server that this operator is connected to.
@@ -296,7 +302,7 @@ impl Operator {
     ) -> Result<OperatorAnswer, OperatorError> {
         let mut connection = match self.connection.take().filter(Connection::is_open) {
             Some(connection) => connection,
-            None => self.way.dial(&self.address, Some(self.server), deadline)?,
+            None => self.way.dial(START_TIME, &self.address, Some(self.server), deadline)?,
         };
         let answer = connection.ask(group, request, deadline)?;
         self.connection = Some(connection);
@@ -314,7 +320,7 @@ impl Operator {
         let mut answer = self.ask(group, request, deadline)?;
         for _ in 0..MAX_HOPS {
             let OperatorAnswer::AskLeader { leader, address } = &answer else { break };
-            answer = self.way.dial(address, Some(*leader), deadline)?.ask(group, request, deadline)?;
+            answer = self.way.dial(START_TIME, address, Some(*leader), deadline)?.ask(group, request, deadline)?;
         }
         Ok(answer)
     }

@@ -12,7 +12,7 @@ use raft_proto::endpoint::{About, ConnectionId, Frame};
 use raft_proto::types::Time;
 use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 
-use super::super::tls::{Credentials, Session, advance};
+use super::super::tls::{Credentials, Session, TLS_RECORDS, advance};
 use super::is_refusal;
 use crate::os::forks::Unshared;
 use crate::os::sys;
@@ -26,8 +26,6 @@ const PIECES: usize = 64;
 const LINGER_BYTES: usize = 16 << 20;
 /// The same, if the peer has not shown who it is, or has got no answer. rustls takes a handshake of at most this length.
 const UNKNOWN_PEERS_LINGER_BYTES: usize = 64 << 10;
-/// The first byte of a TLS alert and of a TLS handshake (RFC 8446, section 5.1). No frame begins with them.
-const TLS_RECORDS: [u8; 2] = [21, 22];
 
 /// The addresses of a name that a dial has not tried, and when the time of each is over.
 pub(super) type Untried = std::vec::IntoIter<(SocketAddr, Time)>;

@@ -21,7 +21,7 @@ const LOOK_UP_TIME: Duration = Duration::from_millis(250);
 
 /// A dial that waits for the addresses of a name.
 pub(super) struct Unresolved {
-    /// What the look-up before found.
+    /// What the last look-up found.
     last: Vec<SocketAddr>,
     is_of_unknown_peer: bool,
     /// When the dial goes on with that.
@@ -38,13 +38,8 @@ impl Sockets {
         events: &mut Vec<Event>,
     ) {
         if let Ok(address) = address.parse::<SocketAddr>() {
-            return self.try_addresses(
-                id,
-                vec![(address, Time::NEVER)].into_iter(),
-                !is_of_unknown_peer,
-                false,
-                events,
-            );
+            let addresses = vec![(address, Time::NEVER)].into_iter();
+            return self.try_addresses(id, addresses, !is_of_unknown_peer, false, events);
         }
         let last = self.resolver.last(&address, is_of_unknown_peer);
         let until = if last.is_empty() { Time::NEVER } else { self.now + LOOK_UP_TIME };
@@ -56,7 +51,7 @@ impl Sockets {
     pub(crate) fn resolved(&mut self, (id, result): Resolved, events: &mut Vec<Event>) {
         // The dial may have ended in the meantime, or gone on.
         if let Some(dial) = self.resolving.remove(&id) {
-            self.connect(id, result.unwrap_or(dial.last), dial.is_of_unknown_peer, events);
+            self.connect(id, Unresolved { last: result.unwrap_or(dial.last), ..dial }, events);
         }
     }
 
@@ -66,22 +61,16 @@ impl Sockets {
         let late: Vec<_> = self.resolving.extract_if(.., |_, dial| dial.until <= now).collect();
         for (id, dial) in late {
             self.resolver.cancel(id);
-            self.connect(id, dial.last, dial.is_of_unknown_peer, events);
+            self.connect(id, dial, events);
         }
     }
 
-    fn connect(
-        &mut self,
-        id: ConnectionId,
-        addresses: Vec<SocketAddr>,
-        is_of_unknown_peer: bool,
-        events: &mut Vec<Event>,
-    ) {
-        let count = addresses.len() as u32;
+    fn connect(&mut self, id: ConnectionId, dial: Unresolved, events: &mut Vec<Event>) {
+        let count = dial.last.len() as u32;
         // The name may lead elsewhere by now. So even its only address has half of the time, and the next dial looks it up again.
         let ends = (1..=count).map(|number| self.now + DIAL_TIME * number / count.max(2));
-        let addresses: Vec<_> = addresses.into_iter().zip(ends).collect();
-        self.try_addresses(id, addresses.into_iter(), !is_of_unknown_peer, false, events);
+        let addresses: Vec<_> = dial.last.into_iter().zip(ends).collect();
+        self.try_addresses(id, addresses.into_iter(), !dial.is_of_unknown_peer, false, events);
     }
 
     /// Tries the addresses in order, until a connect has begun. `is_named`: as [`Connection::is_named`]. `refused`: whether

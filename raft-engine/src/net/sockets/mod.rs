@@ -241,11 +241,8 @@ impl Sockets {
                     }
                     let id = ConnectionId(self.next_accepted);
                     self.next_accepted += 2;
-                    self.admit_unknown_peer(
-                        Connection::new(id, stream, address, State::Open, Layer::Plain),
-                        now,
-                        events,
-                    );
+                    let connection = Connection::new(id, stream, address, State::Open, Layer::Plain);
+                    self.admit_unknown_peer(connection, now, events);
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(error) if matches!(error.kind(), io::ErrorKind::Interrupted | io::ErrorKind::ConnectionAborted) => {
@@ -293,13 +290,9 @@ impl Sockets {
 
     /// Notifies the host that one side refused the connection, unless it hears of this too often.
     fn report_refusal(&mut self, about: About, reason: String) {
-        let reason = self.event_limit.tell(self.now, about, Topic::Refusal, reason);
-        self.host_events.extend(reason.map(|reason| HostEvent::Refused {
-            group: None,
-            peer: None,
-            identity: None,
-            reason,
-        }));
+        if let Some(reason) = self.event_limit.tell(self.now, about, Topic::Refusal, reason) {
+            self.host_events.push(HostEvent::Refused { group: None, peer: None, identity: None, reason });
+        }
     }
 
     /// Takes what the host should be notified of.

@@ -23,7 +23,7 @@ pub(crate) use self::identity::UriTemplate;
 use self::secret::Secret;
 pub(crate) use self::secret::may_hold_secret;
 pub(crate) use self::sources::Sources;
-pub(crate) use self::stream::{Session, advance};
+pub(crate) use self::stream::{Session, TLS_RECORDS, advance};
 pub(crate) use self::watch::{Loaded, Update, Watch};
 
 /// Makes a secret for a new cluster: the value of the setting `secret`, or the content of a `secret_file`. Keep it as

@@ -13,6 +13,8 @@ use super::credentials::Credentials;
 use super::explain::explain;
 use super::verify::Side;
 
+/// The first byte of a TLS alert and of a TLS handshake (RFC 8446, section 5.1). No frame begins with them.
+pub(crate) const TLS_RECORDS: [u8; 2] = [21, 22];
 /// The most pieces that are encrypted in one call.
 const PIECES: usize = 64;
 

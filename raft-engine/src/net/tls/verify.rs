@@ -1,7 +1,6 @@
 //! Which peers are trusted, and as which server or operator. rustls checks the chain of certificates and the signature of the
 //! handshake, but no URI. So these checks compare the URI, for connections in both directions.
 
-use std::fmt;
 use std::sync::Arc;
 
 use raft_proto::types::Subject;
@@ -45,41 +44,16 @@ pub(super) struct Trust {
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-/// The certificate is good, and names no server of this cluster.
-#[derive(Debug)]
-struct OtherName {
-    named: Vec<String>,
-    expected: String,
+/// Why certificates are refused, where rustls has no error of its own.
+#[derive(Debug, thiserror::Error)]
+enum Refusal {
+    #[error("the certificate names {named}, and a server of this cluster is {expected}")]
+    OtherName { named: String, expected: String },
+    #[error(
+        "{0} certificates follow the first one, and at most {MAX_OTHERS} may: those between it and an authority in tls_ca"
+    )]
+    TooMany(usize),
 }
-
-impl fmt::Display for OtherName {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { named, expected } = self;
-        let named = if named.is_empty() { "no URI".to_owned() } else { named.join(" and ") };
-        write!(formatter, "the certificate names {named}, and a server of this cluster is {expected}")
-    }
-}
-
-impl std::error::Error for OtherName {}
-
-/// The peer shows too many certificates.
-#[derive(Debug)]
-struct TooMany {
-    others: usize,
-}
-
-impl fmt::Display for TooMany {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { others } = self;
-        write!(
-            formatter,
-            "{others} certificates follow the first one, and at most {MAX_OTHERS} may: those between it and an authority in \
-             tls_ca"
-        )
-    }
-}
-
-impl std::error::Error for TooMany {}
 
 impl Trust {
     pub(super) fn new(provider: &CryptoProvider) -> Self {
@@ -119,7 +93,7 @@ impl Trust {
         now: UnixTime,
     ) -> Result<Subject, Error> {
         if others.len() > MAX_OTHERS {
-            return Err(refusal(TooMany { others: others.len() }));
+            return Err(refusal(Refusal::TooMany(others.len())));
         }
         let mut reason = Error::InvalidCertificate(CertificateError::UnknownIssuer);
         for anchor in &self.anchors {
@@ -155,15 +129,15 @@ impl Trust {
         match named[..] {
             [uri] if let Some(subject) = anchor.uris.subject(uri) => Ok(subject),
             _ => {
-                let named = named.iter().map(|uri| uri.escape_debug().take(200).collect()).collect();
-                let reason = OtherName { named, expected: anchor.uris.describe() };
-                Err(refusal(reason))
+                let named: Vec<String> = named.iter().map(|uri| uri.escape_debug().take(200).collect()).collect();
+                let named = if named.is_empty() { "no URI".to_owned() } else { named.join(" and ") };
+                Err(refusal(Refusal::OtherName { named, expected: anchor.uris.describe() }))
             }
         }
     }
 }
 
-fn refusal(reason: impl std::error::Error + Send + Sync + 'static) -> Error {
+fn refusal(reason: Refusal) -> Error {
     Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(reason))))
 }
 

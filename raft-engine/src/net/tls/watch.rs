@@ -32,10 +32,6 @@ pub(crate) type ReportUpdate = Box<dyn Fn(Update) + Send + Sync>;
 
 /// The credentials of a server, and the thread that looks at their files.
 pub(crate) struct Watch {
-    shared: Arc<Shared>,
-}
-
-struct Shared {
     sources: Sources,
     owner: Owner,
     state: Mutex<State>,
@@ -45,9 +41,7 @@ struct Shared {
 }
 
 struct State {
-    /// The files that the present credentials were made from.
-    files: Files,
-    credentials: Arc<Credentials>,
+    present: Loaded,
     /// Why the files cannot be used now.
     failure: Option<String>,
     /// The last warning about the files or the certificate's age. It is not repeated.
@@ -74,35 +68,32 @@ impl Loaded {
 }
 
 impl Watch {
-    pub(crate) fn new(sources: Sources, owner: Owner, loaded: Loaded, report: ReportUpdate) -> Self {
-        let Loaded { files, credentials } = loaded;
-        let state = Mutex::new(State { files, credentials, failure: None, warned: None });
+    pub(crate) fn new(sources: Sources, owner: Owner, loaded: Loaded, report: ReportUpdate) -> Arc<Self> {
+        let state = Mutex::new(State { present: loaded, failure: None, warned: None });
         let (is_closing, closes) = (Mutex::new(false), Condvar::new());
-        Self { shared: Arc::new(Shared { sources, owner, state, report, is_closing, closes }) }
+        Arc::new(Self { sources, owner, state, report, is_closing, closes })
     }
 
     /// Starts the thread, if there are files.
-    pub(crate) fn start(&self) -> io::Result<Option<JoinHandle<()>>> {
-        if !self.shared.sources.has_files() {
+    pub(crate) fn start(self: &Arc<Self>) -> io::Result<Option<JoinHandle<()>>> {
+        if !self.sources.has_files() {
             return Ok(None);
         }
-        let shared = self.shared.clone();
-        sys::spawn("raft-tls", move || shared.run()).map(Some)
+        let watch = self.clone();
+        sys::spawn("raft-tls", move || watch.run()).map(Some)
     }
 
     /// Ends the thread.
     pub(crate) fn stop(&self) {
-        *lock(&self.shared.is_closing) = true;
-        self.shared.closes.notify_one();
+        *lock(&self.is_closing) = true;
+        self.closes.notify_one();
     }
 
     /// Reads the files now. After an error, the earlier credentials stay.
     pub(crate) fn reload(&self) -> Result<(), String> {
-        self.shared.look(&mut lock(&self.shared.state))
+        self.look(&mut lock(&self.state))
     }
-}
 
-impl Shared {
     fn run(&self) {
         self.warn_of_exposed();
         let mut looks = 0;
@@ -112,7 +103,7 @@ impl Shared {
                 let result = self.look(&mut state);
                 self.check(&mut state, result);
                 if looks % LOOKS_BETWEEN_AGES == 0
-                    && let Some(warning) = state.credentials.expiry(UnixTime::now())
+                    && let Some(warning) = state.present.credentials.expiry(UnixTime::now())
                 {
                     self.warn(&mut state, warning);
                 }
@@ -128,10 +119,9 @@ impl Shared {
     /// Reads the files, and reports new credentials if they have changed.
     fn look(&self, state: &mut State) -> Result<(), String> {
         let files = self.sources.read()?;
-        if files != state.files {
+        if files != state.present.files {
             let credentials = Arc::new(Credentials::new(&self.sources, &files, &self.owner)?);
-            state.files = files;
-            state.credentials = credentials.clone();
+            state.present = Loaded { files, credentials: credentials.clone() };
             (self.report)(Update::Credentials(credentials));
             self.warn_of_exposed();
         }

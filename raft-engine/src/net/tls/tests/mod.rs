@@ -344,7 +344,7 @@ fn a_secret_that_every_user_can_read_gives_a_warning() {
 }
 
 /// The updates of server 1.
-fn watch(sources: Sources, loaded: Loaded) -> (Watch, Receiver<Update>) {
+fn watch(sources: Sources, loaded: Loaded) -> (Arc<Watch>, Receiver<Update>) {
     let (sender, updates) = channel();
     let sender = Mutex::new(sender);
     let report: ReportUpdate = Box::new(move |update| drop(sender.lock().unwrap().send(update)));
