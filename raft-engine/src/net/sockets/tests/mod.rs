@@ -40,10 +40,7 @@ impl Side {
         let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = listener.local_addr().unwrap();
         let (sender, resolved) = channel();
-        let resolver = Resolver::new(Arc::new({
-            let sender = std::sync::Mutex::new(sender);
-            move |resolved| drop(sender.lock().unwrap().send(resolved))
-        }));
+        let resolver = Resolver::new(Arc::new(move |resolved| drop(sender.send(resolved))));
         let registry = poll.registry().try_clone().unwrap();
         let sockets = Sockets::new(registry, Unshared::new(listener), resolver, BOUND, security).unwrap();
         Self {
@@ -73,6 +70,27 @@ impl Side {
         self.now = self.now + self.iteration_time;
         self.sockets.read(self.now, |id| self.strange.contains(&id), &mut self.events);
         self.sockets.write(Time(0), &mut self.events);
+    }
+
+    fn dial(&mut self, id: ConnectionId, address: impl ToString) {
+        self.sockets.dial(id, address.to_string(), false, &mut self.events);
+    }
+
+    /// Queues a frame without payloads.
+    fn send(&mut self, id: ConnectionId, head: impl Into<Bytes>) {
+        self.sockets.send(id, Frame { head: head.into(), payloads: Vec::new() });
+    }
+
+    fn has_accepted(&self, connection: ConnectionId) -> bool {
+        self.events.contains(&Event::Accepted { connection, authenticated: None })
+    }
+
+    fn has_dialled(&self, connection: ConnectionId) -> bool {
+        self.events.contains(&Event::Dialled { connection, authenticated: None })
+    }
+
+    fn connections(&self) -> impl Iterator<Item = &Connection> {
+        self.sockets.connections.iter().flatten()
     }
 
     fn received(&self, id: ConnectionId) -> Vec<u8> {
@@ -108,11 +126,8 @@ impl Side {
 fn wait_until(sides: &mut [&mut Side], mut condition: impl FnMut(&[&mut Side]) -> bool) {
     let start = std::time::Instant::now();
     while !condition(sides) {
-        assert!(
-            start.elapsed() < BOUND,
-            "timed out: {:.2000}",
-            format!("{:?}", sides.iter().map(|side| &side.events).collect::<Vec<_>>())
-        );
+        let events = || format!("{:?}", sides.iter().map(|side| &side.events).collect::<Vec<_>>());
+        assert!(start.elapsed() < BOUND, "timed out: {:.2000}", events());
         sides.iter_mut().for_each(|side| side.iteration());
     }
 }
@@ -123,10 +138,9 @@ const ACCEPTED: ConnectionId = ConnectionId(1);
 /// An endpoint that listens, and one that has connected to it.
 fn pair() -> (Side, Side) {
     let (mut listening, mut dialling) = (Side::new(), Side::new());
-    dialling.sockets.dial(DIALLED, listening.address.to_string(), false, &mut dialling.events);
+    dialling.dial(DIALLED, listening.address);
     wait_until(&mut [&mut listening, &mut dialling], |sides| {
-        sides[0].events.contains(&Event::Accepted { connection: ACCEPTED, authenticated: None })
-            && sides[1].events.contains(&Event::Dialled { connection: DIALLED, authenticated: None })
+        sides[0].has_accepted(ACCEPTED) && sides[1].has_dialled(DIALLED)
     });
     (listening, dialling)
 }
@@ -135,7 +149,7 @@ fn pair() -> (Side, Side) {
 fn both_ends_of_a_connection_have_the_same_options() {
     let (listening, dialling) = pair();
     for side in [listening, dialling] {
-        let stream = &*side.sockets.connections.iter().flatten().next().unwrap().stream;
+        let stream = &*side.connections().next().unwrap().stream;
         assert!(sockopt::tcp_nodelay(stream).unwrap() && sockopt::socket_keepalive(stream).unwrap());
         assert_eq!(u128::from(sockopt::tcp_user_timeout(stream).unwrap()), BOUND.as_millis());
         assert_eq!(sockopt::tcp_keepidle(stream).unwrap(), BOUND);
@@ -150,9 +164,8 @@ fn the_system_takes_little_that_it_cannot_send() {
     let peer = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
     peer.set_recv_buffer_size(64 << 10).unwrap();
     peer.connect(&listening.address.into()).unwrap();
-    let accepted = Event::Accepted { connection: ACCEPTED, authenticated: None };
-    wait_until(&mut [&mut listening], |sides| sides[0].events.contains(&accepted));
-    listening.sockets.send(ACCEPTED, Frame { head: Bytes::from(vec![5; 16 << 20]), payloads: Vec::new() });
+    wait_until(&mut [&mut listening], |sides| sides[0].has_accepted(ACCEPTED));
+    listening.send(ACCEPTED, vec![5; 16 << 20]);
     (0..20).for_each(|_| listening.iteration());
     let sent = listening.sent(ACCEPTED);
     assert!((1..1 << 20).contains(&sent), "{sent}");
@@ -180,9 +193,9 @@ fn frames_of_any_size_arrive_whole_and_in_order() {
 fn a_close_sends_the_queued_frames_first() {
     let (mut listening, mut dialling) = pair();
     // The peer has sent something that is not read. The close must not become a reset.
-    listening.sockets.send(ACCEPTED, Frame { head: Bytes::from_static(b"unread"), payloads: Vec::new() });
+    listening.send(ACCEPTED, "unread");
     let length = 3 << 20;
-    dialling.sockets.send(DIALLED, Frame { head: Bytes::from(vec![5; length]), payloads: Vec::new() });
+    dialling.send(DIALLED, vec![5; length]);
     dialling.sockets.close(DIALLED);
     wait_until(&mut [&mut listening, &mut dialling], |sides| sides[0].refused(ACCEPTED).is_some());
     assert_eq!(listening.received(ACCEPTED).len(), length);
@@ -206,8 +219,7 @@ fn a_closed_connection_is_dropped_at_its_deadline() {
 fn a_closed_connection_does_not_take_bytes_for_ever() {
     let mut listening = Side::new();
     let mut peer = std::net::TcpStream::connect(listening.address).unwrap();
-    let accepted = Event::Accepted { connection: ACCEPTED, authenticated: None };
-    wait_until(&mut [&mut listening], |sides| sides[0].events.contains(&accepted));
+    wait_until(&mut [&mut listening], |sides| sides[0].has_accepted(ACCEPTED));
     listening.sockets.close(ACCEPTED);
     // The peer never reads that the connection is closed.
     peer.set_nonblocking(true).unwrap();
@@ -228,32 +240,30 @@ fn closed_connections_that_are_not_read_have_limits() {
     for number in 0..MAX_CLOSED as u64 + 8 {
         let id = ConnectionId(1 + 2 * number);
         peers.push(std::net::TcpStream::connect(listening.address).unwrap());
-        let accepted = Event::Accepted { connection: id, authenticated: None };
-        wait_until(&mut [&mut listening], |sides| sides[0].events.contains(&accepted));
+        wait_until(&mut [&mut listening], |sides| sides[0].has_accepted(id));
         let connection = listening.sockets.connections[listening.sockets.places[&id]].as_ref().unwrap();
         sockopt::set_socket_send_buffer_size(&*connection.stream, 4 << 10).unwrap();
-        listening.sockets.send(id, Frame { head: head.clone(), payloads: Vec::new() });
+        listening.send(id, head.clone());
         listening.sockets.close(id);
     }
     listening.iteration();
-    let open = |side: &Side| side.sockets.connections.iter().flatten().count();
-    assert_eq!(open(&listening), MAX_CLOSED);
+    assert_eq!(listening.connections().count(), MAX_CLOSED);
     assert!(listening.sockets.deadline() <= Time(0) + DRAIN);
     listening.sockets.tick(Time(0) + DRAIN, &mut listening.events);
-    assert_eq!(open(&listening), 0);
+    assert_eq!(listening.connections().count(), 0);
 }
 
 /// What a server still takes from an unknown peer costs it time. Only who got an answer must be able to read it.
 #[test]
 fn a_peer_without_an_answer_is_not_heard_for_long() {
-    for (answer, most_bytes) in [(None, 64 << 10), (Some(Bytes::from_static(b"the reason")), 16 << 20)] {
+    for (answer, most_bytes) in [(None, 64 << 10), (Some("the reason"), 16 << 20)] {
         let (mut listening, _dialling) = pair();
         if let Some(head) = answer {
-            listening.sockets.send(ACCEPTED, Frame { head, payloads: Vec::new() });
+            listening.send(ACCEPTED, head);
         }
         listening.sockets.close(ACCEPTED);
         listening.sockets.write(Time(0), &mut listening.events);
-        let state = &listening.sockets.connections.iter().flatten().next().unwrap().state;
+        let state = &listening.connections().next().unwrap().state;
         assert!(matches!(state, State::Lingering { left_bytes, .. } if *left_bytes == most_bytes), "{state:?}");
     }
 }
@@ -265,10 +275,9 @@ fn members_do_not_wait_for_unknown_peers() {
     let mut listening = Side::new();
     let mut dialling: Vec<Side> = (0..3).map(|_| Side::new()).collect();
     for (number, side) in dialling.iter_mut().enumerate() {
-        side.sockets.dial(DIALLED, listening.address.to_string(), false, &mut side.events);
-        let accepted = Event::Accepted { connection: ConnectionId(1 + 2 * number as u64), authenticated: None };
-        wait_until(&mut [&mut listening, side], |sides| sides[0].events.contains(&accepted));
-        side.sockets.send(DIALLED, Frame { head: Bytes::from(vec![5; LENGTH]), payloads: Vec::new() });
+        side.dial(DIALLED, listening.address);
+        wait_until(&mut [&mut listening, side], |sides| sides[0].has_accepted(ConnectionId(1 + 2 * number as u64)));
+        side.send(DIALLED, vec![5; LENGTH]);
     }
     let [member, unknown_peers @ ..] = [1, 3, 5].map(ConnectionId);
     listening.strange = unknown_peers.to_vec();
@@ -309,19 +318,18 @@ fn unknown_peers_are_heard_in_turn() {
 #[test]
 fn the_listener_rests_after_it_has_accepted() {
     let mut listening = Side::new();
-    let accepted = |side: &Side| side.sockets.connections.iter().flatten().count();
     // This one has gone before anybody looks.
     drop(std::net::TcpStream::connect(listening.address).unwrap());
     let _first = std::net::TcpStream::connect(listening.address).unwrap();
     listening.sockets.accept(Time(0), &mut listening.events);
-    assert_eq!((accepted(&listening), listening.events.len()), (1, 1));
+    assert_eq!((listening.connections().count(), listening.events.len()), (1, 1));
     let _second = std::net::TcpStream::connect(listening.address).unwrap();
     let mut polled = Events::with_capacity(8);
     listening.poll.poll(&mut polled, Some(Duration::ZERO)).unwrap();
     assert!(polled.iter().all(|event| event.token() != LISTENER), "the poll does not report a listener that rests");
     assert_eq!(listening.sockets.deadline(), Time(0) + ACCEPT_REST);
     listening.sockets.tick(Time(0) + ACCEPT_REST, &mut listening.events);
-    assert_eq!(accepted(&listening), 2);
+    assert_eq!(listening.connections().count(), 2);
     // No connection waits at the listener now, so the poll reports the next one again.
     listening.sockets.tick(Time(0) + 2 * ACCEPT_REST, &mut listening.events);
     assert_eq!(listening.sockets.deadline(), Time::NEVER);
@@ -337,13 +345,12 @@ fn a_write_to_a_dead_peer_raises_no_signal() {
         let (mut listening, mut dialling) = pair();
         listening.sockets.close(ACCEPTED);
         drop(listening);
-        let frame = || Frame { head: Bytes::from(vec![0; 64 << 10]), payloads: Vec::new() };
         for _ in 0..64 {
-            dialling.sockets.send(DIALLED, frame());
+            dialling.send(DIALLED, vec![0; 64 << 10]);
         }
         wait_until(&mut [&mut dialling], |sides| sides[0].refused(DIALLED).is_some());
         // The connection has ended. Nothing more happens.
-        dialling.sockets.send(DIALLED, frame());
+        dialling.send(DIALLED, vec![0; 64 << 10]);
         dialling.iteration();
         assert_eq!(dialling.events.iter().filter(|event| matches!(event, Event::Closed { .. })).count(), 1);
         let status = std::fs::read_to_string("/proc/thread-self/status").unwrap();
@@ -358,18 +365,26 @@ fn a_write_to_a_dead_peer_raises_no_signal() {
 }
 
 /// An address at which no process listens. The socket keeps the system from giving the port to a listener.
-fn refusing_address() -> (socket2::Socket, std::net::SocketAddr) {
+fn refusing_address() -> (socket2::Socket, SocketAddr) {
     let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
-    socket.bind(&std::net::SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
+    socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
     let address = socket.local_addr().unwrap().as_socket().unwrap();
     (socket, address)
+}
+
+/// An address that does not answer. The system drops further connections, because one fills the queue.
+fn silent_address() -> ((std::net::TcpListener, std::net::TcpStream), SocketAddr) {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    rustix::net::listen(&listener, 0).unwrap();
+    let address = listener.local_addr().unwrap();
+    ((listener, std::net::TcpStream::connect(address).unwrap()), address)
 }
 
 #[test]
 fn a_refused_dial_is_reported_as_refused() {
     let (_reserved, free) = refusing_address();
     let mut dialling = Side::new();
-    dialling.sockets.dial(DIALLED, free.to_string(), false, &mut dialling.events);
+    dialling.dial(DIALLED, free);
     wait_until(&mut [&mut dialling], |sides| sides[0].refused(DIALLED).is_some());
     assert_eq!(dialling.refused(DIALLED), Some(true));
 }
@@ -377,7 +392,7 @@ fn a_refused_dial_is_reported_as_refused() {
 #[test]
 fn every_address_of_a_host_name_is_tried() {
     let (mut listening, mut dialling) = (Side::new(), Side::new());
-    dialling.sockets.dial(DIALLED, format!("localhost:{}", listening.address.port()), false, &mut dialling.events);
+    dialling.dial(DIALLED, format!("localhost:{}", listening.address.port()));
     assert!(dialling.events.is_empty());
     let (id, result) = dialling.resolved.recv_timeout(BOUND).unwrap();
     assert_eq!(id, DIALLED);
@@ -385,16 +400,14 @@ fn every_address_of_a_host_name_is_tried() {
     // No process listens at the first address.
     let (_reserved, free) = refusing_address();
     dialling.sockets.resolved((DIALLED, Ok(vec![free, listening.address])), &mut dialling.events);
-    wait_until(&mut [&mut listening, &mut dialling], |sides| {
-        sides[1].events.contains(&Event::Dialled { connection: DIALLED, authenticated: None })
-    });
+    wait_until(&mut [&mut listening, &mut dialling], |sides| sides[1].has_dialled(DIALLED));
 
     let closed = ConnectionId(4);
-    dialling.sockets.dial(closed, "localhost:1".into(), false, &mut dialling.events);
+    dialling.dial(closed, "localhost:1");
     dialling.sockets.close(closed);
     dialling.sockets.resolved((closed, Err("unknown".into())), &mut dialling.events);
     let unknown = ConnectionId(6);
-    dialling.sockets.dial(unknown, "localhost:2".into(), false, &mut dialling.events);
+    dialling.dial(unknown, "localhost:2");
     dialling.sockets.resolved((unknown, Err("unknown".into())), &mut dialling.events);
     assert_eq!((dialling.refused(closed), dialling.refused(unknown)), (None, Some(false)));
 }
@@ -403,31 +416,25 @@ fn every_address_of_a_host_name_is_tried() {
 fn a_look_up_that_takes_too_long_serves_the_next_dial() {
     let (mut listening, mut dialling) = (Side::new(), Side::new());
     let name = format!("localhost:{}", listening.address.port());
-    dialling.sockets.dial(DIALLED, name.clone(), false, &mut dialling.events);
+    dialling.dial(DIALLED, &name);
     let late = dialling.resolved.recv_timeout(BOUND).unwrap();
     dialling.sockets.close(DIALLED);
     dialling.sockets.resolved(late, &mut dialling.events);
     // This time, no answer comes.
     let next = ConnectionId(4);
-    dialling.sockets.dial(next, name, false, &mut dialling.events);
+    dialling.dial(next, name);
     let deadline = dialling.sockets.deadline();
     assert!(deadline < Time::NEVER);
     dialling.sockets.tick(deadline, &mut dialling.events);
-    wait_until(&mut [&mut listening, &mut dialling], |sides| {
-        sides[1].events.contains(&Event::Dialled { connection: next, authenticated: None })
-    });
+    wait_until(&mut [&mut listening, &mut dialling], |sides| sides[1].has_dialled(next));
 }
 
 #[test]
 fn an_address_that_does_not_answer_leaves_time_for_others() {
     let (mut listening, mut dialling) = (Side::new(), Side::new());
-    // The system drops further connections, because one fills the queue.
-    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    rustix::net::listen(&silent, 0).unwrap();
-    let silent_address = silent.local_addr().unwrap();
-    let _first = std::net::TcpStream::connect(silent_address).unwrap();
-    dialling.sockets.dial(DIALLED, "localhost:1".into(), false, &mut dialling.events);
-    let addresses = vec![silent_address, silent_address, listening.address];
+    let (_reserved, silent) = silent_address();
+    dialling.dial(DIALLED, "localhost:1");
+    let addresses = vec![silent, silent, listening.address];
     dialling.sockets.resolved((DIALLED, Ok(addresses)), &mut dialling.events);
     for _ in 0..2 {
         dialling.iteration();
@@ -435,19 +442,15 @@ fn an_address_that_does_not_answer_leaves_time_for_others() {
         assert!(deadline < Time(0) + Duration::from_secs(2), "the endpoint gives the dial up then");
         dialling.sockets.tick(deadline, &mut dialling.events);
     }
-    wait_until(&mut [&mut listening, &mut dialling], |sides| {
-        sides[1].events.contains(&Event::Dialled { connection: DIALLED, authenticated: None })
-    });
+    wait_until(&mut [&mut listening, &mut dialling], |sides| sides[1].has_dialled(DIALLED));
 }
 
 #[test]
 fn a_name_whose_address_is_silent_is_given_up_after_a_second() {
     let mut dialling = Side::new();
-    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    rustix::net::listen(&silent, 0).unwrap();
-    let _first = std::net::TcpStream::connect(silent.local_addr().unwrap()).unwrap();
-    dialling.sockets.dial(DIALLED, "localhost:1".into(), false, &mut dialling.events);
-    dialling.sockets.resolved((DIALLED, Ok(vec![silent.local_addr().unwrap()])), &mut dialling.events);
+    let (_reserved, silent) = silent_address();
+    dialling.dial(DIALLED, "localhost:1");
+    dialling.sockets.resolved((DIALLED, Ok(vec![silent])), &mut dialling.events);
     dialling.sockets.tick(Time(0) + Duration::from_secs(1), &mut dialling.events);
     assert_eq!(dialling.events, [Event::Closed { connection: DIALLED, refused: false }]);
 }
@@ -472,7 +475,7 @@ fn remote_addresses_are_dialled_only_if_allowed() {
     let mut side = Side::new();
     // No machine has this address (RFC 5737). If it were allowed, it would be dialled all the same.
     for _ in 0..2 {
-        side.sockets.dial(DIALLED, "192.0.2.1:9".into(), false, &mut side.events);
+        side.dial(DIALLED, "192.0.2.1:9");
     }
     let closed = |event: &Event| matches!(event, Event::Closed { connection: DIALLED, refused: false });
     assert!(side.events.len() == 2 && side.events.iter().all(closed), "{:?}", side.events);
@@ -498,13 +501,11 @@ fn a_reset_counts_as_a_refusal_for_reads_and_for_writes() {
     for is_noticed_by_write in [false, true] {
         let dying = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let mut dialling = Side::new();
-        dialling.sockets.dial(DIALLED, dying.local_addr().unwrap().to_string(), false, &mut dialling.events);
-        wait_until(&mut [&mut dialling], |sides| {
-            sides[0].events.contains(&Event::Dialled { connection: DIALLED, authenticated: None })
-        });
+        dialling.dial(DIALLED, dying.local_addr().unwrap());
+        wait_until(&mut [&mut dialling], |sides| sides[0].has_dialled(DIALLED));
         drop(dying);
         if is_noticed_by_write {
-            dialling.sockets.send(DIALLED, Frame { head: Bytes::from_static(b"hello"), payloads: Vec::new() });
+            dialling.send(DIALLED, "hello");
             dialling.sockets.write(Time(0), &mut dialling.events);
         }
         wait_until(&mut [&mut dialling], |sides| sides[0].refused(DIALLED).is_some());

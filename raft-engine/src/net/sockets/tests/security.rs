@@ -18,9 +18,8 @@ fn secret() -> String {
 fn credentials(secret: &str, id: u64) -> Arc<Credentials> {
     let mut sources = Sources::default();
     sources.set_secret(secret).unwrap();
-    Loaded::new(&sources, &Owner { cluster: "shop".into(), subject: Subject::Server(ServerId(id)) })
-        .unwrap()
-        .credentials()
+    let owner = Owner { cluster: "shop".into(), subject: Subject::Server(ServerId(id)) };
+    Loaded::new(&sources, &owner).unwrap().credentials()
 }
 
 fn secure(secret: &str, id: u64) -> Side {
@@ -31,8 +30,11 @@ fn migrating(secret: &str, id: u64) -> Side {
     Side::with(Security::new(Some(credentials(secret, id)), Plaintext::Migrate, id))
 }
 
-fn dial(from: &mut Side, to: &Side) {
-    from.sockets.dial(DIALLED, to.address.to_string(), false, &mut from.events);
+/// Dials, and waits until both sides know the connection. Returns its id at the side that accepted it.
+fn connect(from: &mut Side, to: &mut Side) -> ConnectionId {
+    from.dial(DIALLED, to.address);
+    wait_until(&mut [to, from], |ends| accepted(ends[0]).is_some() && dialled(ends[1]).is_some());
+    accepted(to).unwrap().0
 }
 
 fn id_of(subject: Subject) -> u64 {
@@ -68,10 +70,8 @@ fn frame(length: usize) -> Frame {
 fn members_are_known_by_id_and_frames_are_encrypted() {
     let secret = secret();
     let (mut one, mut two) = (secure(&secret, 1), secure(&secret, 2));
-    dial(&mut two, &one);
-    wait_until(&mut [&mut one, &mut two], |ends| accepted(ends[0]).is_some() && dialled(ends[1]).is_some());
+    let at = connect(&mut two, &mut one);
     assert_eq!((accepted(&one).unwrap().1, dialled(&two).unwrap()), (Some(2), Some(1)));
-    let at = accepted(&one).unwrap().0;
     let length = 5 << 20;
     two.sockets.send(DIALLED, frame(length));
     one.sockets.send(at, frame(9));
@@ -87,9 +87,7 @@ fn members_are_known_by_id_and_frames_are_encrypted() {
 fn a_close_sends_the_queued_frames_first_through_tls() {
     let secret = secret();
     let (mut one, mut two) = (secure(&secret, 1), secure(&secret, 2));
-    dial(&mut two, &one);
-    wait_until(&mut [&mut one, &mut two], |ends| accepted(ends[0]).is_some() && dialled(ends[1]).is_some());
-    let at = accepted(&one).unwrap().0;
+    let at = connect(&mut two, &mut one);
     one.sockets.send(at, frame(100));
     let length = 3 << 20;
     two.sockets.send(DIALLED, frame(length));
@@ -124,7 +122,7 @@ fn a_peer_that_ends_its_session_ends_the_connection() {
 #[test]
 fn another_secret_is_refused_on_both_sides_with_an_event() {
     let (mut one, mut two) = (secure(&secret(), 1), secure(&secret(), 2));
-    dial(&mut two, &one);
+    two.dial(DIALLED, one.address);
     wait_until(&mut [&mut one, &mut two], |ends| ends[1].refused(DIALLED).is_some());
     assert_eq!((accepted(&one), dialled(&two)), (None, None));
     let reason = host_events(&mut two);
@@ -144,7 +142,7 @@ fn unknown_peers_hide_no_member_with_another_secret() {
         one.sockets.report_refusal(About::UnknownPeer, format!("unknown peer {number}"));
     }
     assert_eq!(one.sockets.take_host_events().len(), 1);
-    dial(&mut one, &two);
+    one.dial(DIALLED, two.address);
     wait_until(&mut [&mut one, &mut two], |ends| ends[0].refused(DIALLED).is_some());
     assert!(host_events(&mut one).contains("another secret"));
 }
@@ -152,9 +150,9 @@ fn unknown_peers_hide_no_member_with_another_secret() {
 #[test]
 fn a_server_without_tls_learns_nothing() {
     let (mut one, mut plain) = (secure(&secret(), 1), Side::new());
-    dial(&mut plain, &one);
+    plain.dial(DIALLED, one.address);
     wait_until(&mut [&mut one, &mut plain], |ends| dialled(ends[1]).is_some());
-    plain.sockets.send(DIALLED, Frame { head: Bytes::from_static(b"rft\x01 hello"), payloads: Vec::new() });
+    plain.send(DIALLED, "rft\x01 hello");
     wait_until(&mut [&mut one, &mut plain], |ends| ends[1].refused(DIALLED).is_some());
     assert_eq!(accepted(&one), None);
     let answer = plain.received(DIALLED);
@@ -163,7 +161,7 @@ fn a_server_without_tls_learns_nothing() {
 
     // And it is not told anything when it is dialled.
     let (mut one, mut plain) = (secure(&secret(), 1), Side::new());
-    dial(&mut one, &plain);
+    one.dial(DIALLED, plain.address);
     wait_until(&mut [&mut one, &mut plain], |ends| !ends[1].received(ACCEPTED).is_empty());
     plain.sockets.close(ACCEPTED);
     wait_until(&mut [&mut one, &mut plain], |ends| ends[0].refused(DIALLED).is_some());
@@ -175,15 +173,14 @@ fn a_server_without_tls_learns_nothing() {
 fn a_migration_accepts_both_and_dials_tls_first() {
     let secret = secret();
     let (mut one, mut two, mut plain) = (migrating(&secret, 1), migrating(&secret, 2), Side::new());
-    dial(&mut two, &one);
-    wait_until(&mut [&mut one, &mut two], |ends| accepted(ends[0]).is_some() && dialled(ends[1]).is_some());
+    connect(&mut two, &mut one);
     assert_eq!((accepted(&one).unwrap().1, dialled(&two).unwrap()), (Some(2), Some(1)));
     assert_eq!((host_events(&mut one), host_events(&mut two)), (String::new(), String::new()));
 
     one.events.clear();
-    dial(&mut plain, &one);
+    plain.dial(DIALLED, one.address);
     wait_until(&mut [&mut one, &mut plain], |ends| dialled(ends[1]).is_some());
-    plain.sockets.send(DIALLED, Frame { head: Bytes::from_static(b"rft hello"), payloads: Vec::new() });
+    plain.send(DIALLED, "rft hello");
     wait_until(&mut [&mut one, &mut plain], |ends| accepted(ends[0]).is_some());
     let (at, authenticated) = accepted(&one).unwrap();
     assert_eq!((authenticated, &one.received(at)[..]), (None, &b"rft hello"[..]));
@@ -191,7 +188,7 @@ fn a_migration_accepts_both_and_dials_tls_first() {
 
     // The old server closes the connection when it sees TLS. The next one is plain.
     let mut plain = Side::new();
-    dial(&mut one, &plain);
+    one.dial(DIALLED, plain.address);
     wait_until(&mut [&mut one, &mut plain], |ends| !ends[1].received(ACCEPTED).is_empty());
     plain.sockets.close(ACCEPTED);
     one.events.clear();
@@ -203,7 +200,7 @@ fn a_migration_accepts_both_and_dials_tls_first() {
 #[test]
 fn a_migration_does_not_fall_back_from_another_secret() {
     let (mut one, mut two) = (migrating(&secret(), 1), migrating(&secret(), 2));
-    dial(&mut two, &one);
+    two.dial(DIALLED, one.address);
     wait_until(&mut [&mut one, &mut two], |ends| ends[1].refused(DIALLED).is_some());
     assert_eq!((accepted(&one), dialled(&two)), (None, None));
 }
@@ -212,9 +209,7 @@ fn a_migration_does_not_fall_back_from_another_secret() {
 fn new_credentials_close_connections_that_they_do_not_trust() {
     let (old, new) = (secret(), secret());
     let (mut one, mut two) = (secure(&old, 1), secure(&old, 2));
-    dial(&mut two, &one);
-    wait_until(&mut [&mut one, &mut two], |ends| accepted(ends[0]).is_some() && dialled(ends[1]).is_some());
-    let at = accepted(&one).unwrap().0;
+    let at = connect(&mut two, &mut one);
     one.sockets.use_credentials(credentials(&format!("{new},{old}"), 1), &mut one.events);
     assert_eq!(one.refused(at), None);
     one.sockets.use_credentials(credentials(&new, 1), &mut one.events);
@@ -237,16 +232,15 @@ fn a_flood_of_unknown_peers_does_not_keep_members_out() {
         unknown_peers.push(unknown_peer);
         one.iteration();
     }
-    let open = one.sockets.connections.iter().flatten().filter(|connection| connection.is_unknown_peer()).count();
+    let open = one.connections().filter(|connection| connection.is_unknown_peer()).count();
     assert_eq!(open, MAX_UNKNOWN_PEERS);
     assert_eq!(accepted(&one), None);
-    dial(&mut two, &one);
-    wait_until(&mut [&mut one, &mut two], |ends| accepted(ends[0]).is_some() && dialled(ends[1]).is_some());
+    connect(&mut two, &mut one);
 
     let deadline = one.sockets.deadline();
     assert!(deadline < Time::NEVER);
     one.sockets.tick(deadline, &mut one.events);
-    assert!(one.sockets.connections.iter().flatten().all(|connection| !connection.is_unknown_peer()));
+    assert!(one.connections().all(|connection| !connection.is_unknown_peer()));
     for unknown_peer in &mut unknown_peers {
         unknown_peer.set_read_timeout(Some(BOUND)).unwrap();
         let left = unknown_peer.read(&mut [0; 100]);
@@ -263,10 +257,8 @@ fn an_iteration_reads_from_few_unknown_peers() {
         unknown_peer.write_all(b"no TLS").unwrap();
         unknown_peers.push(unknown_peer);
     }
-    wait_until(&mut [&mut one], |ends| {
-        ends[0].sockets.connections.iter().flatten().count() == 3 * HANDSHAKES_PER_ITERATION
-    });
-    let left = |side: &Side| side.sockets.connections.iter().flatten().filter(|one| one.is_unknown_peer()).count();
+    wait_until(&mut [&mut one], |ends| ends[0].connections().count() == 3 * HANDSHAKES_PER_ITERATION);
+    let left = |side: &Side| side.connections().filter(|one| one.is_unknown_peer()).count();
     while left(&one) > 0 {
         let before = left(&one);
         one.iteration();

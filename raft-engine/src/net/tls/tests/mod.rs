@@ -4,12 +4,13 @@ mod company;
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use raft_proto::types::{ServerId, Subject};
+use rustls::pki_types::{CertificateDer, UnixTime};
 
 use self::company::Company;
 use super::watch::ReportUpdate;
@@ -41,6 +42,11 @@ fn load(sources: &Sources, owner: &Owner) -> Arc<Credentials> {
     Loaded::new(sources, owner).unwrap().credentials()
 }
 
+/// The credentials of a server that has these secrets.
+fn holder(secrets: &[&Secret], id: u64) -> Arc<Credentials> {
+    load(&with_secrets(secrets), &owner(id))
+}
+
 fn from_files(company: &Company, name: &str) -> Sources {
     let mut sources = Sources::default();
     sources.set_authorities(company.path("ca.pem"));
@@ -55,22 +61,19 @@ struct End {
     credentials: Arc<Credentials>,
     queue: VecDeque<Bytes>,
     plaintext: BytesMut,
-    written: usize,
     failure: Option<String>,
 }
 
 impl End {
     fn new(session: Session, credentials: Arc<Credentials>) -> Self {
         let (queue, plaintext) = (VecDeque::new(), BytesMut::new());
-        Self { session, credentials, queue, plaintext, written: 0, failure: None }
+        Self { session, credentials, queue, plaintext, failure: None }
     }
 
     /// Gives the other side everything that it writes. Returns whether that was anything.
     fn give(&mut self, to: &mut Self) -> bool {
         let mut wire = Vec::new();
-        let (written, result) = self.session.write(&mut self.queue, &mut wire);
-        result.unwrap();
-        self.written += written;
+        self.session.write(&mut self.queue, &mut wire).1.unwrap();
         if to.failure.is_none() {
             to.failure = to.session.receive(&wire, &mut to.plaintext).err();
         }
@@ -86,29 +89,24 @@ impl End {
     }
 }
 
-fn exchange(left: &mut End, right: &mut End) {
-    while left.give(right) | right.give(left) {}
-}
-
 /// The dialler and the acceptor, after they have said everything.
 fn meet(dialler: &Arc<Credentials>, acceptor: &Arc<Credentials>) -> (End, End) {
     let mut dialler = End::new(Session::dial(dialler).unwrap(), dialler.clone());
     let mut acceptor = End::new(Session::accept(acceptor).unwrap(), acceptor.clone());
-    exchange(&mut dialler, &mut acceptor);
+    while dialler.give(&mut acceptor) | acceptor.give(&mut dialler) {}
     (dialler, acceptor)
 }
 
 #[test]
 fn holders_of_one_secret_know_each_other_by_id() {
     let secret = Secret::generate().unwrap();
-    let sources = with_secrets(&[&secret]);
-    let (dialler, acceptor) = meet(&load(&sources, &owner(1)), &load(&sources, &owner(2)));
+    let (dialler, acceptor) = meet(&holder(&[&secret], 1), &holder(&[&secret], 2));
     assert_eq!((dialler.peer(), acceptor.peer()), (Ok(server(2)), Ok(server(1))));
 }
 
 #[test]
 fn unknown_peers_cannot_ask_for_an_expensive_key_exchange() {
-    let credentials = load(&with_secrets(&[&Secret::generate().unwrap()]), &owner(1));
+    let credentials = holder(&[&Secret::generate().unwrap()], 1);
     for provider in [credentials.to_dial.crypto_provider(), credentials.to_accept.crypto_provider()] {
         let groups: Vec<_> = provider.kx_groups.iter().map(|group| group.name()).collect();
         assert_eq!(groups, [rustls::NamedGroup::X25519]);
@@ -118,8 +116,7 @@ fn unknown_peers_cannot_ask_for_an_expensive_key_exchange() {
 #[test]
 fn frames_arrive_whole_and_are_counted_when_written() {
     let secret = Secret::generate().unwrap();
-    let sources = with_secrets(&[&secret]);
-    let (mut dialler, mut acceptor) = meet(&load(&sources, &owner(1)), &load(&sources, &owner(2)));
+    let (mut dialler, mut acceptor) = meet(&holder(&[&secret], 1), &holder(&[&secret], 2));
     let mut expected = Vec::new();
     for at in 0..300_usize {
         let piece = vec![at as u8; at * 997 % 40_000 + 1];
@@ -157,8 +154,8 @@ fn frames_arrive_whole_and_are_counted_when_written() {
 #[test]
 fn another_secret_or_cluster_is_refused_with_a_reason() {
     let (ours, theirs) = (Secret::generate().unwrap(), Secret::generate().unwrap());
-    let member = load(&with_secrets(&[&ours]), &owner(1));
-    let unknown_peer = load(&with_secrets(&[&theirs]), &owner(2));
+    let member = holder(&[&ours], 1);
+    let unknown_peer = holder(&[&theirs], 2);
     let neighbour = load(&with_secrets(&[&ours]), &Owner { cluster: "bank".into(), subject: server(2) });
     for other in [unknown_peer, neighbour] {
         let (dialler, acceptor) = meet(&other, &member);
@@ -174,8 +171,8 @@ fn another_secret_or_cluster_is_refused_with_a_reason() {
 fn an_unknown_peer_who_trusts_everybody_is_refused_too() {
     // It knows both secrets, and shows a certificate by the one that the member does not trust.
     let (ours, theirs) = (Secret::generate().unwrap(), Secret::generate().unwrap());
-    let member = load(&with_secrets(&[&ours]), &owner(1));
-    let unknown_peer = load(&with_secrets(&[&theirs, &ours]), &owner(2));
+    let member = holder(&[&ours], 1);
+    let unknown_peer = holder(&[&theirs, &ours], 2);
     let (dialler, acceptor) = meet(&unknown_peer, &member);
     assert!(acceptor.peer().unwrap_err().contains("another secret"), "{:?}", acceptor.failure);
     // In TLS 1.3, the dialler is done before the acceptor has judged it. It learns the reason next.
@@ -188,8 +185,7 @@ fn a_secret_is_exchanged_server_by_server() {
     let steps: [&[&Secret]; 4] = [&[&old], &[&old, &new], &[&new, &old], &[&new]];
     for pair in steps.windows(2) {
         for (first, second) in [(pair[0], pair[1]), (pair[1], pair[0])] {
-            let (dialler, acceptor) =
-                meet(&load(&with_secrets(first), &owner(1)), &load(&with_secrets(second), &owner(2)));
+            let (dialler, acceptor) = meet(&holder(first, 1), &holder(second, 2));
             assert_eq!((dialler.peer(), acceptor.peer()), (Ok(server(2)), Ok(server(1))));
         }
     }
@@ -207,7 +203,6 @@ fn certificates_of_an_authority_name_their_servers() {
 
 #[test]
 fn a_long_chain_of_certificates_is_never_searched() {
-    use rustls::pki_types::{CertificateDer, UnixTime};
     let company = Company::new();
     company.issue_below(3, "1", &["raft://shop/1"], 2090);
     company.issue_below(4, "2", &["raft://shop/2"], 2090);
@@ -269,11 +264,8 @@ fn a_peer_is_refused_for_its_uri_and_its_age() {
         let other = Arc::new(Credentials::unchecked(&sources, &sources.read().unwrap(), &owner(2)).unwrap());
         let (dialler, acceptor) = meet(&other, &member);
         assert!(acceptor.peer().unwrap_err().contains(reason), "{name}: {:?}", acceptor.failure);
-        assert!(
-            dialler.peer().unwrap_err().contains("says that the certificate that it was shown"),
-            "{:?}",
-            dialler.failure
-        );
+        let alert = dialler.peer().unwrap_err();
+        assert!(alert.contains("says that the certificate that it was shown"), "{alert}");
         let (dialler, _) = meet(&member, &other);
         assert!(dialler.peer().unwrap_err().contains(reason), "{name}: {:?}", dialler.failure);
     }
@@ -306,20 +298,19 @@ fn a_server_does_not_open_with_credentials_of_another() {
 
 #[test]
 fn an_expiring_certificate_is_noticed_two_weeks_before() {
-    use rustls::pki_types::UnixTime;
     const DAY: u64 = 24 * 3600;
     // The last day of 2030 begins this long after 1970.
     let end = 22_279 * DAY;
     let company = Company::new();
     company.issue("1", &["raft://shop/1"], 2030);
     let credentials = load(&from_files(&company, "1"), &owner(1));
-    let at = |seconds| credentials.expiry(UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds)));
+    let at = |seconds| credentials.expiry(UnixTime::since_unix_epoch(Duration::from_secs(seconds)));
     assert_eq!(at(end - 15 * DAY), None);
     assert!(at(end - 10 * DAY).unwrap().contains("expires in 10 days"), "{:?}", at(end - 10 * DAY));
     assert!(at(end + DAY).unwrap().contains("peers refuse this server"));
     let secret = Secret::generate().unwrap();
-    let timeless = load(&with_secrets(&[&secret]), &owner(1));
-    assert_eq!(timeless.expiry(UnixTime::since_unix_epoch(std::time::Duration::from_secs(200 * 365 * DAY))), None);
+    let timeless = holder(&[&secret], 1);
+    assert_eq!(timeless.expiry(UnixTime::since_unix_epoch(Duration::from_secs(200 * 365 * DAY))), None);
 }
 
 #[test]
@@ -346,8 +337,7 @@ fn a_secret_that_every_user_can_read_gives_a_warning() {
 /// The updates of server 1.
 fn watch(sources: Sources, loaded: Loaded) -> (Arc<Watch>, Receiver<Update>) {
     let (sender, updates) = channel();
-    let sender = Mutex::new(sender);
-    let report: ReportUpdate = Box::new(move |update| drop(sender.lock().unwrap().send(update)));
+    let report: ReportUpdate = Box::new(move |update| drop(sender.send(update)));
     (Watch::new(sources, owner(1), loaded, report), updates)
 }
 
@@ -367,7 +357,7 @@ fn changed_files_give_new_credentials() {
 
     std::fs::write(&path, new.reveal()).unwrap();
     let Ok(Update::Credentials(after)) = updates.recv_timeout(BOUND) else { panic!("new credentials come first") };
-    let peer = load(&with_secrets(&[&new]), &owner(2));
+    let peer = holder(&[&new], 2);
     assert_eq!(meet(&after, &peer).0.peer(), Ok(server(2)));
     assert!(meet(&before, &peer).0.peer().is_err());
 
@@ -383,7 +373,7 @@ fn changed_files_give_new_credentials() {
 #[test]
 fn garbage_instead_of_tls_is_refused() {
     let secret = Secret::generate().unwrap();
-    let credentials = load(&with_secrets(&[&secret]), &owner(1));
+    let credentials = holder(&[&secret], 1);
     let mut acceptor = Session::accept(&credentials).unwrap();
     let refused = acceptor.receive(b"rft\x01\x01 hello", &mut BytesMut::new()).unwrap_err();
     assert!(refused.contains("does not speak TLS"), "{refused}");
