@@ -293,12 +293,6 @@ pub(crate) struct Recovery {
     /// No program relies on a lease or lock of the old group any more: give new ones at once
     #[arg(long)]
     pub(crate) holders_gone: bool,
-    #[command(flatten)]
-    pub(crate) risk: Risk,
-}
-
-#[derive(Args)]
-pub(crate) struct Risk {
     /// Without this, the command shows the risks and changes nothing
     #[arg(long = "i-accept-that-data-may-be-lost")]
     pub(crate) is_accepted: bool,

@@ -224,11 +224,11 @@ pub(crate) fn inspect(paths: &[PathBuf], output: Output) -> Result<Exit, Failure
 }
 
 pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> Result<Exit, Failure> {
-    let (Recovery { directory, id, last, revision_floor, holders_gone, risk }, group) =
-        (recovery, GroupId(target.group));
+    let Recovery { directory, id, last, revision_floor, holders_gone, is_accepted } = recovery;
+    let group = GroupId(target.group);
     let cluster =
         target.cluster.as_ref().ok_or_else(|| Failure::usage("give --cluster NAME: see `raftctl inspect`"))?;
-    if !risk.is_accepted {
+    if !is_accepted {
         return Err(Failure::new(format_args!(
             "read this first.\n\n{RECOVERY_RISK}\n\nNothing was changed. To go on, add --i-accept-that-data-may-be-lost."
         )));

@@ -17,6 +17,11 @@ pub(crate) fn keys(target: &Target, command: Keys, output: Output) -> Result<Exi
     let txn = |channel: &Channel, ops: &[Op]| {
         connect(target, channel)?.txn(ops, target.timeout.unwrap_or(TIMEOUT)).map_err(failure)
     };
+    let write = |channel: &Channel, key: &str, if_revision: Option<u64>, op: Op| {
+        let condition = if_revision.map(|revision| Op::IfRevision { key: key.into(), revision });
+        let revision = txn(channel, &Vec::from_iter(condition.into_iter().chain([op])))?.revision;
+        output.finish(&json!({ "revision": revision }), &format!("revision {revision}"))
+    };
     match command {
         Keys::Get { key, prefix: true, channel } => {
             let answer = txn(&channel, &[Op::List { prefix: key }])?;
@@ -45,16 +50,10 @@ pub(crate) fn keys(target: &Target, command: Keys, output: Output) -> Result<Exi
         }
         Keys::Put { key, value, if_revision, channel } => {
             let value = value.map_or_else(standard_input, |value| Ok(value.into_bytes()))?.into();
-            let condition = if_revision.map(|revision| Op::IfRevision { key: key.clone(), revision });
-            let ops: Vec<_> = condition.into_iter().chain([Op::Put { key, value, lease: 0 }]).collect();
-            let revision = txn(&channel, &ops)?.revision;
-            output.finish(&json!({ "revision": revision }), &format!("revision {revision}"))
+            write(&channel, &key, if_revision, Op::Put { key: key.clone(), value, lease: 0 })
         }
         Keys::Delete { key, if_revision, channel } => {
-            let condition = if_revision.map(|revision| Op::IfRevision { key: key.clone(), revision });
-            let ops: Vec<_> = condition.into_iter().chain([Op::Delete { key }]).collect();
-            let revision = txn(&channel, &ops)?.revision;
-            output.finish(&json!({ "revision": revision }), &format!("revision {revision}"))
+            write(&channel, &key, if_revision, Op::Delete { key: key.clone() })
         }
     }
 }

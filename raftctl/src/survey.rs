@@ -17,7 +17,7 @@ use raft_engine::{
 };
 
 use crate::arguments::Target;
-use crate::output::Failure;
+use crate::output::{Failure, quoted};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How much longer than the first server a member may take that no other member hears.
@@ -60,6 +60,11 @@ pub(crate) struct Answer {
 impl Answer {
     pub(crate) fn setting(&self, name: &str) -> Option<&str> {
         self.settings.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+    }
+
+    /// The data directory, as a word of a command.
+    pub(crate) fn directory(&self) -> String {
+        self.setting("data_dir").map_or_else(|| "DIRECTORY".into(), quoted)
     }
 
     /// The first value of a metric whose labels contain `label`.

@@ -6,7 +6,7 @@ use raft_engine::operator::{ConnectFailure, EventKind};
 use raft_engine::{CheckResult, Configuration, GroupId, ServerId};
 
 use super::{Finding, NOT_DETERMINISTIC, command, latest_event};
-use crate::output::{list, quoted};
+use crate::output::list;
 use crate::survey::{Asked, Survey};
 
 pub(super) fn findings(survey: &Survey) -> Vec<Finding> {
@@ -81,10 +81,8 @@ fn no_quorum(survey: &Survey, configuration: &Configuration) -> Option<Finding> 
              the command `raftctl recover`. If none is left, restore a backup into a new group (docs/operations.md).",
         ));
     }
-    let directories = remaining.map(|(asked, answer)| {
-        let directory = answer.setting("data_dir").map_or_else(|| "DIRECTORY".into(), quoted);
-        format!("`raftctl inspect {directory}` for {}", asked.name())
-    });
+    let directories =
+        remaining.map(|(asked, answer)| format!("`raftctl inspect {}` for {}", answer.directory(), asked.name()));
     Some(finding.step(format!(
         "Only if they are lost for good, with their disks, recover the group from one remaining server. This can lose data. \
          Make sure that the lost servers cannot start again, stop the remaining ones, keep copies of their directories, and \

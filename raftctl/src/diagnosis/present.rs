@@ -4,7 +4,7 @@ use raft_engine::operator::{EventKind, EventReport};
 use raft_engine::{GroupStatus, ServerId};
 
 use super::{Finding, command, diverged, latest_event, refusals_of, replacement};
-use crate::output::{list, quoted};
+use crate::output::list;
 use crate::survey::{Answer, Asked, STUCK_AFTER, Survey};
 
 /// A state machine for which more entries wait is too slow.
@@ -30,10 +30,6 @@ struct Present<'a> {
 }
 
 impl Present<'_> {
-    fn directory(&self) -> String {
-        self.answer.setting("data_dir").map_or_else(|| "DIRECTORY".into(), quoted)
-    }
-
     fn replacement(&self) -> String {
         replacement(self.survey, self.asked.id())
     }
@@ -43,7 +39,7 @@ impl Present<'_> {
     }
 
     fn of_directory(&self) -> Option<Finding> {
-        let (name, directory, server) = (&self.name, self.directory(), &self.answer.server);
+        let (name, directory, server) = (&self.name, self.answer.directory(), &self.answer.server);
         let put_back = "If its real directory still exists, stop the server, put that directory back, and start it.";
         if self.answer.health.is_directory_refused {
             let cause = format!("{name} has stopped: its data directory {directory} is an older copy, and is refused");
@@ -70,7 +66,7 @@ impl Present<'_> {
     }
 
     fn of_disk(&self) -> Option<Finding> {
-        let (name, directory, health) = (&self.name, self.directory(), &self.answer.health);
+        let (name, directory, health) = (&self.name, self.answer.directory(), &self.answer.health);
         let finding = if health.is_disk_full {
             // The warning before the last one has the error of the system, which may also be a limit of the process.
             let error = latest_event(self.asked, |event| event.group.is_none() && event.text.contains("os error"));
@@ -127,7 +123,7 @@ impl Present<'_> {
             let finding =
                 Finding::degraded("not-bootstrapped", format!("group {group} is not bootstrapped on {name}: {reason}"))
                     .seen(self.latest(EventKind::Refused));
-            if self.asked.result.as_ref().is_ok_and(|answer| answer.setting("id") == Some("auto")) {
+            if self.answer.setting("id") == Some("auto") {
                 let add = self.run("add ID HOST:PORT");
                 return Some(
                     finding
@@ -168,7 +164,7 @@ impl Present<'_> {
             .step(format!(
                 "Only if no member has the entry: stop all members, and run `raftctl inspect {}`, and the same for the \
                      others. It prints the command `raftctl recover`, which keeps the log before that entry.",
-                self.directory()
+                self.answer.directory()
             ));
             return Some(finding.step("Look for errors of this disk in the system's log."));
         }
@@ -194,7 +190,7 @@ impl Present<'_> {
 
     /// Only a person knows which of two histories has the data that people want.
     fn other_lineage(&self, status: &GroupStatus) -> Finding {
-        let (name, directory, group) = (&self.name, self.directory(), self.survey.group);
+        let (name, directory, group) = (&self.name, self.answer.directory(), self.survey.group);
         let cause = format!(
             "{name} has another lineage of group {group}: the group was bootstrapped anew, or recovered, without it. Its directory \
              {directory} is not changed, and may have the last copy of your data"
