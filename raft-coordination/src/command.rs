@@ -17,21 +17,14 @@ pub(crate) const MAX_LEASES: usize = 4096;
 /// replicas decide alike, even if their settings differ.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Command {
-    Txn {
-        ops: Vec<Op>,
-        state_bytes: u64,
-    },
+    /// A transaction that writes.
+    Txn { ops: Vec<Op>, state_bytes: u64 },
     /// With `process`, the lease may end early.
-    Grant {
-        grant: Grant,
-        process: Option<Process>,
-        state_bytes: u64,
-    },
+    Grant { grant: Grant, process: Option<Process>, state_bytes: u64 },
+    /// Renews those of these leases that have not ended.
     Renew(Vec<u64>),
-    Release {
-        lease: u64,
-        owner: u64,
-    },
+    /// The owner ends its lease.
+    Release { lease: u64, owner: u64 },
     /// Each lease comes with the revision of its last renewal as the proposer knew it, and with the time that is left of that
     /// renewal. It ends if none is left.
     Expire(Vec<(u64, u64, Duration)>),
@@ -39,6 +32,7 @@ pub(crate) enum Command {
     EndEarly(Vec<u64>),
     /// The leader hears all members but these.
     Silent(Vec<u64>),
+    /// A lineage begins, or the limit for ttls changes.
     Begin(Begin),
     /// The client has given up this request for a lock, of which an attempt may still be on its way.
     Withdraw(Grant),
@@ -84,16 +78,14 @@ pub(crate) struct Process {
 /// What a command did.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Outcome {
+    /// The transaction is applied.
     Answer(Answer),
+    /// The client has the lease with this id.
     Granted(u64),
     /// The lease with this token held the lock at this revision.
-    Held {
-        token: u64,
-        revision: u64,
-    },
+    Held { token: u64, revision: u64 },
     /// All leases are renewed, except these.
-    Renewed {
-        ended: Vec<u64>,
-    },
+    Renewed { ended: Vec<u64> },
+    /// Any other command is applied.
     Done,
 }
