@@ -191,8 +191,8 @@ impl Client {
     /// Waits until this client holds a lock, and returns the fencing token. It is higher than all earlier tokens of the
     /// group, and is also the id of the lock's lease. A lock also serves as an election.
     ///
-    /// The lock is a key with this name and value, which everyone can read and watch, and no transaction can change. Those
-    /// who wait have no order. A second call of the holder waits, too. The call may take five seconds longer than `timeout`
+    /// The lock is a key with this name and value, which everyone can read and watch, and no transaction can change. Waiting
+    /// clients have no order. A second call of the holder waits, too. The call may take five seconds longer than `timeout`
     /// if a member stops answering, and else one.
     ///
     /// # Errors
@@ -239,7 +239,7 @@ impl Client {
         route.call(&Request::Release { lease, owner: self.0.owner }, Deadline::after(timeout)).map(drop)
     }
 
-    /// For how long this client may still rely on its lease or lock; zero if it is lost, which is final. It asks nobody,
+    /// For how long this client may still rely on its lease or lock; zero if it is lost, which is final. It sends no request,
     /// and does not wait. The thread may be paused right after it, so fence what must not happen late.
     pub fn remaining(&self, lease: u64) -> Duration {
         if self.0.is_forked() { Duration::ZERO } else { self.0.route.holding.remaining(lease) }

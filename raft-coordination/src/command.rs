@@ -34,7 +34,7 @@ pub(crate) enum Command {
     Silent(Vec<u64>),
     /// A lineage begins, or the limit for ttls changes.
     Begin(Begin),
-    /// The client has given up this request for a lock, of which an attempt may still be on its way.
+    /// The client withdraws this request for a lock. An attempt of it may still be on its way.
     Withdraw(Grant),
 }
 

@@ -1,7 +1,7 @@
 //! The leases of one client, as the client sees them: until when it may rely on each, and when to renew it.
 //!
 //! The holder counts nine tenths of a lease, from *before* it asked. The group counts the whole lease from a later moment.
-//! So the holder gives up first, as long as its clock is not slower than the leader's by more than a tenth.
+//! So the lease ends first for the holder, as long as its clock is not slower than the leader's by more than a tenth.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A coordination inside your program: who leads, who is alive, and a small configuration that all agree on.
+//! Coordination inside your program: which process leads, which are alive, and a small configuration that all agree on.
 //!
 //! This is for programs that copy their own data, or have none. It is a state machine for [`raft_engine`] that you need not
 //! write, and it takes the place of a separate coordination service:
@@ -22,8 +22,8 @@
 //! let directory = tempfile::tempdir()?;
 //! let server = Server::open(Config::new("example", 1, directory.path(), "127.0.0.1:0"))?;
 //! let members = vec![MemberSpec::new(ServerId(1), server.status().listen.to_string())];
-//! let how = StartMode::Bootstrap { members, settings: GroupSettings::default() };
-//! let client = Client::start(&server, GroupId(1), how, &Settings::default())?;
+//! let mode = StartMode::Bootstrap { members, settings: GroupSettings::default() };
+//! let client = Client::start(&server, GroupId(1), mode, &Settings::default())?;
 //!
 //! let timeout = Duration::from_secs(30);
 //! let token = client.acquire("primary", b"10.0.0.1:5432", LeaseOptions::new(Duration::from_secs(30)), timeout)?;

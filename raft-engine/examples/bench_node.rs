@@ -16,7 +16,7 @@ use raft_engine::{
 };
 
 const WARM_UP: Duration = Duration::from_millis(200);
-/// Room for the latencies of one load, which is enough for four million commands a second.
+/// Capacity for the latencies of one load, which is enough for four million commands a second.
 const MOST_LATENCIES: usize = 8 << 20;
 
 /// The number of commands, and a checksum of their order and of the first and last bytes of each.
@@ -153,7 +153,7 @@ impl Load {
         self.in_flight += slots.len();
         let (data, bytes) = (&self.data, self.bytes);
         let proposal = |tag| Proposal::new(tag, &data[tag as usize * bytes..][..bytes]);
-        group.propose_submit(slots.map(proposal), Duration::MAX).expect("the queue has room");
+        group.propose_submit(slots.map(proposal), Duration::MAX).expect("the queue is not full");
     }
 }
 

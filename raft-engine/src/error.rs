@@ -207,9 +207,9 @@ pub(crate) fn result_of(completion: Completion) -> Result<Completion, CallError>
         | Outcome::SnapshotTaken
         | Outcome::Done
         | Outcome::ConsistencyChecked(_) => Ok(completion),
-        Outcome::Rejected { rejection_code: code } => {
+        Outcome::Rejected { rejection_code } => {
             let reason = String::from_utf8_lossy(&completion.result).into_owned();
-            Err(CallError::Rejected { rejection_code: code, reason, revision: completion.revision })
+            Err(CallError::Rejected { rejection_code, reason, revision: completion.revision })
         }
         Outcome::ResultTooLarge => Err(CallError::ResultTooLarge),
         Outcome::ReplyForgotten => Err(CallError::ReplyForgotten),
@@ -219,7 +219,7 @@ pub(crate) fn result_of(completion: Completion) -> Result<Completion, CallError>
     }
 }
 
-/// Why [`Server::dispatch`](crate::Server::dispatch) did nothing.
+/// Why [`Server::dispatch`](crate::Server::dispatch) or [`Server::poll`](crate::Server::poll) did nothing.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DispatchError {

@@ -71,8 +71,8 @@
 //! let directory = tempfile::tempdir()?;
 //! let server = Server::open(Config::new("example", 1, directory.path(), "127.0.0.1:0"))?;
 //! let members = vec![MemberSpec::new(ServerId(1), server.status().listen.to_string())];
-//! let how = StartMode::Bootstrap { members, settings: GroupSettings::default() };
-//! let group = server.start_group(GroupId(1), Box::new(Counter(0)), how)?;
+//! let mode = StartMode::Bootstrap { members, settings: GroupSettings::default() };
+//! let group = server.start_group(GroupId(1), Box::new(Counter(0)), mode)?;
 //!
 //! // A new group has no leader for a moment. The call waits for it.
 //! let timeout = Duration::from_secs(10);
@@ -90,8 +90,8 @@
 //!
 //! Every request to a group has two forms. [`Group::propose`] *waits* for the end and returns it.
 //! [`Group::propose_submit`] returns at once, and the end comes as a [`Completion`] with the tag that you gave: to
-//! [`StateMachine::completed`]. All other requests are
-//! named in the same way. In a callback you may submit, and may not wait.
+//! [`StateMachine::completed`]. All other requests are named in the same way. In a callback you may submit, and
+//! may not wait.
 //!
 //! Everything that waits for the engine becomes one entry of the log. So a system call, a lock or a write to the disk
 //! serves many proposals, whether one call submitted them or many.
@@ -129,21 +129,23 @@
 struct Readme;
 
 // Imports go down this list (docs/architecture.md).
-mod api;
 mod check;
 mod client;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
 
+mod api;
+
 mod runtime;
 
 mod machine;
-mod requests;
 
 mod disk;
+mod requests;
+
+mod error;
 
 mod config;
-mod error;
 
 mod monitoring;
 mod net;

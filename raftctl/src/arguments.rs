@@ -74,7 +74,7 @@ pub(crate) enum Command {
     Status,
     /// Show only what is wrong. For probes: the exit code is 0 (healthy), 1 (degraded) or 3 (unavailable)
     Health {
-        /// Judge only the server at --address: it works, knows a leader, is not behind, and waits for no vote
+        /// Check only the server at --address: it works, knows a leader, is not behind, and waits for no vote
         #[arg(long)]
         local: bool,
     },

@@ -1,7 +1,7 @@
 //! `raftctl bundle`: everything that a bug report needs, and nothing of the user's secrets or data.
 //!
 //! Servers give operators no secrets and no commands. Three things can still hold data of the program: the metadata of members,
-//! digests, and messages of the state machine. The JSON of a status has no all_metadata. The other two are taken out of the survey
+//! digests, and messages of the state machine. The JSON of a status has no metadata. The other two are taken out of the survey
 //! before anything is made from it.
 
 use std::path::Path;

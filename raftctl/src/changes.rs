@@ -82,7 +82,7 @@ fn check_consistency(target: &Target, limit: Duration, output: Output) -> Result
     let check = connect_to_leader(target)?.check_consistency(GroupId(target.group), limit).map_err(explained)?;
     let different = check.replicas.iter().map(|(id, _)| *id).filter(|id| check.differs_from_majority(*id));
     let different = list(different.map(|id| format!("server {id}")));
-    let (check_result, meaning) = match check.result() {
+    let (result, meaning) = match check.result() {
         CheckResult::Agreed => ("agreed", "No replica that gave a digest differs.".to_owned()),
         CheckResult::Diverged => {
             ("diverged", format!("The group stops on {different}. `raftctl status` says what to do."))
@@ -96,8 +96,8 @@ fn check_consistency(target: &Target, limit: Duration, output: Output) -> Result
     };
     let replicas =
         check.replicas.iter().map(|(id, it)| json!({ "id": id.0, "digest": it.given().map(|it| it.to_string()) }));
-    let json = json!({ "result": check_result, "index": check.index, "replicas": replicas.collect::<Vec<_>>() });
-    output.show(&json, &format!("{check_result}: {check}\n{meaning}"))?;
+    let json = json!({ "result": result, "index": check.index, "replicas": replicas.collect::<Vec<_>>() });
+    output.show(&json, &format!("{result}: {check}\n{meaning}"))?;
     Ok(if check.result() == CheckResult::Agreed { Exit::Done } else { Exit::Failed })
 }
 

@@ -1,4 +1,4 @@
-//! `raftctl get`, `put`, `holder` and `watch PREFIX`: a client of coordination. These use the client channel and its
+//! `raftctl get`, `put`, `delete`, `holder` and `watch PREFIX`: a client of coordination. These use the client channel and its
 //! credentials, and never the port or the secret of the servers.
 
 use std::io::{self, Read};

@@ -8,14 +8,14 @@ use raft_engine::{GroupStatus, Member, MemberRole, ServerId};
 use serde_json::{Value, json};
 
 use crate::arguments::Target;
-use crate::diagnosis::{Finding, Verdict, diagnose, latest_event, not_ready};
+use crate::diagnosis::{Finding, Health, diagnose, latest_event, not_ready};
 use crate::output::{Exit, Failure, Output, heading, list, table};
 use crate::survey::{Answer, Asked, Scope, Survey};
 
 pub(crate) fn status(target: &Target, output: Output) -> Result<Exit, Failure> {
-    let (json, text, verdict) = described(&Survey::take(target, Scope::Members)?);
+    let (json, text, health) = described(&Survey::take(target, Scope::Members)?);
     output.show(&json, &text)?;
-    Ok(verdict.exit())
+    Ok(health.exit())
 }
 
 pub(crate) fn watch(target: &Target, interval: Duration, output: Output) -> Result<Exit, Failure> {
@@ -34,7 +34,7 @@ pub(crate) fn health(target: &Target, is_local: bool, output: Output) -> Result<
         findings = not_ready(&survey, &Survey::take(target, Scope::Members)?);
     }
     output.show(&summary(&survey, &findings), &(headline(&survey, &findings) + &problems(&findings)))?;
-    Ok(Verdict::of(&findings).exit())
+    Ok(Health::of(&findings).exit())
 }
 
 /// A survey in which some server answered. The failure says why none did.
@@ -47,7 +47,7 @@ pub(crate) fn answered(target: &Target, scope: Scope) -> Result<Survey, Failure>
 }
 
 /// The whole status: as JSON, as text, and in a word.
-pub(crate) fn described(survey: &Survey) -> (Value, String, Verdict) {
+pub(crate) fn described(survey: &Survey) -> (Value, String, Health) {
     let findings = diagnose(survey);
     let mut rows = vec![heading("SERVER ADDRESS MEMBER STATE TERM COMMIT DURABLE APPLIED SNAPSHOT PEERS")];
     rows.extend(survey.servers.iter().map(row));
@@ -65,7 +65,7 @@ pub(crate) fn described(survey: &Survey) -> (Value, String, Verdict) {
             survey.servers.iter().filter_map(|asked| latest_event(asked, |it| it.kind == EventKind::Warning));
         text.extend(warnings.map(|warning| format!("A recent warning, which may be over: {warning}\n")));
     }
-    (status_json(survey, &findings), text, Verdict::of(&findings))
+    (status_json(survey, &findings), text, Health::of(&findings))
 }
 
 pub(crate) fn status_json(survey: &Survey, findings: &[Finding]) -> Value {
@@ -83,7 +83,7 @@ fn changing_to(survey: &Survey) -> Option<Vec<u64>> {
 
 fn headline(survey: &Survey, findings: &[Finding]) -> String {
     let leader = survey.leader().map_or_else(|| "no leader is known".into(), |id| format!("server {id} leads"));
-    format!("group {} of cluster {} is {}: {leader}\n", survey.group, survey.cluster, Verdict::of(findings).name())
+    format!("group {} of cluster {} is {}: {leader}\n", survey.group, survey.cluster, Health::of(findings).name())
 }
 
 pub(crate) fn problems(findings: &[Finding]) -> String {
@@ -94,7 +94,7 @@ fn summary(survey: &Survey, findings: &[Finding]) -> Value {
     json!({
         "cluster": survey.cluster,
         "group": survey.group.0,
-        "health": Verdict::of(findings).name(),
+        "health": Health::of(findings).name(),
         "leader": survey.leader().map(|id| id.0),
         "term": survey.best_informed().map(|(_, status)| status.term),
         "problems": findings.iter().map(Finding::json).collect::<Value>(),

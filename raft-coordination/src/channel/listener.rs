@@ -26,8 +26,8 @@ const MAX_UNKNOWN_CLIENTS: usize = 64;
 const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time between two accepted connections, so that a flood leaves the processor to the group.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(1);
-/// The most time for each of these: to receive a request, to serve it, to send its answer.
-const OP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The most time for each step: to receive a request, to serve it, to send its answer.
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest frame of a request.
 const REQUEST_BYTES: usize = Op::MAX_TRANSACTION_BYTES + SHORT_BYTES;
 /// Frames up to this length do not count against `client_bytes`. So long ones never keep a renewal out.
@@ -134,8 +134,8 @@ impl Port {
             return Err(Error::Auth("the member belongs to a cluster with another name".into()));
         }
         let mut places = lock(&self.places);
-        let has_room = places.clients.len() < self.max_clients;
-        let Some(place) = places.unknown_clients.remove(&number).filter(|_| has_room) else {
+        let has_capacity = places.clients.len() < self.max_clients;
+        let Some(place) = places.unknown_clients.remove(&number).filter(|_| has_capacity) else {
             let limit = self.max_clients;
             return Err(Error::Unavailable(format!(
                 "the member has too many connections (client_connections is {limit})"
@@ -148,23 +148,23 @@ impl Port {
 
     /// Serves one request.
     fn serve(&self, frames: &mut Frames) -> Result<(), StreamError> {
-        let op = || Deadline::after(OP_TIMEOUT);
+        let step = || Deadline::after(STEP_TIMEOUT);
         let length = frames.length(REQUEST_BYTES, Deadline::after(IDLE_TIMEOUT))?;
         self.member.counts.requests.fetch_add(1, Ordering::Relaxed);
         let _request = match self.charge(length, false) {
             Ok(charge) => charge,
-            Err(error) => return frames.skip(length, op()).and_then(|()| frames.send(&Return::Err(error), op())),
+            Err(error) => return frames.skip(length, step()).and_then(|()| frames.send(&Return::Err(error), step())),
         };
-        let (timeout, seen, request): Call = frames.value(length, op())?;
+        let (timeout, seen, request): Call = frames.value(length, step())?;
         let _watch = match self.admit_watch(&request) {
             Ok(watch) => watch,
-            Err(error) => return frames.send(&Return::Err(error), op()),
+            Err(error) => return frames.send(&Return::Err(error), step()),
         };
         let writes = request.writes();
         let mut reserved = None;
         let reserve = |bytes| self.charge(bytes, false).map(|charge| reserved = Some(charge));
         let result =
-            self.member.serve(request, Caller::Remote(seen), Deadline::after(timeout.min(OP_TIMEOUT)), reserve);
+            self.member.serve(request, Caller::Remote(seen), Deadline::after(timeout.min(STEP_TIMEOUT)), reserve);
         // The answer to a write cannot be refused any more.
         let charged =
             result.and_then(|reply| Ok((reserved.map_or_else(|| self.charge(reply.cost_bytes(), writes), Ok)?, reply)));
@@ -173,7 +173,7 @@ impl Port {
             Err(Error::Closed) => (None, Err(Error::Unavailable("the member is closing".into()))),
             Err(error) => (None, Err(error)),
         };
-        frames.send(&result, op())
+        frames.send(&result, step())
     }
 
     /// Watches may take three quarters of the connections.

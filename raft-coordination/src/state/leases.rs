@@ -69,7 +69,7 @@ impl State {
         let id = self.revision;
         let lock_bytes = lock.as_ref().map_or(0, |(name, value)| cost_bytes(name, value, id, true));
         // Keys that fill the state must not prevent a failover.
-        self.check_room(LEASE_BYTES + lock_bytes, state_bytes.saturating_add(state_bytes / 8))?;
+        self.check_quota(LEASE_BYTES + lock_bytes, state_bytes.saturating_add(state_bytes / 8))?;
         self.add_lease((owner, call), ttl, process, time);
         if let Some((name, value)) = lock {
             self.put(name, value, id, true);

@@ -118,7 +118,7 @@ impl State {
         from.take_while(move |(key, _)| key.starts_with(prefix))
     }
 
-    fn check_room(&self, more_bytes: usize, limit_bytes: u64) -> Result<(), Error> {
+    fn check_quota(&self, more_bytes: usize, limit_bytes: u64) -> Result<(), Error> {
         if more_bytes == 0 || (self.bytes + more_bytes) as u64 <= limit_bytes {
             return Ok(());
         }

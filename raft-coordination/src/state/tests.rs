@@ -75,7 +75,7 @@ fn a_withdrawn_request_takes_no_lock_in_either_order() {
 }
 
 #[test]
-fn what_a_transaction_deletes_makes_room_once() {
+fn what_a_transaction_deletes_frees_quota_once() {
     let (delete, below) =
         (|key: &str| Op::Delete { key: key.into() }, |prefix: &str| Op::DeletePrefix { prefix: prefix.into() });
     let mut state = State::default();

@@ -106,7 +106,7 @@ impl State {
                 _ => {}
             }
         }
-        self.check_room(self.growth(ops, added_bytes), state_bytes)
+        self.check_quota(self.growth(ops, added_bytes), state_bytes)
     }
 
     /// What the ops add beyond the keys that they replace or delete. It visits no more keys than make up for `added_bytes`.

@@ -175,7 +175,7 @@ impl Group {
     /// Without proposals, the call does nothing.
     ///
     /// No command is applied after one that was proposed later at this server, not even one that has ended as unknown. A
-    /// command that fails gives up its place: later ones may be applied without it.
+    /// command that fails loses its place: later ones may be applied without it.
     ///
     /// Everything that waits for the engine becomes one entry of the log, up to 96 KiB. So a system call, a lock or a
     /// write to the disk serves many proposals, whether one call submitted them or many.

@@ -143,7 +143,7 @@ impl Server {
         &self.handle.open.shared
     }
 
-    /// Starts a group: forms, continues or joins it, as `mode` says. Returns before the group has a leader. Blocks for
+    /// Starts a group: bootstraps, continues or joins it, as `mode` says. Returns before the group has a leader. Blocks for
     /// some milliseconds; not in a callback.
     ///
     /// # Errors

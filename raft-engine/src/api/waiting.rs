@@ -1,7 +1,7 @@
 //! Waiting calls: a thread submits a request, and waits for its end.
 //!
-//! The endpoint tries the request again, and ends it at its deadline (`endpoint/requests/table.rs`). Only what the state machine has, or
-//! what the queue into the loop has no room for, is left to the thread itself.
+//! The endpoint tries the request again, and ends it at its deadline. The thread keeps the deadline itself only while the queue
+//! into the loop is full, and after the state machine has got the request.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,7 +17,7 @@ use crate::error::{CallError, Refused, result_of};
 use crate::requests::responder::Waiter;
 use crate::runtime::cell::Leadership;
 
-/// While the queue is full, a thread looks this often whether there is room.
+/// While the queue is full, a thread tries again after this time.
 const PAUSE: Duration = Duration::from_millis(5);
 
 impl Group {
@@ -49,7 +49,7 @@ impl Group {
             if left.is_zero() {
                 return Err(CallError::NotApplied(reason));
             }
-            // A removal or the end of the server does not end the wait.
+            // A removal or the end of the server does not wake this thread, so it looks again soon.
             self.cell().wait_for_leadership(Leadership::of(status.as_deref()), left.min(10 * PAUSE));
         }
     }

@@ -63,7 +63,7 @@ impl LogWrite {
         };
         let bytes = memory.fill(&data);
         // `write_all_at` continues after interruptions and short writes. The kernel ends a short direct write at a whole
-        // block, so the rest is aligned. Preallocated bytes can lack room too, on a disk that copies what is overwritten.
+        // block, so the rest is aligned. Preallocated bytes can lack space too, on a disk that copies what is overwritten.
         let result = match file.write_all_at(bytes, offset) {
             Err(error) => Failure::writing(error).end("write", &name, rest),
             Ok(()) if matches!(mode, WriteMode::Direct) => Ok(DiskDone::Done),

@@ -1,7 +1,7 @@
 //! The disk. Three kinds of work run side by side: log writes, which complete in the order of their submission; file
 //! jobs, which run one after the other on a thread; and reads, on another thread.
 //!
-//! The thread that holds the loop carries out the log writes itself, between two iterations (`log.rs`). For jobs and reads,
+//! The thread that owns the loop carries out the log writes itself, between two iterations (`log.rs`). For jobs and reads,
 //! there are threads. Nothing here knows what the bytes mean.
 
 mod directory;

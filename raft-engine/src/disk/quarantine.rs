@@ -1,7 +1,7 @@
 //! A named server does not stay down because of damage that it cannot repair. It moves its files into the folder `damaged`,
 //! and starts as an empty server, which the group takes in place of its former self. For the group, a volume was lost.
 //!
-//! Nothing is deleted: if the majority is lost, too, a person may need these files. For the same reason, the server forms no
+//! Nothing is deleted: if the majority is lost, too, a person may need these files. For the same reason, the server bootstraps no
 //! new group while the folder exists. Nor is the folder ever replaced: a disk that does this twice needs a person.
 
 use std::io::{self, Read, Write};

@@ -193,7 +193,7 @@ fn another_directory_under_the_old_name_is_not_touched() {
 
 /// XFS refuses to allocate it again.
 #[test]
-fn a_full_disk_has_capacity_for_bytes_that_it_has() {
+fn a_full_disk_overwrites_bytes_that_it_has() {
     let test_all = || {
         refuse(libc::SYS_fallocate, libc::ENOSPC);
         for mut test in test_disks() {

@@ -129,13 +129,13 @@ impl ApplyFailure {
     }
 }
 
-/// A batch of committed commands, and room for their results.
+/// A batch of committed commands, and their results.
 pub struct ApplyBatch<'a> {
     batch: &'a Batch,
     /// Which commands of it the state machine gets now.
     range: Range<usize>,
     results: &'a mut Results,
-    /// Who waits for the entries that were proposed here.
+    /// The callers that wait for the entries that were proposed here.
     requests: &'a OpenRequests,
 }
 
@@ -267,18 +267,18 @@ pub trait SnapshotSource: Send {
     /// Writes the next bytes to the front of `buffer`. Not called again after the last step or a failure.
     ///
     /// # Errors
-    /// A message for the host. The snapshot is given up.
+    /// A message for the host. The snapshot is aborted.
     fn write(&mut self, buffer: &mut [u8]) -> Result<SnapshotStep, String>;
 
     /// Names the files that belong to the snapshot, such as a copy of a database. Called once, after the last step. By default
     /// there are none. [`SnapshotReader::folder`] has them again.
     ///
     /// The engine copies them into its own snapshot, on a thread of its own. They must not change until the source is dropped:
-    /// if one does, the snapshot is given up. A server that needs the snapshot is sent only those blocks of the files that its
+    /// if one does, the snapshot is aborted. A server that needs the snapshot is sent only those blocks of the files that its
     /// own latest snapshot lacks. All files together may have 1 TiB, and their list 1 MiB: 16 bytes and the name for each.
     ///
     /// # Errors
-    /// A message for the host. The snapshot is given up.
+    /// A message for the host. The snapshot is aborted.
     fn files(&mut self) -> Result<Vec<SnapshotFile>, String> {
         Ok(Vec::new())
     }

@@ -1,7 +1,7 @@
 //! What happened to a group or to the server: the latest events stay in memory, and each goes to the host's log
 //! function, if there is one.
 //!
-//! Events are the events that state machines get. They are kept here as soon as they happen, so the host can read them
+//! State machines get the same events. They are kept here as soon as they happen, so the host can read them
 //! while its state machine is slow, and after the group has stopped.
 
 #![allow(clippy::disallowed_types, reason = "people read when something happened; nothing decides by it")]

@@ -13,7 +13,7 @@ pub enum Plaintext {
     /// Anywhere. Choose it only for a network that only you can reach.
     Anywhere,
     /// To and from servers that have no secret or certificates yet. Choose it only while you give them to one server
-    /// after the other: meanwhile, whoever controls the network can read and change everything.
+    /// after the other: meanwhile, an attacker on the network can read and change everything.
     Migrate,
 }
 

@@ -1,8 +1,8 @@
 //! Resolves host names on threads, because the system's resolver may block for minutes. A thread starts with its first
 //! name. Numeric addresses do not need it.
 //!
-//! Without encryption, an unknown peer can name a host whose look-up takes as long as the unknown peer likes. So the names that
-//! unknown peers give have a thread of their own, and delay no member.
+//! Without encryption, an unknown peer can name a host whose look-up takes arbitrarily long. So the names that unknown peers
+//! give have a thread of their own, and delay no member.
 //!
 //! A look-up may take longer than its dial: five seconds, if one of two name servers is down. So it goes on when the dial
 //! has ended, and the last addresses of each name are kept for the next dials.
@@ -170,7 +170,7 @@ mod tests {
         let mut resolver = Resolver::with(Arc::new(report), Arc::new(look_up));
         let next = || reported.recv_timeout(Duration::from_secs(30)).unwrap();
         for (connection, address, is_of_unknown_peer) in
-            [(2, "slow:1", true), (4, "stranger:1", true), (6, "stranger:2", true), (8, "member:1", false)]
+            [(2, "slow:1", true), (4, "unknown:1", true), (6, "unknown:2", true), (8, "member:1", false)]
         {
             resolver.resolve(ConnectionId(connection), address.into(), is_of_unknown_peer);
         }
@@ -211,13 +211,13 @@ mod tests {
         let mut resolver = Resolver::with(Arc::new(report), Arc::new(look_up));
         resolver.resolve(ConnectionId(2), "member:1".into(), false);
         for port in 0..=MAX_NAMES {
-            resolver.resolve(ConnectionId(4), format!("stranger:{port}"), true);
+            resolver.resolve(ConnectionId(4), format!("unknown:{port}"), true);
         }
         for _ in 0..MAX_NAMES + 2 {
             reported.recv_timeout(Duration::from_secs(30)).unwrap();
         }
         let is_kept = |address: &str, is_of_unknown_peer| !resolver.last(address, is_of_unknown_peer).is_empty();
         assert!(is_kept("member:1", false));
-        assert!(!is_kept("stranger:0", true) && is_kept("stranger:1", true));
+        assert!(!is_kept("unknown:0", true) && is_kept("unknown:1", true));
     }
 }

@@ -1,6 +1,6 @@
 //! The memory of requests that wait for their answers: reads, queries and operations. A slow state machine can keep them
 //! waiting long after the loop took them from the queue, so their limit is not that of the queue. Reads may wait for a later
-//! command. So they have a budget of their own, and never take the room of a proposal. Each group has one for the
+//! command. So they have a budget of their own, and never take capacity from proposals. Each group has one for the
 //! commands of its session objects, too.
 
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 pub(crate) struct Budget {
     held_bytes: AtomicUsize,
     limit_bytes: usize,
-    /// The least that was refused since there was room the last time.
+    /// The least that was refused since the budget last had capacity.
     refused_bytes: AtomicUsize,
 }
 
@@ -37,7 +37,7 @@ impl Budget {
         Some(Arc::new(charge))
     }
 
-    /// Whether there is room again for what was refused, and not only for a moment. Many requests may wait for a command that
+    /// Whether there is capacity again for what was refused, and not only for a moment. Many requests may wait for a command that
     /// the host proposes only now, so an eighth is enough.
     pub(crate) fn has_capacity(&self) -> bool {
         let held_bytes = self.held_bytes();

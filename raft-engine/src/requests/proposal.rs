@@ -73,7 +73,7 @@ impl Responders {
     }
 
     fn push_other(&mut self, responder: Responder) {
-        self.others.push((u32::try_from(self.tags.len()).expect("an entry has room for less"), responder));
+        self.others.push((u32::try_from(self.tags.len()).expect("an entry holds fewer requests"), responder));
         self.tags.push(0);
     }
 

@@ -17,7 +17,7 @@ pub(crate) enum Responder {
 }
 
 impl Responder {
-    /// Whether a thread waited for the answer, and has given up.
+    /// Whether a thread waited for the answer, and has stopped waiting.
     pub(crate) fn is_abandoned(&self) -> bool {
         matches!(self, Self::Waiter(waiter) if Arc::strong_count(waiter) == 1)
     }

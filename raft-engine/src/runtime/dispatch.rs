@@ -19,7 +19,7 @@ use super::work_queue::{Taken, WorkQueue};
 use crate::callback::{call, caught};
 use crate::config::Dispatch;
 
-/// Wake a sleeping loop once per this many applied bytes. Until then nothing waits for the news. The endpoint lets four times as many
+/// Wake a sleeping loop once per this many applied bytes. It need not know earlier. The endpoint lets four times as many
 /// be outstanding.
 const UNHEARD_BYTES: usize = 1 << 20;
 
@@ -167,7 +167,7 @@ impl Dispatcher {
     /// Wakes the loop if it waits for what was done since the last call.
     pub(super) fn tell_loop(&mut self, shared: &Shared) {
         if shared.is_short() {
-            // The host may wait for the room that is free now.
+            // The host may wait for the capacity that is free now.
             shared.inbox.wake();
         }
         if self.unheard_bytes >= UNHEARD_BYTES {

@@ -86,7 +86,7 @@ pub(crate) struct EventLoop {
     changed: Vec<GroupId>,
     /// Groups that refused proposals because too much is in progress.
     crowded: BTreeSet<GroupId>,
-    /// The queue refused a request, and the host waits for room.
+    /// The queue refused a request, and the host waits for capacity.
     is_full: bool,
     /// The last iteration looked at the sockets.
     has_looked: bool,
@@ -144,13 +144,13 @@ impl EventLoop {
     pub(super) fn run(&mut self) -> io::Result<()> {
         if !std::mem::replace(&mut self.has_begun, true) {
             // Opening the endpoint queued disk work.
-            self.drive();
+            self.run_endpoint();
             self.publish();
         }
         self.sleep()?;
         self.take_polled();
         self.take_inputs();
-        self.drive();
+        self.run_endpoint();
         self.announce_capacity();
         self.publish();
         lock(&self.shared.peers).update(&self.endpoint, &self.clock);
@@ -165,7 +165,7 @@ impl EventLoop {
         while !self.endpoint.is_log_closed() {
             if let Some(write) = self.disk.log.take_write() {
                 self.written(write.carry_out());
-                self.drive();
+                self.run_endpoint();
                 continue;
             }
             let timeout = if self.shared.inbox.may_sleep() { None } else { Some(Duration::ZERO) };
@@ -179,7 +179,7 @@ impl EventLoop {
                     other => self.inputs.push_back((other, cost_bytes)),
                 }
             }
-            self.drive();
+            self.run_endpoint();
         }
         Ok(())
     }
@@ -358,7 +358,7 @@ impl EventLoop {
     }
 
     /// Gives the endpoint all events, and carries out its effects.
-    fn drive(&mut self) {
+    fn run_endpoint(&mut self) {
         let (at, time) = self.clock.wall();
         self.endpoint.set_wall_clock(at, time);
         for round in 0..ROUNDS {
@@ -440,7 +440,7 @@ impl EventLoop {
         }
     }
 
-    /// Tells the host when there is room again, after requests were refused for lack of it.
+    /// Tells the host when there is capacity again, after requests were refused for lack of it.
     fn announce_capacity(&mut self) {
         if !self.is_full && self.crowded.is_empty() {
             return;

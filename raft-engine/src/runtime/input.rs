@@ -44,7 +44,7 @@ pub(crate) enum Input {
     Postponed(GroupId),
     /// New credentials for connections, or a warning about them.
     Credentials(Update),
-    /// A request was refused because the queue was full: the host waits for room.
+    /// A request was refused because the queue was full: the host waits for capacity.
     Full,
     /// The host closes the server.
     Close,

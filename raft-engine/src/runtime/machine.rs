@@ -29,7 +29,7 @@ const MANY_COMPLETIONS: usize = 512;
 /// Results may be as long as commands, and at least this long: a state machine may answer a short command with more.
 const LEAST_RESULT_LIMIT_BYTES: usize = 1 << 20;
 
-/// Who does the tasks of a group.
+/// How the tasks of a group reach its state machine.
 pub(crate) enum Host {
     /// The engine calls a state machine.
     Called(Box<dyn StateMachine>),

@@ -347,7 +347,7 @@ fn the_watching_thread_acquires_a_free_loop() {
 
 /// The disk and the host are slow at the same time.
 #[test]
-fn the_third_thread_takes_an_iteration_when_two_wait() {
+fn the_third_thread_acquires_the_loop_when_two_wait() {
     model(|| {
         let ownership = Arc::new(Ownership::new(()));
         let run = Arc::new((Mutex::new(false), Condvar::new()));

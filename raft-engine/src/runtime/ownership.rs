@@ -19,16 +19,16 @@ use super::sync::{Condvar, Mutex, lock, wait, wait_briefly};
 /// so there are few.
 const LONGEST_FREE: Duration = Duration::from_millis(4);
 
-/// If the owner blocked for longer than this, the watching thread acquires the loop at once the next time.
-const SLOW: Duration = Duration::from_millis(1);
-
 /// The same for the third thread.
 const LONGEST_FREE_OF_TWO: Duration = Duration::from_millis(20);
+
+/// If the owner blocked for longer than this, the watching thread acquires the loop at once the next time.
+const SLOW: Duration = Duration::from_millis(1);
 
 /// After so many looks without a call to the host, a thread that watches sleeps until the next one.
 const QUIET_LOOKS: [u32; 2] = if cfg!(test) { [1, 1] } else { [10, 2] };
 
-/// For what the owner releases the loop.
+/// Why the owner releases the loop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Blocking {
     /// It writes to the log.
@@ -39,7 +39,7 @@ pub(crate) enum Blocking {
     Wait,
 }
 
-/// The event loop, and who may acquire it.
+/// The event loop, and which thread may acquire it.
 pub(crate) struct Ownership<T> {
     state: Mutex<State<T>>,
     /// For each [`Watcher`].
@@ -126,8 +126,8 @@ impl<T> Ownership<T> {
             quiet_looks = if seen == Some(state.releases) { quiet_looks + 1 } else { 0 };
             seen = Some(state.releases);
             if quiet_looks < QUIET_LOOKS[at] {
-                let patience = [LONGEST_FREE, LONGEST_FREE_OF_TWO][at];
-                state = wait_briefly(&self.state, &self.changed[at], state, patience);
+                let longest_free = [LONGEST_FREE, LONGEST_FREE_OF_TWO][at];
+                state = wait_briefly(&self.state, &self.changed[at], state, longest_free);
             } else {
                 state.are_asleep[at] = true;
                 state = wait(&self.changed[at], state, None);

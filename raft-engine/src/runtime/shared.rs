@@ -118,7 +118,7 @@ impl Shared {
     pub(crate) fn server_status(&self) -> ServerStatus {
         let mut status = ServerStatus::clone(&lock(&self.status));
         status.is_closed = self.is_closed.load(Ordering::Acquire);
-        // What the requests hold that are not answered, or for proposals not begun: the larger of the two.
+        // A request may count in both budgets, so their sum would be too much.
         status.queued_bytes = self.inbox.queued_bytes().max(self.open_requests.held_bytes());
         status
     }
@@ -162,7 +162,7 @@ impl Shared {
         self.open_requests.charge(cost_bytes).ok_or_else(|| self.full(Shortage::OpenRequests))
     }
 
-    /// Refuses what never finds room: waiting and trying again would not help.
+    /// Refuses a request that never fits: waiting and trying again would not help.
     fn check_length(&self, cost_bytes: usize) -> Result<(), Refused> {
         let limit_bytes = self.inbox.limit_bytes();
         match cost_bytes > limit_bytes {
@@ -177,14 +177,14 @@ impl Shared {
             let mut short = lock(&self.short_sessions);
             if !short.iter().any(|budget| Arc::ptr_eq(budget, &cell.sessions)) {
                 short.push(cell.sessions.clone());
-                // The bit may be set for another group, and this one may have room again already.
+                // The bit may be set for another group, and this one may have capacity again already.
                 self.inbox.wake();
             }
             self.full(Shortage::Sessions)
         })
     }
 
-    /// A refusal for lack of room. The host is told when there is room again.
+    /// A refusal for lack of capacity. The host gets [`HostEvent::Writable`] when there is capacity again.
     fn full(&self, shortage: Shortage) -> Refused {
         let bit = shortage as u8;
         if self.shortages.fetch_or(bit, Ordering::SeqCst) & bit == 0 {
@@ -226,7 +226,7 @@ impl Shared {
         self.undelivered.fetch_sub(completions, Ordering::SeqCst);
     }
 
-    /// Whether a request was refused for lack of room, and the host waits to be told that there is room again.
+    /// Whether a request was refused for lack of capacity, and the host waits for [`HostEvent::Writable`].
     pub(crate) fn is_short(&self) -> bool {
         self.shortages.load(Ordering::SeqCst) != 0
     }

@@ -83,7 +83,7 @@ fn has_diverged(survey: &Survey, asked: &Asked) -> bool {
     let Some(check) = status.consistency_check.as_ref().filter(|check| check.differs_from_majority(id)) else {
         return false;
     };
-    // The verdict follows the comparison closely. A replica that went on far beyond it was mended.
+    // The entry with the result comes soon after that of the check. A replica that went on far beyond it was mended.
     status.followers.iter().all(|&(follower, durable)| follower != id || durable <= check.index.saturating_add(1_000))
 }
 

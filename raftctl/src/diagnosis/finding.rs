@@ -9,7 +9,7 @@ use crate::output::Exit;
 
 /// How bad it is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Verdict {
+pub(crate) enum Health {
     Healthy,
     /// The group serves, and something needs attention.
     Degraded,
@@ -17,10 +17,10 @@ pub(crate) enum Verdict {
     Unavailable,
 }
 
-impl Verdict {
+impl Health {
     /// The worst of all.
     pub(crate) fn of(findings: &[Finding]) -> Self {
-        findings.iter().map(|finding| finding.verdict).max().unwrap_or(Self::Healthy)
+        findings.iter().map(|finding| finding.severity).max().unwrap_or(Self::Healthy)
     }
 
     pub(crate) fn name(self) -> &'static str {
@@ -42,7 +42,7 @@ impl Verdict {
 
 /// A cause, how it shows, and what to do.
 pub(crate) struct Finding {
-    pub(super) verdict: Verdict,
+    pub(super) severity: Health,
     /// The kind of cause, for scripts. docs/operations.md lists them.
     pub(super) code: &'static str,
     pub(super) server: Option<ServerId>,
@@ -56,11 +56,11 @@ pub(crate) struct Finding {
 impl Finding {
     pub(crate) fn degraded(code: &'static str, cause: impl Into<String>) -> Self {
         let (evidence, remedy) = (Vec::new(), Vec::new());
-        Self { verdict: Verdict::Degraded, code, server: None, cause: cause.into(), evidence, remedy }
+        Self { severity: Health::Degraded, code, server: None, cause: cause.into(), evidence, remedy }
     }
 
     pub(super) fn unavailable(code: &'static str, cause: impl Into<String>) -> Self {
-        Self { verdict: Verdict::Unavailable, ..Self::degraded(code, cause) }
+        Self { severity: Health::Unavailable, ..Self::degraded(code, cause) }
     }
 
     pub(crate) fn seen(mut self, evidence: impl IntoIterator<Item = String>) -> Self {
@@ -76,7 +76,7 @@ impl Finding {
     pub(crate) fn json(&self) -> Value {
         json!({
             "code": self.code,
-            "severity": self.verdict.name(),
+            "severity": self.severity.name(),
             "server": self.server.map(|id| id.0),
             "cause": self.cause,
             "evidence": self.evidence,

@@ -16,7 +16,7 @@ pub(super) fn findings(survey: &Survey) -> Vec<Finding> {
         return vec![finding];
     }
     let of_majority =
-        survey.configuration.as_ref().and_then(|it| no_quorum(survey, it).or_else(|| no_room(survey, it)));
+        survey.configuration.as_ref().and_then(|it| no_quorum(survey, it).or_else(|| no_disks(survey, it)));
     let mut findings: Vec<_> = of_majority.or_else(|| no_leader(survey)).into_iter().collect();
     findings.extend(split(survey));
     findings.extend(wall_time(survey));
@@ -91,7 +91,7 @@ fn no_quorum(survey: &Survey, configuration: &Configuration) -> Option<Finding> 
     )))
 }
 
-fn no_room(survey: &Survey, configuration: &Configuration) -> Option<Finding> {
+fn no_disks(survey: &Survey, configuration: &Configuration) -> Option<Finding> {
     let has_trouble =
         |asked: &Asked| asked.answer().is_some_and(|it| it.health.is_disk_full || it.health.is_disk_stalled);
     lacks_majority(survey, configuration, |asked| works(survey, asked) && !has_trouble(asked))?;

@@ -13,7 +13,7 @@ use std::time::{Duration, SystemTime};
 use raft_engine::ServerId;
 use raft_engine::operator::{EventKind, EventReport};
 
-pub(crate) use self::finding::{Finding, Verdict};
+pub(crate) use self::finding::{Finding, Health};
 use crate::survey::{Asked, Survey};
 
 /// A server repeats an event at least every ten minutes while its cause lasts. So older ones are over.
@@ -30,7 +30,7 @@ pub(crate) fn diagnose(survey: &Survey) -> Vec<Finding> {
         finding.server = asked.id();
         Some(finding)
     }));
-    findings.sort_by_key(|finding| std::cmp::Reverse(finding.verdict));
+    findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     findings
 }
 
@@ -51,7 +51,7 @@ pub(crate) fn advice(survey: &Survey, findings: &[Finding]) -> Option<(String, S
         finding.server.is_some_and(|id| survey.configuration.as_ref().is_none_or(|it| it.is_voter(id)))
     };
     let (cause, finding) = match findings.iter().find(is_of_voter) {
-        Some(of_voter) if worst.verdict == Verdict::Unavailable => {
+        Some(of_voter) if worst.severity == Health::Unavailable => {
             (format!("group {} is unavailable: {}", survey.group, of_voter.cause), of_voter)
         }
         _ => (worst.cause.clone(), worst),

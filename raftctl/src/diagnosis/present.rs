@@ -74,7 +74,7 @@ impl Present<'_> {
                 Finding::degraded("disk-full", format!("the disk of {name} is full, so it takes no more entries"))
                     .seen(error)
                     .step(format!("Free space on the disk of {directory}, or make it larger. Delete no file in that directory."))
-                    .step("The server continues by itself when there is room. Until then, let its clients use another one."),
+                    .step("The server continues by itself when there is space. Until then, let its clients use another one."),
             );
         } else if health.is_disk_stalled {
             Finding::degraded("disk-stalled", format!("the disk of {name} does not answer, so it refuses requests"))

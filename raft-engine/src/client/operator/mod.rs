@@ -26,7 +26,7 @@ use crate::net::line::Deadline;
 
 /// A server closes connections until it has recovered its log. For so long, an operator tries again.
 const START_TIME: Duration = Duration::from_secs(1);
-/// How many leaders are asked, one after the other, before a request is given up. Leaders seldom change twice in a row.
+/// How many leaders are asked, one after the other, before a request fails. Leaders seldom change twice in a row.
 const MAX_HOPS: usize = 4;
 
 /// A connection to one running server, for its operator. Every method waits for the answer, and for at most `timeout`.

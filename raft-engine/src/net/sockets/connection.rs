@@ -24,7 +24,7 @@ const PIECES: usize = 64;
 /// How much a closed connection still takes from its peer. The buffers of both systems hold less, so a peer that stops when
 /// it reads why the connection is closed always gets the reason.
 const LINGER_BYTES: usize = 16 << 20;
-/// The same, if the peer has not shown who it is, or has got no answer. rustls takes a handshake of at most this length.
+/// The same, if the peer is not authenticated, or has got no answer. rustls takes a handshake of at most this length.
 const UNKNOWN_PEERS_LINGER_BYTES: usize = 64 << 10;
 
 /// The addresses of a name that a dial has not tried, and when the time of each is over.
@@ -299,7 +299,7 @@ fn write_plain(queue: &mut VecDeque<Bytes>, stream: &mut Quiet<'_>) -> (usize, i
                 advance(queue, bytes);
                 total += bytes;
                 if bytes < offered {
-                    // The system's buffer is full. The poll reports when there is room.
+                    // The system's buffer is full. The poll reports when it is writable again.
                     break;
                 }
             }

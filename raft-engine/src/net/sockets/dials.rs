@@ -1,6 +1,6 @@
 //! How this server dials: it looks up the name of a peer, and tries its addresses one after the other.
 //!
-//! The endpoint gives a dial up after two seconds. A name server or an address that does not answer takes longer than that. So a
+//! The endpoint aborts a dial after two seconds. A name server or an address that does not answer takes longer than that. So a
 //! dial also goes on with the last addresses of the name, and each address has only a part of the time.
 
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ use super::super::resolve::Resolved;
 use super::connection::{Connection, Layer, State, Untried};
 use super::{Sockets, is_refusal};
 
-/// The time after which the endpoint gives a dial up.
+/// The time after which the endpoint aborts a dial.
 const DIAL_TIME: Duration = Duration::from_secs(2);
 /// How long a dial waits for the look-up of a name whose last addresses are known.
 const LOOK_UP_TIME: Duration = Duration::from_millis(250);

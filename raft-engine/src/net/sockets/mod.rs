@@ -39,8 +39,8 @@ const FIRST_TOKEN: usize = 8;
 const MAX_ACCEPTED: usize = 256 + 8;
 /// The most connections that are accepted at once.
 const MOST_ACCEPTS: usize = 32;
-/// How long the listener rests after it has accepted connections. A flood of them wakes the loop only once in this time.
-const ACCEPT_REST: Duration = Duration::from_millis(1);
+/// How long the listener pauses after it has accepted connections. A flood of them wakes the loop only once in this time.
+const ACCEPT_INTERVAL: Duration = Duration::from_millis(1);
 /// How long the listener pauses when the system lacks descriptors or memory for another connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How long a closed connection may take to send what was queued.
@@ -81,7 +81,7 @@ pub(crate) struct Sockets {
     encrypted: BytesMut,
     /// The id of the next accepted connection. It is odd, because the endpoint gives even ids to the ones that it dials.
     next_accepted: u64,
-    /// The listener rests until then, and the poll does not report it.
+    /// The listener pauses until then, and the poll does not report it.
     accept_at: Option<Time>,
     accept_error: Option<String>,
     user_timeout: Duration,
@@ -250,12 +250,12 @@ impl Sockets {
                 Err(error) => {
                     // The system lacks descriptors or memory.
                     self.accept_error = Some(error.to_string());
-                    return self.rest(now + ACCEPT_PAUSE);
+                    return self.pause(now + ACCEPT_PAUSE);
                 }
             }
         }
         if has_accepted {
-            self.rest(now + ACCEPT_REST);
+            self.pause(now + ACCEPT_INTERVAL);
         } else if self.accept_at.is_some() {
             // The poll reports connections that have come meanwhile.
             match self.registry.register(&mut *self.listener, LISTENER, Interest::READABLE) {
@@ -265,8 +265,8 @@ impl Sockets {
         }
     }
 
-    /// Lets the listener rest until then. New connections wait in the system.
-    fn rest(&mut self, until: Time) {
+    /// Pauses the listener until then. New connections wait in the system.
+    fn pause(&mut self, until: Time) {
         if self.accept_at.replace(until).is_none() {
             let _ = self.registry.deregister(&mut *self.listener);
         }
@@ -295,7 +295,7 @@ impl Sockets {
         }
     }
 
-    /// Takes what the host should be notified of.
+    /// Takes the events for the host.
     pub(crate) fn take_host_events(&mut self) -> Vec<HostEvent> {
         std::mem::take(&mut self.host_events)
     }

@@ -21,8 +21,8 @@ use super::verify::{Side, Trust};
 /// The protocol that both sides name in the handshake. A certificate that also serves other programs is then useless to
 /// confuse them with a server (RFC 7301).
 const PROTOCOL: &[u8] = b"libraft";
-/// How long before a certificate expires the host is notified.
-const NOTICE_BEFORE: Duration = Duration::from_secs(14 * 24 * 3600);
+/// How long before a certificate expires the host is warned.
+const WARN_BEFORE: Duration = Duration::from_secs(14 * 24 * 3600);
 
 /// The server or operator that the credentials are for.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -118,7 +118,7 @@ impl Credentials {
 
     /// What the host should know about the age of the shown certificate: it has expired, or will soon.
     pub(super) fn expiry(&self, now: UnixTime) -> Option<String> {
-        let soon = UnixTime::since_unix_epoch(Duration::from_secs(now.as_secs()) + NOTICE_BEFORE);
+        let soon = UnixTime::since_unix_epoch(Duration::from_secs(now.as_secs()) + WARN_BEFORE);
         let at = |time| self.trust.check(&self.shown, Side::Acceptor, time).err().filter(is_about_time);
         if let Some(error) = at(now) {
             return Some(format!(

@@ -27,7 +27,7 @@ struct Side {
     /// How much of this time an iteration takes.
     iteration_time: Duration,
     /// The connections whose bytes can wait.
-    strange: Vec<ConnectionId>,
+    rate_limited: Vec<ConnectionId>,
 }
 
 impl Side {
@@ -51,7 +51,7 @@ impl Side {
             events: Vec::new(),
             now: Time(0),
             iteration_time: Duration::from_secs(1),
-            strange: Vec::new(),
+            rate_limited: Vec::new(),
         }
     }
 
@@ -60,15 +60,15 @@ impl Side {
         let mut polled = Events::with_capacity(64);
         let wait = if self.sockets.is_busy() { Duration::ZERO } else { Duration::from_millis(1) };
         self.poll.poll(&mut polled, Some(wait)).unwrap();
-        let is_rested = self.sockets.accept_at.is_some();
-        if is_rested || polled.iter().any(|event| event.token() == LISTENER) {
+        let is_paused = self.sockets.accept_at.is_some();
+        if is_paused || polled.iter().any(|event| event.token() == LISTENER) {
             self.sockets.accept(Time(0), &mut self.events);
         }
         polled.iter().filter(|event| event.token() != LISTENER).for_each(|event| {
             self.sockets.ready(event, &mut self.events);
         });
         self.now = self.now + self.iteration_time;
-        self.sockets.read(self.now, |id| self.strange.contains(&id), &mut self.events);
+        self.sockets.read(self.now, |id| self.rate_limited.contains(&id), &mut self.events);
         self.sockets.write(Time(0), &mut self.events);
     }
 
@@ -135,7 +135,7 @@ fn wait_until(sides: &mut [&mut Side], mut condition: impl FnMut(&[&mut Side]) -
 const DIALLED: ConnectionId = ConnectionId(2);
 const ACCEPTED: ConnectionId = ConnectionId(1);
 
-/// An endpoint that listens, and one that has connected to it.
+/// A side that listens, and one that has connected to it.
 fn pair() -> (Side, Side) {
     let (mut listening, mut dialling) = (Side::new(), Side::new());
     dialling.dial(DIALLED, listening.address);
@@ -253,7 +253,7 @@ fn closed_connections_that_are_not_read_have_limits() {
     assert_eq!(listening.connections().count(), 0);
 }
 
-/// What a server still takes from an unknown peer costs it time. Only who got an answer must be able to read it.
+/// What a server still takes from an unknown peer costs it time. Only a peer that got an answer must be able to read it.
 #[test]
 fn a_peer_without_an_answer_is_not_heard_for_long() {
     for (answer, most_bytes) in [(None, 64 << 10), (Some("the reason"), 16 << 20)] {
@@ -280,7 +280,7 @@ fn members_do_not_wait_for_unknown_peers() {
         side.send(DIALLED, vec![5; LENGTH]);
     }
     let [member, unknown_peers @ ..] = [1, 3, 5].map(ConnectionId);
-    listening.strange = unknown_peers.to_vec();
+    listening.rate_limited = unknown_peers.to_vec();
     listening.iteration_time = Duration::ZERO;
     let [one, two, three] = &mut dialling[..] else { unreachable!() };
     wait_until(&mut [&mut listening, one, two, three], |sides| sides[0].received(member).len() == LENGTH);
@@ -307,7 +307,7 @@ fn unknown_peers_are_heard_in_turn() {
     assert_eq!(to_read, [9]);
     rate_limit.forget(8);
     rate_limit.release(now(100), &mut to_read);
-    assert_eq!(to_read, [7, 9], "who has waited comes before who speaks now");
+    assert_eq!(to_read, [7, 9], "a connection that has waited comes first");
     // Many that say little are heard in one iteration.
     assert!((0..100).all(|place| {
         rate_limit.spend(now(100), 100);
@@ -316,9 +316,9 @@ fn unknown_peers_are_heard_in_turn() {
 }
 
 #[test]
-fn the_listener_rests_after_it_has_accepted() {
+fn the_listener_pauses_after_it_has_accepted() {
     let mut listening = Side::new();
-    // This one has gone before anybody looks.
+    // This one has gone before the listener accepts it.
     drop(std::net::TcpStream::connect(listening.address).unwrap());
     let _first = std::net::TcpStream::connect(listening.address).unwrap();
     listening.sockets.accept(Time(0), &mut listening.events);
@@ -326,12 +326,12 @@ fn the_listener_rests_after_it_has_accepted() {
     let _second = std::net::TcpStream::connect(listening.address).unwrap();
     let mut polled = Events::with_capacity(8);
     listening.poll.poll(&mut polled, Some(Duration::ZERO)).unwrap();
-    assert!(polled.iter().all(|event| event.token() != LISTENER), "the poll does not report a listener that rests");
-    assert_eq!(listening.sockets.deadline(), Time(0) + ACCEPT_REST);
-    listening.sockets.tick(Time(0) + ACCEPT_REST, &mut listening.events);
+    assert!(polled.iter().all(|event| event.token() != LISTENER), "the poll does not report a paused listener");
+    assert_eq!(listening.sockets.deadline(), Time(0) + ACCEPT_INTERVAL);
+    listening.sockets.tick(Time(0) + ACCEPT_INTERVAL, &mut listening.events);
     assert_eq!(listening.connections().count(), 2);
     // No connection waits at the listener now, so the poll reports the next one again.
-    listening.sockets.tick(Time(0) + 2 * ACCEPT_REST, &mut listening.events);
+    listening.sockets.tick(Time(0) + 2 * ACCEPT_INTERVAL, &mut listening.events);
     assert_eq!(listening.sockets.deadline(), Time::NEVER);
     let _third = std::net::TcpStream::connect(listening.address).unwrap();
     listening.poll.poll(&mut polled, Some(BOUND)).unwrap();
@@ -439,14 +439,14 @@ fn an_address_that_does_not_answer_leaves_time_for_others() {
     for _ in 0..2 {
         dialling.iteration();
         let deadline = dialling.sockets.deadline();
-        assert!(deadline < Time(0) + Duration::from_secs(2), "the endpoint gives the dial up then");
+        assert!(deadline < Time(0) + Duration::from_secs(2), "the endpoint aborts the dial then");
         dialling.sockets.tick(deadline, &mut dialling.events);
     }
     wait_until(&mut [&mut listening, &mut dialling], |sides| sides[1].has_dialled(DIALLED));
 }
 
 #[test]
-fn a_name_whose_address_is_silent_is_given_up_after_a_second() {
+fn a_dial_of_a_silent_name_fails_after_a_second() {
     let mut dialling = Side::new();
     let (_reserved, silent) = silent_address();
     dialling.dial(DIALLED, "localhost:1");

@@ -55,7 +55,7 @@ fn from_files(company: &Company, name: &str) -> Sources {
     sources
 }
 
-/// One side, and the bytes that it has written.
+/// One side, with what it still sends and what it has received.
 struct End {
     session: Session,
     credentials: Arc<Credentials>,
@@ -137,17 +137,17 @@ fn frames_arrive_whole_and_are_counted_when_written() {
             Ok(())
         }
     }
-    let (mut written, mut turns) = (0, 0);
+    let (mut written, mut rounds) = (0, 0);
     while written < expected.len() {
         let mut stream = Narrow(Vec::new(), 50_000);
         let (bytes, result) = dialler.session.write(&mut dialler.queue, &mut stream);
         result.unwrap();
         acceptor.session.receive(&stream.0, &mut acceptor.plaintext).unwrap();
         written += bytes;
-        turns += 1;
+        rounds += 1;
         assert!(written <= acceptor.plaintext.len(), "bytes count as written only when the peer can have them");
     }
-    assert!(turns > 50 && !dialler.session.wants_write());
+    assert!(rounds > 50 && !dialler.session.wants_write());
     assert!(acceptor.plaintext == expected);
 }
 
@@ -168,14 +168,14 @@ fn another_secret_or_cluster_is_refused_with_a_reason() {
 }
 
 #[test]
-fn an_unknown_peer_who_trusts_everybody_is_refused_too() {
+fn an_unknown_peer_that_trusts_the_member_is_refused_too() {
     // It knows both secrets, and shows a certificate by the one that the member does not trust.
     let (ours, theirs) = (Secret::generate().unwrap(), Secret::generate().unwrap());
     let member = holder(&[&ours], 1);
     let unknown_peer = holder(&[&theirs, &ours], 2);
     let (dialler, acceptor) = meet(&unknown_peer, &member);
     assert!(acceptor.peer().unwrap_err().contains("another secret"), "{:?}", acceptor.failure);
-    // In TLS 1.3, the dialler is done before the acceptor has judged it. It learns the reason next.
+    // In TLS 1.3, the dialler is done before the acceptor has checked it. It learns the reason next.
     assert!(dialler.peer().unwrap_err().contains("does not trust"), "{:?}", dialler.failure);
 }
 
