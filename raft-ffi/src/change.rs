@@ -35,7 +35,6 @@ pub const RAFT_CHANGE_RESET_WALL_TIME: u32 = 8;
 
 /// One part of a membership change. Zero it, then set `kind` and the fields that belong to that kind.
 #[repr(C)]
-#[allow(non_camel_case_types)]
 #[derive(Clone, Copy)]
 pub struct raft_member_change {
     /// RAFT_CHANGE_...

@@ -10,7 +10,6 @@ use crate::edge::handle::{self, Boxed, Kind};
 use crate::error::{Failure, RAFT_ERR_HANDLE, RAFT_ERR_IO, RAFT_ERR_SETTING, raft_error};
 
 /// The settings that a server is opened with.
-#[allow(non_camel_case_types)]
 pub struct raft_config {
     pub(crate) config: Config,
 }
@@ -21,7 +20,6 @@ impl Boxed for raft_config {
 
 /// One setting: its name and its value, as in raft_config_set. This struct never grows.
 #[repr(C)]
-#[allow(non_camel_case_types)]
 #[derive(Clone, Copy)]
 pub struct raft_setting {
     /// The name, such as "lease_ms".

@@ -33,7 +33,6 @@ pub const RAFT_ANSWER_MISSING: u32 = 3;
 
 /// The answer of one replica.
 #[repr(C)]
-#[allow(non_camel_case_types)]
 #[derive(Clone, Copy)]
 pub struct raft_replica_digest {
     /// The server's id.
@@ -51,7 +50,6 @@ pub struct raft_replica_digest {
 }
 
 /// The result of comparing the replicas of a group at one entry.
-#[allow(non_camel_case_types)]
 pub struct raft_consistency_check {
     index: u64,
     result: u32,

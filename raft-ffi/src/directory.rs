@@ -15,7 +15,6 @@ use crate::error::{Failure, RAFT_ERR_DISK_FULL, RAFT_ERR_INVALID, RAFT_ERR_IO, R
 
 /// What a data directory holds of one group. What it points to lives until `each` returns.
 #[repr(C)]
-#[allow(non_camel_case_types)]
 #[derive(Clone, Copy)]
 pub struct raft_directory_group {
     /// How many bytes of the struct the library has filled in.

@@ -133,7 +133,6 @@ pub const RAFT_OUTCOME_UNKNOWN: u32 = 3;
 /// Every call that can fail takes a `raft_error **error` as its last argument, which may be NULL; only the functions
 /// for use in callbacks have none. A call that fails stores a new error there; release it with raft_error_free. A call
 /// that succeeds stores NULL. The returned status alone is enough to decide what to do.
-#[allow(non_camel_case_types)]
 pub struct raft_error {
     pub(crate) code: i32,
     pub(crate) outcome: u32,

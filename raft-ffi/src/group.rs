@@ -26,7 +26,6 @@ pub const RAFT_PRIORITY_DEFAULT: i32 = 1;
 
 /// One member of a group. Zero it before you fill it in.
 #[repr(C)]
-#[allow(non_camel_case_types)]
 #[derive(Clone, Copy)]
 pub struct raft_member {
     /// The server's id; not 0.
@@ -68,7 +67,6 @@ unsafe impl Growing for raft_member {
 }
 
 /// A copy of a group's members.
-#[allow(non_camel_case_types)]
 pub struct raft_members {
     members: Vec<raft_member>,
     // The memory that `members` points to.

@@ -6,6 +6,7 @@
 
 // The comment of each exported function is its contract; a section "Safety" would repeat it.
 #![allow(clippy::missing_safety_doc)]
+#![allow(non_camel_case_types, reason = "exported types have their names in C")]
 
 pub mod change;
 pub mod config;

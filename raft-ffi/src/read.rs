@@ -62,7 +62,6 @@ pub unsafe extern "C" fn raft_group_query(
 
 /// A read to submit. Zero it before you fill it in.
 #[repr(C)]
-#[allow(non_camel_case_types)]
 #[derive(Clone, Copy)]
 pub struct raft_read {
     /// Comes back with the completion. It need not be unique.

@@ -32,7 +32,6 @@ pub const RAFT_DIFFERENCE_FAILURE: u32 = 5;
 
 /// What raft_simulate runs, and what it compares. Zero it, then set `size` and `command`.
 #[repr(C)]
-#[allow(non_camel_case_types)]
 #[derive(Clone, Copy)]
 pub struct raft_simulation_options {
     /// sizeof(raft_simulation_options).
@@ -62,7 +61,6 @@ unsafe impl Growing for raft_simulation_options {
 }
 
 /// What was simulated, and the first difference, if there is one.
-#[allow(non_camel_case_types)]
 pub struct raft_simulation_report {
     difference: u32,
     seed: u64,

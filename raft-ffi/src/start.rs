@@ -42,7 +42,6 @@ pub const RAFT_START_JOIN: u32 = 3;
 
 /// Which group to start, and how. Begin with RAFT_GROUP_OPTIONS_INIT.
 #[repr(C)]
-#[allow(non_camel_case_types)]
 #[derive(Clone, Copy)]
 pub struct raft_group_options {
     /// sizeof(raft_group_options).

@@ -19,7 +19,6 @@ pub const RAFT_DISK_BUFFERED: u32 = 2;
 
 /// The status of a server.
 #[repr(C)]
-#[allow(non_camel_case_types)]
 #[derive(Clone, Copy)]
 pub struct raft_server_info {
     /// Set it to sizeof(raft_server_info) before the call. The library stores how many bytes it has filled in.
@@ -127,7 +126,6 @@ pub const RAFT_PHASE_JOINT: u32 = 2;
 
 /// The status of a group on a server.
 #[repr(C)]
-#[allow(non_camel_case_types)]
 #[derive(Clone, Copy)]
 pub struct raft_group_info {
     /// Set it to sizeof(raft_group_info) before the call. The library stores how many bytes it has filled in.

@@ -112,7 +112,6 @@ pub unsafe extern "C" fn raft_group_events(
 
 /// Numbers of a group on this server. Counters begin with 0 when the server is opened.
 #[repr(C)]
-#[allow(non_camel_case_types)]
 #[derive(Clone, Copy)]
 pub struct raft_metrics {
     /// Set it to sizeof(raft_metrics) before the call. The library stores how many bytes it has filled in.

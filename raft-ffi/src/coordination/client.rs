@@ -20,7 +20,6 @@ use crate::start::{self, raft_group_options};
 
 /// A key with its value, or a change of it.
 #[repr(C)]
-#[allow(non_camel_case_types)]
 pub struct raft_item {
     /// The key.
     pub key: *const c_char,
@@ -41,7 +40,6 @@ pub struct raft_item {
 }
 
 /// What a call of a client returns: a revision, and items. Release it with raft_answer_free.
-#[allow(non_camel_case_types)]
 #[derive(Default)]
 pub struct raft_answer {
     revision: u64,

@@ -32,7 +32,6 @@ pub const RAFT_OP_IF_LEASE: u32 = 9;
 
 /// One op of a transaction: a read, a write or a condition. Fields that its kind does not name must be 0.
 #[repr(C)]
-#[allow(non_camel_case_types)]
 #[derive(Clone, Copy)]
 pub struct raft_op {
     /// RAFT_OP_...

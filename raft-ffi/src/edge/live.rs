@@ -18,13 +18,11 @@ const _: () = assert!(usize::BITS >= 64, "handles are 64-bit numbers");
 /// An open server: a data directory, a listen address, and the groups on it.
 ///
 /// The handle is a number, not an address. So the library recognises every invalid handle, also one that was released.
-#[allow(non_camel_case_types)]
 pub struct raft_server {}
 
 /// A group on one server: one Raft log and the state machine that it drives.
 ///
 /// The handle belongs to the server and ends with raft_server_free. Like a server's, it is a number, not an address.
-#[allow(non_camel_case_types)]
 pub struct raft_group {}
 
 /// A session that applies each command exactly once, also if servers fail meanwhile.
@@ -37,7 +35,6 @@ pub struct raft_group {}
 /// New commands then use the next session.
 ///
 /// The handle ends with raft_session_free or raft_server_free. Like a server's, it is a number, not an address.
-#[allow(non_camel_case_types)]
 pub struct raft_session {}
 
 /// Keys, watches, leases, elections and locks of one group. Members and other programs use the same calls.
@@ -48,7 +45,6 @@ pub struct raft_session {}
 /// RAFT_ERR_OUTCOME_UNKNOWN, also if their time is over. None of them has a submitting form.
 ///
 /// The handle ends with raft_kv_free. Like a server's, it is a number, not an address.
-#[allow(non_camel_case_types)]
 pub struct raft_kv {}
 
 /// A server that was not released yet; it may be closed.

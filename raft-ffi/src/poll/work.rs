@@ -25,7 +25,6 @@ use crate::state_machine::MOST_READ_BYTES;
 
 /// The answer to a piece of work. Zero it, then set `size`.
 #[repr(C)]
-#[allow(non_camel_case_types)]
 #[derive(Clone, Copy)]
 pub struct raft_work_answer {
     /// sizeof(raft_work_answer).

@@ -30,7 +30,6 @@ pub const RAFT_WORK_END: u32 = 8;
 /// A command or a completion in a piece of work: numbers only, so that other languages can read many of them at
 /// once.
 #[repr(C)]
-#[allow(non_camel_case_types)]
 #[derive(Clone, Copy, Default)]
 pub struct raft_work_item {
     /// As raft_command.revision or raft_completion.revision.
@@ -71,7 +70,6 @@ unsafe impl Growing for raft_work_item {
 
 /// A piece of work. Everything that it points to lives until raft_work_done.
 #[repr(C)]
-#[allow(non_camel_case_types)]
 #[derive(Clone, Copy)]
 pub struct raft_work {
     /// The size of the struct that the library passes.
@@ -104,7 +102,6 @@ pub struct raft_work {
 
 /// What became of one command.
 #[repr(C)]
-#[allow(non_camel_case_types)]
 #[derive(Clone, Copy)]
 pub struct raft_work_result {
     /// Where the result begins in the `data` of the answer.
@@ -125,7 +122,6 @@ unsafe impl Growing for raft_work_result {
 }
 
 /// Where a snapshot goes. Release it with raft_snapshot_writer_end.
-#[allow(non_camel_case_types)]
 pub struct raft_snapshot_writer {
     pub(crate) pipe: Arc<Pipe>,
 }
