@@ -5,7 +5,7 @@ use std::ffi::c_char;
 use raft_engine::{Group, GroupSettings, MemberChange, MemberRole, ServerId};
 
 use crate::config::{raft_setting, read_settings};
-use crate::edge::call::{Growing, argument, clear, entry, text, timeout};
+use crate::edge::call::{Growing, argument, entry, give, text, timeout};
 use crate::edge::live::raft_group;
 use crate::edge::request::{submit, wait, wait_for_number};
 use crate::edge::stride::elements;
@@ -88,15 +88,13 @@ pub unsafe extern "C" fn raft_group_setting(
 ) -> i32 {
     let body = || {
         // SAFETY: the pointers are as the header asks.
-        let key = unsafe { clear(out, "out").and_then(|()| text(key, "key")) }?;
+        let key = unsafe { text(key, "key") }?;
         let value = group::bootstrapped(group)?.1.settings.by_name().into_iter().find(|(name, _)| *name == key);
         let (_, value) = value.ok_or_else(|| Failure::new(RAFT_ERR_SETTING, "a group has no setting of this name"))?;
-        // SAFETY: `clear` found that it may be written.
-        unsafe { out.write(raft_result::hand_over(value.to_string().into(), 0, 0)) };
-        Ok(())
+        Ok(raft_result::give_out(value.to_string().into(), 0))
     };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, body) }
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { entry(error, || give(out, body)) }
 }
 
 /// Waiting; at the leader. Changes the members of the group. All parts of `changes` are one change: the voters change
@@ -169,12 +167,9 @@ pub unsafe extern "C" fn raft_group_cancel_change(
     out: *mut u64,
     error: *mut *mut raft_error,
 ) -> i32 {
+    let ask = |group: &Group| Ok(group.cancel_change(timeout(timeout_ms)?)?);
     // SAFETY: `out` and `error` are as the header asks.
-    unsafe {
-        wait_for_number("raft_group_cancel_change", group, out, error, |group| {
-            Ok(group.cancel_change(timeout(timeout_ms)?)?)
-        })
-    }
+    unsafe { wait_for_number("raft_group_cancel_change", group, out, error, ask) }
 }
 
 /// Submitting. As raft_group_cancel_change. The completion's `index` is that of the entry that cancelled the change.
@@ -207,12 +202,9 @@ pub unsafe extern "C" fn raft_group_transfer_leadership(
     timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
+    let ask = |group: &Group| Ok(group.transfer_leadership(target(to), timeout(timeout_ms)?)?);
     // SAFETY: `error` is as the header asks.
-    unsafe {
-        wait("raft_group_transfer_leadership", group, error, |group| {
-            Ok(group.transfer_leadership(target(to), timeout(timeout_ms)?)?)
-        })
-    }
+    unsafe { wait("raft_group_transfer_leadership", group, error, ask) }
 }
 
 /// Submitting. As raft_group_transfer_leadership.
@@ -224,10 +216,9 @@ pub unsafe extern "C" fn raft_group_transfer_leadership_submit(
     timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
+    let ask = |group: &Group| Ok(group.transfer_leadership_submit(tag, target(to), timeout(timeout_ms)?)?);
     // SAFETY: `error` is as the header asks.
-    unsafe {
-        submit(group, error, |group| Ok(group.transfer_leadership_submit(tag, target(to), timeout(timeout_ms)?)?))
-    }
+    unsafe { submit(group, error, ask) }
 }
 
 /// Waiting; at the leader. Cancels the leadership transfer in progress, and accepts proposals again. If the other
@@ -240,10 +231,9 @@ pub unsafe extern "C" fn raft_group_cancel_transfer(
     timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
+    let ask = |group: &Group| Ok(group.cancel_transfer(timeout(timeout_ms)?)?);
     // SAFETY: `error` is as the header asks.
-    unsafe {
-        wait("raft_group_cancel_transfer", group, error, |group| Ok(group.cancel_transfer(timeout(timeout_ms)?)?))
-    }
+    unsafe { wait("raft_group_cancel_transfer", group, error, ask) }
 }
 
 /// Submitting. As raft_group_cancel_transfer.
@@ -274,17 +264,6 @@ unsafe fn parts(changes: *const raft_member_change, count: usize, stride: usize)
     let changes = unsafe { elements(changes, count, stride, "changes") }?;
     // SAFETY: as above.
     changes.iter().enumerate().map(|(position, given)| unsafe { part(position, given) }).collect()
-}
-
-/// The fields of a change: which of them are set, or may be.
-#[derive(Clone, Copy, PartialEq, Eq, Default)]
-struct Fields {
-    id: bool,
-    role: bool,
-    priority: bool,
-    address: bool,
-    metadata: bool,
-    settings: bool,
 }
 
 /// One part of a change.
@@ -324,37 +303,31 @@ unsafe fn part(position: usize, given: &raft_member_change) -> Result<MemberChan
 
 /// Refuses an unknown kind, a missing id, and fields that would be ignored.
 fn refuse_unused(position: usize, given: &raft_member_change) -> Result<(), Failure> {
-    let member = Fields { id: true, ..Fields::default() };
-    let may = match given.kind {
-        RAFT_CHANGE_ADD => Fields { role: true, priority: true, address: true, metadata: true, ..member },
-        RAFT_CHANGE_REMOVE => member,
-        RAFT_CHANGE_SET_ROLE => Fields { role: true, ..member },
-        RAFT_CHANGE_SET_PRIORITY => Fields { priority: true, ..member },
-        RAFT_CHANGE_SET_ADDRESS => Fields { address: true, ..member },
-        RAFT_CHANGE_SET_METADATA => Fields { metadata: true, ..member },
-        RAFT_CHANGE_SET_SETTINGS => Fields { settings: true, ..Fields::default() },
-        RAFT_CHANGE_RESET_WALL_TIME => Fields::default(),
-        other => return Err(argument(format!("change {position}: the kind is {other}; expected RAFT_CHANGE_..."))),
+    let refuse = |why: &str| Err(argument(format!("change {position}: {why}")));
+    let used: &[&str] = match given.kind {
+        RAFT_CHANGE_ADD => &["id", "role", "priority", "address", "metadata"],
+        RAFT_CHANGE_REMOVE => &["id"],
+        RAFT_CHANGE_SET_ROLE => &["id", "role"],
+        RAFT_CHANGE_SET_PRIORITY => &["id", "priority"],
+        RAFT_CHANGE_SET_ADDRESS => &["id", "address"],
+        RAFT_CHANGE_SET_METADATA => &["id", "metadata"],
+        RAFT_CHANGE_SET_SETTINGS => &["settings"],
+        RAFT_CHANGE_RESET_WALL_TIME => &[],
+        other => return refuse(&format!("the kind is {other}; expected RAFT_CHANGE_...")),
     };
-    let is = Fields {
-        id: given.id != 0,
-        role: given.role != 0,
-        priority: given.priority != 0,
-        address: !given.address.is_null(),
-        metadata: given.metadata_length != 0,
-        settings: given.setting_count != 0,
-    };
-    let is_unused = |is: bool, may: bool| is && !may;
-    let unused = is_unused(is.id, may.id)
-        || is_unused(is.role, may.role)
-        || is_unused(is.priority, may.priority)
-        || is_unused(is.address, may.address)
-        || is_unused(is.metadata, may.metadata)
-        || is_unused(is.settings, may.settings);
+    let fields = [
+        ("id", given.id != 0),
+        ("role", given.role != 0),
+        ("priority", given.priority != 0),
+        ("address", !given.address.is_null()),
+        ("metadata", given.metadata_length != 0),
+        ("settings", given.setting_count != 0),
+    ];
+    let has_unused = fields.iter().any(|(name, is_set)| *is_set && !used.contains(name));
     match () {
-        () if given.reserved0 != 0 => Err(argument(format!("change {position}: reserved fields must be 0"))),
-        () if unused => Err(argument(format!("change {position}: a field is set that does not belong to its kind"))),
-        () if may.id && !is.id => Err(argument(format!("change {position}: a server's id must not be 0"))),
+        () if given.reserved0 != 0 => refuse("reserved fields must be 0"),
+        () if has_unused => refuse("a field is set that does not belong to its kind"),
+        () if used.contains(&"id") && given.id == 0 => refuse("a server's id must not be 0"),
         () => Ok(()),
     }
 }

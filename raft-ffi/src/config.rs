@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use raft_engine::{ClusterId, Config, ConfigError, Dispatch, generate_secret};
 
-use crate::edge::call::{accessor, argument, array, clear, entry, raw_text, silence_panics, text};
+use crate::edge::call::{accessor, argument, array, entry, give, raw_text, silence_panics, text};
 use crate::edge::handle::{self, Boxed, Kind};
 use crate::error::{Failure, RAFT_ERR_HANDLE, RAFT_ERR_IO, RAFT_ERR_SETTING, raft_error};
 
@@ -47,15 +47,6 @@ pub(crate) unsafe fn read_settings<T: Default, E: ToString>(
     Ok(settings)
 }
 
-/// The configuration behind a pointer of the host.
-///
-/// # Safety
-/// `config` is NULL or may be read, and does not change meanwhile.
-pub(crate) unsafe fn look<'a>(config: *const raft_config) -> Result<&'a Config, Failure> {
-    // SAFETY: the caller vouches for it.
-    unsafe { handle::peek(config) }.map(|config| &config.config).ok_or_else(not_a_configuration)
-}
-
 pub(crate) fn not_a_configuration() -> Failure {
     Failure::new(RAFT_ERR_HANDLE, "this is not a configuration, or it was released")
 }
@@ -83,20 +74,16 @@ pub unsafe extern "C" fn raft_config_new(
     silence_panics();
     let body = || {
         // SAFETY: the pointers are as the header asks.
-        let (cluster, data_dir, listen) = unsafe {
-            clear(out, "out")?;
-            (text(cluster, "cluster")?, raw_text(data_dir, "data_dir")?, text(listen, "listen")?)
-        };
+        let (cluster, data_dir, listen) =
+            unsafe { (text(cluster, "cluster")?, raw_text(data_dir, "data_dir")?, text(listen, "listen")?) };
         if ClusterId::new(cluster).is_none() {
             return Err(argument(format!("a cluster's name has {}", ClusterId::FORM)));
         }
         let config = Config::new(cluster, id, OsStr::from_bytes(data_dir), listen);
-        // SAFETY: `clear` found that it may be written.
-        unsafe { out.write(handle::own(raft_config { config })) };
-        Ok(())
+        Ok(handle::own(raft_config { config }))
     };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, body) }
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { entry(error, || give(out, body)) }
 }
 
 /// Changes one setting. Sizes are in bytes and times in milliseconds, as whole decimal numbers. Only

@@ -4,12 +4,11 @@ use std::ptr;
 
 use raft_engine::{CheckResult, ConsistencyCheck, DigestAnswer, Group};
 
-use crate::edge::call::{accessor, clear, entry, refuse_in_callback, timeout};
+use crate::edge::call::{accessor, entry, give, timeout};
 use crate::edge::handle::{self, Boxed, Kind};
 use crate::edge::live::{self, raft_group};
-use crate::edge::request::submit;
-use crate::error::{Failure, RAFT_ERR_BUSY, RAFT_ERR_CLOSED, raft_error};
-use crate::propose::not_applied;
+use crate::edge::request::{for_waiting, request_entry, submit};
+use crate::error::{Failure, RAFT_ERR_BUSY, raft_error};
 
 /// The length of a state's digest in bytes.
 pub const RAFT_DIGEST_BYTES: usize = 32;
@@ -74,7 +73,7 @@ pub(crate) fn check_result_number(result: CheckResult) -> u32 {
 
 impl raft_consistency_check {
     #[deny(clippy::wildcard_enum_match_arm)]
-    fn hand_over(check: &ConsistencyCheck) -> *mut Self {
+    fn give_out(check: &ConsistencyCheck) -> *mut Self {
         let replicas = check.replicas.iter().map(|(server, answer)| {
             let given = answer.given();
             raft_replica_digest {
@@ -119,17 +118,12 @@ pub unsafe extern "C" fn raft_group_check_consistency(
     error: *mut *mut raft_error,
 ) -> i32 {
     let body = || {
-        // SAFETY: `out` is as the header asks.
-        unsafe { clear(out, "out") }?;
-        let group = live::group(group)?;
-        refuse_in_callback("raft_group_check_consistency")?;
+        let group = for_waiting("raft_group_check_consistency", group)?;
         let check = group.group.check_consistency(timeout(timeout_ms)?)?;
-        // SAFETY: `clear` found that it may be written.
-        unsafe { out.write(raft_consistency_check::hand_over(&check)) };
-        Ok(())
+        Ok(raft_consistency_check::give_out(&check))
     };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, || body().map_err(not_applied)) }
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { request_entry(error, || give(out, body)) }
 }
 
 /// Submitting. As raft_group_check_consistency. The completion's `index` is the entry;
@@ -159,52 +153,33 @@ pub unsafe extern "C" fn raft_group_last_consistency_check(
     error: *mut *mut raft_error,
 ) -> i32 {
     let body = || {
-        // SAFETY: `out` is as the header asks.
-        unsafe { clear(out, "out") }?;
-        let status = live::group(group)?.group.status();
-        let status = status.ok_or_else(|| Failure::new(RAFT_ERR_CLOSED, "the server is closed"))?;
         let none = || Failure::new(RAFT_ERR_BUSY, "no replicas were compared since this server was opened");
-        let check = status.consistency_check.ok_or_else(none)?;
-        // SAFETY: `clear` found that it may be written.
-        unsafe { out.write(raft_consistency_check::hand_over(&check)) };
-        Ok(())
+        let check = live::group(group)?.status()?.consistency_check.ok_or_else(none)?;
+        Ok(raft_consistency_check::give_out(&check))
     };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, body) }
-}
-
-/// One field of a consistency check; `neutral` if there is no consistency check.
-///
-/// # Safety
-/// `check` is as the header asks.
-unsafe fn of_check<T: Copy>(
-    check: *const raft_consistency_check,
-    neutral: T,
-    field: impl FnOnce(&raft_consistency_check) -> T,
-) -> T {
-    // SAFETY: the caller vouches for it.
-    accessor(neutral, || unsafe { handle::peek(check) }.map_or(neutral, field))
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { entry(error, || give(out, body)) }
 }
 
 /// The entry at which the replicas were compared; 0 for NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_consistency_check_index(check: *const raft_consistency_check) -> u64 {
     // SAFETY: as the header asks.
-    unsafe { of_check(check, 0, |check| check.index) }
+    unsafe { handle::peek(check) }.map_or(0, |check| check.index)
 }
 
 /// RAFT_CHECK_...; 0 for NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_consistency_check_result(check: *const raft_consistency_check) -> u32 {
     // SAFETY: as the header asks.
-    unsafe { of_check(check, 0, |check| check.result) }
+    unsafe { handle::peek(check) }.map_or(0, |check| check.result)
 }
 
 /// How many replicas there are; 0 for NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_consistency_check_count(check: *const raft_consistency_check) -> usize {
     // SAFETY: as the header asks.
-    unsafe { of_check(check, 0, |check| check.replicas.len()) }
+    unsafe { handle::peek(check) }.map_or(0, |check| check.replicas.len())
 }
 
 /// The answer at a position, which counts from 0, in order of the servers' ids; NULL behind the last. It lives as
@@ -215,7 +190,7 @@ pub unsafe extern "C" fn raft_consistency_check_at(
     position: usize,
 ) -> *const raft_replica_digest {
     // SAFETY: as the header asks.
-    unsafe { of_check(check, ptr::null(), |check| check.replicas.get(position).map_or(ptr::null(), ptr::from_ref)) }
+    unsafe { handle::peek(check) }.and_then(|check| check.replicas.get(position)).map_or(ptr::null(), ptr::from_ref)
 }
 
 /// Releases a consistency check. NULL is allowed.

@@ -10,6 +10,7 @@ use raft_engine::offline::{
 use raft_engine::{GroupId, Position};
 
 use crate::edge::call::{InCallback, argument, entry, raw_text, refuse_in_callback, silence_panics, text};
+use crate::edge::host::c_text;
 use crate::edge::live;
 use crate::error::{Failure, RAFT_ERR_DISK_FULL, RAFT_ERR_INVALID, RAFT_ERR_IO, RAFT_ERR_STORAGE, raft_error};
 
@@ -73,9 +74,7 @@ pub unsafe extern "C" fn raft_directory_inspect(
         refuse_in_callback("raft_directory_inspect")?;
         live::refuse_forked()?;
         let report = inspect(Path::new(OsStr::from_bytes(directory)))?;
-        // C cannot represent a name with a NUL in it: it ends there.
-        let cluster: Vec<u8> = report.cluster.as_str().bytes().take_while(|byte| *byte != 0).collect();
-        let cluster = CString::new(cluster).unwrap_or_default();
+        let cluster = c_text(report.cluster.as_str());
         for found in &report.groups {
             let joint = found.configuration.outgoing_voters.iter().copied();
             let mut voters: Vec<u64> = found.configuration.voters().chain(joint).map(|id| id.0).collect();

@@ -1,7 +1,6 @@
 //! Section "Errors" of the header: statuses, outcomes, and the error object.
 
 use std::ffi::{CString, c_char};
-use std::ptr;
 
 use crate::edge::handle::{self, Boxed, Kind};
 
@@ -133,6 +132,7 @@ pub const RAFT_OUTCOME_UNKNOWN: u32 = 3;
 /// Every call that can fail takes a `raft_error **error` as its last argument, which may be NULL; only the functions
 /// for use in callbacks have none. A call that fails stores a new error there; release it with raft_error_free. A call
 /// that succeeds stores NULL. The returned status alone is enough to decide what to do.
+#[derive(Debug)]
 pub struct raft_error {
     pub(crate) code: i32,
     pub(crate) outcome: u32,
@@ -212,22 +212,13 @@ pub unsafe extern "C" fn raft_error_free(error: *mut raft_error) {
 /// A failure on its way out. It becomes a status and, if the caller wants it, a `raft_error`. It is a single pointer,
 /// because hosts make some calls for each command, and nearly all of them succeed.
 #[derive(Debug)]
-pub(crate) struct Failure(Box<Details>);
-
-#[derive(Debug)]
-struct Details {
-    code: i32,
-    outcome: u32,
-    leader: u64,
-    rejection: i32,
-    message: String,
-}
+pub(crate) struct Failure(Box<raft_error>);
 
 impl Failure {
     /// A failure of the call itself.
     pub(crate) fn new(code: i32, message: impl Into<String>) -> Self {
-        let message = message.into();
-        Self(Box::new(Details { code, outcome: RAFT_OUTCOME_NONE, leader: 0, rejection: 0, message }))
+        let message = CString::new(message.into().replace('\0', "")).unwrap_or_default();
+        Self(Box::new(raft_error { code, outcome: RAFT_OUTCOME_NONE, leader: 0, rejection: 0, message }))
     }
 
     pub(crate) fn outcome(&self) -> u32 {
@@ -235,7 +226,11 @@ impl Failure {
     }
 
     pub(crate) fn into_message(self) -> String {
-        self.0.message
+        self.0.message.to_string_lossy().into_owned()
+    }
+
+    pub(crate) fn into_error(self) -> raft_error {
+        *self.0
     }
 
     /// The same failure, of a request with this outcome.
@@ -254,21 +249,5 @@ impl Failure {
     pub(crate) fn with_rejection(mut self, code: i32) -> Self {
         self.0.rejection = code;
         self
-    }
-
-    /// Stores the failure in `error`, if the caller wants it, and returns its status.
-    ///
-    /// # Safety
-    /// `error` is NULL or may be written.
-    pub(crate) unsafe fn hand_over(self, error: *mut *mut raft_error) -> i32 {
-        let Details { code, outcome, leader, rejection, message } = *self.0;
-        if !error.is_null() {
-            let text: Vec<u8> = message.into_bytes().into_iter().filter(|byte| *byte != 0).collect();
-            let message = CString::new(text).unwrap_or_default();
-            let object = raft_error { code, outcome, leader, rejection, message };
-            // SAFETY: the caller vouches for `error`.
-            unsafe { ptr::write(error, handle::own(object)) };
-        }
-        code
     }
 }

@@ -8,10 +8,10 @@ use std::time::Duration;
 use raft_coordination::MemberState;
 use raft_engine::{Configuration, GroupStatus, Index, Lag, Member, MemberRole};
 
-use crate::edge::call::{Growing, accessor, argument, clear, entry};
+use crate::edge::call::{Growing, accessor, argument, entry, give};
 use crate::edge::handle::{self, Boxed, Kind};
 use crate::edge::live::{self, raft_group};
-use crate::error::{Failure, RAFT_ERR_BOOTSTRAPPING, RAFT_ERR_CLOSED, raft_error};
+use crate::error::{Failure, RAFT_ERR_BOOTSTRAPPING, raft_error};
 
 /// The member votes, and counts for the majority that commits an entry.
 pub const RAFT_MEMBER_VOTER: u32 = 1;
@@ -26,7 +26,7 @@ pub const RAFT_PRIORITY_DEFAULT: i32 = 1;
 
 /// One member of a group. Zero it before you fill it in.
 #[repr(C)]
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub struct raft_member {
     /// The server's id; not 0.
     pub id: u64,
@@ -70,8 +70,8 @@ unsafe impl Growing for raft_member {
 pub struct raft_members {
     members: Vec<raft_member>,
     // The memory that `members` points to.
-    addresses: Vec<CString>,
-    all_metadata: Vec<Vec<u8>>,
+    _addresses: Vec<CString>,
+    _configuration: Option<Arc<Configuration>>,
 }
 
 impl Boxed for raft_members {
@@ -79,54 +79,48 @@ impl Boxed for raft_members {
 }
 
 impl raft_members {
-    fn new(configuration: &Configuration, last: Index, lags: &[Lag]) -> Self {
-        let count = configuration.members.len();
-        let mut all = Self {
-            members: Vec::with_capacity(count),
-            addresses: Vec::with_capacity(count),
-            all_metadata: Vec::with_capacity(count),
-        };
-        for member in &configuration.members {
-            // An address with a NUL in it cannot be used anyway.
-            let address = CString::new(member.address.as_str()).unwrap_or_default();
-            let metadata = member.metadata.clone();
-            let target = configuration.change.as_ref().map_or(&configuration.members, |change| &change.target);
+    fn new(configuration: Arc<Configuration>, last: Index, lags: &[Lag]) -> Self {
+        let addresses: Vec<_> = configuration.members.iter().map(|member| c_address(&member.address)).collect();
+        let target = configuration.change.as_ref().map_or(&configuration.members, |change| &change.target);
+        let member = |(member, address): (&Member, &CString)| {
             let becomes = target.iter().find(|after| after.id == member.id).map(|after| after.role);
             let lag = lags.iter().find(|lag| lag.server == member.id);
-            all.members.push(raft_member {
+            raft_member {
                 id: member.id.0,
                 address: address.as_ptr(),
-                metadata: if metadata.is_empty() { ptr::null() } else { metadata.as_ptr() },
-                metadata_length: metadata.len(),
+                metadata: if member.metadata.is_empty() { ptr::null() } else { member.metadata.as_ptr() },
+                metadata_length: member.metadata.len(),
                 role: role_number(member.role),
                 priority: priority_number(member.priority),
                 becomes: becomes.map_or(0, role_number),
                 votes: configuration.is_voter(member.id).into(),
                 durable_index: lag.map_or(0, |lag| last.saturating_sub(lag.entries)),
                 lag_ms: lag.map_or(0, |lag| milliseconds(lag.time)),
-                is_alive: 0,
-                reserved0: 0,
-            });
-            all.addresses.push(address);
-            all.all_metadata.push(metadata);
-        }
-        assert_eq!(all.addresses.len(), all.all_metadata.len());
-        all
+                ..raft_member::default()
+            }
+        };
+        let members = configuration.members.iter().zip(&addresses).map(member).collect();
+        Self { members, _addresses: addresses, _configuration: Some(configuration) }
     }
 
     /// The members as a client of coordination knows them.
     pub(crate) fn of_client(known: Vec<MemberState>) -> Self {
-        let addresses: Vec<_> = known.iter().map(|it| CString::new(it.address.as_str()).unwrap_or_default()).collect();
+        let addresses: Vec<_> = known.iter().map(|known| c_address(&known.address)).collect();
         let member = |(known, address): (&MemberState, &CString)| raft_member {
             id: known.id,
             address: address.as_ptr(),
             role: if known.is_voter { RAFT_MEMBER_VOTER } else { RAFT_MEMBER_LEARNER },
             is_alive: known.is_alive.into(),
-            // SAFETY: zeros are a value of it.
-            ..unsafe { std::mem::zeroed() }
+            ..raft_member::default()
         };
-        Self { members: known.iter().zip(&addresses).map(member).collect(), addresses, all_metadata: Vec::new() }
+        let members = known.iter().zip(&addresses).map(member).collect();
+        Self { members, _addresses: addresses, _configuration: None }
     }
+}
+
+/// An address with a NUL in it cannot be used anyway, and becomes empty.
+fn c_address(address: &str) -> CString {
+    CString::new(address).unwrap_or_default()
 }
 
 #[deny(clippy::wildcard_enum_match_arm)]
@@ -169,8 +163,7 @@ pub(crate) fn milliseconds(duration: Duration) -> u64 {
 
 /// The status of a group that is bootstrapped, and its configuration.
 pub(crate) fn bootstrapped(group: *mut raft_group) -> Result<(GroupStatus, Arc<Configuration>), Failure> {
-    let group = live::group(group)?;
-    let status = group.group.status().ok_or_else(|| Failure::new(RAFT_ERR_CLOSED, "the server is closed"))?;
+    let status = live::group(group)?.status()?;
     let why = "the group is not bootstrapped yet: its initial members have not all connected to each other, or this server \
                was not added yet";
     let configuration = status.configuration.clone().ok_or_else(|| Failure::new(RAFT_ERR_BOOTSTRAPPING, why))?;
@@ -189,24 +182,19 @@ pub unsafe extern "C" fn raft_group_members(
     error: *mut *mut raft_error,
 ) -> i32 {
     let body = || {
-        // SAFETY: `out` is as the header asks.
-        unsafe { clear(out, "out") }?;
         let (status, configuration) = bootstrapped(group)?;
         let lags = live::group(group)?.group.metrics().map_or_else(Vec::new, |metrics| metrics.followers);
-        let members = raft_members::new(&configuration, status.last, &lags);
-        // SAFETY: `clear` found that it may be written.
-        unsafe { out.write(handle::own(members)) };
-        Ok(())
+        Ok(handle::own(raft_members::new(configuration, status.last, &lags)))
     };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, body) }
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { entry(error, || give(out, body)) }
 }
 
 /// How many members there are; 0 for NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_members_count(members: *const raft_members) -> usize {
     // SAFETY: as the header asks.
-    accessor(0, || unsafe { handle::peek(members) }.map_or(0, |members| members.members.len()))
+    unsafe { handle::peek(members) }.map_or(0, |all| all.members.len())
 }
 
 /// The member at a position, which counts from 0, in order of the ids; NULL behind the last. It lives as long as
@@ -220,12 +208,9 @@ pub unsafe extern "C" fn raft_members_at(members: *const raft_members, position:
 /// The member with this id, or NULL. It lives as long as `members`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_members_find(members: *const raft_members, id: u64) -> *const raft_member {
-    let find = || {
-        // SAFETY: as the header asks.
-        let found = unsafe { handle::peek(members) }?.members.iter().find(|member| member.id == id);
-        found.map(ptr::from_ref)
-    };
-    accessor(None, find).unwrap_or(ptr::null())
+    // SAFETY: as the header asks.
+    let found = unsafe { handle::peek(members) }.and_then(|all| all.members.iter().find(|member| member.id == id));
+    found.map_or(ptr::null(), ptr::from_ref)
 }
 
 /// Releases the members. NULL is allowed.

@@ -1,13 +1,14 @@
 //! Section "Reading" of the header.
 
 use bytes::Bytes;
-use raft_engine::{Consistency, QueryRequest, ReadRequest};
+use raft_engine::{Consistency, Group, QueryRequest, ReadRequest};
 
-use crate::edge::call::{Growing, argument, array, clear, entry, refuse_in_callback, store, timeout};
-use crate::edge::live::{self, LiveGroup, raft_group};
+use crate::edge::call::{Growing, argument, array, give, timeout};
+use crate::edge::live::{LiveGroup, raft_group};
+use crate::edge::request::{for_submitting, for_waiting, request_entry, submit, wait_for_number};
 use crate::edge::stride::elements;
 use crate::error::{Failure, RAFT_ERR_MEMORY, raft_error};
-use crate::propose::{not_applied, raft_result};
+use crate::propose::raft_result;
 
 /// The state covers every write that completed before the read began, at any server. It costs the leader one round trip
 /// to a majority, which all waiting reads share, and another server one more to the leader.
@@ -44,20 +45,15 @@ pub unsafe extern "C" fn raft_group_query(
     error: *mut *mut raft_error,
 ) -> i32 {
     let body = || {
-        // SAFETY: `out` is as the header asks.
-        unsafe { clear(out, "out") }?;
-        let group = live::group(group)?;
-        refuse_in_callback("raft_group_query")?;
+        let group = for_waiting("raft_group_query", group)?;
         let (consistency, timeout) = (how_fresh(consistency, revision)?, timeout(timeout_ms)?);
         // SAFETY: the request is as the header asks.
         let request = unsafe { question(&group, request, length) }?;
         let answer = group.group.query(request, consistency, timeout)?;
-        // SAFETY: `clear` found that it may be written.
-        unsafe { out.write(raft_result::hand_over(answer.result, answer.revision, 0)) };
-        Ok(())
+        Ok(raft_result::give_out(answer.result, answer.revision))
     };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, || body().map_err(not_applied)) }
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { request_entry(error, || give(out, body)) }
 }
 
 /// A read to submit. Zero it before you fill it in.
@@ -98,8 +94,7 @@ pub unsafe extern "C" fn raft_group_query_submit(
     error: *mut *mut raft_error,
 ) -> i32 {
     let body = || {
-        let group = live::group(group)?;
-        group.refuse_without_completions()?;
+        let group = for_submitting(group)?;
         let timeout = timeout(timeout_ms)?;
         // SAFETY: the reads are as the header asks.
         let reads = unsafe { elements(reads, count, stride, "reads") }?;
@@ -112,7 +107,7 @@ pub unsafe extern "C" fn raft_group_query_submit(
         Ok(group.group.query_submit(queries.collect::<Result<Vec<_>, Failure>>()?, timeout)?)
     };
     // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, || body().map_err(not_applied)) }
+    unsafe { request_entry(error, body) }
 }
 
 /// Waiting. Returns when this server's state is as fresh as `consistency` demands. For programs that read their state
@@ -129,18 +124,9 @@ pub unsafe extern "C" fn raft_group_read_barrier(
     out: *mut u64,
     error: *mut *mut raft_error,
 ) -> i32 {
-    let body = || {
-        // SAFETY: `out` is as the header asks.
-        unsafe { store(out, 0) };
-        let group = live::group(group)?;
-        refuse_in_callback("raft_group_read_barrier")?;
-        let read = group.group.read_barrier(how_fresh(consistency, revision)?, timeout(timeout_ms)?)?;
-        // SAFETY: as above.
-        unsafe { store(out, read) };
-        Ok(())
-    };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, || body().map_err(not_applied)) }
+    let ask = |group: &Group| Ok(group.read_barrier(how_fresh(consistency, revision)?, timeout(timeout_ms)?)?);
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { wait_for_number("raft_group_read_barrier", group, out, error, ask) }
 }
 
 /// Submitting. As raft_group_read_barrier, for many reads. Their `data` is NULL. The `revision` of each completion is
@@ -156,9 +142,7 @@ pub unsafe extern "C" fn raft_group_read_barrier_submit(
     timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
-    let body = || {
-        let group = live::group(group)?;
-        group.refuse_without_completions()?;
+    let ask = |group: &Group| {
         let timeout = timeout(timeout_ms)?;
         // SAFETY: the reads are as the header asks.
         let reads = unsafe { elements(reads, count, stride, "reads") }?;
@@ -166,10 +150,10 @@ pub unsafe extern "C" fn raft_group_read_barrier_submit(
             0 => Ok(ReadRequest::new(read.tag, how_fresh_in(read)?)),
             _ => Err(argument("a read has no `data`: use raft_group_query_submit to ask the state machine")),
         });
-        Ok(group.group.read_barrier_submit(requests.collect::<Result<Vec<_>, Failure>>()?, timeout)?)
+        Ok(group.read_barrier_submit(requests.collect::<Result<Vec<_>, Failure>>()?, timeout)?)
     };
     // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, || body().map_err(not_applied)) }
+    unsafe { submit(group, error, ask) }
 }
 
 fn how_fresh_in(read: &raft_read) -> Result<Consistency, Failure> {

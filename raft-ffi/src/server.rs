@@ -4,8 +4,9 @@ use std::os::fd::AsRawFd;
 
 use raft_engine::{ApplyBudget, CloseError, Dispatch, DispatchError, OpenError, ReloadError, Server};
 
-use crate::config::{self, raft_config};
-use crate::edge::call::{argument, clear, duration, entry, refuse_in_callback, silence_panics, store, timeout};
+use crate::config::{not_a_configuration, raft_config};
+use crate::edge::call::{argument, duration, entry, give, refuse_in_callback, silence_panics, store_result, timeout};
+use crate::edge::handle;
 use crate::edge::live::{self, LiveServer, Opening, raft_server};
 use crate::error::{
     Failure, RAFT_ERR_ADDRESS, RAFT_ERR_CLOSED, RAFT_ERR_FORKED, RAFT_ERR_IN_CALLBACK, RAFT_ERR_IO, RAFT_ERR_LOCKED,
@@ -29,23 +30,17 @@ pub unsafe extern "C" fn raft_server_open(
 ) -> i32 {
     silence_panics();
     let body = || {
-        // SAFETY: the pointers are as the header asks.
-        let config = unsafe {
-            clear(out, "out")?;
-            config::look(config)?.clone()
-        };
+        // SAFETY: the configuration is as the header asks.
+        let config = unsafe { handle::peek(config) }.ok_or_else(not_a_configuration)?.config.clone();
         refuse_in_callback("raft_server_open")?;
         live::refuse_forked()?;
         let opening = Opening::begin();
         let is_threaded = config.dispatch == Dispatch::Threaded;
         let server = Server::open(config)?;
-        let handle = live::add_server(LiveServer::new(server, is_threaded), opening);
-        // SAFETY: `clear` found that it may be written.
-        unsafe { out.write(handle) };
-        Ok(())
+        Ok(live::add_server(LiveServer::new(server, is_threaded), opening))
     };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, body) }
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { entry(error, || give(out, body)) }
 }
 
 /// With the setting `dispatch` = host, runs the callbacks that are due, on the calling thread.
@@ -68,20 +63,15 @@ pub unsafe extern "C" fn raft_server_dispatch(
     error: *mut *mut raft_error,
 ) -> i32 {
     let body = || {
-        // SAFETY: `count` is as the header asks.
-        unsafe { store(count, 0) };
         let server = live::server(server)?;
         let timeout = timeout(timeout_ms)?;
         refuse_in_callback("raft_server_dispatch")?;
         let commands = if max_commands == 0 { usize::MAX } else { max_commands };
         let time = duration("max_ms", max_ms)?;
-        let dispatched = server.server.dispatch(ApplyBudget::new(commands, time), timeout)?;
-        // SAFETY: as above.
-        unsafe { store(count, dispatched) };
-        Ok(())
+        Ok(server.server.dispatch(ApplyBudget::new(commands, time), timeout)?)
     };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, body) }
+    // SAFETY: `count` and `error` are as the header asks.
+    unsafe { entry(error, || store_result(count, 0, body)) }
 }
 
 /// A file descriptor for your event loop: poll(2), select(2) or epoll(7). It is readable (POLLIN) while there is work
@@ -99,15 +89,10 @@ pub unsafe extern "C" fn raft_server_descriptor(
         if out.is_null() {
             return Err(argument("`out` is NULL: there is no place for the descriptor"));
         }
-        // SAFETY: `out` is as the header asks.
-        unsafe { store(out, -1) };
-        let server = live::server(server)?;
-        // SAFETY: as above.
-        unsafe { store(out, server.server.descriptor().as_raw_fd()) };
-        Ok(())
+        Ok(live::server(server)?.server.descriptor().as_raw_fd())
     };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, body) }
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { entry(error, || store_result(out, -1, body)) }
 }
 
 /// Reads the files of `secret_file` and `tls_...` again, and uses them for new connections. Connections to servers that

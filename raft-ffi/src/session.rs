@@ -1,15 +1,13 @@
 //! Section "Sessions" of the header.
 
-use std::ptr;
+use raft_engine::{Group, SessionId};
 
-use raft_engine::SessionId;
-
-use crate::edge::call::{accessor, argument, array, clear, entry, refuse_in_callback, store, timeout};
+use crate::edge::call::{accessor, argument, array, entry, give, offer, refuse_in_callback, store_result, timeout};
 use crate::edge::live::{self, raft_group, raft_session};
-use crate::edge::request::{submit, wait};
+use crate::edge::request::{for_waiting, request_entry, submit, wait};
 use crate::edge::stride::elements;
-use crate::error::{Failure, raft_error};
-use crate::propose::{self, not_applied, raft_proposal, raft_result};
+use crate::error::raft_error;
+use crate::propose::{self, raft_proposal, raft_result};
 
 /// Makes a session.
 ///
@@ -20,16 +18,8 @@ pub unsafe extern "C" fn raft_session_new(
     out: *mut *mut raft_session,
     error: *mut *mut raft_error,
 ) -> i32 {
-    let body = || {
-        // SAFETY: `out` is as the header asks.
-        unsafe { clear(out, "out") }?;
-        let session = live::add_session(group)?;
-        // SAFETY: `clear` found that it may be written.
-        unsafe { out.write(session) };
-        Ok(())
-    };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, body) }
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { entry(error, || give(out, || live::add_session(group))) }
 }
 
 /// Waiting. Proposes a command until it is applied. The group applies it once.
@@ -47,23 +37,16 @@ pub unsafe extern "C" fn raft_session_propose(
     out: *mut *mut raft_result,
     error: *mut *mut raft_error,
 ) -> i32 {
-    let body = || -> Result<(), Failure> {
-        // SAFETY: `out` is as the header asks.
-        unsafe { store(out, ptr::null_mut()) };
+    let body = || {
         let live = live::session(session)?;
         refuse_in_callback("raft_session_propose")?;
         let timeout = timeout(timeout_ms)?;
         // SAFETY: the data is as the header asks.
         let data = unsafe { array(data, length, "data") }?;
-        let applied = live.session.propose(data, timeout)?;
-        if !out.is_null() {
-            // SAFETY: not NULL, and as the header asks.
-            unsafe { out.write(raft_result::hand_over(applied.result, applied.revision, applied.term)) };
-        }
-        Ok(())
+        Ok(live.session.propose(data, timeout)?.into())
     };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, || body().map_err(not_applied)) }
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { request_entry(error, || offer(out, body)) }
 }
 
 /// Submitting. Proposes many commands, in this order: see ORDER at the top of this file. The library accepts all of
@@ -95,7 +78,7 @@ pub unsafe extern "C" fn raft_session_propose_submit(
         Ok(live.session.propose_submit(proposals, timeout)?)
     };
     // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, || body().map_err(not_applied)) }
+    unsafe { request_entry(error, body) }
 }
 
 /// Releases a session. Its commands in progress continue and complete; then the group closes the session. NULL is
@@ -138,17 +121,10 @@ pub unsafe extern "C" fn raft_group_open_session(
         if session.is_null() {
             return Err(argument("`session` is NULL"));
         }
-        // SAFETY: `session` is as the header asks.
-        unsafe { store(session, 0) };
-        let group = live::group(group)?;
-        refuse_in_callback("raft_group_open_session")?;
-        let opened = group.group.open_session(timeout(timeout_ms)?)?;
-        // SAFETY: as above.
-        unsafe { store(session, opened.id.0) };
-        Ok(())
+        Ok(for_waiting("raft_group_open_session", group)?.group.open_session(timeout(timeout_ms)?)?.id.0)
     };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, || body().map_err(not_applied)) }
+    // SAFETY: `session` and `error` are as the header asks.
+    unsafe { request_entry(error, || store_result(session, 0, body)) }
 }
 
 /// Submitting. As raft_group_open_session. The completion's result is the session's id: 8 bytes, the lowest first.
@@ -185,11 +161,8 @@ pub unsafe extern "C" fn raft_group_propose_in_session(
     out: *mut *mut raft_result,
     error: *mut *mut raft_error,
 ) -> i32 {
-    let body = || -> Result<(), Failure> {
-        // SAFETY: `out` is as the header asks.
-        unsafe { store(out, ptr::null_mut()) };
-        let group = live::group(group)?;
-        refuse_in_callback("raft_group_propose_in_session")?;
+    let body = || {
+        let group = for_waiting("raft_group_propose_in_session", group)?;
         let timeout = timeout(timeout_ms)?;
         // SAFETY: the proposal is as the header asks.
         let given = unsafe { elements(proposal, 1, size, "proposal") }?;
@@ -199,14 +172,10 @@ pub unsafe extern "C" fn raft_group_propose_in_session(
             Some(key) => group.group.propose_in_session(key, proposal.data, timeout)?,
             None => group.group.propose(proposal.data, timeout)?,
         };
-        if !out.is_null() {
-            // SAFETY: not NULL, and as the header asks.
-            unsafe { out.write(raft_result::hand_over(applied.result, applied.revision, applied.term)) };
-        }
-        Ok(())
+        Ok(applied.into())
     };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, || body().map_err(not_applied)) }
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { request_entry(error, || offer(out, body)) }
 }
 
 /// Waiting. Uses a session without a command, so that it does not expire. You may repeat the call after any outcome.
@@ -219,12 +188,9 @@ pub unsafe extern "C" fn raft_group_renew_session(
     timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
+    let ask = |group: &Group| Ok(group.renew_session(SessionId(session), timeout(timeout_ms)?)?);
     // SAFETY: `error` is as the header asks.
-    unsafe {
-        wait("raft_group_renew_session", group, error, |group| {
-            Ok(group.renew_session(SessionId(session), timeout(timeout_ms)?)?)
-        })
-    }
+    unsafe { wait("raft_group_renew_session", group, error, ask) }
 }
 
 /// Submitting. As raft_group_renew_session.
@@ -236,10 +202,9 @@ pub unsafe extern "C" fn raft_group_renew_session_submit(
     timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
+    let ask = |group: &Group| Ok(group.renew_session_submit(tag, SessionId(session), timeout(timeout_ms)?)?);
     // SAFETY: `error` is as the header asks.
-    unsafe {
-        submit(group, error, |group| Ok(group.renew_session_submit(tag, SessionId(session), timeout(timeout_ms)?)?))
-    }
+    unsafe { submit(group, error, ask) }
 }
 
 /// Waiting. Ends a session. You may repeat the call after any outcome.
@@ -250,12 +215,9 @@ pub unsafe extern "C" fn raft_group_close_session(
     timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
+    let ask = |group: &Group| Ok(group.close_session(SessionId(session), timeout(timeout_ms)?)?);
     // SAFETY: `error` is as the header asks.
-    unsafe {
-        wait("raft_group_close_session", group, error, |group| {
-            Ok(group.close_session(SessionId(session), timeout(timeout_ms)?)?)
-        })
-    }
+    unsafe { wait("raft_group_close_session", group, error, ask) }
 }
 
 /// Submitting. As raft_group_close_session.
@@ -267,8 +229,7 @@ pub unsafe extern "C" fn raft_group_close_session_submit(
     timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
+    let ask = |group: &Group| Ok(group.close_session_submit(tag, SessionId(session), timeout(timeout_ms)?)?);
     // SAFETY: `error` is as the header asks.
-    unsafe {
-        submit(group, error, |group| Ok(group.close_session_submit(tag, SessionId(session), timeout(timeout_ms)?)?))
-    }
+    unsafe { submit(group, error, ask) }
 }

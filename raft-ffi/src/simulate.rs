@@ -5,7 +5,7 @@ use std::ffi::{CString, c_char, c_void};
 use raft_engine::{DifferenceKind, SimulationError, SimulationOptions, SimulationReport, StateMachine, simulate_with};
 
 use crate::edge::call::{
-    Growing, InCallback, accessor, argument, clear, entry, refuse_in_callback, silence_panics, sized,
+    Growing, InCallback, accessor, argument, entry, give, refuse_in_callback, silence_panics, sized,
 };
 use crate::edge::handle::{self, Boxed, Kind, Lent};
 use crate::edge::host::{HostMachine, c_text};
@@ -86,7 +86,7 @@ impl raft_simulation_report {
         Self {
             difference: difference.map_or(RAFT_DIFFERENCE_NONE, |difference| number(difference.kind)),
             seed: difference.map_or(0, |difference| difference.seed),
-            text: c_text(report.to_string()),
+            text: c_text(&report.to_string()),
         }
     }
 }
@@ -140,21 +140,16 @@ pub unsafe extern "C" fn raft_simulate(
     error: *mut *mut raft_error,
 ) -> i32 {
     let body = || {
-        // SAFETY: the pointers are as the header asks.
-        let options = unsafe {
-            clear(out, "out")?;
-            sized(options)?
-        };
+        // SAFETY: the options are as the header asks.
+        let options = unsafe { sized(options) }?;
         refuse_in_callback("raft_simulate")?;
         silence_panics();
         let create = create.ok_or_else(|| argument("`create` is NULL: there is no state machine"))?;
         let report = simulate_with(&mut || made_by(create, options.user), translate(&options)?)?;
-        // SAFETY: `clear` found that it may be written.
-        unsafe { out.write(handle::own(raft_simulation_report::new(&report))) };
-        Ok(())
+        Ok(handle::own(raft_simulation_report::new(&report)))
     };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, body) }
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { entry(error, || give(out, body)) }
 }
 
 impl From<SimulationError> for Failure {
@@ -189,8 +184,7 @@ fn made_by(
     create: unsafe extern "C" fn(*mut c_void, *mut raft_state_machine) -> i32,
     user: *mut c_void,
 ) -> Result<Box<dyn StateMachine>, String> {
-    // SAFETY: zeros are a value of it.
-    let mut table = raft_state_machine { size: size_of::<raft_state_machine>(), ..unsafe { std::mem::zeroed() } };
+    let mut table = raft_state_machine { size: size_of::<raft_state_machine>(), ..raft_state_machine::default() };
     let status = {
         let _callback = InCallback::enter();
         // SAFETY: the function is the host's; the table may be written until it returns.

@@ -4,9 +4,9 @@ use std::ffi::{CString, OsStr, c_char};
 use std::os::unix::ffi::OsStrExt;
 use std::ptr;
 
-use raft_engine::SnapshotFile;
+use raft_engine::{Group, SnapshotFile};
 
-use crate::edge::call::{argument, entry, raw_text, store, text, timeout};
+use crate::edge::call::{argument, entry, raw_text, store_result, text, timeout};
 use crate::edge::handle;
 use crate::edge::live::raft_group;
 use crate::edge::request::{submit, wait_for_number};
@@ -26,10 +26,9 @@ pub unsafe extern "C" fn raft_group_snapshot(
     out: *mut u64,
     error: *mut *mut raft_error,
 ) -> i32 {
+    let ask = |group: &Group| Ok(group.snapshot(timeout(timeout_ms)?)?);
     // SAFETY: `out` and `error` are as the header asks.
-    unsafe {
-        wait_for_number("raft_group_snapshot", group, out, error, |group| Ok(group.snapshot(timeout(timeout_ms)?)?))
-    }
+    unsafe { wait_for_number("raft_group_snapshot", group, out, error, ask) }
 }
 
 /// Submitting. As raft_group_snapshot. The completion's `revision` is that of the last command that it covers.
@@ -98,11 +97,8 @@ pub unsafe extern "C" fn raft_snapshot_reader_folder(
     path: *mut *const c_char,
 ) -> i32 {
     let body = || {
-        // SAFETY: the pointers are as the header asks.
-        let lent = unsafe {
-            store(path, ptr::null());
-            handle::peek_mut(reader).ok_or_else(|| not_lent("raft_snapshot_reader"))?
-        };
+        // SAFETY: the reader is as the header asks.
+        let lent = unsafe { handle::peek_mut(reader) }.ok_or_else(|| not_lent("raft_snapshot_reader"))?;
         if path.is_null() {
             return Err(argument("`path` is NULL"));
         }
@@ -115,10 +111,8 @@ pub unsafe extern "C" fn raft_snapshot_reader_folder(
             // A path that the system has accepted has no NUL.
             lent.folder = folder.and_then(|folder| CString::new(folder.as_os_str().as_bytes()).ok());
         }
-        // SAFETY: not NULL, and as the header asks.
-        unsafe { store(path, lent.folder.as_ref().map_or(ptr::null(), |folder| folder.as_ptr())) };
-        Ok(())
+        Ok(lent.folder.as_ref().map_or(ptr::null(), |folder| folder.as_ptr()))
     };
-    // SAFETY: there is no error object to write.
-    unsafe { entry(ptr::null_mut(), body) }
+    // SAFETY: `path` is as the header asks, and there is no error object to write.
+    unsafe { entry(ptr::null_mut(), || store_result(path, ptr::null(), body)) }
 }

@@ -3,10 +3,10 @@
 use std::ffi::c_char;
 use std::ptr;
 
-use raft_engine::{GroupId, GroupSettings, MemberSpec, ServerId, StartError, StartMode};
+use raft_engine::{Group, GroupId, GroupSettings, MemberSpec, ServerId, StartError, StartMode};
 
 use crate::config::{raft_setting, read_settings};
-use crate::edge::call::{Growing, argument, array, clear, entry, refuse_in_callback, sized, store, text, timeout};
+use crate::edge::call::{Growing, argument, array, entry, give, refuse_in_callback, sized, store, text, timeout};
 use crate::edge::host::HostMachine;
 use crate::edge::live::{self, LiveGroup, raft_group, raft_server};
 use crate::edge::request::wait_for_number;
@@ -115,12 +115,11 @@ pub unsafe extern "C" fn raft_server_start_group(
         let table = machine.table();
         // SAFETY: as above.
         let started = start.and_then(|start| unsafe {
-            clear(out, "out")?;
-            check(machine.functions())?;
-            machine.strides()?;
-            let group = run(server, &start, Some(machine))?;
-            out.write(group);
-            Ok(())
+            give(out, || {
+                check(machine.functions())?;
+                machine.strides()?;
+                run(server, &start, Some(machine))
+            })
         });
         // The engine may drop the state machine later. `destroy` must be called before this function returns.
         started.inspect_err(|_| table.destroy())
@@ -143,12 +142,9 @@ pub unsafe extern "C" fn raft_group_wait_for_leader(
     leader: *mut u64,
     error: *mut *mut raft_error,
 ) -> i32 {
+    let ask = |group: &Group| Ok(group.wait_for_leader(timeout(timeout_ms)?)?.0);
     // SAFETY: `leader` and `error` are as the header asks.
-    unsafe {
-        wait_for_number("raft_group_wait_for_leader", group, leader, error, |group| {
-            Ok(group.wait_for_leader(timeout(timeout_ms)?)?.0)
-        })
-    }
+    unsafe { wait_for_number("raft_group_wait_for_leader", group, leader, error, ask) }
 }
 
 /// Starts a group; without a state machine, in poll mode.
@@ -174,7 +170,7 @@ pub(crate) unsafe fn run(
         Some(machine) => live.server.start_group(GroupId(start.group), Box::new(machine), mode)?,
         None => live.server.start_polled_group(GroupId(start.group), start.applied, mode)?,
     };
-    live::add_group(server, LiveGroup::new(group, live, has_completed, has_query))
+    live::add_group(server, LiveGroup { group, server: live, has_completed, has_query })
 }
 
 /// Whether the callbacks that belong together are there.

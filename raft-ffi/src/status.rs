@@ -2,12 +2,12 @@
 
 use std::ffi::c_char;
 
-use raft_engine::{Configuration, GroupStatus, Role};
+use raft_engine::{Configuration, Role};
 
 use crate::digest::check_result_number;
 use crate::edge::call::{Growing, entry, fill, struct_size};
 use crate::edge::live::{self, raft_group, raft_server};
-use crate::error::{Failure, RAFT_ERR_CLOSED, raft_error};
+use crate::error::raft_error;
 
 /// The length of a text in a status, with its NUL. A longer text is cut.
 pub const RAFT_STATUS_TEXT_BYTES: usize = 256;
@@ -210,48 +210,25 @@ pub unsafe extern "C" fn raft_group_status(
         // SAFETY: `info` is as the header asks.
         unsafe { struct_size(info) }?;
         let live = live::group(group)?;
-        let status = live.group.status().ok_or_else(|| Failure::new(RAFT_ERR_CLOSED, "the server is closed"))?;
-        let GroupStatus {
-            role,
-            term,
-            leader,
-            commit,
-            applied,
-            applied_revision,
-            first,
-            last,
-            durable,
-            snapshot,
-            stopped,
-            not_bootstrapped,
-            configuration,
-            followers: _, // raft_group_members has them
-            transferring_to,
-            removed,
-            consistency_check,
-            divergence,
-            leader_silence_ms,
-            damage,
-            wall_time_fault: _, // a warning has it
-            ..
-        } = status;
-        let configuration = configuration.as_deref();
+        // The ABI leaves out `followers`, which raft_group_members has, and `wall_time_fault`, which a warning has.
+        let status = live.status()?;
+        let (configuration, check) = (status.configuration.as_deref(), status.consistency_check.as_ref());
         let change = configuration.and_then(|configuration| configuration.change.as_ref());
         let filled = raft_group_info {
             size: size_of::<raft_group_info>(),
             group: live.group.id().0,
-            role: role_number(role),
-            stopped: stopped.is_some().into(),
-            term,
-            leader: leader.map_or(0, |leader| leader.0),
-            last_index: last,
-            durable_index: durable,
-            commit_index: commit,
-            applied_index: applied,
-            snapshot_index: snapshot,
-            stopped_reason: text(stopped.as_deref()),
-            removed_index: removed.unwrap_or(0),
-            transferring_to: transferring_to.map_or(0, |to| to.0),
+            role: role_number(status.role),
+            stopped: status.stopped.is_some().into(),
+            term: status.term,
+            leader: status.leader.map_or(0, |leader| leader.0),
+            last_index: status.last,
+            durable_index: status.durable,
+            commit_index: status.commit,
+            applied_index: status.applied,
+            snapshot_index: status.snapshot,
+            stopped_reason: text(status.stopped.as_deref()),
+            removed_index: status.removed.unwrap_or(0),
+            transferring_to: status.transferring_to.map_or(0, |to| to.0),
             highest_id: configuration.map_or(0, |configuration| configuration.highest_id().0),
             change_phase: match change {
                 None => RAFT_PHASE_NONE,
@@ -260,15 +237,15 @@ pub unsafe extern "C" fn raft_group_status(
             },
             reserved0: 0,
             change_deadline: change.map_or(0, |change| change.deadline.0),
-            diverged_index: divergence.map_or(0, |divergence| divergence.check.index),
-            digest_index: consistency_check.as_ref().map_or(0, |check| check.index),
-            check_result: consistency_check.as_ref().map_or(0, |check| check_result_number(check.result())),
+            diverged_index: status.divergence.map_or(0, |divergence| divergence.check.index),
+            digest_index: check.map_or(0, |check| check.index),
+            check_result: check.map_or(0, |check| check_result_number(check.result())),
             reserved1: 0,
-            first_index: first,
-            applied_revision,
-            not_bootstrapped_reason: text(not_bootstrapped.as_deref()),
-            leader_silence_ms,
-            damage: text(damage.as_deref()),
+            first_index: status.first,
+            applied_revision: status.applied_revision,
+            not_bootstrapped_reason: text(status.not_bootstrapped.as_deref()),
+            leader_silence_ms: status.leader_silence_ms,
+            damage: text(status.damage.as_deref()),
         };
         // SAFETY: as above.
         unsafe { fill(info, filled) }

@@ -6,11 +6,11 @@ use std::time::UNIX_EPOCH;
 use raft_engine::{Latencies, Log, LogLevel, LogRecord};
 
 use crate::config::{not_a_configuration, raft_config};
-use crate::edge::call::{Growing, argument, clear, entry, fill, struct_size};
+use crate::edge::call::{Growing, argument, entry, fill, give, struct_size};
 use crate::edge::handle;
 use crate::edge::host::c_text;
 use crate::edge::live::{self, raft_group, raft_server};
-use crate::error::{Failure, RAFT_ERR_CLOSED, raft_error};
+use crate::error::raft_error;
 use crate::group::milliseconds;
 use crate::propose::raft_result;
 use crate::state_machine::raft_event;
@@ -42,7 +42,7 @@ impl Writer {
             LogLevel::Info => RAFT_LOG_INFO,
             _ => unreachable!("the lint finds a variant without an arm"),
         };
-        let message = c_text(record.message.to_owned());
+        let message = c_text(record.message);
         let group = record.group.map_or(0, |group| group.0);
         // SAFETY: the function is the host's; the message lives until it returns.
         unsafe { (self.write)(self.user, level, group, message.as_ptr()) };
@@ -98,7 +98,7 @@ pub unsafe extern "C" fn raft_group_events(
         let group = live::group(group)?;
         let each = each.ok_or_else(|| argument("`each` is NULL"))?;
         for past in group.group.events() {
-            let message = c_text(past.event.to_string());
+            let message = c_text(&past.event.to_string());
             let event = raft_event::new(&past.event, &message);
             let since = past.at.duration_since(UNIX_EPOCH).unwrap_or_default();
             // SAFETY: the function is the host's; the event and its message live until it returns.
@@ -171,7 +171,7 @@ pub unsafe extern "C" fn raft_group_metrics(
         // SAFETY: `metrics` is as the header asks.
         unsafe { struct_size(metrics) }?;
         let live = live::group(group)?;
-        let of_group = live.group.metrics().ok_or_else(|| Failure::new(RAFT_ERR_CLOSED, "the server is closed"))?;
+        let of_group = live.group.metrics().ok_or_else(live::closed)?;
         let server = &live.server.server;
         let us = |duration: std::time::Duration| u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         let quantile = |latencies: &Latencies, share| us(latencies.quantile(share));
@@ -211,14 +211,7 @@ pub unsafe extern "C" fn raft_server_metrics(
     out: *mut *mut raft_result,
     error: *mut *mut raft_error,
 ) -> i32 {
-    let body = || {
-        // SAFETY: `out` is as the header asks.
-        unsafe { clear(out, "out") }?;
-        let text = live::server(server)?.server.metrics().to_string();
-        // SAFETY: `clear` found that it may be written.
-        unsafe { out.write(raft_result::hand_over(text.into(), 0, 0)) };
-        Ok(())
-    };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, body) }
+    let body = || Ok(raft_result::give_out(live::server(server)?.server.metrics().to_string().into(), 0));
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { entry(error, || give(out, body)) }
 }

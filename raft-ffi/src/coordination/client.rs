@@ -9,13 +9,13 @@ use raft_engine::GroupId;
 
 use crate::config::{raft_setting, read_settings};
 use crate::edge::call::{
-    accessor, argument, clear, entry, refuse_in_callback, silence_panics, sized, store, text, timeout,
+    accessor, argument, entry, give, offer, refuse_in_callback, silence_panics, sized, store_result, text, timeout,
 };
 use crate::edge::handle::{self, Boxed, Kind};
 use crate::edge::live::{self, LiveClient, LiveGroup, Opening, raft_group, raft_kv, raft_server};
+use crate::edge::request::request_entry;
 use crate::error::{self, Failure, raft_error};
 use crate::group::raft_members;
-use crate::propose::not_applied;
 use crate::start::{self, raft_group_options};
 
 /// A key with its value, or a change of it.
@@ -45,8 +45,7 @@ pub struct raft_answer {
     revision: u64,
     items: Vec<raft_item>,
     /// What the items point to.
-    texts: Vec<CString>,
-    values: Vec<Bytes>,
+    memory: Vec<(CString, Bytes)>,
 }
 
 impl Boxed for raft_answer {
@@ -54,11 +53,6 @@ impl Boxed for raft_answer {
 }
 
 impl raft_answer {
-    fn keep(&mut self, text: String) -> *const c_char {
-        self.texts.push(CString::new(text).unwrap_or_default());
-        self.texts[self.texts.len() - 1].as_ptr()
-    }
-
     pub(crate) fn of_items(answer: Answer) -> Self {
         Self::of(answer.revision, answer.items)
     }
@@ -66,9 +60,9 @@ impl raft_answer {
     fn of(revision: u64, items: Vec<Item>) -> Self {
         let mut answer = Self { revision, ..Self::default() };
         for item in items {
-            let key = answer.keep(item.key);
+            let key = CString::new(item.key).unwrap_or_default();
             answer.items.push(raft_item {
-                key,
+                key: key.as_ptr(),
                 value: if item.value.is_empty() { c"".as_ptr().cast() } else { item.value.as_ptr() },
                 value_length: item.value.len(),
                 revision: item.revision,
@@ -77,7 +71,7 @@ impl raft_answer {
                 is_lock: item.is_lock.into(),
                 is_deleted: item.is_deleted.into(),
             });
-            answer.values.push(item.value);
+            answer.memory.push((key, item.value));
         }
         answer
     }
@@ -115,8 +109,6 @@ pub unsafe extern "C" fn raft_server_start_coordination(
     error: *mut *mut raft_error,
 ) -> i32 {
     let body = || {
-        // SAFETY: `out` is as the header asks.
-        unsafe { clear(out, "out") }?;
         let live = live::server(server)?;
         refuse_in_callback("raft_server_start_coordination")?;
         // SAFETY: the pointers are as the header asks.
@@ -127,14 +119,12 @@ pub unsafe extern "C" fn raft_server_start_coordination(
         let id = GroupId(start.group);
         // SAFETY: as above.
         let client = Client::start(&live.server, id, unsafe { start::mode(&start) }?, &settings)?;
-        let group = LiveGroup::new(live.server.group(id).ok_or(Error::Closed)?, live, false, false);
-        let group = live::add_group(server, group)?.addr();
-        // SAFETY: `clear` found that it may be written.
-        unsafe { out.write(live::add_client(LiveClient { client, group, _opening: None })) };
-        Ok(())
+        let group = live.server.group(id).ok_or(Error::Closed)?;
+        let group = live::add_group(server, LiveGroup { group, server: live, has_completed: false, has_query: false })?;
+        Ok(live::add_client(LiveClient { client, group: group.addr(), _opening: None }))
     };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, body) }
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { entry(error, || give(out, body)) }
 }
 
 /// Makes a client that is no member. It connects when it is used, and goes on to the next address when a member fails.
@@ -158,24 +148,17 @@ pub unsafe extern "C" fn raft_kv_connect(
     silence_panics();
     let body = || {
         // SAFETY: the pointers are as the header asks.
-        let (cluster, addresses, settings) = unsafe {
-            clear(out, "out")?;
-            (
-                text(cluster, "cluster")?,
-                text(addresses, "addresses")?,
-                read_settings(settings, setting_count, Settings::set)?,
-            )
-        };
+        let (cluster, addresses) = unsafe { (text(cluster, "cluster")?, text(addresses, "addresses")?) };
+        // SAFETY: as above.
+        let settings = unsafe { read_settings(settings, setting_count, Settings::set) }?;
         live::refuse_forked()?;
         let addresses: Vec<_> = addresses.split(',').map(|address| address.trim().to_owned()).collect();
         let _opening = Some(Opening::begin());
         let client = Client::connect(cluster, &addresses, &settings)?;
-        // SAFETY: `clear` found that it may be written.
-        unsafe { out.write(live::add_client(LiveClient { client, group: 0, _opening })) };
-        Ok(())
+        Ok(live::add_client(LiveClient { client, group: 0, _opening }))
     };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, body) }
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { entry(error, || give(out, body)) }
 }
 
 /// The group of a member's own client: for its status, its snapshots and its membership changes. Use only waiting
@@ -190,18 +173,12 @@ pub unsafe extern "C" fn raft_kv_group(
     out: *mut *mut raft_group,
     error: *mut *mut raft_error,
 ) -> i32 {
-    let body = || {
-        // SAFETY: `out` is as the header asks.
-        unsafe { clear(out, "out") }?;
-        match live::client(client)?.group {
-            0 => return Err(Failure::new(error::RAFT_ERR_MODE, "this client is no member, and has no group")),
-            // SAFETY: `clear` found that it may be written.
-            group => unsafe { out.write(ptr::without_provenance_mut(group)) },
-        }
-        Ok(())
+    let body = || match live::client(client)?.group {
+        0 => Err(Failure::new(error::RAFT_ERR_MODE, "this client is no member, and has no group")),
+        group => Ok(ptr::without_provenance_mut(group)),
     };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, body) }
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { entry(error, || give(out, body)) }
 }
 
 /// Waiting. Tells the members in order of id, and whether they are alive. The group notices a death within a second, and
@@ -277,28 +254,25 @@ pub unsafe extern "C" fn raft_answer_free(answer: *mut raft_answer) {
     accessor((), || drop(unsafe { handle::release(answer) }));
 }
 
-/// A waiting function of a client. Its result goes to `out`, which is `neutral` after a failure.
+/// Makes a request of a client, if this thread may wait.
+fn with_client<T>(client: *mut raft_kv, call: impl FnOnce(&Client) -> Result<T, Failure>) -> Result<T, Failure> {
+    let live = live::client(client)?;
+    refuse_in_callback("a request of a client")?;
+    call(&live.client)
+}
+
+/// A waiting function of a client. Its result goes to `out`, which has the default value after a failure.
 ///
 /// # Safety
 /// `out` and `error` are each NULL or may be written.
-pub(crate) unsafe fn ask<T>(
+pub(crate) unsafe fn ask<T: Default>(
     client: *mut raft_kv,
-    (out, neutral): (*mut T, T),
+    out: *mut T,
     error: *mut *mut raft_error,
     call: impl FnOnce(&Client) -> Result<T, Failure>,
 ) -> i32 {
-    let body = || {
-        // SAFETY: the caller vouches for `out`.
-        unsafe { store(out, neutral) };
-        let live = live::client(client)?;
-        refuse_in_callback("a request of a client")?;
-        let result = call(&live.client)?;
-        // SAFETY: as above.
-        unsafe { store(out, result) };
-        Ok(())
-    };
-    // SAFETY: the caller vouches for `error`.
-    unsafe { entry(error, || body().map_err(not_applied)) }
+    // SAFETY: the caller vouches for both.
+    unsafe { request_entry(error, || store_result(out, T::default(), || with_client(client, call))) }
 }
 
 /// As [`ask`], for a function that returns an object.
@@ -311,9 +285,8 @@ pub(crate) unsafe fn answer<T: Boxed>(
     error: *mut *mut raft_error,
     call: impl FnOnce(&Client) -> Result<T, Failure>,
 ) -> i32 {
-    let own = |answer| if out.is_null() { ptr::null_mut() } else { handle::own(answer) };
     // SAFETY: the caller vouches for both.
-    unsafe { ask(client, (out, ptr::null_mut()), error, |client| call(client).map(own)) }
+    unsafe { request_entry(error, || offer(out, || with_client(client, call))) }
 }
 
 impl From<Error> for Failure {

@@ -40,7 +40,7 @@ pub unsafe extern "C" fn raft_lease_grant(
 ) -> i32 {
     let grant = |client: &Client| Ok(client.grant(options(ttl_ms, flags, lease)?, timeout(timeout_ms)?)?);
     // SAFETY: `lease` and `error` are as the header asks.
-    unsafe { ask(client, (lease, 0), error, grant) }
+    unsafe { ask(client, lease, error, grant) }
 }
 
 /// Waiting. Returns when this client holds a lock, which also serves as an election.
@@ -73,7 +73,7 @@ pub unsafe extern "C" fn raft_lock_acquire(
         Ok(acquire(client, name, value, options(ttl_ms, flags, token)?, timeout(timeout_ms)?)?)
     };
     // SAFETY: `token` and `error` are as the header asks.
-    unsafe { ask(client, (token, 0), error, acquire) }
+    unsafe { ask(client, token, error, acquire) }
 }
 
 /// Waiting. Renews a lease of this client now.
@@ -87,7 +87,7 @@ pub unsafe extern "C" fn raft_lease_renew(
     error: *mut *mut raft_error,
 ) -> i32 {
     // SAFETY: `error` is as the header asks.
-    unsafe { ask(client, (ptr::null_mut(), ()), error, |client| Ok(client.renew(lease, timeout(timeout_ms)?)?)) }
+    unsafe { ask(client, ptr::null_mut(), error, |client| Ok(client.renew(lease, timeout(timeout_ms)?)?)) }
 }
 
 /// Waiting. Ends a lease of this client, deletes its keys, and frees its lock. Stop relying on it before. It counts
@@ -100,7 +100,7 @@ pub unsafe extern "C" fn raft_lease_release(
     error: *mut *mut raft_error,
 ) -> i32 {
     // SAFETY: `error` is as the header asks.
-    unsafe { ask(client, (ptr::null_mut(), ()), error, |client| Ok(client.release(lease, timeout(timeout_ms)?)?)) }
+    unsafe { ask(client, ptr::null_mut(), error, |client| Ok(client.release(lease, timeout(timeout_ms)?)?)) }
 }
 
 /// For how many milliseconds this client may still rely on its lease or lock, rounded up. 0 if it is lost, which is

@@ -12,6 +12,7 @@ use std::{env, ptr, slice};
 
 use raft_engine::ApplyBatch;
 
+use crate::edge::handle::{self, Boxed};
 use crate::error::{
     Failure, RAFT_ERR_ARGUMENT, RAFT_ERR_IN_CALLBACK, RAFT_ERR_INTERNAL, RAFT_ERR_STRUCT_SIZE, RAFT_OK, raft_error,
 };
@@ -40,15 +41,15 @@ thread_local! {
 /// # Safety
 /// `error` is NULL or may be written.
 pub(crate) unsafe fn entry(error: *mut *mut raft_error, body: impl FnOnce() -> Result<(), Failure>) -> i32 {
-    if !error.is_null() {
-        // SAFETY: the caller vouches for `error`.
-        unsafe { ptr::write(error, ptr::null_mut()) };
-    }
-    match panic::catch_unwind(AssertUnwindSafe(body)).unwrap_or_else(|payload| Err(caught(payload))) {
-        Ok(()) => RAFT_OK,
-        // SAFETY: the caller vouches for `error`.
-        Err(failure) => unsafe { failure.hand_over(error) },
-    }
+    // SAFETY: the caller vouches for `error`.
+    unsafe { store(error, ptr::null_mut()) };
+    let ended = panic::catch_unwind(AssertUnwindSafe(body)).unwrap_or_else(|payload| Err(caught(payload)));
+    let Err(failure) = ended else { return RAFT_OK };
+    let object = failure.into_error();
+    let code = object.code;
+    // SAFETY: as above.
+    unsafe { store(error, own_if_wanted(error, object)) };
+    code
 }
 
 /// Runs the body of an exported function that cannot fail. After a panic it returns `neutral`.
@@ -115,19 +116,6 @@ pub(crate) fn argument(message: impl Into<String>) -> Failure {
     Failure::new(RAFT_ERR_ARGUMENT, message)
 }
 
-/// Checks that there is a place for the result, and sets it to NULL, as it must be after a failure.
-///
-/// # Safety
-/// `out` is NULL or may be written.
-pub(crate) unsafe fn clear<T>(out: *mut *mut T, name: &str) -> Result<(), Failure> {
-    if out.is_null() {
-        return Err(argument(format!("`{name}` is NULL: there is no place for the result")));
-    }
-    // SAFETY: the caller vouches for `out`.
-    unsafe { ptr::write(out, ptr::null_mut()) };
-    Ok(())
-}
-
 /// Stores a value, if the caller wants it.
 ///
 /// # Safety
@@ -137,6 +125,49 @@ pub(crate) unsafe fn store<T>(out: *mut T, value: T) {
         // SAFETY: the caller vouches for `out`.
         unsafe { ptr::write(out, value) };
     }
+}
+
+/// Stores the value that `make` returns, if the caller wants it. After a failure, `out` holds `neutral`.
+///
+/// # Safety
+/// As for [`store`].
+pub(crate) unsafe fn store_result<T>(
+    out: *mut T,
+    neutral: T,
+    make: impl FnOnce() -> Result<T, Failure>,
+) -> Result<(), Failure> {
+    // SAFETY: the caller vouches for `out`.
+    unsafe { store(out, neutral) };
+    // SAFETY: as above.
+    make().map(|value| unsafe { store(out, value) })
+}
+
+/// Gives the host the pointer that `make` returns. `out` must not be NULL, and holds NULL after a failure.
+///
+/// # Safety
+/// As for [`store`].
+pub(crate) unsafe fn give<T>(out: *mut *mut T, make: impl FnOnce() -> Result<*mut T, Failure>) -> Result<(), Failure> {
+    if out.is_null() {
+        return Err(argument("`out` is NULL: there is no place for the result"));
+    }
+    // SAFETY: the caller vouches for `out`.
+    unsafe { store_result(out, ptr::null_mut(), make) }
+}
+
+/// As [`give`], for an object that the host may do without: `out` may be NULL.
+///
+/// # Safety
+/// As for [`store`].
+pub(crate) unsafe fn offer<T: Boxed>(
+    out: *mut *mut T,
+    make: impl FnOnce() -> Result<T, Failure>,
+) -> Result<(), Failure> {
+    // SAFETY: the caller vouches for `out`.
+    unsafe { store_result(out, ptr::null_mut(), || Ok(own_if_wanted(out, make()?))) }
+}
+
+fn own_if_wanted<T: Boxed>(out: *mut *mut T, object: T) -> *mut T {
+    if out.is_null() { ptr::null_mut() } else { handle::own(object) }
 }
 
 /// A text of the host without its NUL, not empty and at most as long as a path.

@@ -1,5 +1,6 @@
 //! How requests end, in the words of C.
 
+use std::ffi::CString;
 use std::ptr;
 
 use raft_engine::{CallError, Completion, NotApplied, Outcome, Refused, Unknown};
@@ -14,11 +15,16 @@ use crate::error::{
 };
 use crate::state_machine::raft_completion;
 
+/// The outcome and the status of nearly all completions.
+const APPLIED: (u32, i32) = (RAFT_OUTCOME_APPLIED, RAFT_OK);
+
 /// Translates completions for C, into `translated`. The results point into `completions` and `messages`, which must
 /// outlive them.
-pub(crate) fn translate(completions: &[Completion], messages: &mut Vec<String>, translated: &mut Vec<raft_completion>) {
-    // Nearly all of them end this way.
-    const APPLIED: (u32, i32) = (RAFT_OUTCOME_APPLIED, RAFT_OK);
+pub(crate) fn translate(
+    completions: &[Completion],
+    messages: &mut Vec<CString>,
+    translated: &mut Vec<raft_completion>,
+) {
     let is_applied = |completion: &Completion| matches!(completion.outcome, Outcome::Applied | Outcome::Answered);
     let mut are_all_applied = true;
     translated.clear();
@@ -34,75 +40,35 @@ pub(crate) fn translate(completions: &[Completion], messages: &mut Vec<String>, 
 
 fn ended(completion: &Completion, (outcome, status): (u32, i32), result: &[u8]) -> raft_completion {
     let &Completion { tag, revision, term, index, .. } = completion;
-    let (result, result_length) = view(result);
-    raft_completion {
-        tag,
-        outcome,
-        status,
-        revision,
-        term,
-        result,
-        result_length,
-        leader: 0,
-        index,
-        rejection_code: 0,
-        reserved0: 0,
-    }
+    let (result, result_length) = (if result.is_empty() { ptr::null() } else { result.as_ptr() }, result.len());
+    raft_completion { tag, outcome, status, revision, term, result, result_length, index, ..raft_completion::default() }
 }
 
+/// A request without a result has the status and the message that a waiting call would have.
 #[cold]
 #[deny(clippy::wildcard_enum_match_arm)]
-fn translate_other(completion: &Completion, messages: &mut Vec<String>) -> raft_completion {
-    let end = match &completion.outcome {
+fn translate_other(completion: &Completion, messages: &mut Vec<CString>) -> raft_completion {
+    let error = match &completion.outcome {
         Outcome::Applied
         | Outcome::Answered
         | Outcome::SnapshotTaken
         | Outcome::Done
-        | Outcome::ConsistencyChecked(_) => (RAFT_OUTCOME_APPLIED, RAFT_OK),
-        Outcome::Rejected { .. } => (RAFT_OUTCOME_APPLIED, RAFT_ERR_REJECTED),
-        Outcome::ResultTooLarge => (RAFT_OUTCOME_APPLIED, RAFT_ERR_RESULT_TOO_LARGE),
-        Outcome::ReplyForgotten => (RAFT_OUTCOME_APPLIED, RAFT_ERR_REPLY_FORGOTTEN),
-        Outcome::NotApplied(reason) => (RAFT_OUTCOME_NOT_APPLIED, not_applied_status(reason)),
-        Outcome::Unknown(reason) => (RAFT_OUTCOME_UNKNOWN, unknown_status(*reason)),
-        _ => unreachable!("the lint finds a variant without an arm"),
-    };
-    let translated = match message(&completion.outcome) {
-        None => ended(completion, end, &completion.result),
-        Some(message) => {
-            let translated = ended(completion, end, message.as_bytes());
-            // When the vector grows, the text of a String stays where it is.
-            messages.push(message);
-            translated
+        | Outcome::ConsistencyChecked(_) => return ended(completion, APPLIED, &completion.result),
+        Outcome::Rejected { rejection_code } => {
+            let translated = ended(completion, (RAFT_OUTCOME_APPLIED, RAFT_ERR_REJECTED), &completion.result);
+            return raft_completion { rejection_code: *rejection_code, ..translated };
         }
-    };
-    raft_completion {
-        leader: completion.leader().map_or(0, |leader| leader.0),
-        rejection_code: if let Outcome::Rejected { rejection_code: code } = completion.outcome { code } else { 0 },
-        ..translated
-    }
-}
-
-/// Bytes for C: NULL if there are none.
-fn view(bytes: &[u8]) -> (*const u8, usize) {
-    (if bytes.is_empty() { ptr::null() } else { bytes.as_ptr() }, bytes.len())
-}
-
-/// A message for people, if the request has no result.
-#[deny(clippy::wildcard_enum_match_arm)]
-fn message(outcome: &Outcome) -> Option<String> {
-    match outcome {
-        Outcome::Applied
-        | Outcome::Rejected { .. }
-        | Outcome::Answered
-        | Outcome::SnapshotTaken
-        | Outcome::Done
-        | Outcome::ConsistencyChecked(_) => None,
-        Outcome::ResultTooLarge => Some(CallError::ResultTooLarge.to_string()),
-        Outcome::ReplyForgotten => Some(CallError::ReplyForgotten.to_string()),
-        Outcome::NotApplied(reason) => Some(CallError::NotApplied(reason.clone()).to_string()),
-        Outcome::Unknown(reason) => Some(CallError::Unknown(*reason).to_string()),
+        Outcome::ResultTooLarge => CallError::ResultTooLarge,
+        Outcome::ReplyForgotten => CallError::ReplyForgotten,
+        Outcome::NotApplied(reason) => CallError::NotApplied(reason.clone()),
+        Outcome::Unknown(reason) => CallError::Unknown(*reason),
         _ => unreachable!("the lint finds a variant without an arm"),
-    }
+    };
+    let error = Failure::from(error).into_error();
+    let translated = ended(completion, (error.outcome, error.code), error.message.as_bytes());
+    // When the vector grows, the text of a message stays where it is.
+    messages.push(error.message);
+    raft_completion { leader: error.leader, ..translated }
 }
 
 #[deny(clippy::wildcard_enum_match_arm)]
@@ -164,23 +130,17 @@ impl From<CallError> for Failure {
     fn from(error: CallError) -> Self {
         let leader = error.leader().map_or(0, |leader| leader.0);
         let message = error.to_string();
-        let failure = match error {
-            CallError::Refused(refused) => Self::from(refused),
+        let (code, outcome) = match error {
+            CallError::Refused(refused) => return refused.into(),
             CallError::Rejected { rejection_code: code, reason, .. } => {
-                Self::new(RAFT_ERR_REJECTED, reason).with_outcome(RAFT_OUTCOME_APPLIED).with_rejection(code)
+                return Self::new(RAFT_ERR_REJECTED, reason).with_outcome(RAFT_OUTCOME_APPLIED).with_rejection(code);
             }
-            CallError::ResultTooLarge => {
-                Self::new(RAFT_ERR_RESULT_TOO_LARGE, message).with_outcome(RAFT_OUTCOME_APPLIED)
-            }
-            CallError::ReplyForgotten => {
-                Self::new(RAFT_ERR_REPLY_FORGOTTEN, message).with_outcome(RAFT_OUTCOME_APPLIED)
-            }
-            CallError::NotApplied(reason) => {
-                Self::new(not_applied_status(&reason), message).with_outcome(RAFT_OUTCOME_NOT_APPLIED)
-            }
-            CallError::Unknown(reason) => Self::new(unknown_status(reason), message).with_outcome(RAFT_OUTCOME_UNKNOWN),
+            CallError::ResultTooLarge => (RAFT_ERR_RESULT_TOO_LARGE, RAFT_OUTCOME_APPLIED),
+            CallError::ReplyForgotten => (RAFT_ERR_REPLY_FORGOTTEN, RAFT_OUTCOME_APPLIED),
+            CallError::NotApplied(reason) => (not_applied_status(&reason), RAFT_OUTCOME_NOT_APPLIED),
+            CallError::Unknown(reason) => (unknown_status(reason), RAFT_OUTCOME_UNKNOWN),
             _ => unreachable!("the lint finds a variant without an arm"),
         };
-        failure.with_leader(leader)
+        Self::new(code, message).with_outcome(outcome).with_leader(leader)
     }
 }

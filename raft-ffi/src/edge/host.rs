@@ -18,11 +18,6 @@ use crate::error::Failure;
 use crate::state_machine::*;
 use crate::status::role_number;
 
-/// Why a callback returned a status other than 0.
-fn failure(name: &str, status: i32) -> String {
-    swap_failure(None).unwrap_or_else(|| format!("`{name}` returned {status}"))
-}
-
 /// The host's table. The state machine and its snapshots share it, because `destroy` comes after all of them.
 pub(crate) struct Table {
     functions: raft_state_machine,
@@ -55,6 +50,15 @@ impl Table {
     /// As [`Table::enter`], with a reason for the engine.
     fn enter_or_fail(&self) -> Result<Call<'_>, String> {
         self.enter().ok_or_else(|| "the state machine was destroyed".into())
+    }
+
+    /// Calls the callback `name` with the host's `user`. A status other than 0 is a failure.
+    fn call(&self, name: &str, callback: impl FnOnce(*mut c_void) -> i32) -> Result<(), String> {
+        let _call = self.enter_or_fail()?;
+        match callback(self.functions.user) {
+            0 => Ok(()),
+            status => Err(swap_failure(None).unwrap_or_else(|| format!("`{name}` returned {status}"))),
+        }
     }
 
     /// Waits for the callback in progress and calls `destroy`, unless that was done.
@@ -114,11 +118,8 @@ impl HostMachine {
     /// Calls a callback that answers with bytes.
     fn ask(&self, name: &str, callback: impl FnOnce(*mut c_void, *mut raft_reply) -> i32) -> Result<Vec<u8>, String> {
         let mut reply = Lent::new(raft_reply { bytes: Vec::new() });
-        let status = {
-            let _call = self.table.enter_or_fail()?;
-            callback(self.table.functions.user, reply.pointer())
-        };
-        if status == 0 { Ok(std::mem::take(&mut reply.value().bytes)) } else { Err(failure(name, status)) }
+        self.table.call(name, |user| callback(user, reply.pointer()))?;
+        Ok(std::mem::take(&mut reply.value().bytes))
     }
 
     /// The table, to destroy the state machine if the engine does not accept it.
@@ -202,15 +203,9 @@ impl StateMachine for HostMachine {
             return Err("the state machine has no snapshots".into());
         };
         let mut snapshot = ptr::null_mut();
-        let status = {
-            let _call = self.table.enter_or_fail()?;
-            // SAFETY: the table is the host's; `snapshot` may be written.
-            unsafe { begin(self.table.functions.user, &raw mut snapshot) }
-        };
-        match status {
-            0 => Ok(Box::new(HostSnapshot { table: self.table.clone(), snapshot })),
-            _ => Err(failure("snapshot_begin", status)),
-        }
+        // SAFETY: the table is the host's; `snapshot` may be written.
+        self.table.call("snapshot_begin", |user| unsafe { begin(user, &raw mut snapshot) })?;
+        Ok(Box::new(HostSnapshot { table: self.table.clone(), snapshot }))
     }
 
     fn restore(&mut self, snapshot: &mut SnapshotReader) -> Result<(), String> {
@@ -219,29 +214,16 @@ impl StateMachine for HostMachine {
         };
         let mut reader =
             Lent::new(raft_snapshot_reader { reader: ptr::from_mut(snapshot), rest: Vec::new(), folder: None });
-        let status = {
-            let _call = self.table.enter_or_fail()?;
-            // SAFETY: the table is the host's; the reader lives until it returns.
-            unsafe { restore(self.table.functions.user, reader.pointer()) }
-        };
-        match status {
-            0 => Ok(()),
-            _ => Err(failure("restore", status)),
-        }
+        // SAFETY: the table is the host's; the reader lives until it returns.
+        self.table.call("restore", |user| unsafe { restore(user, reader.pointer()) })
     }
 
     fn digest(&mut self) -> Result<Option<HostDigest>, String> {
         let Some(digest) = self.table.functions.digest else { return Ok(None) };
         let mut bytes = [0; HostDigest::BYTES];
-        let status = {
-            let _call = self.table.enter_or_fail()?;
-            // SAFETY: the table is the host's; `bytes` may be written until it returns.
-            unsafe { digest(self.table.functions.user, bytes.as_mut_ptr()) }
-        };
-        match status {
-            0 => Ok(Some(HostDigest(bytes))),
-            _ => Err(failure("digest", status)),
-        }
+        // SAFETY: the table is the host's; `bytes` may be written until it returns.
+        self.table.call("digest", |user| unsafe { digest(user, bytes.as_mut_ptr()) })?;
+        Ok(Some(HostDigest(bytes)))
     }
 
     fn completed(&mut self, completions: &[Completion]) {
@@ -258,7 +240,7 @@ impl StateMachine for HostMachine {
 
     fn event(&mut self, event: &Event) {
         let Some(callback) = self.table.functions.event else { return };
-        let message = c_text(event.to_string());
+        let message = c_text(&event.to_string());
         let shown = raft_event::new(event, &message);
         let Some(_call) = self.table.enter() else { return };
         // SAFETY: the table is the host's; the event and its message live until it returns.
@@ -287,23 +269,10 @@ impl SnapshotSource for HostSnapshot {
         let mut written = 0;
         // A u8 and not a bool: the host may store any byte, and a Rust bool must be 0 or 1.
         let mut done = 0_u8;
-        let status = {
-            let _call = self.table.enter_or_fail()?;
-            // SAFETY: the table is the host's; buffer, `written` and `done` may be written until it returns.
-            unsafe {
-                write(
-                    self.table.functions.user,
-                    self.snapshot,
-                    buffer.as_mut_ptr(),
-                    buffer.len(),
-                    &raw mut written,
-                    (&raw mut done).cast(),
-                )
-            }
-        };
-        if status != 0 {
-            return Err(failure("snapshot_write", status));
-        }
+        // SAFETY: the table is the host's; buffer, `written` and `done` may be written until it returns.
+        self.table.call("snapshot_write", |user| unsafe {
+            write(user, self.snapshot, buffer.as_mut_ptr(), buffer.len(), &raw mut written, (&raw mut done).cast())
+        })?;
         if written > buffer.len() {
             return Err(format!("`snapshot_write` reported {written} bytes, and its buffer has {}", buffer.len()));
         }
@@ -313,13 +282,11 @@ impl SnapshotSource for HostSnapshot {
     fn files(&mut self) -> Result<Vec<SnapshotFile>, String> {
         let Some(name_files) = self.table.functions.snapshot_files else { return Ok(Vec::new()) };
         let mut files = Lent::new(raft_snapshot_files { files: Ok(Vec::new()) });
-        let status = {
-            let _call = self.table.enter_or_fail()?;
-            // SAFETY: the table is the host's; the list lives until it returns.
-            unsafe { name_files(self.table.functions.user, self.snapshot, files.pointer()) }
-        };
+        // SAFETY: the table is the host's; the list lives until it returns.
+        let ended =
+            self.table.call("snapshot_files", |user| unsafe { name_files(user, self.snapshot, files.pointer()) });
         let named = std::mem::replace(&mut files.value().files, Ok(Vec::new()))?;
-        if status == 0 { Ok(named) } else { Err(failure("snapshot_files", status)) }
+        ended.map(|()| named)
     }
 }
 
@@ -337,16 +304,7 @@ impl raft_event {
     /// An event for C. `message` must outlive it.
     #[deny(clippy::wildcard_enum_match_arm)]
     pub(crate) fn new(event: &Event, message: &CStr) -> Self {
-        let mut shown = Self {
-            size: size_of::<Self>(),
-            kind: 0,
-            role: 0,
-            term: 0,
-            leader: 0,
-            server: 0,
-            message: message.as_ptr(),
-            index: 0,
-        };
+        let mut shown = Self { size: size_of::<Self>(), message: message.as_ptr(), ..Self::default() };
         shown.kind = match event {
             Event::Bootstrapped { .. } => RAFT_EVENT_BOOTSTRAPPED,
             Event::Role { role, term, leader, .. } => {
@@ -376,11 +334,6 @@ impl raft_event {
 }
 
 /// A text for C. It ends at the first NUL, if there is one.
-pub(crate) fn c_text(text: String) -> CString {
-    CString::new(text).unwrap_or_else(|error| {
-        let end = error.nul_position();
-        let mut bytes = error.into_vec();
-        bytes.truncate(end);
-        CString::new(bytes).unwrap_or_default()
-    })
+pub(crate) fn c_text(text: &str) -> CString {
+    CString::new(text.split_once('\0').map_or(text, |(before, _)| before)).unwrap_or_default()
 }

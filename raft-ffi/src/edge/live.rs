@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Once, PoisonError, RwLock, RwLockReadGuard};
 
 use raft_coordination::Client;
-use raft_engine::{Group, Server, Session};
+use raft_engine::{Group, GroupStatus, Server, Session};
 
-use crate::error::{Failure, RAFT_ERR_FORKED, RAFT_ERR_HANDLE};
+use crate::error::{Failure, RAFT_ERR_CLOSED, RAFT_ERR_FORKED, RAFT_ERR_HANDLE, RAFT_ERR_MODE};
 
 const _: () = assert!(usize::BITS >= 64, "handles are 64-bit numbers");
 
@@ -89,8 +89,17 @@ pub(crate) struct LiveGroup {
 }
 
 impl LiveGroup {
-    pub(crate) fn new(group: Group, server: Arc<LiveServer>, has_completed: bool, has_query: bool) -> Self {
-        Self { group, server, has_completed, has_query }
+    pub(crate) fn status(&self) -> Result<GroupStatus, Failure> {
+        self.group.status().ok_or_else(closed)
+    }
+
+    /// Refuses to submit a request if its completion could not reach the host.
+    pub(crate) fn refuse_without_completions(&self) -> Result<(), Failure> {
+        if self.has_completed {
+            return Ok(());
+        }
+        let message = "there is no way to receive the completion of this request: set `completed` in the state machine";
+        Err(Failure::new(RAFT_ERR_MODE, message))
     }
 }
 
@@ -111,7 +120,6 @@ pub(crate) struct LiveClient {
     pub(crate) _opening: Option<Opening>,
 }
 
-#[derive(Default)]
 struct Registry {
     /// The last number given out.
     last: usize,
@@ -152,7 +160,7 @@ pub(crate) fn refuse_forked() -> Result<(), Failure> {
 }
 
 /// Counts a server while it is being opened.
-pub(crate) struct Opening(bool);
+pub(crate) struct Opening(());
 
 impl Opening {
     /// Says that a server is about to be opened.
@@ -168,20 +176,13 @@ impl Opening {
             unsafe { libc::pthread_atfork(None, None, Some(in_child)) };
         });
         OPEN_SERVERS.fetch_add(1, Ordering::Relaxed);
-        Self(true)
-    }
-
-    /// The server is open, and counts until [`remove`].
-    fn keep(mut self) {
-        self.0 = false;
+        Self(())
     }
 }
 
 impl Drop for Opening {
     fn drop(&mut self) {
-        if self.0 {
-            OPEN_SERVERS.fetch_sub(1, Ordering::Relaxed);
-        }
+        OPEN_SERVERS.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -190,7 +191,8 @@ pub(crate) fn add_server(server: LiveServer, opening: Opening) -> *mut raft_serv
     let mut registry = REGISTRY.write().unwrap_or_else(PoisonError::into_inner);
     let number = next(&mut registry);
     registry.servers.insert(number, Arc::new(server));
-    opening.keep();
+    // The server is open, and counts until `remove`.
+    std::mem::forget(opening);
     std::ptr::without_provenance_mut(number)
 }
 
@@ -283,19 +285,16 @@ pub(crate) fn remove_client(handle: *const raft_kv) -> Option<Arc<LiveClient>> {
 pub(crate) fn remove(handle: *const raft_server) {
     let mut registry = REGISTRY.write().unwrap_or_else(PoisonError::into_inner);
     let Some(server) = registry.servers.remove(&handle.addr()) else { return };
-    let (gone, kept) = std::mem::take(&mut registry.groups).into_iter().partition(|(_, (of, _))| *of == handle.addr());
-    registry.groups = kept;
-    let (idle, kept) =
-        std::mem::take(&mut registry.sessions).into_iter().partition(|(_, (of, _))| *of == handle.addr());
-    registry.sessions = kept;
+    let groups: Vec<_> = registry.groups.extract_if(.., |_, (of, _)| *of == handle.addr()).collect();
+    let sessions: Vec<_> = registry.sessions.extract_if(.., |_, (of, _)| *of == handle.addr()).collect();
     OPEN_SERVERS.fetch_sub(1, Ordering::Relaxed);
     drop(registry);
     // Dropped last and outside of the lock, because it may take a while.
-    let idle: BTreeMap<usize, (usize, Arc<LiveSession>)> = idle;
-    drop(idle);
-    let gone: BTreeMap<usize, (usize, Arc<LiveGroup>)> = gone;
-    drop(gone);
-    drop(server);
+    drop((sessions, groups, server));
+}
+
+pub(crate) fn closed() -> Failure {
+    Failure::new(RAFT_ERR_CLOSED, "the server is closed")
 }
 
 fn not_a_group() -> Failure {

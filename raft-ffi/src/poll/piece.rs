@@ -22,6 +22,7 @@ use crate::state_machine::raft_event;
 
 /// What the host points to: the struct of the header, and behind it all that the struct points to.
 #[repr(C)]
+#[derive(Default)]
 pub(crate) struct Piece {
     shown: raft_work,
     items: Vec<raft_work_item>,
@@ -57,17 +58,8 @@ fn not_work() -> Failure {
 impl Piece {
     /// Copies what the engine has for the host. `None` if that is a task, and the server was closed meanwhile.
     pub(crate) fn new(polled: Polled) -> Option<Box<Self>> {
-        // SAFETY: whole numbers, and pointers that may be NULL.
-        let shown = raft_work { size: size_of::<raft_work>(), ..unsafe { std::mem::zeroed() } };
-        let mut piece = Box::new(Self {
-            shown,
-            items: Vec::new(),
-            spare: Vec::new(),
-            data: Vec::new(),
-            event: None,
-            source: None,
-            task: None,
-        });
+        let mut piece = Box::<Self>::default();
+        piece.shown.size = size_of::<raft_work>();
         let (group, kind) = match polled {
             Polled::Task(task) => {
                 let kind = task.with(|task| piece.copy_task(task))?;
@@ -78,7 +70,7 @@ impl Piece {
                 (group, RAFT_WORK_COMPLETIONS)
             }
             Polled::Event(group, event) => {
-                let message = c_text(event.to_string());
+                let message = c_text(&event.to_string());
                 piece.event = Some((raft_event::new(&event, &message), message));
                 (group, RAFT_WORK_EVENT)
             }
@@ -163,7 +155,7 @@ impl Piece {
     }
 
     /// Gives the piece to the host.
-    pub(crate) fn give_out(self: Box<Self>, stride: Stride) -> *const raft_work {
+    pub(crate) fn give_out(self: Box<Self>, stride: Stride) -> *mut raft_work {
         let piece = Box::leak(self);
         if !piece.items.is_empty() {
             (piece.shown.items, piece.shown.item_count) =
@@ -173,7 +165,7 @@ impl Piece {
             (piece.shown.data, piece.shown.length) = (piece.data.as_ptr(), piece.data.len());
         }
         piece.shown.event = piece.event.as_ref().map_or(ptr::null(), |(event, _)| event);
-        let work = ptr::from_mut(piece).cast_const().cast::<raft_work>();
+        let work = ptr::from_mut(piece).cast::<raft_work>();
         given_out().insert(work.addr());
         work
     }

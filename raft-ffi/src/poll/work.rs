@@ -11,15 +11,15 @@ use std::ptr;
 use raft_engine::{DispatchError, Proposal, Task};
 
 use crate::edge::call::{
-    Growing, argument, array, clear, entry, given_failure, refuse_in_callback, sized, store, timeout,
+    Growing, argument, array, entry, give, given_failure, refuse_in_callback, sized, store_result, timeout,
 };
 use crate::edge::handle;
 use crate::edge::live::{self, raft_group, raft_server, raft_session};
+use crate::edge::request::{for_submitting, request_entry};
 use crate::edge::stride::Stride;
 use crate::error::{Failure, RAFT_ERR_CLOSED, RAFT_ERR_END, RAFT_ERR_HANDLE, RAFT_ERR_IO, RAFT_ERR_MODE, raft_error};
 use crate::poll::piece::Piece;
 use crate::poll::work_types::{raft_snapshot_writer, raft_work, raft_work_item, raft_work_result};
-use crate::propose::not_applied;
 use crate::start::{self, raft_group_options};
 use crate::state_machine::MOST_READ_BYTES;
 
@@ -68,11 +68,8 @@ pub unsafe extern "C" fn raft_server_start_polled_group(
     error: *mut *mut raft_error,
 ) -> i32 {
     let body = || {
-        // SAFETY: the pointers are as the header asks.
-        let start = unsafe {
-            clear(out, "out")?;
-            sized(start)?
-        };
+        // SAFETY: the options are as the header asks.
+        let start = unsafe { sized(start) }?;
         let live = live::server(server)?;
         refuse_in_callback("raft_server_start_polled_group")?;
         if !live.is_threaded {
@@ -80,13 +77,10 @@ pub unsafe extern "C" fn raft_server_start_polled_group(
             return Err(Failure::new(RAFT_ERR_MODE, message));
         }
         // SAFETY: as above.
-        let group = unsafe { start::run(server, &start, None) }?;
-        // SAFETY: `clear` found that it may be written.
-        unsafe { out.write(group) };
-        Ok(())
+        unsafe { start::run(server, &start, None) }
     };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, body) }
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { entry(error, || give(out, body)) }
 }
 
 /// Takes the next piece of work for the polled groups of a server.
@@ -110,11 +104,6 @@ pub unsafe extern "C" fn raft_server_poll(
     error: *mut *mut raft_error,
 ) -> i32 {
     let body = || {
-        if out.is_null() {
-            return Err(argument("`out` is NULL: there is no place for the work"));
-        }
-        // SAFETY: not NULL, and as the header asks.
-        unsafe { out.write(ptr::null()) };
         let (live, timeout) = (live::server(server)?, timeout(timeout_ms)?);
         refuse_in_callback("raft_server_poll")?;
         let stride = Stride::of::<raft_work_item>(item_stride, "`item_stride`")?;
@@ -123,16 +112,14 @@ pub unsafe extern "C" fn raft_server_poll(
                 DispatchError::Closed => Failure::new(RAFT_ERR_END, "the server is closed, and all work was taken"),
                 other => other.into(),
             })?;
-            let Some(polled) = polled else { return Ok(()) };
+            let Some(polled) = polled else { return Ok(ptr::null_mut()) };
             if let Some(piece) = Piece::new(polled) {
-                // SAFETY: as above.
-                unsafe { out.write(piece.give_out(stride)) };
-                return Ok(());
+                return Ok(piece.give_out(stride));
             }
         }
     };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, body) }
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { entry(error, || give(out.cast(), body)) }
 }
 
 /// Gives a piece of work back with its answer, and releases it. After an error, the work is still yours.
@@ -184,18 +171,15 @@ pub unsafe extern "C" fn raft_work_read(
     error: *mut *mut raft_error,
 ) -> i32 {
     let body = || {
-        // SAFETY: the pointers are as the header asks.
-        let piece = unsafe {
-            store(read, 0);
-            Piece::of(work)
-        }?;
+        // SAFETY: the work is as the header asks.
+        let piece = unsafe { Piece::of(work) }?;
         if read.is_null() || buffer.is_null() && capacity > 0 {
             return Err(argument("`read` or `buffer` is NULL"));
         }
         let task = piece.task.as_ref().filter(|_| piece.has_snapshot());
         let task = task.ok_or_else(|| argument("this work has no snapshot to read"))?;
         if capacity == 0 {
-            return Ok(());
+            return Ok(0);
         }
         let capacity = capacity.min(MOST_READ_BYTES);
         // SAFETY: `capacity` bytes may be written. They are made to be bytes before they are used as such.
@@ -206,13 +190,10 @@ pub unsafe extern "C" fn raft_work_read(
         let count = task.with(|task| if let Task::Restore(reader) = task { reader.read(buffer) } else { Ok(0) });
         let count =
             count.ok_or_else(|| Failure::new(RAFT_ERR_CLOSED, "the server was closed while the snapshot was read"))?;
-        let count = count.map_err(|failure| Failure::new(RAFT_ERR_IO, failure.to_string()))?;
-        // SAFETY: not NULL, and as the header asks.
-        unsafe { store(read, count) };
-        Ok(())
+        count.map_err(|failure| Failure::new(RAFT_ERR_IO, failure.to_string()))
     };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, body) }
+    // SAFETY: `read` and `error` are as the header asks.
+    unsafe { entry(error, || store_result(read, 0, body)) }
 }
 
 /// Writes the next bytes of a snapshot. Any thread may do so after the answer to RAFT_WORK_SNAPSHOT, also while more
@@ -281,8 +262,7 @@ pub unsafe extern "C" fn raft_group_propose_packed(
     error: *mut *mut raft_error,
 ) -> i32 {
     let body = || {
-        let live = live::group(group)?;
-        live.refuse_without_completions()?;
+        let live = for_submitting(group)?;
         // SAFETY: the pointers are as the header asks.
         let (ends, data) = unsafe {
             let ends = array(ends, count, "ends")?;
@@ -302,7 +282,7 @@ pub unsafe extern "C" fn raft_group_propose_packed(
         Ok(live::session(session)?.session.propose_submit(proposals, timeout)?)
     };
     // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, || body().map_err(not_applied)) }
+    unsafe { request_entry(error, body) }
 }
 
 fn not_a_writer() -> Failure {

@@ -70,7 +70,7 @@ unsafe impl Growing for raft_work_item {
 
 /// A piece of work. Everything that it points to lives until raft_work_done.
 #[repr(C)]
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub struct raft_work {
     /// The size of the struct that the library passes.
     pub size: usize,
