@@ -40,15 +40,16 @@ pub(crate) fn lines(paragraphs: &[String], used_columns: usize) -> Vec<String> {
     lines
 }
 
+/// Lines of a comment, each behind a mark such as `///`.
+pub(crate) fn marked(indent: &str, mark: &str, lines: &[String]) -> String {
+    lines.iter().map(|line| format!("{indent}{mark} {line}").trim_end().to_owned() + "\n").collect()
+}
+
 /// A comment between `/**` and `*/`, as C, Java and JavaScript have it.
 pub(crate) fn block(indent: &str, paragraphs: &[String]) -> String {
     match &lines(paragraphs, indent.len() + 7)[..] {
         [] => String::new(),
         [line] => format!("{indent}/** {line} */\n"),
-        _ => {
-            let lines = lines(paragraphs, indent.len() + 3);
-            let marked = lines.iter().map(|line| format!("{indent} * {line}").trim_end().to_owned() + "\n");
-            format!("{indent}/**\n{}{indent} */\n", marked.collect::<String>())
-        }
+        _ => format!("{indent}/**\n{}{indent} */\n", marked(indent, " *", &lines(paragraphs, indent.len() + 3))),
     }
 }

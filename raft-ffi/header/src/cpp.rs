@@ -1,7 +1,7 @@
 //! The enums and the plain structs of `raft.hpp`.
 
-use crate::comment::lines;
-use crate::description::{Description, Family, Kind, translated};
+use crate::comment::{lines, marked};
+use crate::description::{Description, FAMILIES, Family, Kind, translated};
 
 const RECORDS: [(&str, &str); 4] =
     [("member", "member"), ("event", "event"), ("server_info", "server_status"), ("group_info", "group_status")];
@@ -33,20 +33,17 @@ fn type_name(family: &Family) -> &'static str {
 
 fn comment(indent: &str, text: &[String]) -> String {
     let constant = |family: &str, name: &str| {
-        let family = crate::description::FAMILIES.iter().find(|known| known.prefix == family);
+        let family = FAMILIES.iter().find(|known| known.prefix == family);
         family.map_or(String::new(), |family| format!("{}::", type_name(family))) + &name.to_lowercase()
     };
     let text = translated(text, constant, |name| format!("`{name}`"));
-    lines(&text, indent.len() + 4)
-        .iter()
-        .map(|line| format!("{indent}/// {line}").trim_end().to_owned() + "\n")
-        .collect()
+    marked(indent, "///", &lines(&text, indent.len() + 4))
 }
 
 pub(crate) fn types(all: &Description) -> String {
     let mut text = OPENING.to_owned();
     let mut names = String::from("\n/// The name of a value, such as \"leader\".\n");
-    for family in &crate::description::FAMILIES {
+    for family in &FAMILIES {
         let (name, number) =
             (type_name(family), if family.name == "status" { "std::int32_t" } else { "std::uint32_t" });
         text.push_str(&format!("\n{}enum class {name} : {number} {{\n", comment("", &[family.comment.into()])));

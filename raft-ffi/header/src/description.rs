@@ -4,6 +4,7 @@
 use crate::comment::paragraphs;
 
 /// An enum of `raft.h`.
+#[derive(PartialEq, Eq)]
 pub(crate) struct Family {
     /// The first word of its constants, such as `ROLE`.
     pub(crate) prefix: &'static str,
@@ -25,6 +26,16 @@ pub(crate) const FAMILIES: [Family; 10] = [
     Family { prefix: "DISK", name: "disk", comment: "How the log is written." },
     Family { prefix: "DIFFERENCE", name: "difference", comment: "What replicas differ in." },
 ];
+
+/// The enums of the packages for Go, Java and Node.js.
+pub(crate) const ENUMS: [&str; 7] = ["ERR", "OUTCOME", "ROLE", "MEMBER", "PHASE", "EVENT", "CHECK"];
+
+/// Their structs: the name in C, and theirs.
+pub(crate) const RECORDS: [(&str, &str); 4] =
+    [("member", "Member"), ("event", "Event"), ("group_info", "GroupStatus"), ("item", "Item")];
+
+/// Structs that Java and JavaScript read and write where they are, because there are many.
+pub(crate) const IN_PLACE: [&str; 2] = ["work_item", "work_result"];
 
 /// A constant, such as `LEADER` for `RAFT_ROLE_LEADER`.
 pub(crate) struct Constant {
@@ -80,14 +91,6 @@ impl Family {
         if self.prefix == "ERR" { "STATUS" } else { self.prefix }
     }
 }
-
-impl PartialEq for Family {
-    fn eq(&self, other: &Self) -> bool {
-        self.prefix == other.prefix
-    }
-}
-
-impl Eq for Family {}
 
 pub(crate) struct Description {
     pub(crate) constants: Vec<Constant>,

@@ -1,10 +1,7 @@
 //! The enums and the plain structs of the package for Go. cgo knows where their fields are.
 
-use crate::comment::lines;
-use crate::description::{Description, FAMILIES, Kind, pascal, translated};
-
-const RECORDS: [(&str, &str); 4] =
-    [("member", "Member"), ("event", "Event"), ("group_info", "GroupStatus"), ("item", "Item")];
+use crate::comment::{lines, marked};
+use crate::description::{Description, ENUMS, FAMILIES, Kind, RECORDS, pascal, translated};
 
 const OPENING: &str = "\
 // NOTE
@@ -28,7 +25,6 @@ fn constant(family: &str, name: &str) -> String {
         "ERR" | "OUTCOME" => "Err",
         "EVENT" => "Event",
         "PHASE" => "Phase",
-        "ANSWER" => "Digest",
         _ => "",
     };
     prefix.to_owned() + &word(name)
@@ -44,15 +40,12 @@ fn word(name: &str) -> String {
 
 fn comment(indent: &str, text: &[String]) -> String {
     let text = translated(text, |family, name| format!("[{}]", constant(family, name)), word);
-    lines(&text, 4 * indent.len() + 3)
-        .iter()
-        .map(|line| format!("{indent}// {line}").trim_end().to_owned() + "\n")
-        .collect()
+    marked(indent, "//", &lines(&text, 4 * indent.len() + 3))
 }
 
 pub(crate) fn types(all: &Description) -> String {
     let mut text = OPENING.to_owned();
-    for family in FAMILIES.iter().filter(|family| !["DISK", "DIFFERENCE", "ANSWER"].contains(&family.prefix)) {
+    for family in FAMILIES.iter().filter(|family| ENUMS.contains(&family.prefix)) {
         let (name, number) = (word(family.name), if family.prefix == "ERR" { "int32" } else { "uint32" });
         text.push_str(&format!("\n{}type {name} {number}\n\nconst (\n", comment("", &[family.comment.into()])));
         for one in all.constants_of(family.prefix) {

@@ -1,15 +1,9 @@
 //! The enums and the plain structs of the package for Java, each in a file of its own, and where other fields are.
 
 use crate::comment::{block, lines};
-use crate::description::{Description, FAMILIES, Family, Kind, Record, camel, pascal, translated};
-
-/// The names of their files are those of the types.
-pub(crate) const RECORDS: [(&str, &str); 4] =
-    [("member", "Member"), ("event", "Event"), ("group_info", "GroupStatus"), ("item", "Item")];
-pub(crate) const ENUMS: [&str; 7] = ["ERR", "OUTCOME", "ROLE", "MEMBER", "PHASE", "EVENT", "CHECK"];
-
-/// Structs that are read and written where they are, because there are many.
-pub(crate) const IN_PLACE: [&str; 2] = ["work_item", "work_result"];
+use crate::description::{
+    Description, ENUMS, FAMILIES, Family, IN_PLACE, Kind, RECORDS, Record, camel, pascal, translated,
+};
 
 const FOLDER: &str = "bindings/java/src/main/java/io/libraft";
 

@@ -1,8 +1,7 @@
 //! The module of the package for Node.js that reads the structs of the C library, and its types.
 
 use crate::comment::block;
-use crate::description::{Description, FAMILIES, Kind, camel, pascal, translated};
-use crate::java::{ENUMS, IN_PLACE, RECORDS};
+use crate::description::{Description, ENUMS, FAMILIES, IN_PLACE, Kind, RECORDS, camel, pascal, translated};
 
 const OPENING: &str = "\
 // NOTE
