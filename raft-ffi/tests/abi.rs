@@ -3,15 +3,10 @@
 mod support;
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::io::Write;
-use std::path::Path;
 use std::process::{Command, Stdio};
 
-fn read(path: impl AsRef<Path>) -> String {
-    let path = support::root().join(path);
-    fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
-}
+use support::read;
 
 fn header() -> String {
     read("include/raft/raft.h")
@@ -38,7 +33,7 @@ fn the_generator_places_fields_as_the_compiler_does() {
     let mut compile = support::compiler("CC", "cc");
     compile.args(["-std=c11", "-Wall", "-Wextra", "-Wpedantic", "-Werror", "-fsyntax-only"]);
     compile.arg("-I").arg(support::root().join("include"));
-    compile.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/c/abi/layout.c"));
+    compile.arg(support::root().join("raft-ffi/tests/c/abi/layout.c"));
     support::expect_success("layout.c", &compile.output().expect("a C compiler"));
 }
 

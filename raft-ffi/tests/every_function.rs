@@ -15,7 +15,7 @@ struct Function {
 
 /// The header without its comments.
 fn header() -> String {
-    let text = std::fs::read_to_string(support::root().join("include/raft/raft.h")).unwrap();
+    let text = support::read("include/raft/raft.h");
     let mut code = String::new();
     for (at, part) in text.split("/*").enumerate() {
         code += if at == 0 { part } else { part.split_once("*/").expect("the end of a comment").1 };
@@ -86,7 +86,6 @@ fn kind_of<'a>(kinds: &'a [String], type_: &str) -> Option<&'a str> {
 fn call(function: &Function, kinds: &[String], versioned: &dyn Fn(&str) -> bool) -> String {
     let Function { returns, name, parameters } = function;
     let (mut before, mut after, mut arguments) = (String::new(), String::new(), Vec::new());
-    let mut has_error = false;
     // A stride is the last size behind an array of structs.
     let is_array = |type_: &String| {
         type_.starts_with("const raft_") && kind_of(kinds, type_).is_none() && !type_.contains("setting")
@@ -100,10 +99,7 @@ fn call(function: &Function, kinds: &[String], versioned: &dyn Fn(&str) -> bool)
         let target = type_.strip_suffix('*').map(str::trim_end);
         arguments.push(match (type_.as_str(), target) {
             _ if type_.contains('(') || type_ == "void *" => "NULL".into(),
-            ("raft_error **", _) => {
-                has_error = true;
-                "&error".into()
-            }
+            ("raft_error **", _) => "&error".into(),
             ("const char *", _) => "\"x\"".into(),
             ("int64_t", _) => "0".into(),
             ("size_t", _) if is_stride(at) => format!("sizeof a{}", array_before(at).unwrap()),
@@ -132,19 +128,14 @@ fn call(function: &Function, kinds: &[String], versioned: &dyn Fn(&str) -> bool)
     let call = format!("{name}({})", arguments.join(", "));
     let first = parameters.first().and_then(|type_| kind_of(kinds, type_));
     let kind = first.map_or("NULL".into(), |kind| format!("\"{kind}\""));
-    let error = if has_error { "error" } else { "NULL" };
     let call = match returns.as_str() {
-        "int32_t" => format!("    ended(\"{name}\", {kind}, {call}, {error}, expected);\n"),
+        // The status is evaluated before the error is read.
+        "int32_t" if parameters.iter().any(|type_| type_ == "raft_error **") => format!(
+            "    raft_error *error = NULL;\n    int32_t status = {call};\n    ended(\"{name}\", {kind}, status, error, expected);\n"
+        ),
+        "int32_t" => format!("    ended(\"{name}\", {kind}, {call}, NULL, expected);\n"),
         "const char *" => format!("    CHECK({call} != NULL);\n"),
         _ => format!("    (void){call};\n"),
-    };
-    // The status is evaluated before the error is read.
-    let call = match has_error {
-        true => format!(
-            "    raft_error *error = NULL;\n    int32_t status = {};\n    ended(\"{name}\", {kind}, status, error, expected);\n",
-            &call[call.find(&format!("{name}(")).unwrap()..call.rfind(", error, expected").unwrap()]
-        ),
-        false => call,
     };
     format!(
         "static void call_{name}(const handles *h, expectation expected) {{\n    (void)h, (void)expected;\n{before}{call}{after}}}\n\n"
@@ -170,7 +161,7 @@ fn calls() -> (usize, String) {
     for kind in &kinds {
         writeln!(code, "    h->{kind} = (raft_{kind} *)value;").unwrap();
     }
-    code += "}\n\nstatic void turn(handles *h, const handles *from, size_t shift) {\n    const void *const all[] = {";
+    code += "}\n\nstatic void rotate(handles *h, const handles *from, size_t shift) {\n    const void *const all[] = {";
     code += &kinds.iter().map(|kind| format!("from->{kind}")).collect::<Vec<_>>().join(", ");
     code += "};\n";
     for (at, kind) in kinds.iter().enumerate() {

@@ -174,7 +174,7 @@ impl Installed {
         support::expect_success("make library", &library.output().expect("make"));
         let variables = [("PREFIX", prefix.as_os_str()), ("LIBNAME", OsStr::new(name))];
         support::expect_success("make install", &make("install", &variables));
-        let readme = fs::read_to_string(support::root().join("README.md")).unwrap();
+        let readme = support::read("README.md");
         let (_, program) = readme.split_once("```c\n").unwrap();
         let (program, _) = program.split_once("```\n").unwrap();
         fs::write(directory.path().join("counter.c"), program.replace("127.0.0.1", host)).unwrap();
@@ -205,7 +205,7 @@ impl Installed {
         let counter = self.directory.path().join("counter for CMake");
         fs::create_dir_all(&counter).unwrap();
         fs::copy(self.directory.path().join("counter.c"), counter.join("counter.c")).unwrap();
-        let page = fs::read_to_string(support::root().join("docs/embedding.md")).unwrap();
+        let page = support::read("docs/embedding.md");
         let (_, lists) = page.split_once("```cmake\n").expect("the CMakeLists.txt of the page");
         let (lists, _) = lists.split_once("```\n").unwrap();
         assert!(lists.contains("libraft::shared"));
@@ -239,12 +239,6 @@ impl Drop for Running {
     }
 }
 
-fn first_line(from: impl Read) -> String {
-    let mut line = String::new();
-    BufReader::new(from).read_line(&mut line).expect("a line of text");
-    line
-}
-
 /// One of three servers: it opens its directory, and says that it waits for the others.
 fn run_counter(program: &Path, libraries: &Path) {
     let directory = tempfile::tempdir().unwrap();
@@ -263,7 +257,7 @@ fn run_kv(program: &Path, libraries: &Path) {
     command.args(["--raft", "127.99.2.2:7101", "--resp", "127.99.2.2:7001"]);
     command.args(["--member", "1=127.99.2.2:7101/127.99.2.2:7001"]);
     let mut running = Running::start(command.env("LD_LIBRARY_PATH", libraries));
-    let line = first_line(running.0.stdout.take().unwrap());
+    let line = BufReader::new(running.0.stdout.take().unwrap()).lines().next().expect("a line").expect("a text");
     assert!(line.starts_with("ready "), "{line:?}");
     let mut client = TcpStream::connect("127.99.2.2:7001").unwrap();
     client.set_read_timeout(Some(BOUND)).unwrap();
@@ -287,7 +281,7 @@ fn cmake_refuses_a_version_with_another_abi() {
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    let template = fs::read_to_string(support::root().join("raft-ffi/install/config-version.cmake.in")).unwrap();
+    let template = support::read("raft-ffi/install/config-version.cmake.in");
     for (version, wanted, expected) in [
         ("0.3.1", "0.3", true),
         ("0.3.1", "0.3.1", true),

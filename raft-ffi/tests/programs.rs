@@ -134,8 +134,7 @@ fn the_job_queue_in_cpp_is_the_same_on_every_server() {
 
 #[test]
 fn the_cpp_header_shows_the_example_with_the_counter() {
-    let read = |path: &str| std::fs::read_to_string(support::root().join(path)).unwrap();
-    let (header, example) = (read("include/raft/raft.hpp"), read("examples/counter.cpp"));
+    let (header, example) = (support::read("include/raft/raft.hpp"), support::read("examples/counter.cpp"));
     let (_, rest) = header.split_once("A COMPLETE PROGRAM").unwrap();
     let (program, _) = rest.split_once("\n *\n * THE CLASSES").unwrap();
     let lines: Vec<_> = program.lines().skip(2).map(|line| line.strip_prefix(" *   ").unwrap_or("")).collect();

@@ -107,17 +107,14 @@ static raft_group *start(account *a, bool from_rest) {
     raft_config *config = config_of(1);
     FAILS(RAFT_ERR_ARGUMENT, raft_config_set_log(config, 9, log_line, NULL, &error));
     OK(raft_config_set_log(config, RAFT_LOG_INFO, log_line, &logged, &error));
-    OK(raft_server_open(config, &server, &error));
-    raft_config_free(config);
+    server = open_with(config);
     raft_state_machine machine = {
         RAFT_STATE_MACHINE_INIT, .user = a, .apply = apply, .query = query, .save = save, .completed = completed};
-    raft_member self = {.id = 1, .address = address_of(1)};
-    raft_group_options wanted = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = &self, .member_count = 1};
+    raft_group_options wanted = options_of(1);
     raft_group *group = NULL;
     FAILS(RAFT_ERR_ARGUMENT, raft_server_start_group(server, &wanted, &machine, &group, &error));
     machine.restore = from_rest ? restore_rest : restore;
-    OK(raft_server_start_group(server, &wanted, &machine, &group, &error));
-    return group;
+    return start_with(server, wanted, machine);
 }
 
 int main(void) {

@@ -6,8 +6,7 @@ static raft_server *server;
 static raft_group *group;
 
 static void open_all(void) {
-    raft_member member = {.id = 1, .address = address_of(1)};
-    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
+    raft_group_options start = options_of(1);
     server = open_server(1);
     OK(raft_server_start_polled_group(server, &start, &group, &error));
     OK(raft_group_wait_for_leader(group, 30000, NULL, &error));

@@ -1,33 +1,6 @@
 /* Three servers in one process compare their states. One whose state differs stops, and the others continue. */
 #include "support.h"
 
-static raft_server *servers[4];
-static raft_group *groups[4];
-static journal journals[4];
-
-static void start(uint64_t id) {
-    journal_init(&journals[id]);
-    servers[id] = open_server(id);
-    groups[id] = start_group(servers[id], 3, &journals[id]);
-}
-
-static void stop(uint64_t id) {
-    OK(raft_server_free(servers[id], &error));
-    servers[id] = NULL;
-    journal_end(&journals[id]);
-}
-
-static uint64_t find_leader(void) {
-    struct timespec pause = {.tv_sec = 0, .tv_nsec = 1000000};
-    for (int round = 0; round < LIMIT_SECONDS * 1000; round++) {
-        for (uint64_t id = 1; id <= 3; id++) {
-            if (servers[id] != NULL && group_info(groups[id]).role == RAFT_ROLE_LEADER) return id;
-        }
-        nanosleep(&pause, NULL);
-    }
-    abort();
-}
-
 /* Compares the replicas at the leader, and tries again after a failure. */
 static raft_consistency_check *compare(int64_t timeout_ms) {
     for (;;) {
@@ -44,7 +17,7 @@ static raft_consistency_check *compare(int64_t timeout_ms) {
 }
 
 int main(void) {
-    for (uint64_t id = 1; id <= 3; id++) start(id);
+    for (uint64_t id = 1; id <= 3; id++) start_server(id);
     uint64_t leader = find_leader();
     propose_text(groups[leader], "some state");
     raft_consistency_check *none = NULL;
@@ -115,6 +88,6 @@ int main(void) {
     CHECK(raft_consistency_check_result(check) == RAFT_CHECK_AGREED);
     CHECK(raft_consistency_check_at(check, odd - 1)->answer == RAFT_ANSWER_MISSING);
     raft_consistency_check_free(check);
-    for (uint64_t id = 1; id <= 3; id++) stop(id);
+    for (uint64_t id = 1; id <= 3; id++) stop_server(id);
     return 0;
 }

@@ -1,9 +1,6 @@
 /* Of three servers, one is left. Its directory is inspected and recovered, and then it leads alone. */
 #include "support.h"
 
-static raft_server *servers[4];
-static raft_group *groups[4];
-static journal journals[4];
 static raft_directory_group found;
 static size_t found_count;
 
@@ -28,29 +25,6 @@ static void inspect(uint64_t id) {
     CHECK(found_count == 1 && found.server == id && found.group == 1);
 }
 
-static void start(uint64_t id) {
-    journal_init(&journals[id]);
-    servers[id] = open_server(id);
-    groups[id] = start_group(servers[id], 3, &journals[id]);
-}
-
-static void stop(uint64_t id) {
-    OK(raft_server_free(servers[id], &error));
-    journal_end(&journals[id]);
-}
-
-/* Waits until one of the servers from `first` on leads. */
-static uint64_t find_leader(uint64_t first) {
-    struct timespec pause = {.tv_sec = 0, .tv_nsec = 1000000};
-    for (int round = 0; round < LIMIT_SECONDS * 1000; round++) {
-        for (uint64_t id = first; id <= 3; id++) {
-            if (group_info(groups[id]).role == RAFT_ROLE_LEADER) return id;
-        }
-        nanosleep(&pause, NULL);
-    }
-    abort();
-}
-
 int main(void) {
     CHECK(strstr(raft_directory_risk(), "BECOMES COMMITTED") != NULL);
     FAILS(RAFT_ERR_ARGUMENT, raft_directory_inspect(NULL, keep, &found_count, &error));
@@ -60,12 +34,12 @@ int main(void) {
     FAILS(RAFT_ERR_ARGUMENT, raft_directory_recover(".", NULL, 1, 1, 1, 1, 0, 0, &error));
     FAILS(RAFT_ERR_INVALID, raft_directory_recover(".", "test", 1, 1, 1, 1, 0, 0, &error));
 
-    for (uint64_t id = 1; id <= 3; id++) start(id);
-    uint64_t number = propose_text(groups[find_leader(1)], "kept ");
+    for (uint64_t id = 1; id <= 3; id++) start_server(id);
+    uint64_t number = propose_text(groups[find_leader()], "kept ");
     WAIT(&journals[3], journals[3].last_number >= number);
     FAILS(RAFT_ERR_LOCKED, raft_directory_inspect("server-3", keep, &found_count, &error));
     FAILS(RAFT_ERR_LOCKED, raft_directory_recover("server-3", "test", 3, 1, 1, 1, 0, 0, &error));
-    for (uint64_t id = 1; id <= 3; id++) stop(id);
+    for (uint64_t id = 1; id <= 3; id++) stop_server(id);
 
     inspect(3);
     raft_directory_group before = found;
@@ -88,10 +62,10 @@ int main(void) {
     CHECK(found.voter_count == 1 && found.recovered == 1 && found.last_index == index + 1 && found.last_term > term);
     CHECK(memcmp(&found.lineage, &before.lineage, sizeof found.lineage) != 0);
 
-    start(3);
-    CHECK(find_leader(3) == 3);
+    start_server(3);
+    CHECK(find_leader() == 3);
     CHECK(propose_text(groups[3], "new") > number);
     CHECK(strcmp(journals[3].text, "kept new") == 0);
-    stop(3);
+    stop_server(3);
     return 0;
 }

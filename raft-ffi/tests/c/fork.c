@@ -33,7 +33,6 @@ int main(void) {
     }
     CHECK(waitpid(child, &status, 0) == child && WIFEXITED(status) && WEXITSTATUS(status) == 0);
 
-    journal_init(&j);
     raft_server *server = open_server(1);
     raft_group *group = start_group(server, 1, &j);
     propose_text(group, "before ");

@@ -5,16 +5,11 @@
 
 int main(void) {
     journal j;
-    raft_config *config = config_of(1);
-    raft_server *server = NULL;
+    raft_server *server = open_for_dispatch(1);
     raft_proposal proposals[100];
     int32_t descriptor = -1;
     size_t count = 0, rounds = 0;
 
-    journal_init(&j);
-    OK(raft_config_set(config, "dispatch", "host", &error));
-    OK(raft_server_open(config, &server, &error));
-    raft_config_free(config);
     OK(raft_server_descriptor(server, &descriptor, &error));
     FAILS(RAFT_ERR_ARGUMENT, raft_server_descriptor(server, NULL, &error));
     raft_group *group = start_group(server, 1, &j);
@@ -29,11 +24,8 @@ int main(void) {
     FAILS(RAFT_ERR_ARGUMENT, raft_server_dispatch(server, 0, -1, -7, NULL, &error));
     FAILS(RAFT_ERR_ARGUMENT, raft_server_dispatch(server, 0, -7, 0, NULL, &error));
 
-    memset(proposals, 0, sizeof proposals);
     for (size_t i = 0; i < 100; i++) {
-        proposals[i].tag = i;
-        proposals[i].data = (const uint8_t *)"0123456789" + i % 10;
-        proposals[i].length = 1;
+        proposals[i] = (raft_proposal){.tag = i, .data = (const uint8_t *)"0123456789" + i % 10, .length = 1};
     }
     /* They are one batch, and no call applies more of it than it may. */
     OK(raft_group_propose_submit(group, proposals, 100, sizeof(raft_proposal), -1, &error));

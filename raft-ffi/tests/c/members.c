@@ -1,53 +1,30 @@
 /* A group of two adds members, transfers leadership, makes every kind of change, and removes members. */
 #include "support.h"
 
-static raft_server *servers[8];
-static raft_group *groups[8];
-static journal journals[8];
+static void start_as(uint64_t id, raft_group_options options) {
+    journal_init(&journals[id]);
+    servers[id] = open_server(id);
+    groups[id] = start_with(servers[id], options, journal_machine(&journals[id]));
+}
 
-static void form(uint64_t id) {
+static void bootstrap(uint64_t id) {
     raft_setting settings[] = {{"lease_ms", "200"}, {"max_sessions", "7"}};
     raft_member members[2] = {{.id = 1, .address = address_of(1), .priority = 9}, {.id = 2, .address = address_of(2)}};
-    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = members,
-                        .member_count = 2, .settings = settings, .setting_count = 2};
-    journal_init(&journals[id]);
-    raft_state_machine machine = journal_machine(&journals[id]);
-    servers[id] = open_server(id);
-    OK(raft_server_start_group(servers[id], &start, &machine, &groups[id], &error));
+    start_as(id, (raft_group_options){RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = members,
+                                      .member_count = 2, .settings = settings, .setting_count = 2});
 }
 
 static void join(uint64_t id) {
     const char *contacts[] = {"127.0.0.1:1", address_of(1), address_of(2)};
-    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_JOIN, .contacts = contacts, .contact_count = 3};
-    journal_init(&journals[id]);
-    raft_state_machine machine = journal_machine(&journals[id]);
-    servers[id] = open_server(id);
-    OK(raft_server_start_group(servers[id], &start, &machine, &groups[id], &error));
-}
-
-static void stop(uint64_t id) {
-    OK(raft_server_free(servers[id], &error));
-    servers[id] = NULL;
-    journal_end(&journals[id]);
-}
-
-/* Waits until a server says that it leads, and returns it. */
-static uint64_t leader(void) {
-    struct timespec pause = {.tv_sec = 0, .tv_nsec = 1000000};
-    for (int round = 0; round < LIMIT_SECONDS * 1000; round++) {
-        for (uint64_t id = 1; id < 8; id++) {
-            if (servers[id] != NULL && group_info(groups[id]).role == RAFT_ROLE_LEADER) return id;
-        }
-        nanosleep(&pause, NULL);
-    }
-    abort();
+    start_as(id, (raft_group_options){RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_JOIN, .contacts = contacts,
+                                      .contact_count = 3});
 }
 
 /* Changes the members at the leader, and tries again while the change is refused as not applied. */
 static uint64_t change(const raft_member_change *changes, size_t count) {
     uint64_t index = 0;
     raft_error *error = NULL;
-    while (raft_group_change_members(groups[leader()], changes, count, sizeof(raft_member_change), 30000, &index, &error) != RAFT_OK) {
+    while (raft_group_change_members(groups[find_leader()], changes, count, sizeof(raft_member_change), 30000, &index, &error) != RAFT_OK) {
         if (!raft_status_retriable(raft_error_code(error))) {
             fprintf(stderr, "change: %s\n", raft_error_message(error));
             abort();
@@ -63,7 +40,7 @@ static void refused(int32_t expected, raft_member_change part, const char *text)
     raft_error *error = NULL;
     uint64_t index = 9;
     int32_t status;
-    while ((status = raft_group_change_members(groups[leader()], &part, 1, sizeof(raft_member_change), 30000, &index, &error)) == RAFT_ERR_BUSY ||
+    while ((status = raft_group_change_members(groups[find_leader()], &part, 1, sizeof(raft_member_change), 30000, &index, &error)) == RAFT_ERR_BUSY ||
            status == RAFT_ERR_NOT_LEADER) {
         raft_error_free(error);
     }
@@ -110,25 +87,25 @@ static void what_cannot_be(void) {
     FAILS(RAFT_ERR_ARGUMENT, raft_group_change_members(groups[1], NULL, 0, sizeof(raft_member_change), 0, NULL, &error));
     raft_member_change remove = {.kind = RAFT_CHANGE_REMOVE, .id = 2};
     FAILS(RAFT_ERR_ARGUMENT, raft_group_change_members(groups[1], &remove, 1, sizeof(raft_member_change), -2, NULL, &error));
-    FAILS(RAFT_ERR_INVALID, raft_group_cancel_change(groups[leader()], -1, NULL, &error));
-    FAILS(RAFT_ERR_INVALID, raft_group_transfer_leadership(groups[leader()], 77, 1000, &error));
-    FAILS(RAFT_ERR_INVALID, raft_group_transfer_leadership(groups[leader()], leader(), 1000, &error));
-    FAILS(RAFT_ERR_INVALID, raft_group_cancel_transfer(groups[leader()], -1, &error));
-    FAILS(RAFT_ERR_NOT_LEADER, raft_group_cancel_transfer(groups[3 - leader()], -1, &error));
-    FAILS(RAFT_ERR_NOT_LEADER, raft_group_change_members(groups[3 - leader()], &remove, 1, sizeof(raft_member_change), 60000, NULL, &error));
-    FAILS(RAFT_ERR_NOT_LEADER, raft_group_cancel_change(groups[3 - leader()], -1, NULL, &error));
-    FAILS(RAFT_ERR_NOT_LEADER, raft_group_transfer_leadership(groups[3 - leader()], 1, 1000, &error));
+    FAILS(RAFT_ERR_INVALID, raft_group_cancel_change(groups[find_leader()], -1, NULL, &error));
+    FAILS(RAFT_ERR_INVALID, raft_group_transfer_leadership(groups[find_leader()], 77, 1000, &error));
+    FAILS(RAFT_ERR_INVALID, raft_group_transfer_leadership(groups[find_leader()], find_leader(), 1000, &error));
+    FAILS(RAFT_ERR_INVALID, raft_group_cancel_transfer(groups[find_leader()], -1, &error));
+    FAILS(RAFT_ERR_NOT_LEADER, raft_group_cancel_transfer(groups[3 - find_leader()], -1, &error));
+    FAILS(RAFT_ERR_NOT_LEADER, raft_group_change_members(groups[3 - find_leader()], &remove, 1, sizeof(raft_member_change), 60000, NULL, &error));
+    FAILS(RAFT_ERR_NOT_LEADER, raft_group_cancel_change(groups[3 - find_leader()], -1, NULL, &error));
+    FAILS(RAFT_ERR_NOT_LEADER, raft_group_transfer_leadership(groups[3 - find_leader()], 1, 1000, &error));
 }
 
 /* A change that adds an unreachable server is aborted at its deadline, or cancelled by the operator. */
 static void absent(void) {
     raft_member_change add = {.kind = RAFT_CHANGE_ADD, .id = 6, .address = address_of(6)};
     raft_error *failure = NULL;
-    CHECK(raft_group_change_members(groups[leader()], &add, 1, sizeof(raft_member_change), 2000, NULL, &failure) == RAFT_ERR_DEADLINE_EXCEEDED);
+    CHECK(raft_group_change_members(groups[find_leader()], &add, 1, sizeof(raft_member_change), 2000, NULL, &failure) == RAFT_ERR_DEADLINE_EXCEEDED);
     CHECK(strstr(raft_error_message(failure), "could not be reached") != NULL && raft_status_retriable(raft_error_code(failure)));
     CHECK(raft_error_outcome(failure) == RAFT_OUTCOME_NOT_APPLIED);
     raft_error_free(failure);
-    uint64_t at = leader();
+    uint64_t at = find_leader();
     size_t before = journals[at].completed;
     OK(raft_group_change_members_submit(groups[at], 41, &add, 1, sizeof(raft_member_change), -1, &error));
     OK(raft_group_cancel_change_submit(groups[at], 42, -1, &error));
@@ -143,7 +120,7 @@ static void absent(void) {
 
 static bool has_setting(const char *key, const char *value) {
     raft_result *result = NULL;
-    OK(raft_group_setting(groups[leader()], key, &result, &error));
+    OK(raft_group_setting(groups[find_leader()], key, &result, &error));
     bool is_equal = raft_result_length(result) == strlen(value) && memcmp(raft_result_data(result), value, strlen(value)) == 0;
     raft_result_free(result);
     return is_equal;
@@ -154,22 +131,22 @@ static void reads(void) {
     uint64_t number = 0;
     CHECK(has_setting("lease_ms", "200") && has_setting("max_sessions", "7"));
     CHECK(has_setting("session_expiry_ms", "3600000") && has_setting("session_reply_bytes", "65536"));
-    uint64_t written = propose_text(groups[leader()], "read ");
-    OK(raft_group_read_barrier(groups[leader()], RAFT_READ_LEASE, 0, -1, &number, &error));
+    uint64_t written = propose_text(groups[find_leader()], "read ");
+    OK(raft_group_read_barrier(groups[find_leader()], RAFT_READ_LEASE, 0, -1, &number, &error));
     CHECK(number == written);
     raft_setting kept = {"max_sessions", "7"};
     change(&(raft_member_change){.kind = RAFT_CHANGE_SET_SETTINGS, .settings = &kept, .setting_count = 1}, 1);
     CHECK(has_setting("lease_ms", "0") && has_setting("max_sessions", "7"));
-    OK(raft_group_read_barrier(groups[leader()], RAFT_READ_LEASE, 0, -1, &number, &error));
+    OK(raft_group_read_barrier(groups[find_leader()], RAFT_READ_LEASE, 0, -1, &number, &error));
     CHECK(number == written);
-    OK(raft_group_read_barrier(groups[3 - leader()], RAFT_READ_LEASE, 0, -1, NULL, &error));
+    OK(raft_group_read_barrier(groups[3 - find_leader()], RAFT_READ_LEASE, 0, -1, NULL, &error));
 }
 
 int main(void) {
-    form(1);
-    form(2);
-    leader();
-    propose_text(groups[leader()], "two ");
+    bootstrap(1);
+    bootstrap(2);
+    find_leader();
+    propose_text(groups[find_leader()], "two ");
     what_cannot_be();
     absent();
     reads();
@@ -186,24 +163,24 @@ int main(void) {
     uint64_t added = change(&(raft_member_change){.kind = RAFT_CHANGE_ADD, .id = 3, .address = address_of(3),
                                                   .priority = RAFT_PRIORITY_LAST, .metadata = (const uint8_t *)"third",
                                                   .metadata_length = 5}, 1);
-    OK(raft_group_read_barrier(groups[3], RAFT_READ_AT_LEAST, propose_text(groups[leader()], "three "), -1, NULL, &error));
+    OK(raft_group_read_barrier(groups[3], RAFT_READ_AT_LEAST, propose_text(groups[find_leader()], "three "), -1, NULL, &error));
     CHECK(strcmp(journals[3].text, "two read three ") == 0);
     raft_member third = member(3, 3);
     CHECK(third.role == RAFT_MEMBER_VOTER && third.priority == RAFT_PRIORITY_LAST && third.metadata_length == 5);
-    CHECK(group_info(groups[3]).applied_index >= added && group_info(groups[leader()]).highest_id == 3);
+    CHECK(group_info(groups[3]).applied_index >= added && group_info(groups[find_leader()]).highest_id == 3);
     refused(RAFT_ERR_INVALID, (raft_member_change){.kind = RAFT_CHANGE_ADD, .id = 3, .address = address_of(3)}, "already");
 
     /* Leadership moves to the chosen server, with everything that was acknowledged. */
-    uint64_t to = 3 - leader();
-    OK(raft_group_transfer_leadership(groups[leader()], to, 30000, &error));
-    CHECK(leader() == to);
+    uint64_t to = 3 - find_leader();
+    OK(raft_group_transfer_leadership(groups[find_leader()], to, 30000, &error));
+    CHECK(find_leader() == to);
     propose_text(groups[to], "handed ");
     size_t before = journals[to].completed;
     OK(raft_group_transfer_leadership_submit(groups[to], 43, 0, 30000, &error));
     WAIT(&journals[to], journals[to].completed == before + 1);
     CHECK(journals[to].completions[before].tag == 43 && journals[to].completions[before].status == RAFT_OK);
     CHECK(journals[to].completions[before].index == 0 && journals[to].completions[before].revision == 0);
-    while (leader() == 3) {
+    while (find_leader() == 3) {
         /* This server has the lowest priority, so it may transfer leadership to another one at once. */
     }
 
@@ -216,19 +193,19 @@ int main(void) {
         {.kind = RAFT_CHANGE_SET_ADDRESS, .id = 2, .address = "127.0.0.1:9"},
     };
     change(several, 4);
-    uint64_t number = propose_text(groups[leader()], "four ");
+    uint64_t number = propose_text(groups[find_leader()], "four ");
     WAIT(&journals[4], journals[4].bootstrapped); /* The change does not wait for a learner. */
     OK(raft_group_read_barrier(groups[4], RAFT_READ_AT_LEAST, number, -1, NULL, &error));
     raft_member fourth;
     do {
-        fourth = member(leader(), 4);
+        fourth = member(find_leader(), 4);
     } while (fourth.durable_index == 0); /* The leader has not received its acknowledgement yet. */
     CHECK(fourth.role == RAFT_MEMBER_LEARNER && fourth.votes == 0 && fourth.becomes == RAFT_MEMBER_LEARNER);
     CHECK(member(4, 4).durable_index == 0);
     CHECK(member(4, 3).priority == RAFT_PRIORITY_DEFAULT && member(4, 2).metadata_length == 5);
     change(&(raft_member_change){.kind = RAFT_CHANGE_SET_ADDRESS, .id = 2, .address = address_of(2)}, 1);
     change(&(raft_member_change){.kind = RAFT_CHANGE_SET_ROLE, .id = 4, .role = RAFT_MEMBER_VOTER}, 1);
-    CHECK(member(leader(), 4).votes == 1);
+    CHECK(member(find_leader(), 4).votes == 1);
 
     /* The initial members are removed, with the leader among them. Their ids cannot be used again. */
     raft_member_change initial_members[] = {{.kind = RAFT_CHANGE_REMOVE, .id = 1}, {.kind = RAFT_CHANGE_REMOVE, .id = 2}};
@@ -236,9 +213,9 @@ int main(void) {
     for (uint64_t id = 1; id <= 2; id++) {
         WAIT(&journals[id], journals[id].removed);
         CHECK(group_info(groups[id]).removed_index > 0);
-        stop(id);
+        stop_server(id);
     }
-    number = propose_text(groups[leader()], "left");
+    number = propose_text(groups[find_leader()], "left");
     for (uint64_t id = 3; id <= 4; id++) {
         OK(raft_group_read_barrier(groups[id], RAFT_READ_AT_LEAST, number, -1, NULL, &error));
         CHECK(strcmp(journals[id].text, "two read three handed four left") == 0);
@@ -247,13 +224,13 @@ int main(void) {
 
     /* One member is left. A restart with the same arguments continues the group. */
     change(&(raft_member_change){.kind = RAFT_CHANGE_REMOVE, .id = 3}, 1);
-    stop(3);
+    stop_server(3);
     uint64_t last = propose_text(groups[4], ", one");
-    stop(4);
+    stop_server(4);
     join(4);
-    leader();
+    find_leader();
     OK(raft_group_read_barrier(groups[4], RAFT_READ_AT_LEAST, last, -1, NULL, &error));
     CHECK(strcmp(journals[4].text, "two read three handed four left, one") == 0);
-    stop(4);
+    stop_server(4);
     return 0;
 }

@@ -129,10 +129,8 @@ static void fail_to_start(raft_group_options start) {
 
 /* Opens the server, and starts its group and the thread. */
 static pthread_t open_all(raft_group **group) {
-    raft_member member = {.id = 1, .address = address_of(1)};
-    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = &member};
+    raft_group_options start = options_of(1);
     pthread_t thread;
-    start.member_count = 1;
     journal_init(&seen);
     total = 0;
     server = open_server(1);

@@ -26,12 +26,7 @@ static void *propose(void *argument) {
     size_t me = (size_t)(uintptr_t)argument;
     raft_proposal proposals[BATCH];
     raft_group_info info = {.size = sizeof info};
-    memset(proposals, 0, sizeof proposals);
-    for (size_t i = 0; i < BATCH; i++) {
-        proposals[i].tag = me;
-        proposals[i].data = (const uint8_t *)"x";
-        proposals[i].length = 1;
-    }
+    for (size_t i = 0; i < BATCH; i++) proposals[i] = text_proposal(me, "x");
     for (;;) {
         int32_t status = raft_group_propose_submit(group, proposals, BATCH, sizeof(raft_proposal), -1, NULL);
         if (status == RAFT_OK) accepted[me] += BATCH;
@@ -56,17 +51,13 @@ static void *close_it(void *argument) {
 int main(void) {
     for (int round = 0; round < 5; round++) {
         journal j;
-        raft_config *config = config_of(1);
         pthread_t threads[THREADS], closers[2];
-        raft_member member = {.id = 1, .address = address_of(1)};
-        raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
         size_t sum = 0;
         journal_init(&j);
         raft_state_machine machine = journal_machine(&j);
         machine.completed = count_ends;
-        OK(raft_server_open(config, &server, &error));
-        raft_config_free(config);
-        OK(raft_server_start_group(server, &start, &machine, &group, &error));
+        server = open_server(1);
+        group = start_with(server, options_of(1), machine);
         WAIT(&j, j.role == RAFT_ROLE_LEADER);
         ended = applied = 0;
         memset(accepted, 0, sizeof accepted);

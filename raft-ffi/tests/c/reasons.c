@@ -42,13 +42,10 @@ static void check_rejected(raft_group *group, const char *command, const char *r
 }
 
 int main(void) {
-    raft_member member = {.id = 1, .address = address_of(1)};
-    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
     raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .apply = apply, .save = save, .restore = restore};
     raft_server *server = open_server(1);
-    raft_group *group = NULL;
+    raft_group *group = start_with(server, options_of(1), machine);
     raft_error *error = NULL;
-    OK(raft_server_start_group(server, &start, &machine, &group, &error));
     memset(long_reason, 'x', LONGEST - 1);
     memcpy(long_reason + LONGEST - 1, "\xc3\xa9", 2);
 

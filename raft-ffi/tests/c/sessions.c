@@ -12,10 +12,10 @@ typedef struct answer {
 
 static raft_proposal proposal_of(uint64_t sequence, const char *text) {
     return (raft_proposal){.data = (const uint8_t *)text,
-                       .length = strlen(text),
-                       .session = session,
-                       .sequence = sequence,
-                       .lowest_outstanding = 1};
+                           .length = strlen(text),
+                           .session = session,
+                           .sequence = sequence,
+                           .lowest_outstanding = 1};
 }
 
 static answer propose(raft_proposal proposal) {
@@ -70,8 +70,7 @@ static void misuse(void) {
 
 /* One array with commands of the session, a repeated one, and one without a session. */
 static void in_arrays(journal *j, answer first) {
-    raft_proposal proposals[4] = {proposal_of(1, "one"), proposal_of(2, "two"), proposal_of(2, "two"),
-                          {.tag = 13, .data = (const uint8_t *)"!", .length = 1}};
+    raft_proposal proposals[4] = {proposal_of(1, "one"), proposal_of(2, "two"), proposal_of(2, "two"), text_proposal(13, "!")};
     for (uint64_t i = 0; i < 3; i++) proposals[i].tag = 10 + i;
     OK(raft_group_propose_submit(group, proposals, 4, sizeof(raft_proposal), -1, &error));
     WAIT(j, j->completed == 4);
@@ -94,7 +93,6 @@ static void in_arrays(journal *j, answer first) {
 
 int main(void) {
     journal first, second;
-    journal_init(&first);
     raft_server *server = open_server(1);
     group = start_group(server, 1, &first);
     WAIT(&first, first.role == RAFT_ROLE_LEADER && first.bootstrapped);
@@ -111,7 +109,6 @@ int main(void) {
     answer three = propose(proposal_of(3, "three"));
     OK(raft_server_free(server, &error));
     journal_end(&first);
-    journal_init(&second);
     server = open_server(1);
     group = start_group(server, 1, &second);
     WAIT(&second, second.role == RAFT_ROLE_LEADER);
@@ -123,8 +120,7 @@ int main(void) {
     raft_proposal four = proposal_of(4, "four");
     four.lowest_outstanding = 2;
     propose(four);
-    raft_proposal again = proposal_of(1, "one");
-    ends(again, RAFT_ERR_REPLY_FORGOTTEN, RAFT_OUTCOME_APPLIED);
+    ends(proposal_of(1, "one"), RAFT_ERR_REPLY_FORGOTTEN, RAFT_OUTCOME_APPLIED);
     raft_proposal six = proposal_of(6, "six");
     six.lowest_outstanding = 6;
     propose(six);

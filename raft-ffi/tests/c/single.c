@@ -14,8 +14,6 @@ static void from_callback(journal *j, const raft_completion *completion) {
     raft_server *other = NULL;
     raft_group *second = NULL;
     raft_result *result = NULL;
-    raft_config *config = NULL;
-    raft_state_machine machine;
     raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 2, .mode = RAFT_START_RESTART};
     if (completion->tag != 1000) return;
     FAILS(RAFT_ERR_IN_CALLBACK, raft_server_close(server, &error));
@@ -30,14 +28,14 @@ static void from_callback(journal *j, const raft_completion *completion) {
     FAILS(RAFT_ERR_IN_CALLBACK, raft_group_transfer_leadership(group, 0, 0, &error));
     FAILS(RAFT_ERR_IN_CALLBACK, raft_group_cancel_transfer(group, -1, &error));
     FAILS(RAFT_ERR_IN_CALLBACK, raft_server_dispatch(server, 0, -1, -1, NULL, &error));
-    config = config_of(2);
+    raft_config *config = config_of(2);
     FAILS(RAFT_ERR_IN_CALLBACK, raft_server_open(config, &other, &error));
     raft_config_free(config);
-    machine = journal_machine(j);
+    raft_state_machine machine = journal_machine(j);
     machine.destroy = NULL;
     FAILS(RAFT_ERR_IN_CALLBACK, raft_server_start_group(server, &start, &machine, &second, &error));
     CHECK(group_info(group).role == RAFT_ROLE_LEADER);
-    raft_proposal proposal = {.tag = 1001, .data = (const uint8_t *)"!", .length = 1};
+    raft_proposal proposal = text_proposal(1001, "!");
     OK(raft_group_propose_submit(group, &proposal, 1, sizeof(raft_proposal), -1, &error));
     OK(ask(group, 1002, RAFT_READ_LINEARIZABLE, "text", 4));
 }
@@ -45,12 +43,7 @@ static void from_callback(journal *j, const raft_completion *completion) {
 static void proposing(journal *j) {
     raft_proposal proposals[300];
     raft_result *result = NULL;
-    memset(proposals, 0, sizeof proposals);
-    for (size_t i = 0; i < 300; i++) {
-        proposals[i].tag = i;
-        proposals[i].data = (const uint8_t *)"x";
-        proposals[i].length = 1;
-    }
+    for (size_t i = 0; i < 300; i++) proposals[i] = text_proposal(i, "x");
     /* If one proposal of a batch is invalid, none is accepted. */
     proposals[299].sequence = 1;
     FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, proposals, 300, sizeof(raft_proposal), -1, &error));
@@ -156,7 +149,7 @@ static void looking(void) {
     CHECK(member == raft_members_find(members, 1));
     CHECK(raft_members_find(members, 2) == NULL);
     CHECK(strcmp(member->address, address_of(1)) == 0);
-    CHECK(member->metadata_length == 7 && memcmp(member->metadata, "metadata", 7) == 0);
+    CHECK(member->metadata_length == 8 && memcmp(member->metadata, "metadata", 8) == 0);
     CHECK(member->role == RAFT_MEMBER_VOTER);
     raft_members_free(members);
     FAILS(RAFT_ERR_ARGUMENT, raft_group_members(group, NULL, &error));
@@ -200,41 +193,27 @@ static void doubles(void) {
     FAILS(RAFT_ERR_GROUP_START, raft_server_start_group(server, &start, &machine, &second, &error));
     journal_end(&other);
     machine.destroy = NULL;
-    start.group = 0;
-    FAILS(RAFT_ERR_ARGUMENT, raft_server_start_group(server, &start, &machine, &second, &error));
-    start.group = 2;
-    start.mode = RAFT_START_JOIN;
     raft_member member = {.id = 1, .address = address_of(1)};
-    start.members = &member;
-    start.member_count = 1;
-    FAILS(RAFT_ERR_ARGUMENT, raft_server_start_group(server, &start, &machine, &second, &error));
-    const char *contact = NULL;
-    start.contacts = &contact;
-    start.contact_count = 1;
-    start.member_count = 0;
-    FAILS(RAFT_ERR_ARGUMENT, raft_server_start_group(server, &start, &machine, &second, &error));
-    start.mode = RAFT_START_RESTART;
-    FAILS(RAFT_ERR_ARGUMENT, raft_server_start_group(server, &start, &machine, &second, &error));
-    start.contact_count = 0;
-    start.mode = RAFT_START_BOOTSTRAP;
-    start.member_count = 1;
-    member.priority = 256;
-    FAILS(RAFT_ERR_ARGUMENT, raft_server_start_group(server, &start, &machine, &second, &error));
-    member.priority = 0;
-    member.votes = 1;
-    FAILS(RAFT_ERR_ARGUMENT, raft_server_start_group(server, &start, &machine, &second, &error));
-    member.votes = 0;
-    start.settings = &(raft_setting){"colour", "red"};
-    start.setting_count = 1;
-    FAILS(RAFT_ERR_SETTING, raft_server_start_group(server, &start, &machine, &second, &error));
-    start.setting_count = 0;
-    start.members = NULL;
-    start.member_count = 0;
-    start.mode = 77;
-    FAILS(RAFT_ERR_ARGUMENT, raft_server_start_group(server, &start, &machine, &second, &error));
-    start.mode = RAFT_START_BOOTSTRAP;
-    FAILS(RAFT_ERR_GROUP_START, raft_server_start_group(server, &start, &machine, &second, &error));
-    start.mode = RAFT_START_RESTART;
+    raft_member too_high = {.id = 1, .address = address_of(1), .priority = 256};
+    raft_member with_votes = {.id = 1, .address = address_of(1), .votes = 1};
+    raft_setting unknown = {"colour", "red"};
+    const char *no_contact = NULL;
+    const struct { int32_t status; raft_group_options options; } wrong[] = {
+        {RAFT_ERR_ARGUMENT, {RAFT_GROUP_OPTIONS_INIT, .group = 0, .mode = RAFT_START_RESTART}},
+        {RAFT_ERR_ARGUMENT, {RAFT_GROUP_OPTIONS_INIT, .group = 2, .mode = RAFT_START_JOIN, .members = &member, .member_count = 1}},
+        {RAFT_ERR_ARGUMENT, {RAFT_GROUP_OPTIONS_INIT, .group = 2, .mode = RAFT_START_JOIN, .contacts = &no_contact, .contact_count = 1}},
+        {RAFT_ERR_ARGUMENT, {RAFT_GROUP_OPTIONS_INIT, .group = 2, .mode = RAFT_START_RESTART, .contacts = &no_contact, .contact_count = 1}},
+        {RAFT_ERR_ARGUMENT, {RAFT_GROUP_OPTIONS_INIT, .group = 2, .mode = RAFT_START_BOOTSTRAP, .members = &too_high, .member_count = 1}},
+        {RAFT_ERR_ARGUMENT, {RAFT_GROUP_OPTIONS_INIT, .group = 2, .mode = RAFT_START_BOOTSTRAP, .members = &with_votes, .member_count = 1}},
+        {RAFT_ERR_SETTING, {RAFT_GROUP_OPTIONS_INIT, .group = 2, .mode = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1,
+                            .settings = &unknown, .setting_count = 1}},
+        {RAFT_ERR_ARGUMENT, {RAFT_GROUP_OPTIONS_INIT, .group = 2, .mode = 77}},
+        {RAFT_ERR_GROUP_START, {RAFT_GROUP_OPTIONS_INIT, .group = 2, .mode = RAFT_START_BOOTSTRAP}},
+    };
+    for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {
+        FAILS(wrong[i].status, raft_server_start_group(server, &wrong[i].options, &machine, &second, &error));
+    }
+    start.group = 2;
     machine.restore = NULL;
     FAILS(RAFT_ERR_ARGUMENT, raft_server_start_group(server, &start, &machine, &second, &error));
     machine = journal_machine(&other);
@@ -253,7 +232,7 @@ static void doubles(void) {
 
 static void closed(journal *j) {
     raft_server_info state = {.size = sizeof state};
-    raft_proposal proposal = {.tag = 1, .data = (const uint8_t *)"z", .length = 1};
+    raft_proposal proposal = text_proposal(1, "z");
     raft_result *result = NULL;
     OK(raft_server_close(server, &error));
     OK(raft_server_close(server, &error));
@@ -276,7 +255,6 @@ static void closed(journal *j) {
 int main(void) {
     journal first, second, third;
     uint64_t covered = 0;
-    journal_init(&first);
     server = open_server(1);
     group = start_group(server, 1, &first);
     WAIT(&first, first.role == RAFT_ROLE_LEADER && first.bootstrapped);
@@ -287,7 +265,7 @@ int main(void) {
 
     size_t before = first.completed;
     first.on_completed = from_callback;
-    raft_proposal proposal = {.tag = 1000, .data = (const uint8_t *)"!", .length = 1};
+    raft_proposal proposal = text_proposal(1000, "!");
     OK(raft_group_propose_submit(group, &proposal, 1, sizeof(raft_proposal), -1, &error));
     WAIT(&first, first.completed == before + 3);
 
@@ -307,7 +285,6 @@ int main(void) {
     journal_end(&first);
 
     /* After a restart, the state comes from the snapshot and the commands after it, each applied once. */
-    journal_init(&second);
     server = open_server(1);
     group = start_group(server, 1, &second);
     WAIT(&second, second.last_number == last_number);
@@ -317,9 +294,7 @@ int main(void) {
 
     /* A failed `apply` stops the group at that command. The event, the completions and the status say so. */
     size_t length = second.length;
-    raft_proposal proposals[3] = {{.tag = 1, .data = (const uint8_t *)"a", .length = 1},
-                          {.tag = 2, .data = (const uint8_t *)"!fail", .length = 5},
-                          {.tag = 3, .data = (const uint8_t *)"b", .length = 1}};
+    raft_proposal proposals[3] = {text_proposal(1, "a"), text_proposal(2, "!fail"), text_proposal(3, "b")};
     OK(raft_group_propose_submit(group, proposals, 3, sizeof(raft_proposal), -1, &error));
     WAIT(&second, second.stopped && second.completed == 3);
     CHECK(second.completions[0].outcome == RAFT_OUTCOME_APPLIED);
@@ -370,10 +345,8 @@ int main(void) {
     FAILS(RAFT_ERR_ARGUMENT, raft_group_query(group, RAFT_READ_STALE, 0, NULL, 0, -1, &result, &error));
 
     /* A third group, whose `apply` returns more than `count`: it stops, and the others continue. */
-    raft_group *liar = NULL;
-    machine = (raft_state_machine){RAFT_STATE_MACHINE_INIT, .user = &third, .apply = apply_too_much};
     start.group = 3;
-    OK(raft_server_start_group(server, &start, &machine, &liar, &error));
+    raft_group *liar = start_with(server, start, (raft_state_machine){RAFT_STATE_MACHINE_INIT, .user = &third, .apply = apply_too_much});
     raft_error *failure = NULL;
     int32_t status;
     while ((status = raft_group_propose(liar, NULL, 0, -1, NULL, &failure)) == RAFT_ERR_BOOTSTRAPPING ||

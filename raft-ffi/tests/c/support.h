@@ -5,22 +5,14 @@
 #include <inttypes.h>
 #include <pthread.h>
 #include <raft/raft.h>
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "check.h"
+
 /* The longest time that a test waits for anything. */
 #define LIMIT_SECONDS 60
-
-#define CHECK(condition)                                                        \
-    do {                                                                        \
-        if (!(condition)) {                                                     \
-            fprintf(stderr, "%s:%d: %s\n", __FILE__, __LINE__, #condition);     \
-            abort();                                                            \
-        }                                                                       \
-    } while (0)
 
 #define OK(call)                                                                \
     do {                                                                        \
@@ -76,7 +68,6 @@ typedef struct journal {
     uint64_t diverged_index;
     /* Called in the callback, with every completion. */
     void (*on_completed)(struct journal *, const raft_completion *);
-    void *context;
 } journal;
 
 static inline void journal_init(journal *j) {
@@ -262,23 +253,20 @@ static inline void journal_destroy(void *user) {
 }
 
 static inline raft_state_machine journal_machine(journal *j) {
-    raft_state_machine machine;
-    memset(&machine, 0, sizeof machine);
-    machine.size = sizeof machine;
-    machine.command_stride = sizeof(raft_command);
-    machine.completion_stride = sizeof(raft_completion);
-    machine.user = j;
-    machine.destroy = journal_destroy;
-    machine.apply = journal_apply;
-    machine.query = journal_query;
-    machine.snapshot_begin = journal_snapshot_begin;
-    machine.snapshot_write = journal_snapshot_write;
-    machine.snapshot_release = journal_snapshot_release;
-    machine.restore = journal_restore;
-    machine.completed = journal_completed;
-    machine.event = journal_event;
-    machine.digest = journal_digest;
-    return machine;
+    return (raft_state_machine){
+        RAFT_STATE_MACHINE_INIT,
+        .user = j,
+        .destroy = journal_destroy,
+        .apply = journal_apply,
+        .query = journal_query,
+        .snapshot_begin = journal_snapshot_begin,
+        .snapshot_write = journal_snapshot_write,
+        .snapshot_release = journal_snapshot_release,
+        .restore = journal_restore,
+        .completed = journal_completed,
+        .event = journal_event,
+        .digest = journal_digest,
+    };
 }
 
 /* Frees a journal, and checks that `destroy` was called exactly once. */
@@ -326,44 +314,82 @@ static inline raft_config *config_of(uint64_t id) {
     return config;
 }
 
-static inline raft_server *open_server(uint64_t id) {
-    raft_config *config = config_of(id);
+/* Opens a server, and releases its configuration. */
+static inline raft_server *open_with(raft_config *config) {
     raft_server *server = NULL;
     OK(raft_server_open(config, &server, &error));
     raft_config_free(config);
     return server;
 }
 
-/* Starts group 1 with servers 1 to `count`; the first start bootstraps it. */
-static inline raft_group *start_group(raft_server *server, uint64_t count, journal *j) {
-    raft_member members[8];
-    raft_group_options start;
-    raft_group *group = NULL;
-    raft_state_machine machine = journal_machine(j);
-    memset(members, 0, sizeof members);
+static inline raft_server *open_server(uint64_t id) { return open_with(config_of(id)); }
+
+/* Opens a server whose callbacks run in raft_server_dispatch. */
+static inline raft_server *open_for_dispatch(uint64_t id) {
+    raft_config *config = config_of(id);
+    OK(raft_config_set(config, "dispatch", "host", &error));
+    return open_with(config);
+}
+
+/* The options of group 1 with servers 1 to `count`; the first start bootstraps it. */
+static inline raft_group_options options_of(uint64_t count) {
+    static raft_member members[8];
     for (uint64_t id = 1; id <= count; id++) {
-        members[id - 1].id = id;
-        members[id - 1].address = address_of(id);
-        members[id - 1].metadata = (const uint8_t *)"metadata";
-        members[id - 1].metadata_length = 7;
+        members[id - 1] = (raft_member){.id = id, .address = address_of(id), .metadata = (const uint8_t *)"metadata", .metadata_length = 8};
     }
-    memset(&start, 0, sizeof start);
-    start.size = sizeof start;
-    start.group = 1;
-    start.mode = RAFT_START_BOOTSTRAP;
-    start.members = members;
-    start.member_count = count;
-    start.member_stride = sizeof *members;
-    OK(raft_server_start_group(server, &start, &machine, &group, &error));
+    return (raft_group_options){RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = members, .member_count = count};
+}
+
+static inline raft_group *start_with(raft_server *server, raft_group_options options, raft_state_machine machine) {
+    raft_group *group = NULL;
+    OK(raft_server_start_group(server, &options, &machine, &group, &error));
     return group;
 }
 
+/* Starts group 1 with servers 1 to `count`, and with an empty journal in `j`. */
+static inline raft_group *start_group(raft_server *server, uint64_t count, journal *j) {
+    journal_init(j);
+    return start_with(server, options_of(count), journal_machine(j));
+}
+
 static inline raft_group_info group_info(raft_group *group) {
-    raft_group_info info;
-    memset(&info, 0, sizeof info);
-    info.size = sizeof info;
+    raft_group_info info = {.size = sizeof info};
     OK(raft_group_status(group, &info, &error));
     return info;
+}
+
+/* For a test with several servers: each of them by its id, and NULL if it does not run. */
+static raft_server *servers[8];
+static raft_group *groups[8];
+static journal journals[8];
+
+/* Starts one of three servers. */
+static inline void start_server(uint64_t id) {
+    servers[id] = open_server(id);
+    groups[id] = start_group(servers[id], 3, &journals[id]);
+}
+
+static inline void stop_server(uint64_t id) {
+    OK(raft_server_free(servers[id], &error));
+    servers[id] = NULL;
+    journal_end(&journals[id]);
+}
+
+/* Waits until a server says that it leads, and returns its id. */
+static inline uint64_t find_leader(void) {
+    struct timespec pause = {.tv_sec = 0, .tv_nsec = 1000000};
+    for (int round = 0; round < LIMIT_SECONDS * 1000; round++) {
+        for (uint64_t id = 1; id < 8; id++) {
+            if (servers[id] != NULL && group_info(groups[id]).role == RAFT_ROLE_LEADER) return id;
+        }
+        nanosleep(&pause, NULL);
+    }
+    abort();
+}
+
+/* A proposal of a text. */
+static inline raft_proposal text_proposal(uint64_t tag, const char *text) {
+    return (raft_proposal){.tag = tag, .data = (const uint8_t *)text, .length = strlen(text)};
 }
 
 /* Submits one query. Returns the status. */

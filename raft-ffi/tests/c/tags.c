@@ -3,9 +3,7 @@
 
 #define COUNT 500
 
-static journal journals[4];
-static raft_server *servers[4];
-static raft_group *groups[4];
+static bool is_restarted[4];
 /* How many commands had the flag, by server. */
 static size_t flagged[4];
 static size_t applied[4];
@@ -18,7 +16,7 @@ static size_t apply(void *user, const raft_command *commands, size_t count, raft
     for (size_t i = 0; i < count; i++) {
         uint64_t tag;
         memcpy(&tag, commands[i].data + 1, sizeof tag);
-        bool is_own = commands[i].data[0] == id && j->context == NULL;
+        bool is_own = commands[i].data[0] == id && !is_restarted[id];
         CHECK(commands[i].flags == (is_own ? RAFT_COMMAND_PROPOSED_HERE : 0));
         CHECK(commands[i].tag == (is_own ? tag : 0));
         for (size_t done = 0; is_own && done < j->completed; done++) CHECK(j->completions[done].tag != tag);
@@ -28,19 +26,12 @@ static size_t apply(void *user, const raft_command *commands, size_t count, raft
     return count;
 }
 
-static void start(uint64_t id, bool is_restart) {
-    raft_member members[3];
-    for (uint64_t at = 0; at < 3; at++) members[at] = (raft_member){.id = at + 1, .address = address_of(at + 1)};
-    raft_group_options wanted = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = members, .member_count = 3};
-    raft_config *config = config_of(id);
+static void start(uint64_t id) {
     journal_init(&journals[id]);
-    journals[id].context = is_restart ? &journals[id] : NULL;
     raft_state_machine machine = journal_machine(&journals[id]);
     machine.apply = apply;
-    OK(raft_config_set(config, "dispatch", "host", &error));
-    OK(raft_server_open(config, &servers[id], &error));
-    raft_config_free(config);
-    OK(raft_server_start_group(servers[id], &wanted, &machine, &groups[id], &error));
+    servers[id] = open_for_dispatch(id);
+    groups[id] = start_with(servers[id], options_of(3), machine);
     applied[id] = 0;
 }
 
@@ -65,7 +56,7 @@ static void submit(uint64_t id, uint64_t first_tag, uint64_t session) {
 }
 
 int main(void) {
-    for (uint64_t id = 1; id <= 3; id++) start(id, false);
+    for (uint64_t id = 1; id <= 3; id++) start(id);
     OK(raft_group_open_session_submit(groups[1], UINT64_MAX, -1, &error));
     DISPATCH_UNTIL(journals[1].completed == 1);
     CHECK(journals[1].completions[0].status == RAFT_OK);
@@ -78,14 +69,11 @@ int main(void) {
     for (uint64_t id = 1; id <= 3; id++) CHECK(flagged[id] == COUNT);
 
     /* After a restart the commands are applied again, and no client is answered again. */
-    OK(raft_server_free(servers[2], &error));
-    journal_end(&journals[2]);
-    start(2, true);
+    stop_server(2);
+    is_restarted[2] = true;
+    start(2);
     DISPATCH_UNTIL(applied[2] == 4 * COUNT);
     CHECK(flagged[2] == COUNT);
-    for (uint64_t id = 1; id <= 3; id++) {
-        OK(raft_server_free(servers[id], &error));
-        journal_end(&journals[id]);
-    }
+    for (uint64_t id = 1; id <= 3; id++) stop_server(id);
     return 0;
 }

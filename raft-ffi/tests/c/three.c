@@ -1,9 +1,6 @@
 /* Three servers in one process bootstrap a group with encrypted connections, lose their leader, and take it back. */
 #include "support.h"
 
-static raft_server *servers[4];
-static raft_group *groups[4];
-static journal journals[4];
 static bool is_forwarding = true;
 static char secret[RAFT_SECRET_SIZE];
 
@@ -13,29 +10,9 @@ static void start(uint64_t id) {
     OK(raft_config_set(config, "uncommitted_bytes", "65536", &error));
     OK(raft_config_set(config, "forwarding", is_forwarding ? "on" : "off", &error));
     OK(raft_config_set(config, "secret", secret, &error));
-    journal_init(&journals[id]);
-    OK(raft_server_open(config, &servers[id], &error));
+    servers[id] = open_with(config);
     OK(raft_server_reload_credentials(servers[id], &error));
-    raft_config_free(config);
     groups[id] = start_group(servers[id], 3, &journals[id]);
-}
-
-static void stop(uint64_t id) {
-    OK(raft_server_free(servers[id], &error));
-    servers[id] = NULL;
-    journal_end(&journals[id]);
-}
-
-/* Waits until an open server knows the leader, and returns it. */
-static uint64_t find_leader(void) {
-    struct timespec pause = {.tv_sec = 0, .tv_nsec = 1000000};
-    for (int round = 0; round < LIMIT_SECONDS * 1000; round++) {
-        for (uint64_t id = 1; id <= 3; id++) {
-            if (servers[id] != NULL && group_info(groups[id]).role == RAFT_ROLE_LEADER) return id;
-        }
-        nanosleep(&pause, NULL);
-    }
-    abort();
 }
 
 /* While the first of three servers is alone, the group is bootstrapping. */
@@ -68,14 +45,14 @@ int main(void) {
 
     /* With `forwarding` off, a follower only names the leader. */
     uint64_t other = 6 - leader - follower;
-    stop(other);
+    stop_server(other);
     is_forwarding = false;
     start(other);
     is_forwarding = true;
     WAIT(&journals[other], journals[other].leader != 0);
     leader = find_leader();
     follower = other;
-    raft_proposal proposal = {.tag = 5, .data = (const uint8_t *)"lost", .length = 4};
+    raft_proposal proposal = text_proposal(5, "lost");
     OK(raft_group_propose_submit(groups[follower], &proposal, 1, sizeof(raft_proposal), -1, &error));
     WAIT(&journals[follower], journals[follower].completed == 1);
     const raft_completion *refused = &journals[follower].completions[0];
@@ -103,7 +80,7 @@ int main(void) {
     raft_members_free(members);
 
     /* When the leader is closed, another server leads, and no data is lost. */
-    stop(leader);
+    stop_server(leader);
     uint64_t next = find_leader();
     CHECK(next != leader);
     propose_text(groups[next], "two ");
@@ -120,10 +97,9 @@ int main(void) {
     /* A leader without a majority ends every request when it is closed. */
     uint64_t last = find_leader();
     for (uint64_t id = 1; id <= 3; id++) {
-        if (id != last) stop(id);
+        if (id != last) stop_server(id);
     }
     size_t before = journals[last].completed;
-    size_t accepted = 0;
     char kibibyte[1024] = {0};
     int32_t status = raft_group_propose(groups[last], (const uint8_t *)kibibyte, 1, 20, &result, &failure);
     CHECK(result == NULL);
@@ -139,12 +115,11 @@ int main(void) {
     for (uint64_t i = 0; i < 100; i++) {
         proposal.tag = i;
         OK(raft_group_propose_submit(groups[last], &proposal, 1, sizeof(raft_proposal), -1, &error));
-        accepted++;
     }
     /* Proposals beyond `uncommitted_bytes` end at once. */
     WAIT(&journals[last], journals[last].completed > before);
     OK(raft_server_close(servers[last], &error));
-    CHECK(journals[last].completed == before + accepted);
+    CHECK(journals[last].completed == before + 100);
     bool seen[100] = {false};
     for (size_t i = before; i < journals[last].completed; i++) {
         const raft_completion *end = &journals[last].completions[i];
@@ -157,6 +132,6 @@ int main(void) {
             CHECK(end->status == RAFT_ERR_CLOSED || end->status == RAFT_ERR_OUTCOME_UNKNOWN);
         }
     }
-    stop(last);
+    stop_server(last);
     return 0;
 }

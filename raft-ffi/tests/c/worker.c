@@ -7,24 +7,6 @@
 #include <sys/stat.h>
 #include <sys/wait.h>
 
-#define SERVERS 3
-
-typedef struct cluster {
-    raft_server *servers[SERVERS + 1];
-    raft_group *groups[SERVERS + 1];
-    journal journals[SERVERS + 1];
-} cluster;
-
-static cluster all;
-
-static void start_all(void) {
-    for (uint64_t id = 1; id <= SERVERS; id++) {
-        journal_init(&all.journals[id]);
-        all.servers[id] = open_server(id);
-        all.groups[id] = start_group(all.servers[id], SERVERS, &all.journals[id]);
-    }
-}
-
 /* Checks that this process has none of the library's files and sockets, and still has the host's own. */
 static void check_descriptors(const int own[2], const struct stat before[2]) {
     DIR *directory = opendir("/proc/self/fd");
@@ -53,8 +35,8 @@ static void host(int ready) {
     struct stat before[2];
     /* A limit, in case the test fails. */
     alarm(LIMIT_SECONDS);
-    start_all();
-    propose_text(all.groups[1], "before ");
+    for (uint64_t id = 1; id <= 3; id++) start_server(id);
+    propose_text(groups[1], "before ");
     CHECK(socketpair(AF_UNIX, SOCK_STREAM, 0, own) == 0);
     CHECK(fstat(own[0], &before[0]) == 0 && fstat(own[1], &before[1]) == 0);
     pid_t worker = fork();
@@ -66,7 +48,7 @@ static void host(int ready) {
         alarm(LIMIT_SECONDS);
     } else {
         /* The parent's servers still work. */
-        propose_text(all.groups[2], "and ");
+        propose_text(groups[2], "and ");
         CHECK(write(ready, &worker, sizeof worker) == sizeof worker);
     }
     for (;;) pause();
@@ -85,16 +67,13 @@ int main(void) {
     CHECK(kill(parent, SIGKILL) == 0);
     CHECK(waitpid(parent, NULL, 0) == parent);
     CHECK(kill(worker, 0) == 0);
-    start_all();
-    propose_text(all.groups[3], "after");
-    for (uint64_t id = 1; id <= SERVERS; id++) {
-        journal *j = &all.journals[id];
+    for (uint64_t id = 1; id <= 3; id++) start_server(id);
+    propose_text(groups[3], "after");
+    for (uint64_t id = 1; id <= 3; id++) {
+        journal *j = &journals[id];
         WAIT(j, j->text != NULL && strcmp(j->text, "before and after") == 0);
     }
     CHECK(kill(worker, SIGKILL) == 0);
-    for (uint64_t id = 1; id <= SERVERS; id++) {
-        OK(raft_server_free(all.servers[id], &error));
-        journal_end(&all.journals[id]);
-    }
+    for (uint64_t id = 1; id <= 3; id++) stop_server(id);
     return 0;
 }

@@ -9,13 +9,7 @@
 #include <cstdlib>
 #include <unistd.h>
 
-#define CHECK(condition)                                                                                               \
-    do {                                                                                                               \
-        if (!(condition)) {                                                                                            \
-            std::fprintf(stderr, "%s:%d: %s\n", __FILE__, __LINE__, #condition);                                       \
-            std::abort();                                                                                              \
-        }                                                                                                              \
-    } while (0)
+#include "../c/check.h"
 
 /// A loopback address that no other test process uses.
 inline std::string address_of(std::uint64_t id) {

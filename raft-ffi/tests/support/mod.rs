@@ -1,5 +1,7 @@
 //! Compiles programs in C and C++ against the headers and the library of this build, and runs them.
 
+#![allow(dead_code, reason = "each test file includes this one, and uses a part of it")]
+
 use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,6 +14,11 @@ const LIMIT_SECONDS: &str = "120";
 /// The root of the repository.
 pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
+/// A text file, by its path from the root of the repository.
+pub(crate) fn read(path: &str) -> String {
+    fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
 /// `make` at the root of the repository, for the profile and the target directory that the test was built in.
@@ -69,7 +76,6 @@ pub(crate) fn expect_success(name: &str, output: &Output) -> String {
 
 /// Compiles tests/c/NAME.c and runs it in an empty directory; it must end with 0. With RAFT_TEST_VALGRIND set it is run
 /// under valgrind, and must leave no memory behind.
-#[allow(dead_code, reason = "each test file includes this one")]
 pub(crate) fn run(name: &str) -> String {
     let mut compile = compiler("CC", "cc");
     compile.args(["-std=c11", "-D_GNU_SOURCE"]);
@@ -77,7 +83,6 @@ pub(crate) fn run(name: &str) -> String {
 }
 
 /// The same for a program in C++: its path from the root of the repository, more options, and its arguments.
-#[allow(dead_code, reason = "each test file includes this one")]
 pub(crate) fn run_cpp(source: &str, options: &[&str], arguments: &[&str]) -> String {
     let name = Path::new(source).file_stem().and_then(|name| name.to_str()).expect("a source has a name");
     let mut compile = compiler("CXX", "c++");
@@ -87,7 +92,6 @@ pub(crate) fn run_cpp(source: &str, options: &[&str], arguments: &[&str]) -> Str
 
 /// Compiles tests/c/abi/every_function.c with these calls: as C to run it under valgrind, if that is installed, and as C++
 /// with the sanitizers of the compiler for addresses and undefined behaviour.
-#[allow(dead_code, reason = "each test file includes this one")]
 pub(crate) fn run_every_function(calls: &str) {
     let directory = tempfile::tempdir().expect("a temporary directory");
     fs::write(directory.path().join("calls.inc"), calls).expect("a file of our own");
@@ -120,9 +124,8 @@ fn compile_and_run(name: &str, source: &str, mut compile: Command, arguments: &[
     let program = directory.path().join(name);
     let library = library_directory();
     compile.args(["-g", "-Wall", "-Wextra", "-Wpedantic", "-Werror"]);
-    let source = root().join(source);
-    let simulates = fs::read_to_string(&source).expect("a program of this repository").contains("simulate(");
-    compile.arg("-I").arg(root().join("include")).arg("-o").arg(&program).arg(source);
+    let simulates = read(source).contains("simulate(");
+    compile.arg("-I").arg(root().join("include")).arg("-o").arg(&program).arg(root().join(source));
     compile.arg("-L").arg(library).args([if simulates { "-lraft-simulator" } else { "-lraft" }, "-pthread"]);
     expect_success(name, &compile.output().expect("a compiler for C or C++"));
     fs::create_dir(directory.path().join("data")).expect("a directory of our own");

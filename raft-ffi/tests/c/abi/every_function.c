@@ -6,19 +6,11 @@
  * functions but those that release something, and `release_all` calls those.
  */
 #include <raft/raft.h>
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define CHECK(condition)                                                    \
-    do {                                                                    \
-        if (!(condition)) {                                                 \
-            fprintf(stderr, "%s:%d: %s\n", __FILE__, __LINE__, #condition); \
-            abort();                                                        \
-        }                                                                   \
-    } while (0)
+#include "../check.h"
 
 /* What must happen to a call. */
 typedef enum expectation {
@@ -146,7 +138,7 @@ int main(void) {
 
     /* Of another kind: each function gets the handle of the next kind. Nothing may be released by that. */
     for (size_t shift = 1; shift < HANDLE_KINDS; shift++) {
-        turn(&bad, &host.good, shift);
+        rotate(&bad, &host.good, shift);
         call_all(&bad, FAILS);
         release_all(&bad);
     }

@@ -100,7 +100,7 @@ static void foreign_handles(void) {
         raft_result *result = NULL;
         raft_server_info server_state = {.size = sizeof server_state};
         raft_group_info group_state = {.size = sizeof group_state};
-            size_t count = 9;
+        size_t count = 9;
         int32_t descriptor = 9;
         raft_read read = {.consistency = RAFT_READ_STALE};
         raft_session *session = (raft_session *)values[i];

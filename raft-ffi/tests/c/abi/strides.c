@@ -28,12 +28,8 @@ static void completed(void *user, const raft_completion *completions, size_t cou
 }
 
 int main(void) {
-    raft_config *config = config_of(1);
-    raft_server *server;
+    raft_server *server = open_for_dispatch(1);
     raft_group *group;
-    OK(raft_config_set(config, "dispatch", "host", &error));
-    OK(raft_server_open(config, &server, &error));
-    raft_config_free(config);
 
     later_raft_member member = {.known = {.id = 1, .address = address_of(1)}};
     raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = &member.known, .member_count = 1};
