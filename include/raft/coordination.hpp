@@ -91,25 +91,21 @@ public:
     static returned<client> bootstrap(server &on, std::uint64_t id, const std::vector<member> &members,
                                       const setting_list &given = {}) {
         const std::vector<raft_member> native = detail::native(members);
-        raft_group_options wanted = start_of(id, RAFT_START_BOOTSTRAP);
-        wanted.members = native.data();
-        wanted.member_count = native.size();
+        const raft_group_options wanted = detail::bootstrapping(id, native);
         return open(given, raft_server_start_coordination, on.get(), &wanted);
     }
 
     /// Continues a group that the directory holds.
     static returned<client> restart(server &on, std::uint64_t id, const setting_list &given = {}) {
-        const raft_group_options wanted = start_of(id, RAFT_START_RESTART);
+        const raft_group_options wanted = detail::restarting(id);
         return open(given, raft_server_start_coordination, on.get(), &wanted);
     }
 
     /// Joins a group that runs elsewhere, when its leader adds this server.
     static returned<client> join(server &on, std::uint64_t id, const std::vector<std::string> &contacts,
                                  const setting_list &given = {}) {
-        const std::vector<const char *> native = pointers(contacts);
-        raft_group_options wanted = start_of(id, RAFT_START_JOIN);
-        wanted.contacts = native.data();
-        wanted.contact_count = native.size();
+        const std::vector<const char *> native = detail::native(contacts);
+        const raft_group_options wanted = detail::joining(id, native);
         return open(given, raft_server_start_coordination, on.get(), &wanted);
     }
 
@@ -203,21 +199,6 @@ private:
     static std::uint32_t flags(const lease_options &wanted) {
         return (wanted.is_manual ? std::uint32_t{RAFT_LEASE_MANUAL} : 0) |
                (wanted.may_end_early ? std::uint32_t{RAFT_LEASE_MAY_END_EARLY} : 0);
-    }
-
-    static raft_group_options start_of(std::uint64_t id, std::uint32_t mode) {
-        raft_group_options start{};
-        start.size = sizeof start;
-        start.member_stride = sizeof(raft_member);
-        start.group = id;
-        start.mode = mode;
-        return start;
-    }
-
-    static std::vector<const char *> pointers(const std::vector<std::string> &texts) {
-        std::vector<const char *> all;
-        for (const std::string &text : texts) all.push_back(text.c_str());
-        return all;
     }
 
     template <class Function, class... Arguments>

@@ -1036,12 +1036,6 @@ public:
     virtual void complete(const raft_completion &completion) noexcept = 0;
 
     std::uint64_t tag() const { return reinterpret_cast<std::uintptr_t>(this); }
-    static void complete_all(const raft_completion *completions, std::size_t count) noexcept {
-        for (std::size_t i = 0; i < count; i++) {
-            const auto tag = static_cast<std::uintptr_t>(completions[i].tag);
-            std::unique_ptr<operation>(reinterpret_cast<operation *>(tag))->complete(completions[i]);
-        }
-    }
 };
 
 /// A request that ends with a T, which `convert` makes of the completion.
@@ -1164,6 +1158,39 @@ inline std::vector<raft_member_change> native(const std::vector<change> &changes
     return native;
 }
 
+inline std::vector<const char *> native(const std::vector<std::string> &texts) {
+    std::vector<const char *> native;
+    for (const std::string &each : texts) native.push_back(each.c_str());
+    return native;
+}
+
+// The options that start a group. They point into the vectors.
+
+inline raft_group_options restarting(std::uint64_t id) {
+    raft_group_options start{};
+    start.size = sizeof start;
+    start.member_stride = sizeof(raft_member);
+    start.group = id;
+    start.mode = RAFT_START_RESTART;
+    return start;
+}
+
+inline raft_group_options bootstrapping(std::uint64_t id, const std::vector<raft_member> &members) {
+    raft_group_options start = restarting(id);
+    start.mode = RAFT_START_BOOTSTRAP;
+    start.members = members.data();
+    start.member_count = members.size();
+    return start;
+}
+
+inline raft_group_options joining(std::uint64_t id, const std::vector<const char *> &contacts) {
+    raft_group_options start = restarting(id);
+    start.mode = RAFT_START_JOIN;
+    start.contacts = contacts.data();
+    start.contact_count = contacts.size();
+    return start;
+}
+
 inline raft_proposal native(std::uint64_t tag, bytes_view command, const client_sequence &place) {
     raft_proposal proposal{};
     proposal.tag = tag;
@@ -1269,7 +1296,10 @@ struct callbacks {
     }
 
     static void completed(void *, const raft_completion *completions, std::size_t count) noexcept {
-        operation::complete_all(completions, count);
+        for (std::size_t i = 0; i < count; i++) {
+            const auto tag = static_cast<std::uintptr_t>(completions[i].tag);
+            std::unique_ptr<operation>(reinterpret_cast<operation *>(tag))->complete(completions[i]);
+        }
     }
 
     static void event(void *user, const raft_event *given) noexcept {
@@ -1505,8 +1535,7 @@ inline returned<std::string> group::setting(const std::string &key) const {
     raft_result *value = nullptr;
     raft_error *error = nullptr;
     if (raft_group_setting(get(), key.c_str(), &value, &error) != RAFT_OK) return detail::fail<std::string>(detail::take(error));
-    const detail::owned<raft_result> end(value, raft_result_free);
-    return std::string(detail::text(raft_result_data(value), raft_result_length(value)));
+    return detail::take(value).data;
 }
 
 inline returned<std::uint64_t> group::wait_for_leader(milliseconds timeout) {
@@ -1667,8 +1696,6 @@ inline returned<server> server::open(const options &options) {
 }
 
 inline returned<group> server::start(raft_group_options start, std::unique_ptr<state_machine> machine) {
-    start.size = sizeof start;
-    start.member_stride = sizeof(raft_member);
     const bool is_given = machine != nullptr;
     if (is_given) start.applied = machine->applied();
     // From here on, the library destroys the state machine, also if it refuses it.
@@ -1687,33 +1714,20 @@ inline returned<group> server::bootstrap_group(std::uint64_t id, const std::vect
                                                std::unique_ptr<state_machine> machine, const raft::setting_list &settings) {
     const std::vector<raft_member> native = detail::native(members);
     const detail::native_settings shared(settings);
-    raft_group_options wanted{};
-    wanted.group = id;
-    wanted.mode = RAFT_START_BOOTSTRAP;
-    wanted.members = native.data();
-    wanted.member_count = native.size();
+    raft_group_options wanted = detail::bootstrapping(id, native);
     wanted.settings = shared.all.data();
     wanted.setting_count = shared.all.size();
     return start(wanted, std::move(machine));
 }
 
 inline returned<group> server::restart_group(std::uint64_t id, std::unique_ptr<state_machine> machine) {
-    raft_group_options wanted{};
-    wanted.group = id;
-    wanted.mode = RAFT_START_RESTART;
-    return start(wanted, std::move(machine));
+    return start(detail::restarting(id), std::move(machine));
 }
 
 inline returned<group> server::join_group(std::uint64_t id, const std::vector<std::string> &contacts,
                                           std::unique_ptr<state_machine> machine) {
-    std::vector<const char *> native;
-    for (const std::string &contact : contacts) native.push_back(contact.c_str());
-    raft_group_options wanted{};
-    wanted.group = id;
-    wanted.mode = RAFT_START_JOIN;
-    wanted.contacts = native.data();
-    wanted.contact_count = native.size();
-    return start(wanted, std::move(machine));
+    const std::vector<const char *> native = detail::native(contacts);
+    return start(detail::joining(id, native), std::move(machine));
 }
 
 inline returned<std::string> server::metrics() const {
@@ -1736,11 +1750,7 @@ inline returned<std::size_t> server::dispatch(milliseconds timeout, std::size_t 
                                      detail::limit(timeout));
 }
 
-inline returned<void> server::close() {
-    raft_error *error = nullptr;
-    if (raft_server_close(get(), &error) != RAFT_OK) return detail::fail<void>(detail::take(error));
-    return returned<void>();
-}
+inline returned<void> server::close() { return detail::call<void>(raft_server_close, get()); }
 
 inline returned<std::vector<directory_group>> inspect_directory(const std::string &directory) {
     using groups = std::vector<directory_group>;
