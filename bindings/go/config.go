@@ -2,11 +2,7 @@ package raft
 
 /*
 #include <stdlib.h>
-#include <string.h>
 #include <raft/raft.h>
-
-// The members and contacts of a start, in memory of C.
-static raft_member *raft_go_members(size_t count) { return calloc(count ? count : 1, sizeof(raft_member)); }
 */
 import "C"
 
@@ -60,14 +56,12 @@ func free(frees []unsafe.Pointer) {
 	}
 }
 
-// texts returns an array of strings in memory of C, and notes to free it.
-func texts(frees *[]unsafe.Pointer, values []string) **C.char {
-	array := (**C.char)(C.calloc(C.size_t(len(values)+1), C.size_t(unsafe.Sizeof(uintptr(0)))))
-	*frees = append(*frees, unsafe.Pointer(array))
-	for i, value := range values {
-		unsafe.Slice(array, len(values))[i] = text(frees, value)
-	}
-	return array
+// array returns so many zero elements in memory of C, and notes to free them.
+func array[T any](frees *[]unsafe.Pointer, count int) []T {
+	var element T
+	made := C.calloc(C.size_t(count+1), C.size_t(unsafe.Sizeof(element)))
+	*frees = append(*frees, made)
+	return unsafe.Slice((*T)(made), count+1)[:count]
 }
 
 // open opens the server.
@@ -113,15 +107,13 @@ func isOfGroup(key string) bool {
 
 // chosen returns some of the settings in memory of C, and notes what to free.
 func chosen(frees *[]unsafe.Pointer, settings map[string]string, isChosen func(string) bool) (*C.raft_setting, C.size_t) {
-	array := (*C.raft_setting)(C.calloc(C.size_t(len(settings)+1), C.sizeof_raft_setting))
-	*frees = append(*frees, unsafe.Pointer(array))
-	all := unsafe.Slice(array, len(settings))[:0]
+	all := array[C.raft_setting](frees, len(settings))[:0]
 	for key, value := range settings {
 		if isChosen(key) {
 			all = append(all, C.raft_setting{key: text(frees, key), value: text(frees, value)})
 		}
 	}
-	return array, C.size_t(len(all))
+	return unsafe.SliceData(all), C.size_t(len(all))
 }
 
 // start returns how the group starts, and notes what to free.
@@ -129,17 +121,17 @@ func (c *Config) start(frees *[]unsafe.Pointer) *C.raft_group_options {
 	start := &C.raft_group_options{size: C.sizeof_raft_group_options, group: C.uint64_t(max(c.Group, 1)), mode: C.RAFT_START_RESTART}
 	switch {
 	case len(c.Join) > 0:
-		start.mode, start.contacts, start.contact_count = C.RAFT_START_JOIN, texts(frees, c.Join), C.size_t(len(c.Join))
-	case len(c.Members) > 0 || c.Settings["initial_members"] != "":
-		members := C.raft_go_members(C.size_t(len(c.Members)))
-		*frees = append(*frees, unsafe.Pointer(members))
-		i := 0
-		for id, address := range c.Members {
-			member := &unsafe.Slice(members, len(c.Members))[i]
-			member.id, member.address, member.priority = C.uint64_t(id), text(frees, address), C.RAFT_PRIORITY_DEFAULT
-			i++
+		contacts := array[*C.char](frees, len(c.Join))
+		for i, address := range c.Join {
+			contacts[i] = text(frees, address)
 		}
-		start.mode, start.members, start.member_count = C.RAFT_START_BOOTSTRAP, members, C.size_t(len(c.Members))
+		start.mode, start.contacts, start.contact_count = C.RAFT_START_JOIN, unsafe.SliceData(contacts), C.size_t(len(contacts))
+	case len(c.Members) > 0 || c.Settings["initial_members"] != "":
+		members := array[C.raft_member](frees, len(c.Members))[:0]
+		for id, address := range c.Members {
+			members = append(members, C.raft_member{id: C.uint64_t(id), address: text(frees, address), priority: C.RAFT_PRIORITY_DEFAULT})
+		}
+		start.mode, start.members, start.member_count = C.RAFT_START_BOOTSTRAP, unsafe.SliceData(members), C.size_t(len(members))
 		start.member_stride = C.sizeof_raft_member
 		start.settings, start.setting_count = chosen(frees, c.Settings, isOfGroup)
 	}

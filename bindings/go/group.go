@@ -24,7 +24,6 @@ const delivery, lateDelivery = 3 * time.Millisecond, 100 * time.Millisecond
 
 // Group is one group of an open server. Its methods may be called by any goroutine.
 type Group struct {
-	id     uint64
 	handle *C.raft_group
 
 	hasTask atomic.Bool // the state machine runs
@@ -123,11 +122,7 @@ func limit(ctx context.Context) C.int64_t {
 	if !isLimited {
 		return -1
 	}
-	left := time.Until(deadline).Milliseconds() + 1
-	if left < 1 {
-		left = 1
-	}
-	return C.int64_t(left)
+	return C.int64_t(max(time.Until(deadline).Milliseconds()+1, 1))
 }
 
 // batch has commands that go to the library in one call.
@@ -356,25 +351,18 @@ func (g *Group) propose(session *C.raft_session, commands *batch) error {
 	return err
 }
 
-// ask calls a function of the library with the handle.
+// ask calls a function of the library that needs the handle, unless the server is closed.
 func (g *Group) ask(call func(failure **C.raft_error) C.int32_t) error {
-	return g.use(func() error {
-		var failure *C.raft_error
-		if call(&failure) != C.RAFT_OK {
-			return take(failure)
-		}
-		return nil
-	})
-}
-
-// use calls a function that needs the handle, unless the server is closed.
-func (g *Group) use(call func() error) error {
 	g.using.RLock()
 	defer g.using.RUnlock()
 	if g.isFreed {
 		return &Error{Status: ErrClosed, Outcome: ErrNotApplied, Message: "the server is closed"}
 	}
-	return call()
+	var failure *C.raft_error
+	if call(&failure) != C.RAFT_OK {
+		return take(failure)
+	}
+	return nil
 }
 
 func (g *Group) free(server *C.raft_server) {
@@ -447,13 +435,7 @@ type Session struct {
 // Session returns a new session.
 func (g *Group) Session() (*Session, error) {
 	session := &Session{group: g}
-	err := g.use(func() error {
-		var failure *C.raft_error
-		if C.raft_session_new(g.handle, &session.handle, &failure) != C.RAFT_OK {
-			return take(failure)
-		}
-		return nil
-	})
+	err := g.ask(func(failure **C.raft_error) C.int32_t { return C.raft_session_new(g.handle, &session.handle, failure) })
 	if err != nil {
 		return nil, err
 	}
@@ -463,16 +445,14 @@ func (g *Group) Session() (*Session, error) {
 
 // Propose proposes a command until it is applied. If the context is cancelled, the session continues until its deadline.
 func (s *Session) Propose(ctx context.Context, data []byte) (Applied, error) {
-	applied, err := one(s.group.proposeMany(ctx, s.handle, [][]byte{data}))
-	runtime.KeepAlive(s)
-	return applied, err
+	defer runtime.KeepAlive(s)
+	return one(s.group.proposeMany(ctx, s.handle, [][]byte{data}))
 }
 
 // ProposeMany is as [Group.ProposeMany], in the session. The commands of a session keep their order among themselves.
 func (s *Session) ProposeMany(ctx context.Context, commands ...[]byte) ([]Result, error) {
-	all, err := s.group.proposeMany(ctx, s.handle, commands)
-	runtime.KeepAlive(s)
-	return all, err
+	defer runtime.KeepAlive(s)
+	return s.group.proposeMany(ctx, s.handle, commands)
 }
 
 // Consistency says how fresh the state of a read must be.

@@ -3,8 +3,6 @@ package raft
 /*
 #include <stdlib.h>
 #include <raft/raft.h>
-
-static raft_member_change *raft_go_changes(size_t count) { return calloc(count ? count : 1, sizeof(raft_member_change)); }
 */
 import "C"
 
@@ -77,10 +75,9 @@ func limitOr(ctx context.Context, otherwise time.Duration) C.int64_t {
 func (g *Group) ChangeMembers(ctx context.Context, changes ...Change) (uint64, error) {
 	var frees []unsafe.Pointer
 	defer func() { free(frees) }()
-	made := C.raft_go_changes(C.size_t(len(changes)))
-	frees = append(frees, unsafe.Pointer(made))
+	made := array[C.raft_member_change](&frees, len(changes))
 	for i, change := range changes {
-		into := &unsafe.Slice(made, len(changes))[i]
+		into := &made[i]
 		into.kind, into.id, into.role, into.priority = change.kind, C.uint64_t(change.id), change.role, C.int32_t(change.priority)
 		if change.address != "" {
 			into.address = text(&frees, change.address)
@@ -92,7 +89,7 @@ func (g *Group) ChangeMembers(ctx context.Context, changes ...Change) (uint64, e
 		}
 	}
 	end, err := one(g.try(ctx, func(tag C.uint64_t, failure **C.raft_error) C.int32_t {
-		return C.raft_group_change_members_submit(g.handle, tag, made, C.size_t(len(changes)), C.sizeof_raft_member_change, limitOr(ctx, time.Minute), failure)
+		return C.raft_group_change_members_submit(g.handle, tag, unsafe.SliceData(made), C.size_t(len(made)), C.sizeof_raft_member_change, limitOr(ctx, time.Minute), failure)
 	}))
 	return end.Revision, err
 }
@@ -135,17 +132,12 @@ func (g *Group) CheckConsistency(ctx context.Context) (CheckResult, error) {
 
 // Members returns the members in force. Until the group is bootstrapped, the error is [ErrBootstrapping].
 func (g *Group) Members() ([]Member, error) {
-	var all []Member
-	err := g.use(func() error {
-		var members *C.raft_members
-		var failure *C.raft_error
-		if C.raft_group_members(g.handle, &members, &failure) != C.RAFT_OK {
-			return take(failure)
-		}
-		all = takeMembers(members)
-		return nil
-	})
-	return all, err
+	var members *C.raft_members
+	err := g.ask(func(failure **C.raft_error) C.int32_t { return C.raft_group_members(g.handle, &members, failure) })
+	if err != nil {
+		return nil, err
+	}
+	return takeMembers(members), nil
 }
 
 // takeMembers copies members of the library, and releases them.

@@ -30,7 +30,7 @@ func Open(config Config, machine StateMachine) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	group := &Group{id: max(config.Group, 1), calls: map[uint64]*call{}}
+	group := &Group{calls: map[uint64]*call{}}
 	node := &Node{Group: group, server: server, ended: make(chan struct{})}
 	info := C.raft_server_info{size: C.sizeof_raft_server_info} // config.ID is 0 for a named server.
 	C.raft_server_status(server, &info, nil)

@@ -96,10 +96,7 @@ func addresses(t *testing.T, count int) map[uint64]string {
 	t.Helper()
 	found := map[uint64]string{}
 	for id := uint64(1); id <= uint64(count); id++ {
-		listener, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		listener := must(net.Listen("tcp", "127.0.0.1:0"))
 		defer listener.Close()
 		found[id] = listener.Addr().String()
 	}
@@ -119,10 +116,7 @@ func config(dir string, id uint64, members map[uint64]string) raft.Config {
 
 func open(t *testing.T, config raft.Config, machine raft.StateMachine) *raft.Node {
 	t.Helper()
-	node, err := raft.Open(config, machine)
-	if err != nil {
-		t.Fatal(err)
-	}
+	node := must(raft.Open(config, machine))
 	t.Cleanup(func() { node.Close() })
 	return node
 }
@@ -159,9 +153,8 @@ func TestRequests(t *testing.T) {
 			t.Fatal(string(answer), err)
 		}
 	}
-	if _, err := node.Query(ctx, []byte("fail"), raft.Stale); !errors.Is(err, raft.ErrCallback) {
-		t.Fatal(err)
-	}
+	_, err = node.Query(ctx, []byte("fail"), raft.Stale)
+	expect(t, err, raft.ErrCallback)
 	if number, err := node.ReadBarrier(ctx, raft.Linearizable); err != nil || number < applied.Revision {
 		t.Fatal(number, err)
 	}
@@ -172,11 +165,9 @@ func TestRequests(t *testing.T) {
 	if page, err := node.Metrics(); err != nil || !strings.Contains(page, "raft_applied_total") {
 		t.Fatal(page, err)
 	}
-	if err := node.ReloadCredentials(); err != nil {
-		t.Fatal(err)
-	}
-	if check_result, err := node.CheckConsistency(ctx); err != nil || check_result != raft.Agreed {
-		t.Fatal(check_result, err)
+	expect(t, node.ReloadCredentials(), nil)
+	if result, err := node.CheckConsistency(ctx); err != nil || result != raft.Agreed {
+		t.Fatal(result, err)
 	}
 	if results, err := node.ProposeMany(ctx, []byte("a"), make([]byte, 64<<20)); results != nil || !errors.Is(err, raft.ErrTooLarge) {
 		t.Fatal(results, err)
@@ -201,9 +192,7 @@ func TestAFounderGivesItsGroupSettings(t *testing.T) {
 		t.Fatal("a lease above the election timeout:", err)
 	}
 	named.Settings["lease_ms"] = "50"
-	if _, err := open(t, named, &journal{}).Propose(limit(t), []byte("a")); err != nil {
-		t.Fatal(err)
-	}
+	must(open(t, named, &journal{}).Propose(limit(t), []byte("a")))
 }
 
 func TestSnapshotAndRestart(t *testing.T) {
@@ -211,30 +200,18 @@ func TestSnapshotAndRestart(t *testing.T) {
 	node := open(t, config(dir, 1, members), &journal{})
 	big := strings.Repeat("x", 1<<20)
 	for _, data := range []string{"a", big} {
-		if _, err := node.Propose(ctx, []byte(data)); err != nil {
-			t.Fatal(err)
-		}
+		must(node.Propose(ctx, []byte(data)))
 	}
-	if _, err := node.Snapshot(ctx); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := node.Snapshot(ctx); !errors.Is(err, raft.ErrBusy) || !errors.Is(err, raft.ErrNotApplied) {
-		t.Fatal(err)
-	}
-	if _, err := node.Propose(ctx, []byte("b")); err != nil {
-		t.Fatal(err)
-	}
-	if err := node.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := node.Propose(ctx, []byte("c")); !errors.Is(err, raft.ErrClosed) {
-		t.Fatal(err)
-	}
+	must(node.Snapshot(ctx))
+	_, err := node.Snapshot(ctx)
+	expect(t, err, raft.ErrBusy, raft.ErrNotApplied)
+	must(node.Propose(ctx, []byte("b")))
+	expect(t, node.Close(), nil)
+	_, err = node.Propose(ctx, []byte("c"))
+	expect(t, err, raft.ErrClosed)
 	machine := &journal{}
 	node = open(t, config(dir, 1, members), machine)
-	if _, err := node.ReadBarrier(ctx, raft.Linearizable); err != nil {
-		t.Fatal(err)
-	}
+	must(node.ReadBarrier(ctx, raft.Linearizable))
 	if all := machine.all(); machine.restored != 1 || len(all) != 3 || all[1] != big || all[2] != "b" {
 		t.Fatal(machine.restored, len(all))
 	}
@@ -245,9 +222,8 @@ func TestFailuresStopTheGroup(t *testing.T) {
 	for mode, reason := range reasons {
 		ctx, machine := limit(t), &journal{}
 		node := open(t, config(t.TempDir(), 1, addresses(t, 1)), machine)
-		if _, err := node.Propose(ctx, []byte(mode)); !errors.Is(err, raft.ErrStopped) || !errors.Is(err, raft.ErrUnknown) {
-			t.Fatal(err)
-		}
+		_, err := node.Propose(ctx, []byte(mode))
+		expect(t, err, raft.ErrStopped, raft.ErrUnknown)
 		until(t, "the reason", func() bool {
 			status, err := node.Status()
 			return err == nil && strings.Contains(status.StoppedReason, reason)
@@ -255,9 +231,8 @@ func TestFailuresStopTheGroup(t *testing.T) {
 		if _, err := node.WaitForLeader(ctx); !errors.Is(err, raft.ErrStopped) || !strings.Contains(err.Error(), reason) {
 			t.Fatal(err)
 		}
-		if _, err := node.Propose(ctx, nil); !errors.Is(err, raft.ErrStopped) || !errors.Is(err, raft.ErrNotApplied) {
-			t.Fatal(err)
-		}
+		_, err = node.Propose(ctx, nil)
+		expect(t, err, raft.ErrStopped, raft.ErrNotApplied)
 	}
 }
 
@@ -286,15 +261,10 @@ func TestASnapshotCanFollowOneThatFailed(t *testing.T) {
 			machine.writes <- failure
 			machine.writes <- func(w io.Writer) error { _, err := w.Write([]byte("state")); return err }
 			node := open(t, config(t.TempDir(), 1, addresses(t, 1)), machine)
-			if _, err := node.Propose(ctx, []byte("a")); err != nil {
-				t.Fatal(err)
-			}
-			if _, err := node.Snapshot(ctx); !errors.Is(err, raft.ErrCallback) {
-				t.Fatal(err)
-			}
-			if _, err := node.Snapshot(ctx); err != nil {
-				t.Fatal(err)
-			}
+			must(node.Propose(ctx, []byte("a")))
+			_, err := node.Snapshot(ctx)
+			expect(t, err, raft.ErrCallback)
+			must(node.Snapshot(ctx))
 		})
 	}
 }
@@ -306,15 +276,9 @@ func TestExactlyOnceWithoutTheLeader(t *testing.T) {
 		machines[id] = &journal{}
 		nodes[id] = open(t, config(dir, id, members), machines[id])
 	}
-	leader, err := nodes[1].WaitForLeader(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
+	leader := must(nodes[1].WaitForLeader(ctx))
 	follower := nodes[leader%3+1]
-	session, err := follower.Session()
-	if err != nil {
-		t.Fatal(err)
-	}
+	session := must(follower.Session())
 	var group sync.WaitGroup
 	failures := make(chan error, 500)
 	for i := 0; i < 500; i++ {
@@ -336,9 +300,7 @@ func TestExactlyOnceWithoutTheLeader(t *testing.T) {
 	default:
 	}
 	other := (leader+1)%3 + 1
-	if _, err := nodes[other].ReadBarrier(ctx, raft.Linearizable); err != nil {
-		t.Fatal(err)
-	}
+	must(nodes[other].ReadBarrier(ctx, raft.Linearizable))
 	all := machines[other].all()
 	sort.Strings(all)
 	for i, data := range all {
@@ -357,28 +319,17 @@ func TestMembers(t *testing.T) {
 	joining := config(dir, 2, nil)
 	joining.Listen, joining.Join = all[2], []string{all[1]}
 	second := open(t, joining, &journal{})
-	if _, err := first.Propose(ctx, []byte("a")); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := first.ChangeMembers(ctx, raft.AddVoter(2, all[2])); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := second.Propose(ctx, []byte("b")); err != nil {
-		t.Fatal(err)
-	}
-	if err := first.TransferLeadership(ctx, 2); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := second.ChangeMembers(ctx, raft.SetMetadata(1, []byte("context")), raft.Demote(1)); err != nil {
-		t.Fatal(err)
-	}
+	must(first.Propose(ctx, []byte("a")))
+	must(first.ChangeMembers(ctx, raft.AddVoter(2, all[2])))
+	must(second.Propose(ctx, []byte("b")))
+	expect(t, first.TransferLeadership(ctx, 2), nil)
+	must(second.ChangeMembers(ctx, raft.SetMetadata(1, []byte("context")), raft.Demote(1)))
 	members, err := second.Members()
 	if err != nil || len(members) != 2 || members[0].Role != raft.Learner || members[0].Votes || !bytes.Equal(members[0].Metadata, []byte("context")) {
 		t.Fatal(members, err)
 	}
-	if _, err := second.ChangeMembers(ctx, raft.Remove(9)); !errors.Is(err, raft.ErrInvalid) {
-		t.Fatal(err)
-	}
+	_, err = second.ChangeMembers(ctx, raft.Remove(9))
+	expect(t, err, raft.ErrInvalid)
 }
 
 func TestTheContextEndsWhileThereIsNoLeader(t *testing.T) {
@@ -392,28 +343,19 @@ func TestTheContextEndsWhileThereIsNoLeader(t *testing.T) {
 		_, err = node.Propose(short, []byte("a"))
 		return errors.Is(err, raft.ErrBootstrapping)
 	})
-	for _, expected := range []error{raft.ErrNotApplied, raft.ErrBootstrapping, context.DeadlineExceeded} {
-		if !errors.Is(err, expected) {
-			t.Fatal(err, "is not", expected)
-		}
-	}
+	expect(t, err, raft.ErrNotApplied, raft.ErrBootstrapping, context.DeadlineExceeded)
 }
 
 func TestAContextThatHasEndedMakesNoRequest(t *testing.T) {
 	machine := &journal{}
 	node := open(t, config(t.TempDir(), 1, addresses(t, 1)), machine)
-	if _, err := node.Propose(limit(t), []byte("a")); err != nil {
-		t.Fatal(err)
-	}
+	must(node.Propose(limit(t), []byte("a")))
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
 	_, proposed := node.Propose(ended, []byte("b"))
 	_, snapshot := node.Snapshot(ended)
-	for _, err := range []error{proposed, snapshot} {
-		if !errors.Is(err, raft.ErrNotApplied) || !errors.Is(err, context.Canceled) {
-			t.Fatal(err)
-		}
-	}
+	expect(t, proposed, raft.ErrNotApplied, context.Canceled)
+	expect(t, snapshot, raft.ErrNotApplied, context.Canceled)
 	if _, err := node.Propose(limit(t), []byte("c")); err != nil || strings.Join(machine.all(), "") != "ac" {
 		t.Fatal(machine.all(), err)
 	}
@@ -426,9 +368,7 @@ func (s *shouter) Event(raft.Event) { panic("on request") }
 
 func TestAPanicInEventEndsNothing(t *testing.T) {
 	node := open(t, config(t.TempDir(), 1, addresses(t, 1)), &shouter{})
-	if _, err := node.Propose(limit(t), []byte("a")); err != nil {
-		t.Fatal(err)
-	}
+	must(node.Propose(limit(t), []byte("a")))
 }
 
 func TestMistakesAreExplained(t *testing.T) {
@@ -438,17 +378,15 @@ func TestMistakesAreExplained(t *testing.T) {
 	if _, err := raft.Open(unknown, &journal{}); !errors.Is(err, raft.ErrSetting) || !strings.Contains(err.Error(), "colour") {
 		t.Fatal(err)
 	}
-	if _, err := raft.Open(config(t.TempDir(), 7, one), &journal{}); !errors.Is(err, raft.ErrSetting) {
-		t.Fatal(err)
-	}
+	_, err := raft.Open(config(t.TempDir(), 7, one), &journal{})
+	expect(t, err, raft.ErrSetting)
 	if _, err := raft.Open(config(t.TempDir(), 0, one), &journal{}); !errors.Is(err, raft.ErrSetting) || !strings.Contains(err.Error(), "ID") {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
 	open(t, config(dir, 1, one), &journal{})
-	if _, err := raft.Open(config(dir, 1, one), &journal{}); !errors.Is(err, raft.ErrLocked) {
-		t.Fatal(err)
-	}
+	_, err = raft.Open(config(dir, 1, one), &journal{})
+	expect(t, err, raft.ErrLocked)
 	if secret, err := raft.GenerateSecret(); err != nil || len(secret) < 64 {
 		t.Fatal(secret, err)
 	}

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"net/http"
 	"os"
 	"os/signal"
@@ -47,10 +48,7 @@ func (s *store) Apply(command raft.Command) ([]byte, error) {
 func (s *store) Snapshot() (func(io.Writer) error, error) {
 	s.mutex.RLock()
 	defer s.mutex.RUnlock()
-	copied := make(map[string]string, len(s.values))
-	for key, value := range s.values {
-		copied[key] = value
-	}
+	copied := maps.Clone(s.values)
 	return func(w io.Writer) error { return json.NewEncoder(w).Encode(copied) }, nil
 }
 

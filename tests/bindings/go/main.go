@@ -148,8 +148,8 @@ func obey(node *raft.Node, session *raft.Session, machine *texts, verb, rest str
 	case "snapshot":
 		_, err = node.Snapshot(ctx)
 	case "digest":
-		check_result, err := node.CheckConsistency(ctx)
-		return check_result.String(), err
+		result, err := node.CheckConsistency(ctx)
+		return result.String(), err
 	case "add":
 		_, err = node.ChangeMembers(ctx, raft.AddVoter(number, address))
 	case "remove":
