@@ -66,6 +66,14 @@ static jbyteArray copy(JNIEnv *env, const void *data, size_t length) {
     return array;
 }
 
+/* Stores a copy in an array of arrays, unless making one of them has failed. */
+static void store(JNIEnv *env, jobjectArray parts, size_t place, const void *data, size_t length) {
+    if ((*env)->ExceptionCheck(env)) return;
+    jbyteArray part = copy(env, data, length);
+    if (part != NULL) (*env)->SetObjectArrayElement(env, parts, (jsize)place, part);
+    (*env)->DeleteLocalRef(env, part);
+}
+
 /* Throws what an error object says, and releases it. */
 static void throw_error(JNIEnv *env, raft_error *error) {
     jclass class = (*env)->FindClass(env, "io/libraft/RaftException");
@@ -89,27 +97,18 @@ static void throw_error(JNIEnv *env, raft_error *error) {
 
 /* ---- Servers ---- */
 
-static int32_t configure(JNIEnv *env, raft_config *config, jobjectArray settings, raft_error **error) {
-    jsize count = (*env)->GetArrayLength(env, settings);
-    for (jsize i = 0; i + 1 < count; i += 2) {
-        bytes key = borrow(env, (*env)->GetObjectArrayElement(env, settings, i));
-        bytes value = borrow(env, (*env)->GetObjectArrayElement(env, settings, i + 1));
-        int32_t status = raft_config_set(config, text(key), text(value), error);
-        give_back(env, key);
-        give_back(env, value);
-        if (status != RAFT_OK) return status;
-    }
-    return RAFT_OK;
-}
-
 NATIVE(jlong, open)
 (JNIEnv *env, jclass class, jbyteArray cluster, jlong id, jbyteArray directory, jbyteArray listen, jobjectArray settings) {
     bytes texts[] = {borrow(env, cluster), borrow(env, directory), borrow(env, listen)};
+    list words = borrow_all(env, settings);
     raft_config *config = NULL;
     raft_server *server = NULL;
     raft_error *error = NULL;
     int32_t status = raft_config_new(text(texts[0]), (uint64_t)id, text(texts[1]), text(texts[2]), &config, &error);
-    if (status == RAFT_OK) status = configure(env, config, settings, &error);
+    for (size_t i = 0; i + 1 < words.count && status == RAFT_OK; i += 2) {
+        status = raft_config_set(config, words.texts[i], words.texts[i + 1], &error);
+    }
+    give_back_all(env, words);
     if (status == RAFT_OK) status = raft_server_open(config, &server, &error);
     for (int i = 0; i < 3; i++) give_back(env, texts[i]);
     raft_config_free(config);
@@ -209,9 +208,8 @@ NATIVE(jobjectArray, next)(JNIEnv *env, jclass class, jlong server, jlongArray i
 NATIVE(jobjectArray, event)(JNIEnv *env, jclass class, jlong work) {
     const raft_event *event = ((const raft_work *)(intptr_t)work)->event;
     jobjectArray parts = (*env)->NewObjectArray(env, 2, (*env)->FindClass(env, "[B"), NULL);
-    if (parts == NULL) return NULL;
-    (*env)->SetObjectArrayElement(env, parts, 0, copy(env, event, sizeof *event));
-    (*env)->SetObjectArrayElement(env, parts, 1, copy(env, event->message, strlen(event->message)));
+    store(env, parts, 0, event, sizeof *event);
+    store(env, parts, 1, event->message, strlen(event->message));
     return parts;
 }
 
@@ -304,31 +302,29 @@ NATIVE(void, operate)(JNIEnv *env, jclass class, jlong handle, jlong tag, jint w
 }
 
 NATIVE(void, change)
-(JNIEnv *env, jclass class, jlong group, jlong tag, jlongArray numbers, jobjectArray addresses, jobjectArray all_metadata,
+(JNIEnv *env, jclass class, jlong group, jlong tag, jlongArray numbers, jobjectArray addresses, jobjectArray metadata,
  jlong timeout_ms) {
     /* Four numbers for each change: kind, id, role, priority. */
-    size_t count = (size_t)(*env)->GetArrayLength(env, addresses);
+    list texts = borrow_all(env, addresses), data = borrow_all(env, metadata);
+    size_t count = texts.count;
     jlong *given = (*env)->GetLongArrayElements(env, numbers, NULL);
     raft_member_change *changes = calloc(count + 1, sizeof *changes);
-    bytes *texts = calloc(2 * count + 1, sizeof *texts);
     for (size_t i = 0; i < count; i++) {
-        texts[2 * i] = borrow(env, (*env)->GetObjectArrayElement(env, addresses, (jsize)i));
-        texts[2 * i + 1] = borrow(env, (*env)->GetObjectArrayElement(env, all_metadata, (jsize)i));
         changes[i] = (raft_member_change){
             .kind = (uint32_t)given[4 * i],
             .id = (uint64_t)given[4 * i + 1],
             .role = (uint32_t)given[4 * i + 2],
             .priority = (int32_t)given[4 * i + 3],
-            .address = text(texts[2 * i]),
-            .metadata = (const uint8_t *)texts[2 * i + 1].data,
-            .metadata_length = (size_t)texts[2 * i + 1].length,
+            .address = texts.texts[i],
+            .metadata = (const uint8_t *)data.arrays[i].data,
+            .metadata_length = (size_t)data.arrays[i].length,
         };
     }
     TRY(raft_group_change_members_submit((raft_group *)(intptr_t)group, (uint64_t)tag, changes, count, sizeof(raft_member_change), timeout_ms, &error));
-    for (size_t i = 0; i < 2 * count; i++) give_back(env, texts[i]);
+    give_back_all(env, texts);
+    give_back_all(env, data);
     (*env)->ReleaseLongArrayElements(env, numbers, given, JNI_ABORT);
     free(changes);
-    free(texts);
 }
 
 /* ---- Status ---- */
@@ -343,16 +339,15 @@ NATIVE(jbyteArray, status)(JNIEnv *env, jclass class, jlong group) {
 static jobjectArray take_members(JNIEnv *env, raft_members *members) {
     if (members == NULL) return NULL;
     size_t count = raft_members_count(members);
-    jclass array = (*env)->FindClass(env, "[B");
-    jobjectArray texts = (*env)->NewObjectArray(env, (jsize)(3 * count), array, NULL);
-    for (size_t i = 0; i < count && texts != NULL; i++) {
+    jobjectArray parts = (*env)->NewObjectArray(env, (jsize)(3 * count), (*env)->FindClass(env, "[B"), NULL);
+    for (size_t i = 0; i < count; i++) {
         const raft_member *member = raft_members_at(members, i);
-        (*env)->SetObjectArrayElement(env, texts, (jsize)(3 * i), copy(env, member, sizeof *member));
-        (*env)->SetObjectArrayElement(env, texts, (jsize)(3 * i + 1), copy(env, member->address, strlen(member->address)));
-        (*env)->SetObjectArrayElement(env, texts, (jsize)(3 * i + 2), copy(env, member->metadata, member->metadata_length));
+        store(env, parts, 3 * i, member, sizeof *member);
+        store(env, parts, 3 * i + 1, member->address, strlen(member->address));
+        store(env, parts, 3 * i + 2, member->metadata, member->metadata_length);
     }
     raft_members_free(members);
-    return texts;
+    return parts;
 }
 
 NATIVE(jobjectArray, members)(JNIEnv *env, jclass class, jlong group) {
@@ -377,13 +372,6 @@ NATIVE(jlong, connect)(JNIEnv *env, jclass class, jbyteArray cluster, jbyteArray
 
 NATIVE(void, freeClient)(JNIEnv *env, jclass class, jlong client) {
     raft_kv_free(CLIENT);
-}
-
-static void store(JNIEnv *env, jobjectArray parts, size_t place, const void *data, size_t length) {
-    if ((*env)->ExceptionCheck(env)) return;
-    jbyteArray part = copy(env, data, length);
-    if (part != NULL) (*env)->SetObjectArrayElement(env, parts, (jsize)place, part);
-    (*env)->DeleteLocalRef(env, part);
 }
 
 /* The revision of an answer, and for each item its struct, its key and its value. Releases the answer. */

@@ -117,11 +117,7 @@ public class Group {
 
     private void send(Run run, Map<Long, RaftException> refused) {
         try {
-            use(group -> {
-                Native.propose(group, run.session, run.first, run.data, Arrays.copyOf(run.ends, run.count),
-                        run.timeoutMs);
-                return null;
-            });
+            call(group -> Native.propose(group, run.session, run.first, run.data, Arrays.copyOf(run.ends, run.count), run.timeoutMs));
         } catch (RaftException failure) {
             boolean isLongOne = run.count > 1 && failure.status() == Status.TOO_LARGE;
             for (int i = 0; i < run.count; i++) {
@@ -169,6 +165,14 @@ public class Group {
         } finally {
             using.readLock().unlock();
         }
+    }
+
+    /** As {@link #use}, for a call without a result. */
+    void call(LongConsumer call) {
+        use(group -> {
+            call.accept(group);
+            return null;
+        });
     }
 
     private <T> CompletableFuture<T> ask(Function<End, T> convert, LongConsumer send) {
@@ -258,10 +262,7 @@ public class Group {
     }
 
     private <T> CompletableFuture<T> read(byte[] request, Consistency consistency, long timeoutMs, Function<End, T> convert) {
-        return ask(convert, tag -> use(group -> {
-            Native.read(group, tag, consistency.kind, consistency.revision, request, timeoutMs);
-            return null;
-        }));
+        return ask(convert, tag -> call(group -> Native.read(group, tag, consistency.kind, consistency.revision, request, timeoutMs)));
     }
 
     /**
@@ -278,10 +279,7 @@ public class Group {
     }
 
     private CompletableFuture<End> operate(int what, long to) {
-        return ask(end -> end, tag -> use(group -> {
-            Native.operate(group, tag, what, to, TIMEOUT_MS);
-            return null;
-        }));
+        return ask(end -> end, tag -> call(group -> Native.operate(group, tag, what, to, TIMEOUT_MS)));
     }
 
     /** Takes a snapshot on this server now. Completes with the revision of the last command that it covers. */
@@ -293,16 +291,13 @@ public class Group {
     public CompletableFuture<Void> changeMembers(MemberChange... changes) {
         long[] numbers = new long[4 * changes.length];
         byte[][] addresses = new byte[changes.length][];
-        byte[][] all_metadata = new byte[changes.length][];
+        byte[][] metadata = new byte[changes.length][];
         for (int i = 0; i < changes.length; i++) {
             System.arraycopy(changes[i].numbers, 0, numbers, 4 * i, 4);
             addresses[i] = Native.text(changes[i].address);
-            all_metadata[i] = changes[i].metadata;
+            metadata[i] = changes[i].metadata;
         }
-        return ask(end -> null, tag -> use(group -> {
-            Native.change(group, tag, numbers, addresses, all_metadata, TIMEOUT_MS);
-            return null;
-        }));
+        return ask(end -> null, tag -> call(group -> Native.change(group, tag, numbers, addresses, metadata, TIMEOUT_MS)));
     }
 
     /** Cancels the membership change in progress, on the leader only. */

@@ -27,10 +27,9 @@ final class Native {
             return;
         }
         String name = "/native/linux-" + System.getProperty("os.arch") + "/libraftjni.so";
-        List<String> folders = new ArrayList<>(List.of(System.getProperty("java.io.tmpdir"), System.getProperty("user.home")));
-        folders.add(System.getProperty("user.dir"));
         List<String> failures = new ArrayList<>();
-        for (String folder : folders) {
+        for (String property : List.of("java.io.tmpdir", "user.home", "user.dir")) {
+            String folder = System.getProperty(property);
             Path file = null;
             try (InputStream library = Native.class.getResourceAsStream(name)) {
                 if (library == null) {
@@ -114,7 +113,7 @@ final class Native {
 
     static native void operate(long group, long tag, int what, long to, long timeoutMs);
 
-    static native void change(long group, long tag, long[] numbers, byte[][] addresses, byte[][] all_metadata, long timeoutMs);
+    static native void change(long group, long tag, long[] numbers, byte[][] addresses, byte[][] metadata, long timeoutMs);
 
     static native byte[] status(long group);
 

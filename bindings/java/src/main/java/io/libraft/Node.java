@@ -33,10 +33,7 @@ public final class Node extends Group implements AutoCloseable {
      * file has changed: this call tells whether it worked.
      */
     public void reloadCredentials() {
-        use(group -> {
-            Native.reloadCredentials(server);
-            return null;
-        });
+        call(group -> Native.reloadCredentials(server));
     }
 
     /** Returns the numbers of the server and of its group, in the text format that Prometheus reads. */
