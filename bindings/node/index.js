@@ -102,11 +102,9 @@ class Session {
 
   async propose(data, { timeoutMs = NEVER, signal } = {}) {
     const copied = copyOf(data);
-    return appliedOf(await this._gathering.group._ask((settle) => this._gathering.add(copied, timeoutMs, settle), signal));
+    return await this._gathering.group._ask((settle) => this._gathering.add(copied, timeoutMs, settle), signal);
   }
 }
-
-const appliedOf = ({ result, revision, term }) => ({ result, revision, term });
 
 class Node {
   static async open(config, machine) {
@@ -179,7 +177,7 @@ class Node {
 
   async propose(data, { timeoutMs = NEVER, signal } = {}) {
     const copied = copyOf(data);
-    return appliedOf(await this._ask((settle) => this._gathering.add(copied, timeoutMs, settle), signal));
+    return await this._ask((settle) => this._gathering.add(copied, timeoutMs, settle), signal);
   }
 
   session() {
@@ -261,15 +259,13 @@ class Node {
   // ---- Work of the library ----
 
   _take(work) {
-    if (work.kind === WORK.COMPLETIONS) {
+    if (work.kind === WORK.COMPLETIONS || work.kind === WORK.EVENT || work.kind === WORK.END) {
+      // These need no answer.
       native.done(work.handle, undefined, 0, undefined, undefined);
-      return this._complete(work);
+      if (work.kind === WORK.COMPLETIONS) this._complete(work);
+      if (work.kind === WORK.EVENT) this._event(work);
+      return;
     }
-    if (work.kind === WORK.EVENT) {
-      native.done(work.handle, undefined, 0, undefined, undefined);
-      return this._event(work);
-    }
-    if (work.kind === WORK.END) return native.done(work.handle, undefined, 0, undefined, undefined);
     const answer = { results: [], data: [], owns: [], failure: undefined };
     try {
       this._carryOut(work, answer);

@@ -74,22 +74,18 @@ static napi_value begin_task(napi_env env, task begun) {
 /* open(cluster, id, directory, listen, settings) */
 static napi_value open_server(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
-    char *texts[] = {text(env, given.value[0]), text(env, given.value[2]), text(env, given.value[3])};
+    char *cluster = text(env, given.value[0]), *directory = text(env, given.value[2]), *listen = text(env, given.value[3]);
+    list words = texts(env, given.value[4]);
     task begun = {.run = run_open};
     raft_error *error = NULL;
-    int32_t status = raft_config_new(texts[0], (uint64_t)INTEGER(1), texts[1], texts[2], &begun.config, &error);
-    uint32_t count = 0;
-    napi_get_array_length(env, given.value[4], &count);
-    for (uint32_t i = 0; i + 1 < count && status == RAFT_OK; i += 2) {
-        napi_value pair[2];
-        napi_get_element(env, given.value[4], i, &pair[0]);
-        napi_get_element(env, given.value[4], i + 1, &pair[1]);
-        char *key = text(env, pair[0]), *value = text(env, pair[1]);
-        status = raft_config_set(begun.config, key, value, &error);
-        free(key);
-        free(value);
+    int32_t status = raft_config_new(cluster, (uint64_t)INTEGER(1), directory, listen, &begun.config, &error);
+    for (uint32_t i = 0; i + 1 < words.count && status == RAFT_OK; i += 2) {
+        status = raft_config_set(begun.config, words.texts[i], words.texts[i + 1], &error);
     }
-    for (int i = 0; i < 3; i++) free(texts[i]);
+    free_texts(words);
+    free(listen);
+    free(directory);
+    free(cluster);
     if (status == RAFT_OK) return begin_task(env, begun);
     raft_config_free(begun.config);
     napi_throw(env, failure(env, error));

@@ -2,6 +2,7 @@
 
 const assert = require('node:assert/strict');
 const { spawnSync } = require('node:child_process');
+const { once } = require('node:events');
 const fs = require('node:fs');
 const net = require('node:net');
 const os = require('node:os');
@@ -50,13 +51,10 @@ class Journal {
 }
 
 async function addresses(count) {
-  const servers = await Promise.all(
-    Array.from({ length: count }, () => new Promise((resolve) => {
-      const server = net.createServer().listen(0, '127.0.0.1', () => resolve(server));
-    })),
-  );
+  const servers = Array.from({ length: count }, () => net.createServer().listen(0, '127.0.0.1'));
+  await Promise.all(servers.map((server) => once(server, 'listening')));
   const found = Object.fromEntries(servers.map((server, i) => [i + 1, `127.0.0.1:${server.address().port}`]));
-  await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))));
+  await Promise.all(servers.map((server) => once(server.close(), 'close')));
   return found;
 }
 
@@ -287,12 +285,8 @@ test('the process ends once the node is closed', { timeout: SECONDS }, (t) => {
 test('worker threads have nodes of their own', { timeout: SECONDS }, async (t) => {
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), 'libraft-'));
   t.after(() => fs.rmSync(folder, { recursive: true }));
-  const codes = [1, 2].map((i) => new Promise((resolve, reject) => {
-    const worker = new Worker(PROGRAM, { eval: true, argv: [path.join(folder, String(i))], stdout: true });
-    worker.on('error', reject);
-    worker.on('exit', resolve);
-  }));
-  assert.deepEqual(await Promise.all(codes), [0, 0]);
+  const workers = [1, 2].map((i) => new Worker(PROGRAM, { eval: true, argv: [path.join(folder, String(i))], stdout: true }));
+  assert.deepEqual(await Promise.all(workers.map((worker) => once(worker, 'exit'))), [[0], [0]]);
 });
 
 test('a worker thread that is terminated closes its node', { timeout: SECONDS }, async (t) => {
@@ -312,7 +306,7 @@ test('a worker thread that is terminated closes its node', { timeout: SECONDS },
   for (let round = 0; round < 3; round++) {
     // The next one can open the directory, and listen at the address.
     const worker = new Worker(source, { eval: true, workerData: config });
-    await new Promise((resolve, reject) => worker.once('message', resolve).once('error', reject));
+    await once(worker, 'message');
     await worker.terminate();
   }
   const machine = new Journal();
@@ -332,7 +326,7 @@ test('a worker thread that is terminated early closes its node', { timeout: SECO
     Node.open(workerData, { apply() {}, snapshot() {}, restore() {} });
     parentPort.postMessage('opening');`;
   const worker = new Worker(source, { eval: true, workerData: config });
-  await new Promise((resolve, reject) => worker.once('message', resolve).once('error', reject));
+  await once(worker, 'message');
   await worker.terminate();
   const node = await Node.open(config, new Journal());
   await node.close();

@@ -80,20 +80,20 @@ static int32_t query(void *user, const raft_query *query, raft_reply *reply) {
 }
 
 static char *written(size_t *length) {
+    pthread_mutex_lock(&state_lock);
     *length = 0;
     for (size_t i = 0; i < entry_count; i++) *length += strlen(entries[i].key) + strlen(entries[i].value) + 2;
     char *text = malloc(*length + 1), *end = text;
     *text = 0;
     for (size_t i = 0; i < entry_count; i++) end += sprintf(end, "%s %s\n", entries[i].key, entries[i].value);
+    pthread_mutex_unlock(&state_lock);
     return text;
 }
 
 static int32_t save(void *user, raft_reply *state) {
     (void)user;
     size_t length = 0;
-    pthread_mutex_lock(&state_lock);
     char *text = written(&length);
-    pthread_mutex_unlock(&state_lock);
     raft_reply_set(state, (const uint8_t *)text, length);
     free(text);
     return 0;
@@ -125,9 +125,7 @@ static int32_t restore(void *user, raft_snapshot_reader *reader) {
 /* FNV-1a over the snapshot. */
 static uint64_t hash(void) {
     size_t length = 0;
-    pthread_mutex_lock(&state_lock);
     char *text = written(&length);
-    pthread_mutex_unlock(&state_lock);
     uint64_t hash = UINT64_C(0xcbf29ce484222325);
     for (size_t i = 0; i < length; i++) hash = (hash ^ (uint8_t)text[i]) * UINT64_C(0x100000001b3);
     free(text);
