@@ -31,8 +31,7 @@ type Client struct {
 // OpenClient opens a server that is a member of the group. The first start needs all members; until then, requests wait.
 //
 // Besides those of the engine, the settings may have "state_bytes", "max_ttl_ms", and those that begin with "client_":
-// "client_listen"
-// opens an address for programs that are no members. The Logger is not used: `raftctl status` shows what is wrong.
+// "client_listen" opens an address for programs that are no members. The Logger is not used: `raftctl status` shows what is wrong.
 func OpenClient(config Config) (*Client, error) {
 	own := config.Settings
 	config.Settings = maps.Clone(config.Settings)

@@ -86,7 +86,7 @@ func TestAWatchContinuesAfterItsContextEnded(t *testing.T) {
 	}
 }
 
-func TestAOfficePassesOnWithAHigherToken(t *testing.T) {
+func TestALockPassesOnWithAHigherToken(t *testing.T) {
 	member, client := coordination(t)
 	ctx := limit(t)
 	first := must(member.Acquire(ctx, "primary", []byte("a"), long))

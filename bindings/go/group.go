@@ -18,7 +18,7 @@ import (
 // The number of a request's batch and its position in the batch are one tag.
 const positionBits = 20
 
-// The library ends a request at the deadline of its context, and only it knows whether the request was begun. Its word takes
+// The library ends a request at the deadline of its context, and only it knows whether the request was begun. Its completion takes
 // `delivery`, and on a busy machine up to `lateDelivery`. Nothing comes while the state machine runs.
 const delivery, lateDelivery = 3 * time.Millisecond, 100 * time.Millisecond
 
@@ -77,11 +77,11 @@ func (r *request) refuse(err error) {
 }
 
 // endsWithin waits for the end of a request, and returns whether it came.
-func (r *request) endsWithin(patience time.Duration) bool {
+func (r *request) endsWithin(timeout time.Duration) bool {
 	select {
 	case <-r.done:
 		return true
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		return false
 	}
 }
@@ -267,7 +267,7 @@ func (g *Group) send() {
 	}
 }
 
-// sendOnce gives the library what waits, and returns whether something waits again. Only who has set isSending may call it.
+// sendOnce gives the library what waits, and returns whether something waits again. The caller must have set isSending.
 func (g *Group) sendOnce() bool {
 	g.gather()
 	g.mutex.Lock()
@@ -290,13 +290,13 @@ func (g *Group) sendOnce() bool {
 // mostSpareBytes is how much memory a group keeps for the bytes of its next proposals, and how much for their ends.
 const mostSpareBytes = 256 << 10
 
-// patience is how often the sender gives way to other goroutines at most. The scheduler runs up to 61 of them each time.
-const patience = 64
+// mostYields is how often the sender gives way to other goroutines at most. The scheduler runs up to 61 of them each time.
+const mostYields = 64
 
 // gather lets the goroutines come along whose last requests have just ended. If only some of them went to the disk together,
 // the others would wait for as long as that takes. A lone goroutine does not wait.
 func (g *Group) gather() {
-	for i := 0; i < patience; i++ {
+	for i := 0; i < mostYields; i++ {
 		runtime.Gosched()
 		g.mutex.Lock()
 		isComplete := len(g.waiting.of) >= g.woken

@@ -159,7 +159,7 @@ func (w *Watch) Next(ctx context.Context) (Item, error) {
 		return Item{}, err
 	}
 	for len(w.taken.Items) == 0 {
-		answer, err := w.client.changes(ctx, w.prefix, w.taken.Revision)
+		answer, err := w.client.watch(ctx, w.prefix, w.taken.Revision)
 		if err == nil {
 			w.taken = answer
 		} else if !errors.Is(err, ErrUnavailable) {
@@ -171,7 +171,7 @@ func (w *Watch) Next(ctx context.Context) (Item, error) {
 	return change, nil
 }
 
-func (c *Client) changes(ctx context.Context, prefix string, after uint64) (Answer, error) {
+func (c *Client) watch(ctx context.Context, prefix string, after uint64) (Answer, error) {
 	return await(ctx, nil, func() (Answer, error) {
 		given := C.CString(prefix)
 		defer C.free(unsafe.Pointer(given))

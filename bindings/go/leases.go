@@ -26,11 +26,11 @@ type LeaseOptions struct {
 	MayEndEarly bool
 }
 
-func (t LeaseOptions) flags() (flags C.uint32_t) {
-	if t.IsManual {
+func (o LeaseOptions) flags() (flags C.uint32_t) {
+	if o.IsManual {
 		flags |= C.RAFT_LEASE_MANUAL
 	}
-	if t.MayEndEarly {
+	if o.MayEndEarly {
 		flags |= C.RAFT_LEASE_MAY_END_EARLY
 	}
 	return flags

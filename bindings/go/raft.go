@@ -17,7 +17,7 @@
 //	node, err := raft.Open(raft.Config{
 //		Cluster: "demo",
 //		ID:      1,
-//		DataDir:     "counter-data",
+//		DataDir: "counter-data",
 //		Members: map[uint64]string{1: "127.0.0.1:7110"},
 //	}, &counter{})
 //	if err != nil {
@@ -35,7 +35,7 @@
 //
 // A program that copies its data itself needs no state machine: [Client] has elections, locks and keys for it.
 //
-// The library calls no Go function from its own threads. A goroutine takes the work of the state machine out.
+// The library calls no Go function from its own threads. A goroutine polls it for the work of the state machine.
 package raft
 
 /*

@@ -155,8 +155,8 @@ func TestRequests(t *testing.T) {
 	}
 	_, err = node.Query(ctx, []byte("fail"), raft.Stale)
 	expect(t, err, raft.ErrCallback)
-	if number, err := node.ReadBarrier(ctx, raft.Linearizable); err != nil || number < applied.Revision {
-		t.Fatal(number, err)
+	if revision, err := node.ReadBarrier(ctx, raft.Linearizable); err != nil || revision < applied.Revision {
+		t.Fatal(revision, err)
 	}
 	status, err := node.Status()
 	if err != nil || status.Role != raft.Leader || status.Leader != 1 || status.Stopped {
@@ -183,7 +183,7 @@ func TestRequests(t *testing.T) {
 	})
 }
 
-func TestAFounderGivesItsGroupSettings(t *testing.T) {
+func TestAnInitialMemberGivesItsGroupSettings(t *testing.T) {
 	named := config(t.TempDir(), 0, nil)
 	named.Listen = addresses(t, 1)[1]
 	named.Settings["name"], named.Settings["initial_members"] = "shop", "shop="+named.Listen
@@ -323,9 +323,9 @@ func TestMembers(t *testing.T) {
 	must(first.ChangeMembers(ctx, raft.AddVoter(2, all[2])))
 	must(second.Propose(ctx, []byte("b")))
 	expect(t, first.TransferLeadership(ctx, 2), nil)
-	must(second.ChangeMembers(ctx, raft.SetMetadata(1, []byte("context")), raft.Demote(1)))
+	must(second.ChangeMembers(ctx, raft.SetMetadata(1, []byte("metadata")), raft.Demote(1)))
 	members, err := second.Members()
-	if err != nil || len(members) != 2 || members[0].Role != raft.Learner || members[0].Votes || !bytes.Equal(members[0].Metadata, []byte("context")) {
+	if err != nil || len(members) != 2 || members[0].Role != raft.Learner || members[0].Votes || !bytes.Equal(members[0].Metadata, []byte("metadata")) {
 		t.Fatal(members, err)
 	}
 	_, err = second.ChangeMembers(ctx, raft.Remove(9))

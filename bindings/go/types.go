@@ -227,13 +227,13 @@ const (
 	// This server has a snapshot: taken here, received from the leader, or found at the start. `message` names its last
 	// command.
 	EventSnapshot EventKind = C.RAFT_EVENT_SNAPSHOT
-	// Requests were refused with [ErrOverloaded], and now there is room again.
+	// Requests were refused with [ErrOverloaded], and now the server takes requests again.
 	EventWritable EventKind = C.RAFT_EVENT_WRITABLE
 )
 
 func (v EventKind) String() string { return C.GoString(C.raft_name(C.RAFT_ENUM_EVENT, C.int64_t(v))) }
 
-// The result of comparing the replicas of a group.
+// The result of a consistency check.
 type CheckResult uint32
 
 const (

@@ -27,7 +27,7 @@ import (
 // How many bytes of a snapshot go to the library in one call.
 const snapshotBytes = 256 << 10
 
-// worker takes the work of a server out, and does it. One goroutine is enough: while a piece is out, the library has nothing
+// worker polls a server for work, and does it. One goroutine is enough: while a piece is out, the library has nothing
 // else for the host.
 type worker struct {
 	group   *Group

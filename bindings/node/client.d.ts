@@ -91,15 +91,14 @@ export class Client {
    * Opens a server that is a member of the group. The first start needs all members; until then, requests wait. While it is open, the
    * process does not end by itself.
    *
-   * Besides those of the engine, the settings may have `state_bytes`, `max_ttl_ms`,
-   * and those that begin with `client_`: `client_listen` opens an
-   * address for programs that are no members.
+   * Besides those of the engine, the settings may have `state_bytes`, `max_ttl_ms`, and those that begin with `client_`:
+   * `client_listen` opens an address for programs that are no members.
    */
   static open(config: Omit<Config, 'log'>): Promise<Client>;
   /**
    * Returns a client that is no member. The addresses are the `client_listen` of one or more members, and the settings have the
    * credentials, such as `client_secret_file`. It dials with its first request, and goes to another member if one fails. If the
-   * members do not accept the credentials, requests fail with `refused`.
+   * members do not accept the credentials, requests fail with `auth`.
    */
   static connect(cluster: string, addresses: string[], settings?: Record<string, string | number>): Client;
 

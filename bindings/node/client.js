@@ -5,7 +5,7 @@ const { RaftError, call, copyOf, openServer, startGroup, translated, wordsOf } =
 const { ERR, LEASE, OUTCOME, OP, readItem, readMember } = require('./types');
 
 // src/client.c has the same numbers.
-const [TXN, CHANGES, MEMBERS, METRICS, GRANT, ACQUIRE, RENEW, RELEASE, WAIT_LOST, CLOSE] = Array(10).keys();
+const [TXN, WATCH, MEMBERS, METRICS, GRANT, ACQUIRE, RENEW, RELEASE, WAIT_LOST, CLOSE] = Array(10).keys();
 
 // The default timeout. It also bounds one call of a long wait, so that a wait that was aborted gives its thread back.
 const TIMEOUT_MS = 10_000;
@@ -171,7 +171,7 @@ class Client {
     for (let from = whole('after', after); ; ) {
       let answer;
       try {
-        answer = answerOf(await abortable(signal, () => this._ask(CHANGES, rows, from, 0, TIMEOUT_MS)));
+        answer = answerOf(await abortable(signal, () => this._ask(WATCH, rows, from, 0, TIMEOUT_MS)));
       } catch (error) {
         if (error?.code === 'unavailable' && !signal?.aborted) continue;
         throw error;

@@ -55,7 +55,7 @@ function ended(method, value) {
 
 const answerOf = (method, value) => copyOf(ended(method, value));
 
-/** Proposals that are made in one turn of the event loop, and go to the library together. */
+/** Proposals that are made in one iteration of the event loop, and go to the library together. */
 class Gathering {
   constructor(group, session) {
     this.group = group;
@@ -141,7 +141,7 @@ class Node {
     if (this._isFreed) throw new RaftError('the server is closed', ERR.CLOSED, OUTCOME.NOT_APPLIED);
   }
 
-  /** Notes who waits for consecutive tags, and returns the first of them. */
+  /** Gives waiting requests consecutive tags, and returns the first of them. */
   _register(settles) {
     const first = this._tag + 1;
     for (const settle of settles) this._pending.set(++this._tag, settle);

@@ -85,8 +85,8 @@ async function openServer(config, isChosen = () => true) {
 /** Returns the handle of the group; or, with settings for coordination, that of its client. */
 function startGroup(server, config, coordination = undefined) {
   const members = Object.entries(config.members ?? {});
-  const forms = members.length > 0 || config.settings?.initial_members !== undefined;
-  const mode = config.join ? START.JOIN : forms ? START.BOOTSTRAP : START.RESTART;
+  const bootstraps = members.length > 0 || config.settings?.initial_members !== undefined;
+  const mode = config.join ? START.JOIN : bootstraps ? START.BOOTSTRAP : START.RESTART;
   const addresses = config.join ?? members.map(([, address]) => address);
   const shared = wordsOf(config.settings, isOfGroup);
   return call('start', server, 1, mode, members.map(([id]) => Number(id)), addresses, shared, coordination);

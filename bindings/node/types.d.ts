@@ -235,10 +235,10 @@ export type EventKind =
    * command.
    */
   | 'snapshot'
-  /** Requests were refused with `overloaded`, and now there is room again. */
+  /** Requests were refused with `overloaded`, and now the server takes requests again. */
   | 'writable';
 
-/** The result of comparing the replicas of a group. */
+/** The result of a consistency check. */
 export type CheckResult =
   /** A majority agrees, and no other answer differs. */
   | 'agreed'

@@ -10,8 +10,8 @@
  *       while (!client.wait_lost(token, 1s)) work(token);
  *   }
  *
- * Each function does what raft_kv_... of the same name does in raft.h, which is the manual. Errors are as in
- * raft.hpp. docs/coordination.md has a guide.
+ * Each function does what raft_kv_..., raft_lease_... or raft_lock_... of the same name does in raft.h, which is the
+ * manual. Errors are as in raft.hpp. docs/coordination.md has a guide.
  */
 #ifndef RAFT_COORDINATION_HPP
 #define RAFT_COORDINATION_HPP
@@ -72,7 +72,7 @@ private:
     std::uint64_t lease_;
 };
 
-/// How long a lease lasts, and who renews it.
+/// How long a lease lasts, and how it is renewed.
 struct lease_options {
     milliseconds ttl{};
     /// See RAFT_LEASE_MANUAL.

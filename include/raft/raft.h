@@ -76,7 +76,7 @@
  *   Of the commands that you propose to one group at one open server, none is applied after a later one. A command is
  *   later if it comes behind the other in one array, or if its call begins after the call of the other has returned.
  *   This holds when the library tries again, when the leader changes, and for a command that has ended as unknown.
- *   - A command that fails gives up its place: later ones may be applied without it. If you propose it again, it is a
+ *   - A command that fails loses its place: later ones may be applied without it. If you propose it again, it is a
  *     later command. If B must not be applied without A, wait for A, or let your state machine check that.
  *   - The commands of a raft_session keep their order among themselves. They may wait in the session, so other commands
  *     can overtake them.
@@ -804,7 +804,7 @@ enum {
      * command.
      */
     RAFT_EVENT_SNAPSHOT = 10,
-    /** Requests were refused with RAFT_ERR_OVERLOADED, and now there is room again. */
+    /** Requests were refused with RAFT_ERR_OVERLOADED, and now the server takes requests again. */
     RAFT_EVENT_WRITABLE = 11,
 };
 
@@ -1020,7 +1020,7 @@ typedef struct raft_state_machine {
     int32_t (*snapshot_begin)(void *user, void **snapshot);
     /**
      * Writes the next part of the snapshot: up to `capacity` bytes to `buffer`, their number to `written`, and true
-     * to `done` with the last part. Equal states may give different bytes. Returns 0, or another number to give up
+     * to `done` with the last part. Equal states may give different bytes. Returns 0, or another number to abort
      * the snapshot.
      *
      * No bytes and not `done` means "not yet", as while a child process writes the state. The library asks again after
@@ -1057,7 +1057,7 @@ typedef struct raft_state_machine {
     /**
      * Names the files of a snapshot, with raft_snapshot_files_add: a copy of a database, a checkpoint, or a file that a
      * child process wrote. It may make them first. Called once: after `snapshot_write` is done, or after
-     * `snapshot_begin` if there is no `snapshot_write`. Returns 0, or another number to give up the snapshot.
+     * `snapshot_begin` if there is no `snapshot_write`. Returns 0, or another number to abort the snapshot.
      * `restore` gets the files from raft_snapshot_reader_folder. May be NULL.
      */
     int32_t (*snapshot_files)(void *user, void *snapshot, raft_snapshot_files *files);
@@ -1628,12 +1628,12 @@ int32_t raft_group_snapshot_submit(raft_group *group,
  * - `path`: where it is now. Symbolic links are followed. Permissions, times and empty folders are not kept.
  *
  * After the callback, the library copies the files into its own snapshot, on the thread "raft-pack". They must not
- * change until `snapshot_release`, which may remove them: if one changes, the snapshot is given up. A server that needs
+ * change until `snapshot_release`, which may remove them: if one changes, the snapshot is aborted. A server that needs
  * the snapshot is sent only those blocks of the files that its own latest snapshot lacks. All files together may have
  * 1 TiB, and their list 1 MiB: 16 bytes and the name for each.
  *
  * Only in `snapshot_files`, on its thread.
- * Errors: RAFT_ERR_ARGUMENT. The snapshot is given up then, with the reason, whatever the callback returns.
+ * Errors: RAFT_ERR_ARGUMENT. The snapshot is aborted then, with the reason, whatever the callback returns.
  */
 int32_t raft_snapshot_files_add(raft_snapshot_files *files,
                                 const char *name,
@@ -1857,7 +1857,7 @@ enum {
     RAFT_ANSWER_MISSING = 3,
 };
 
-/** The result of comparing the replicas of a group at one entry. */
+/** The result of a consistency check: the digests of a group's replicas at one entry. */
 typedef struct raft_consistency_check raft_consistency_check;
 
 /** The answer of one replica. */
@@ -2115,7 +2115,7 @@ enum {
     RAFT_LOG_ERROR = 1,
     /** Something is wrong, and the groups continue. */
     RAFT_LOG_WARNING = 2,
-    /** Normal life: elections, members, snapshots. */
+    /** Normal operation: elections, members, snapshots. */
     RAFT_LOG_INFO = 3,
 };
 
@@ -2466,12 +2466,12 @@ int32_t raft_lease_grant(raft_kv *client,
 /**
  * Waiting. Returns when this client holds a lock, which also serves as an election.
  *
- * - `name`, `value`: the lock is a key with this name and value. Everyone can read and watch it, and no transaction
+ * - `name`, `value`: the lock is a key with this name and value. Every client can read and watch it; no transaction
  *   can change it.
  * - `ttl_ms`, `flags`: of the lock's lease, as for raft_lease_grant.
  * - `token`: receives the fencing token. It is higher than all earlier ones, and is also the id of the lease.
  *
- * Those who wait have no order. A second call of the holder waits, too. The call may take a second longer than
+ * Waiting clients have no order. A second call of the holder waits, too. The call may take a second longer than
  * `timeout_ms`, or five if a member stops answering. After RAFT_ERR_OUTCOME_UNKNOWN the client does not hold the
  * lock, which may stay taken for `ttl_ms`.
  * Errors: RAFT_ERR_HELD (the time is over), RAFT_ERR_QUOTA, RAFT_ERR_TOO_LARGE.

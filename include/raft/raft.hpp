@@ -491,8 +491,8 @@ public:
     /// Answers a query. If it throws, as the default does, the caller gets errc::callback with the text.
     virtual returned<bytes> query(const raft::query &query) const;
 
-    /// A digest of the state, to compare the replicas (group::check_consistency). Equal states must have equal digests. By
-    /// default there is no digest, and this replica is not compared. The empty state must have one, too: it decides that.
+    /// A digest of the state, for group::check_consistency. Equal states must have equal digests. By default there is no
+    /// digest, and this replica is not compared. If the empty state has none, the library never asks for one.
     virtual returned<std::optional<raft::digest>> digest() const { return std::optional<raft::digest>(); }
 
     /// Receives events. It must not throw.
@@ -565,7 +565,7 @@ private:
     std::shared_ptr<const detail::native_settings> settings_;
 };
 
-// ---- Consistency check -----------------------------------------------------------------------------------------
+// ---- Consistency checks ---------------------------------------------------------------------------------------------
 
 /// The answer of one replica. raft_replica_digest in raft.h explains the fields.
 struct replica_digest {
@@ -576,7 +576,7 @@ struct replica_digest {
     std::uint32_t sessions = 0;
 };
 
-/// The result of comparing the replicas of a group at one entry.
+/// The result of a consistency check: the digests of a group's replicas at one entry.
 struct consistency_check {
     std::uint64_t index = 0;
     check_result result{};
@@ -711,7 +711,7 @@ public:
     // ---- Operation, at the leader
 
     /// Makes all parts one change: the voters change together or not at all. Returns the index of the entry that
-    /// completed it. The leader gives up if a new voter has not caught up shortly before the timeout.
+    /// completed it. The leader aborts it if a new voter has not caught up shortly before the timeout.
     returned<std::uint64_t> change_members(const std::vector<change> &changes, milliseconds timeout = forever);
     /// Ends with the index.
     template <class Callback = use_future>
@@ -1280,7 +1280,7 @@ struct callbacks {
     }
 
     static std::int32_t snapshot_files(void *, void *begun, raft_snapshot_files *files) noexcept {
-        // If a file is refused, the library gives up the snapshot with the reason.
+        // If a file is refused, the library aborts the snapshot with the reason.
         for (const auto &file : static_cast<snapshot *>(begun)->files()) {
             raft_snapshot_files_add(files, file.first.c_str(), file.second.c_str());
         }
@@ -1604,7 +1604,7 @@ template <class Callback> auto group::async_cancel_transfer(Callback callback) {
 
 inline returned<consistency_check> group::check_consistency(milliseconds timeout) {
     return detail::call<consistency_check, raft_consistency_check *>(raft_group_check_consistency, get(),
-                                                           detail::limit(timeout));
+                                                                     detail::limit(timeout));
 }
 
 template <class Callback> auto group::async_check_consistency(milliseconds timeout, Callback callback) {
@@ -1615,7 +1615,7 @@ template <class Callback> auto group::async_check_consistency(milliseconds timeo
         return detail::take(check);
     };
     return detail::submit<consistency_check>(std::move(callback), last, raft_group_check_consistency_submit, get(),
-                                        detail::limit(timeout));
+                                             detail::limit(timeout));
 }
 
 template <class Callback, detail::if_callback<Callback, consistency_check>>

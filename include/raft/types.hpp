@@ -213,11 +213,11 @@ enum class event_kind : std::uint32_t {
     /// This server has a snapshot: taken here, received from the leader, or found at the start. `message` names its
     /// last command.
     snapshot = RAFT_EVENT_SNAPSHOT,
-    /// Requests were refused with errc::overloaded, and now there is room again.
+    /// Requests were refused with errc::overloaded, and now the server takes requests again.
     writable = RAFT_EVENT_WRITABLE,
 };
 
-/// The result of comparing the replicas of a group.
+/// The result of a consistency check.
 enum class check_result : std::uint32_t {
     none = 0,
     /// A majority agrees, and no other answer differs.

@@ -59,7 +59,7 @@ class EventKind(enum.Enum):
             majority agrees, the group stops next on the servers that differ.
         SNAPSHOT: This server has a snapshot: taken here, received from the leader, or found at the start. `message`
             names its last command.
-        WRITABLE: Requests were refused with `OVERLOADED`, and now there is room again.
+        WRITABLE: Requests were refused with `OVERLOADED`, and now the server takes requests again.
     """
 
     BOOTSTRAPPED = "bootstrapped"
@@ -76,7 +76,7 @@ class EventKind(enum.Enum):
 
 
 class CheckResult(enum.Enum):
-    """The result of comparing the replicas of a group.
+    """The result of a consistency check.
 
     Attributes:
         AGREED: A majority agrees, and no other answer differs.

@@ -48,7 +48,7 @@ pub struct raft_replica_digest {
     pub reserved0: u32,
 }
 
-/// The result of comparing the replicas of a group at one entry.
+/// The result of a consistency check: the digests of a group's replicas at one entry.
 pub struct raft_consistency_check {
     index: u64,
     result: u32,
@@ -59,7 +59,7 @@ impl Boxed for raft_consistency_check {
     const KIND: Kind = Kind::ConsistencyCheck;
 }
 
-/// The number of a check result.
+/// The number for the result of a consistency check.
 #[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn check_result_number(result: CheckResult) -> u32 {
     match result {

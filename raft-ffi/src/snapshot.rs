@@ -50,12 +50,12 @@ pub unsafe extern "C" fn raft_group_snapshot_submit(
 /// - `path`: where it is now. Symbolic links are followed. Permissions, times and empty folders are not kept.
 ///
 /// After the callback, the library copies the files into its own snapshot, on the thread "raft-pack". They must not
-/// change until `snapshot_release`, which may remove them: if one changes, the snapshot is given up. A server that needs
+/// change until `snapshot_release`, which may remove them: if one changes, the snapshot is aborted. A server that needs
 /// the snapshot is sent only those blocks of the files that its own latest snapshot lacks. All files together may have
 /// 1 TiB, and their list 1 MiB: 16 bytes and the name for each.
 ///
 /// Only in `snapshot_files`, on its thread.
-/// Errors: RAFT_ERR_ARGUMENT. The snapshot is given up then, with the reason, whatever the callback returns.
+/// Errors: RAFT_ERR_ARGUMENT. The snapshot is aborted then, with the reason, whatever the callback returns.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_snapshot_files_add(
     files: *mut raft_snapshot_files,

@@ -19,7 +19,7 @@ use crate::state_machine::raft_event;
 pub const RAFT_LOG_ERROR: u32 = 1;
 /// Something is wrong, and the groups continue.
 pub const RAFT_LOG_WARNING: u32 = 2;
-/// Normal life: elections, members, snapshots.
+/// Normal operation: elections, members, snapshots.
 pub const RAFT_LOG_INFO: u32 = 3;
 
 /// A function of the host, and what it is called with.

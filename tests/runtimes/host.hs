@@ -25,14 +25,14 @@ apply _ commands count results = count <$ mapM_ set (takeWhile (< count) [0 ..])
 main :: IO ()
 main = do
   directory <- head <$> getArgs
-  [cluster, data_dir, listen, address, command] <- mapM newCString ["demo", directory, "127.0.0.1:0", "127.0.0.1:1", "hello"]
+  [cluster, dataDir, listen, address, command] <- mapM newCString ["demo", directory, "127.0.0.1:0", "127.0.0.1:1", "hello"]
   applying <- callback apply
   -- Structs, as 64-bit words in the order of raft.h.
   let word pointer = fromIntegral (ptrToWordPtr pointer)
   member <- newArray [1, word address, 0, 0, 0, 0, 0, 0, 0]
   start <- newArray [88, 1, 1, word (member :: Ptr Word64), 1, 72, 0, 0, 0, 0, 0]
   machine <- newArray ([128, 64, 0, 0, 0, word (castFunPtrToPtr applying)] ++ replicate 10 0)
-  server <- made (configNew cluster 1 data_dir listen) >>= made . serverOpen
+  server <- made (configNew cluster 1 dataDir listen) >>= made . serverOpen
   group <- made (startGroup server start machine)
   made (propose group command 6 10000) >>= resultData >>= peekCString >>= putStrLn
   () <$ serverFree server nullPtr

@@ -1,14 +1,14 @@
 /*
  * Between index.js and raft.h: translates arguments and decides nothing.
  *
- * A thread takes the work of a server out of the library, and hands it to the event loop, which wakes once for each piece. The
+ * A thread polls the library for the work of a server, and passes it to the event loop, which wakes once for each piece. The
  * loop never waits: what may take a while runs on the threads of libuv.
  */
 #include <pthread.h>
 
 #include "values.h"
 
-/* The thread that takes the work of a server, and hands it to the event loop. */
+/* The thread that polls a server for work, and passes it to the event loop. */
 typedef struct poller {
     raft_server *server;
     napi_threadsafe_function loop;
@@ -118,7 +118,7 @@ static void run_write(task *task) {
     raft_snapshot_writer_write(task->writer, task->data, task->length, &task->error);
 }
 
-/* write(writer, data) */
+/* writeSnapshot(writer, data) */
 static napi_value write_snapshot(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
     bytes data = buffer(env, given.value[1]);
@@ -128,7 +128,7 @@ static napi_value write_snapshot(napi_env env, napi_callback_info info) {
     return begin_task(env, begun);
 }
 
-/* end(writer, failure) */
+/* endSnapshot(writer, failure) */
 static napi_value end_snapshot(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
     char *message = text(env, given.value[1]);
@@ -165,18 +165,18 @@ static void free_poller(void *data) {
 static _Thread_local const raft_work *in_progress;
 
 /* Gives back a piece of work that JavaScript does not do, because its thread is ending. */
-static void give_up(const raft_work *work) {
+static void fail_work(const raft_work *work) {
     raft_work_answer answer = {.size = sizeof answer, .failure = "the state machine gave no answer"};
     if (work->writer != NULL) raft_snapshot_writer_end(work->writer, answer.failure, NULL);
     raft_work_done(work, &answer, NULL);
 }
 
 /* Calls the function of JavaScript with a piece of work, on the event loop; without one at the end. */
-static void hand_over(napi_env env, napi_value function, void *context, void *data) {
+static void deliver(napi_env env, napi_value function, void *context, void *data) {
     (void)context;
     const raft_work *work = data;
     if (env == NULL) {
-        if (work != NULL) give_up(work);
+        if (work != NULL) fail_work(work);
         return;
     }
     napi_value object = NULL, global = NULL;
@@ -198,7 +198,7 @@ static void hand_over(napi_env env, napi_value function, void *context, void *da
     }
     in_progress = work;
     napi_call_function(env, global, function, 1, &object, NULL);
-    if (in_progress != NULL) give_up(in_progress);
+    if (in_progress != NULL) fail_work(in_progress);
 }
 
 /* poll(server, function), which returns the poller */
@@ -206,7 +206,7 @@ static napi_value begin_poll(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
     poller *made = malloc(sizeof *made);
     made->server = HANDLE(raft_server, 0);
-    napi_create_threadsafe_function(env, given.value[1], NULL, string(env, "libraft"), 0, 1, NULL, NULL, NULL, hand_over,
+    napi_create_threadsafe_function(env, given.value[1], NULL, string(env, "libraft"), 0, 1, NULL, NULL, NULL, deliver,
                                     &made->loop);
     if (pthread_create(&made->thread, NULL, poll, made) != 0) {
         napi_release_threadsafe_function(made->loop, napi_tsfn_abort);
@@ -243,7 +243,7 @@ static napi_value done(napi_env env, napi_callback_info info) {
     return NULL;
 }
 
-/* read(work, length) */
+/* readSnapshot(work, length) */
 static napi_value read_snapshot(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
     size_t length = (size_t)INTEGER(1), count = 0;

@@ -8,9 +8,9 @@
 #include "values.h"
 
 /* client.js has the same numbers. */
-enum { TXN, CHANGES, MEMBERS, METRICS, GRANT, ACQUIRE, RENEW, RELEASE, WAIT_LOST, CLOSE };
+enum { TXN, WATCH, MEMBERS, METRICS, GRANT, ACQUIRE, RENEW, RELEASE, WAIT_LOST, CLOSE };
 
-/* One call. Its texts and bytes are in `ops`: CHANGES and ACQUIRE have one op for them. */
+/* One call. Its texts and bytes are in `ops`: WATCH and ACQUIRE have one op for them. */
 typedef struct request {
     raft_kv *client;
     int64_t what, number, flags, timeout_ms;
@@ -39,7 +39,7 @@ static void *run(void *data) {
     uint32_t flags = (uint32_t)it->flags;
     switch (it->what) {
     case TXN: raft_kv_txn(client, it->ops, it->count, sizeof(raft_op), it->timeout_ms, &it->answer, error); break;
-    case CHANGES: raft_kv_watch(client, op->key, number, it->timeout_ms, &it->answer, error); break;
+    case WATCH: raft_kv_watch(client, op->key, number, it->timeout_ms, &it->answer, error); break;
     case MEMBERS: raft_kv_members(client, it->timeout_ms, &it->members, error); break;
     case METRICS: raft_kv_metrics(client, it->timeout_ms, &it->answer, error); break;
     case GRANT: raft_lease_grant(client, it->number, flags, it->timeout_ms, &it->lease, error); break;

@@ -154,7 +154,7 @@ test('a Buffer can be used again at once', { timeout: SECONDS }, async (t) => {
     given.write(text);
     return request(given);
   };
-  // The library refuses these while the second server is missing, and the binding repeats them.
+  // These wait while the second server is missing.
   const ends = [...'ab'].map((text) => again(text, (data) => node.propose(data)));
   const answer = again('q', (request) => node.query(request));
   given.write('x');

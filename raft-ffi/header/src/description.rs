@@ -21,7 +21,7 @@ pub(crate) const FAMILIES: [Family; 10] = [
     Family { prefix: "MEMBER", name: "member_role", comment: "The part that a member has in its group." },
     Family { prefix: "PHASE", name: "phase", comment: "How far a membership change is." },
     Family { prefix: "EVENT", name: "event_kind", comment: "What an event is about." },
-    Family { prefix: "CHECK", name: "check_result", comment: "The result of comparing the replicas of a group." },
+    Family { prefix: "CHECK", name: "check_result", comment: "The result of a consistency check." },
     Family { prefix: "ANSWER", name: "digest_answer", comment: "How a replica answered in a consistency check." },
     Family { prefix: "DISK", name: "disk", comment: "How the log is written." },
     Family { prefix: "DIFFERENCE", name: "difference", comment: "What replicas differ in." },

@@ -1,7 +1,7 @@
 //! Writes include/raft/raft.h: one cbindgen output for each section of raft-ffi, put together in the order in which the
 //! header is read, behind an opening with the program of the README. From that header come the enums and the plain
 //! structs of the other languages, and the places of their fields. With `--check` it writes nothing, and fails if a
-//! committed file is another.
+//! committed file differs.
 
 mod c;
 mod comment;

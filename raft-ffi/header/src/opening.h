@@ -76,7 +76,7 @@
  *   Of the commands that you propose to one group at one open server, none is applied after a later one. A command is
  *   later if it comes behind the other in one array, or if its call begins after the call of the other has returned.
  *   This holds when the library tries again, when the leader changes, and for a command that has ended as unknown.
- *   - A command that fails gives up its place: later ones may be applied without it. If you propose it again, it is a
+ *   - A command that fails loses its place: later ones may be applied without it. If you propose it again, it is a
  *     later command. If B must not be applied without A, wait for A, or let your state machine check that.
  *   - The commands of a raft_session keep their order among themselves. They may wait in the session, so other commands
  *     can overtake them.

@@ -45,12 +45,12 @@ pub unsafe extern "C" fn raft_lease_grant(
 
 /// Waiting. Returns when this client holds a lock, which also serves as an election.
 ///
-/// - `name`, `value`: the lock is a key with this name and value. Everyone can read and watch it, and no transaction
+/// - `name`, `value`: the lock is a key with this name and value. Every client can read and watch it; no transaction
 ///   can change it.
 /// - `ttl_ms`, `flags`: of the lock's lease, as for raft_lease_grant.
 /// - `token`: receives the fencing token. It is higher than all earlier ones, and is also the id of the lease.
 ///
-/// Those who wait have no order. A second call of the holder waits, too. The call may take a second longer than
+/// Waiting clients have no order. A second call of the holder waits, too. The call may take a second longer than
 /// `timeout_ms`, or five if a member stops answering. After RAFT_ERR_OUTCOME_UNKNOWN the client does not hold the
 /// lock, which may stay taken for `ttl_ms`.
 /// Errors: RAFT_ERR_HELD (the time is over), RAFT_ERR_QUOTA, RAFT_ERR_TOO_LARGE.

@@ -151,8 +151,8 @@ impl StateMachine for HostMachine {
             (command.tag, command.flags) = (tag, RAFT_COMMAND_PROPOSED_HERE);
         });
         assert_eq!(self.commands.len(), count);
-        let unheard = if batch.keeps_results() { 0 } else { count };
-        let mut results = Lent::new(raft_results { batch: ptr::from_mut(batch).cast(), unheard });
+        let unneeded = if batch.keeps_results() { 0 } else { count };
+        let mut results = Lent::new(raft_results { batch: ptr::from_mut(batch).cast(), unneeded });
         let commands = stride.lay_out(&self.commands, &mut self.spare);
         let applied = {
             let call = self.table.enter_or_fail();

@@ -1,7 +1,7 @@
 //! The handles of servers, groups, sessions and clients: numbers that look like pointers.
 //!
 //! Threads share these handles, and hosts misuse them most. A number is never used again. So a handle that was
-//! released, is of the other kind, or was made up is always recognised, and releasing a handle during a call does not
+//! released, is of another kind, or was made up is always recognised, and releasing a handle during a call does not
 //! harm the call. The numbers are odd, so that none is mistaken for an object of [`crate::edge::handle`].
 
 use std::collections::BTreeMap;

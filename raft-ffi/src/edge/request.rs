@@ -1,7 +1,7 @@
 //! What all requests to a group have in common: the two classes of functions, *submitting* and *waiting*.
 //!
-//! A failure here means that the request was not handed on. So it is certainly not applied, unless the failure has an
-//! outcome of its own.
+//! A failure here means that the request did not reach the engine. So it is certainly not applied, unless the failure
+//! has an outcome of its own.
 
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ pub(crate) fn for_waiting(call: &str, group: *mut raft_group) -> Result<Arc<Live
     Ok(group)
 }
 
-/// A submitting function: hands the request on and returns.
+/// A submitting function: gives the request to the engine and returns.
 ///
 /// # Safety
 /// `error` is NULL or may be written.

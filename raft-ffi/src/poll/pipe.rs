@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use raft_engine::{SnapshotSource, SnapshotStep};
 
-/// The engine waits so long for the next bytes. Then it looks after other snapshots, and asks again later.
+/// The engine waits so long for the next bytes. Then it serves other snapshots, and asks again later.
 const LONGEST_WAIT: Duration = Duration::from_millis(20);
 
 /// Holds the bytes of one write.

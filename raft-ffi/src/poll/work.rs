@@ -1,5 +1,4 @@
-//! Section "Poll mode" of the header: the host takes the work of its state machines out, instead of being
-//! called.
+//! Section "Poll mode" of the header: the host takes the work of its state machines, and is never called.
 //!
 //! Everything that the host can see belongs to the piece of work. So the host may keep it for as long as it likes, also
 //! after the server is closed.

@@ -160,7 +160,7 @@ int main(void) {
         CHECK(pthread_mutex_lock(&lock) == 0);
         done = ended == COMMANDS;
         CHECK(pthread_mutex_unlock(&lock) == 0);
-        /* A read ends after what was applied before, so this waits and does not spin. */
+        /* A read barrier ends after what was applied before, so this waits and does not spin. */
         OK(raft_group_read_barrier(group, RAFT_READ_LINEARIZABLE, 0, -1, NULL, &error));
     }
     CHECK(rejected == COMMANDS - 1);

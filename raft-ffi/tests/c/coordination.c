@@ -95,15 +95,15 @@ int main(void) {
     raft_config *config;
     raft_server *server;
     raft_group *group;
-    raft_kv *own, *remote, *stranger;
+    raft_kv *own, *remote, *no_secret;
     OK(raft_config_new("test", 1, "data", "127.0.0.1:0", &config, &error));
     OK(raft_server_open(config, &server, &error));
     FAILS(RAFT_ERR_SETTING, raft_server_start_coordination(server, &start, settings, 3, &own, &error));
     OK(raft_server_start_coordination(server, &start, settings, 2, &own, &error));
     close(reserved);
     OK(raft_kv_connect("test", address, settings, 1, &remote, &error));
-    OK(raft_kv_connect("test", address, NULL, 0, &stranger, &error));
-    FAILS(RAFT_ERR_AUTH, raft_kv_members(stranger, LIMIT_MS, NULL, &error));
+    OK(raft_kv_connect("test", address, NULL, 0, &no_secret, &error));
+    FAILS(RAFT_ERR_AUTH, raft_kv_members(no_secret, LIMIT_MS, NULL, &error));
     FAILS(RAFT_ERR_MODE, raft_kv_group(remote, &group, &error));
     OK(raft_kv_group(own, &group, &error));
     OK(raft_group_wait_for_leader(group, LIMIT_MS, NULL, &error));
@@ -133,7 +133,7 @@ int main(void) {
     raft_kv_free(remote);
     CHECK(pthread_join(watches[1], NULL) == 0);
     raft_kv_free(own);
-    raft_kv_free(stranger);
+    raft_kv_free(no_secret);
     raft_config_free(config);
     return 0;
 }

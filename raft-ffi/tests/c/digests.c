@@ -1,8 +1,8 @@
-/* Three servers in one process compare their states. One whose state differs stops, and the others continue. */
+/* Consistency checks of three servers in one process. A server whose state differs stops, and the others continue. */
 #include "support.h"
 
-/* Compares the replicas at the leader, and tries again after a failure. */
-static raft_consistency_check *compare(int64_t timeout_ms) {
+/* Makes a consistency check at the leader, and tries again after a failure. */
+static raft_consistency_check *check_consistency(int64_t timeout_ms) {
     for (;;) {
         raft_consistency_check *check = NULL;
         raft_error *error = NULL;
@@ -28,7 +28,7 @@ int main(void) {
     raft_consistency_check_free(NULL);
 
     /* Healthy replicas agree. */
-    raft_consistency_check *check = compare(-1);
+    raft_consistency_check *check = check_consistency(-1);
     CHECK(raft_consistency_check_result(check) == RAFT_CHECK_AGREED);
     uint64_t index = raft_consistency_check_index(check);
     CHECK(index > 0 && raft_consistency_check_count(check) == 3);
@@ -59,7 +59,7 @@ int main(void) {
     /* A replica whose callback fails has no digest. */
     uint64_t unable = find_leader() % 3 + 1;
     journals[unable].skew = 1;
-    check = compare(-1);
+    check = check_consistency(-1);
     CHECK(raft_consistency_check_result(check) == RAFT_CHECK_AGREED);
     CHECK(raft_consistency_check_at(check, unable - 1)->answer == RAFT_ANSWER_UNABLE);
     raft_consistency_check_free(check);
@@ -68,7 +68,7 @@ int main(void) {
     /* The leader's own state differs: its group stops, and all servers are notified. */
     uint64_t odd = find_leader();
     journals[odd].skew = 1000;
-    check = compare(-1);
+    check = check_consistency(-1);
     index = raft_consistency_check_index(check);
     CHECK(raft_consistency_check_result(check) == RAFT_CHECK_DIVERGED);
     for (uint64_t id = 1; id <= 3; id++) CHECK(raft_consistency_check_at(check, id - 1)->differs == (id == odd));
@@ -84,7 +84,7 @@ int main(void) {
     leader = find_leader();
     CHECK(leader != odd);
     propose_text(groups[leader], ", and more");
-    check = compare(50);
+    check = check_consistency(50);
     CHECK(raft_consistency_check_result(check) == RAFT_CHECK_AGREED);
     CHECK(raft_consistency_check_at(check, odd - 1)->answer == RAFT_ANSWER_MISSING);
     raft_consistency_check_free(check);

@@ -36,7 +36,7 @@ int main(void) {
 
     for (uint64_t id = 1; id <= 3; id++) start_server(id);
     uint64_t number = propose_text(groups[find_leader()], "kept ");
-    WAIT(&journals[3], journals[3].last_number >= number);
+    WAIT(&journals[3], journals[3].last_revision >= number);
     FAILS(RAFT_ERR_LOCKED, raft_directory_inspect("server-3", keep, &found_count, &error));
     FAILS(RAFT_ERR_LOCKED, raft_directory_recover("server-3", "test", 3, 1, 1, 1, 0, 0, &error));
     for (uint64_t id = 1; id <= 3; id++) stop_server(id);

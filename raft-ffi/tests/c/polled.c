@@ -1,4 +1,4 @@
-/* A state machine that is not called: one thread takes its work out of the library. */
+/* Poll mode: one thread takes the work of a state machine, and the library calls nothing. */
 #include "support.h"
 
 #define COMMANDS 1000
@@ -18,9 +18,9 @@ static void apply(const raft_work *work) {
     size_t count = 0;
     for (; count < work->item_count; count++) {
         const raft_work_item *item = &work->items[count];
-        CHECK(item->revision > seen.last_number && item->term > 0);
+        CHECK(item->revision > seen.last_revision && item->term > 0);
         CHECK(item->offset + item->length <= work->length);
-        seen.last_number = item->revision;
+        seen.last_revision = item->revision;
         results[count].offset = count * sizeof *totals;
         results[count].length = sizeof *totals;
         if (item->length == 0) {
@@ -174,7 +174,7 @@ int main(void) {
     FAILS(RAFT_ERR_CALLBACK, raft_group_snapshot(group, 10000, &number, &error));
     failure = NULL;
     OK(raft_group_snapshot(group, 10000, &number, &error));
-    CHECK(number == seen.last_number && snapshots == 2);
+    CHECK(number == seen.last_revision && snapshots == 2);
     lengths[0] = 3;
     OK(raft_group_propose_packed(group, NULL, 1, data, lengths, 1, -1, &error));
     WAIT(&seen, seen.completed == COMMANDS + 1);

@@ -107,13 +107,13 @@ static void reading(journal *j) {
         CHECK(raft_result_term(result) == 0);
         raft_result_free(result);
         OK(raft_group_read_barrier(group, fresh[i], 0, -1, &number, &error));
-        CHECK(number == j->last_number);
+        CHECK(number == j->last_revision);
         FAILS(RAFT_ERR_ARGUMENT, raft_group_read_barrier(group, fresh[i], 1, -1, &number, &error));
         CHECK(number == 0);
     }
-    OK(raft_group_query(group, RAFT_READ_AT_LEAST, j->last_number, text, 4, -1, &result, &error));
+    OK(raft_group_query(group, RAFT_READ_AT_LEAST, j->last_revision, text, 4, -1, &result, &error));
     raft_result_free(result);
-    FAILS(RAFT_ERR_TIMEOUT, raft_group_read_barrier(group, RAFT_READ_AT_LEAST, j->last_number + 1000, 10, &number, &error));
+    FAILS(RAFT_ERR_TIMEOUT, raft_group_read_barrier(group, RAFT_READ_AT_LEAST, j->last_revision + 1000, 10, &number, &error));
     FAILS(RAFT_ERR_ARGUMENT, raft_group_read_barrier(group, 0, 0, -1, &number, &error));
     FAILS(RAFT_ERR_ARGUMENT, raft_group_read_barrier(group, 99, 0, -1, &number, &error));
     FAILS(RAFT_ERR_ARGUMENT, raft_group_query(group, RAFT_READ_STALE, 0, NULL, 4, -1, &result, &error));
@@ -134,7 +134,7 @@ static void reading(journal *j) {
     raft_read read = {.tag = 78, .consistency = RAFT_READ_LINEARIZABLE};
     OK(raft_group_read_barrier_submit(group, &read, 1, sizeof(raft_read), -1, &error));
     WAIT(j, j->completed == before + 2);
-    CHECK(j->completions[before + 1].tag == 78 && j->completions[before + 1].revision == j->last_number);
+    CHECK(j->completions[before + 1].tag == 78 && j->completions[before + 1].revision == j->last_revision);
     OK(ask(group, 79, RAFT_READ_STALE, "?", 1));
     WAIT(j, j->completed == before + 3);
     CHECK(j->completions[before + 2].status == RAFT_ERR_CALLBACK);
@@ -270,7 +270,7 @@ int main(void) {
     WAIT(&first, first.completed == before + 3);
 
     OK(raft_group_snapshot(group, -1, &covered, &error));
-    CHECK(covered == first.last_number && group_info(group).snapshot_index > 0);
+    CHECK(covered == first.last_revision && group_info(group).snapshot_index > 0);
     FAILS(RAFT_ERR_BUSY, raft_group_snapshot(group, -1, NULL, &error));
     propose_text(group, "after the snapshot");
     before = first.completed;
@@ -280,14 +280,14 @@ int main(void) {
     CHECK(first.completions[before].revision == covered + 1);
     propose_text(group, "after both");
     char *text = strdup(first.text);
-    uint64_t last_number = first.last_number;
+    uint64_t last_revision = first.last_revision;
     closed(&first);
     journal_end(&first);
 
     /* After a restart, the state comes from the snapshot and the commands after it, each applied once. */
     server = open_server(1);
     group = start_group(server, 1, &second);
-    WAIT(&second, second.last_number == last_number);
+    WAIT(&second, second.last_revision == last_revision);
     CHECK(second.restored == 1);
     CHECK(strcmp(second.text, text) == 0);
     propose_text(group, ", and once more");
@@ -302,13 +302,13 @@ int main(void) {
     CHECK(second.completions[2].outcome == RAFT_OUTCOME_UNKNOWN);
     CHECK(second.length == length + 1);
     CHECK(strstr(second.reason, "told to fail") != NULL);
-    /* The status is that of the loop's last turn, so it may come a moment later. */
+    /* The status is that of the last loop iteration, so it may come a moment later. */
     raft_group_info info;
     do {
         info = group_info(group);
     } while (!info.stopped);
     CHECK(info.stopped && strstr(info.stopped_reason, "told to fail") != NULL);
-    CHECK(info.applied_revision == second.last_number);
+    CHECK(info.applied_revision == second.last_revision);
     OK(raft_server_free(server, &error));
     journal_end(&second);
 

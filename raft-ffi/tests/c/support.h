@@ -47,7 +47,7 @@ typedef struct journal {
     pthread_cond_t changed;
     char *text;
     size_t length;
-    uint64_t last_number;
+    uint64_t last_revision;
     uint64_t last_log_time;
     uint64_t last_wall_time;
     size_t restored;
@@ -94,7 +94,7 @@ static inline size_t journal_apply(void *user, const raft_command *commands, siz
     CHECK(pthread_mutex_lock(&j->lock) == 0);
     for (applied = 0; applied < count; applied++) {
         const raft_command *command = &commands[applied];
-        CHECK(command->revision > j->last_number);
+        CHECK(command->revision > j->last_revision);
         CHECK(command->log_time >= j->last_log_time);
         CHECK(command->wall_time >= j->last_wall_time);
         CHECK(llabs((long long)(command->wall_time / 1000000000) - (long long)time(NULL)) < 600);
@@ -104,7 +104,7 @@ static inline size_t journal_apply(void *user, const raft_command *commands, siz
             break;
         }
         journal_append(j, command->data, command->length);
-        j->last_number = command->revision;
+        j->last_revision = command->revision;
         j->last_log_time = command->log_time;
         j->last_wall_time = command->wall_time;
         uint64_t length = j->length;
@@ -121,7 +121,7 @@ static inline int32_t journal_query(void *user, const raft_query *query, raft_re
     journal *j = user;
     int32_t status = 7;
     CHECK(pthread_mutex_lock(&j->lock) == 0);
-    CHECK(query->revision >= j->last_number && query->log_time >= j->last_log_time);
+    CHECK(query->revision >= j->last_revision && query->log_time >= j->last_log_time);
     CHECK(query->wall_time >= j->last_wall_time);
     if (query->length == 4 && memcmp(query->data, "text", 4) == 0) {
         CHECK(raft_reply_set(reply, (const uint8_t *)"overwritten", 11) == RAFT_OK);
@@ -189,8 +189,8 @@ static inline int32_t journal_restore(void *user, raft_snapshot_reader *reader) 
     } while (length > 0);
     CHECK(j->length == raft_snapshot_reader_length(reader));
     CHECK(raft_snapshot_reader_term(reader) > 0);
-    j->last_number = raft_snapshot_reader_revision(reader);
-    CHECK(j->last_number > 0);
+    j->last_revision = raft_snapshot_reader_revision(reader);
+    CHECK(j->last_revision > 0);
     j->restored++;
     pthread_cond_broadcast(&j->changed);
     CHECK(pthread_mutex_unlock(&j->lock) == 0);

@@ -68,7 +68,7 @@ int main(void) {
     raft_error_free(failure);
     FAILS(RAFT_ERR_NOT_LEADER, raft_group_read_barrier(groups[follower], RAFT_READ_LINEARIZABLE, 0, -1, NULL, &error));
 
-    /* A follower can read what the leader acknowledged, by its number. */
+    /* A follower can read what the leader acknowledged, by its revision. */
     uint64_t number = propose_text(groups[leader], "one ");
     const uint8_t *text = (const uint8_t *)"text";
     OK(raft_group_query(groups[follower], RAFT_READ_AT_LEAST, number, text, 4, -1, &result, &error));

@@ -249,7 +249,7 @@ static void failures() {
     CHECK(thrown_by([&] { return raft::server().close(), 0; }).code() == raft::errc::handle);
 }
 
-/// Every request ends once, however the server is closed and whoever calls the callbacks.
+/// Every request ends once, however the server is closed and whichever thread runs the callbacks.
 static void closing() {
     const raft::setting_list modes[] = {{}, {{"dispatch", "host"}}};
     std::uint64_t id = 10;

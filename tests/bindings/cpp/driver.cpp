@@ -112,9 +112,9 @@ int main(int argc, char **argv) try {
     auto machine = std::make_unique<texts>();
     const texts &state = *machine;
     const std::string mode = argv[4];
-    raft::group group = mode == "bootstrap"   ? server.bootstrap_group(1, members, std::move(machine))
-                        : mode == "join" ? server.join_group(1, contacts, std::move(machine))
-                                        : server.restart_group(1, std::move(machine));
+    raft::group group = mode == "bootstrap" ? server.bootstrap_group(1, members, std::move(machine))
+                        : mode == "join"    ? server.join_group(1, contacts, std::move(machine))
+                                            : server.restart_group(1, std::move(machine));
     auto session = group.new_session();
     std::mutex output;
     std::cout << "ready" << std::endl;

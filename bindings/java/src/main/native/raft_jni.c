@@ -415,7 +415,7 @@ NATIVE(jobjectArray, txn)(JNIEnv *env, jclass class, jlong client, jlongArray nu
     return take_items(env, answer);
 }
 
-NATIVE(jobjectArray, changes)(JNIEnv *env, jclass class, jlong client, jbyteArray prefix, jlong after, jlong timeout_ms) {
+NATIVE(jobjectArray, watch)(JNIEnv *env, jclass class, jlong client, jbyteArray prefix, jlong after, jlong timeout_ms) {
     bytes given = borrow(env, prefix);
     raft_answer *answer = NULL;
     TRY(raft_kv_watch(CLIENT, text(given), (uint64_t)after, timeout_ms, &answer, &error));
@@ -442,7 +442,7 @@ NATIVE(jlong, acquire)
     uint64_t lease = 0;
     TRY(name == NULL ? raft_lease_grant(CLIENT, ttl_ms, (uint32_t)flags, timeout_ms, &lease, &error)
                      : raft_lock_acquire(CLIENT, text(key), (const uint8_t *)data.data, (size_t)data.length, ttl_ms,
-                                           (uint32_t)flags, timeout_ms, &lease, &error));
+                                         (uint32_t)flags, timeout_ms, &lease, &error));
     give_back(env, key);
     give_back(env, data);
     return (jlong)lease;

@@ -1,7 +1,7 @@
 // Made by `make header`. Do not edit.
 package io.libraft;
 
-/** The result of comparing the replicas of a group. */
+/** The result of a consistency check. */
 public enum CheckResult {
     /** A majority agrees, and no other answer differs. */
     AGREED(1),

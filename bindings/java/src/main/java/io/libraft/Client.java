@@ -33,9 +33,8 @@ public final class Client implements AutoCloseable {
     /**
      * Opens a server that is a member of the group. The first start needs all members; until then, requests wait.
      *
-     * <p>Besides those of the engine, the settings may have {@code state_bytes}, {@code max_ttl_ms},
-     * and those that begin with {@code client_}: {@code
-     * client_listen} opens an address for programs that are no members.
+     * <p>Besides those of the engine, the settings may have {@code state_bytes}, {@code max_ttl_ms}, and those that begin with
+     * {@code client_}: {@code client_listen} opens an address for programs that are no members.
      */
     public static Client open(Config config) {
         long server = Opening.open(config, key -> !isOwn(key));

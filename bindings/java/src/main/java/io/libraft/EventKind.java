@@ -39,7 +39,7 @@ public enum EventKind {
      * command.
      */
     SNAPSHOT(10),
-    /** Requests were refused with {@link Status#OVERLOADED}, and now there is room again. */
+    /** Requests were refused with {@link Status#OVERLOADED}, and now the server takes requests again. */
     WRITABLE(11);
 
     final int number;

@@ -197,7 +197,7 @@ public class Group {
         return result;
     }
 
-    /** At least one: without any, the library would try once, and set no limit. */
+    /** At least one: with 0, the library would end the request as soon as its first try has begun. */
     private static long milliseconds(Duration timeout) {
         return Math.max(1, timeout.toMillis());
     }
@@ -273,7 +273,7 @@ public class Group {
         return read(null, consistency, NEVER_MS, End::revision);
     }
 
-    /** As {@link #read(Consistency)}, but ends after this time. */
+    /** As {@link #readBarrier(Consistency)}, but ends after this time. */
     public CompletableFuture<Long> readBarrier(Consistency consistency, Duration timeout) {
         return read(null, consistency, milliseconds(timeout), End::revision);
     }

@@ -125,7 +125,7 @@ final class Native {
 
     static native byte[][] txn(long client, long[] numbers, byte[][] arrays, long timeoutMs);
 
-    static native byte[][] changes(long client, byte[] prefix, long after, long timeoutMs);
+    static native byte[][] watch(long client, byte[] prefix, long after, long timeoutMs);
 
     static native byte[][] clientMetrics(long client, long timeoutMs);
 

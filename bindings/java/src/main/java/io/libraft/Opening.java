@@ -7,7 +7,7 @@ import java.util.stream.Stream;
 
 /** Opens a server and starts its group, as a {@link Config} says. */
 final class Opening {
-    /** Settings of a group, in the order in which the library takes them. */
+    /** Settings of a group, which its members agree on when they bootstrap it. */
     private static final List<String> GROUP_SETTINGS =
             List.of("lease_ms", "session_expiry_ms", "max_sessions", "session_reply_bytes");
 
@@ -22,8 +22,8 @@ final class Opening {
     static long start(long server, Config config, byte[][] coordination) {
         boolean joins = !config.join().isEmpty();
         var members = config.members();
-        boolean forms = !members.isEmpty() || config.settings().containsKey("initial_members");
-        int mode = joins ? Constants.START_JOIN : forms ? Constants.START_BOOTSTRAP : Constants.START_RESTART;
+        boolean bootstraps = !members.isEmpty() || config.settings().containsKey("initial_members");
+        int mode = joins ? Constants.START_JOIN : bootstraps ? Constants.START_BOOTSTRAP : Constants.START_RESTART;
         long[] ids = members.keySet().stream().mapToLong(id -> id).toArray();
         var addresses = joins ? config.join().stream() : members.keySet().stream().map(members::get);
         byte[][] shared = words(config.settings(), GROUP_SETTINGS::contains);

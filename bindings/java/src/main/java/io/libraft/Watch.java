@@ -50,7 +50,7 @@ public final class Watch {
     }
 
     private void ask(long from, long timeoutMs) throws InterruptedException {
-        Answer answer = Wait.interruptible(() -> Answer.of(Native.changes(client, prefix, from, timeoutMs)), unseen -> {});
+        Answer answer = Wait.interruptible(() -> Answer.of(Native.watch(client, prefix, from, timeoutMs)), unseen -> {});
         taken.addAll(answer.items());
         after = answer.revision();
     }

@@ -16,7 +16,7 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
 
 /**
- * Takes the work of a server out of the library. One thread passes completions and events on, and another one calls the state
+ * Polls the library for the work of a server. One thread passes completions and events on, and another one calls the state
  * machine. The library itself calls no method of Java.
  */
 final class Worker {
@@ -32,7 +32,7 @@ final class Worker {
     private final Group group;
     private final StateMachine machine;
     private final BlockingQueue<Work> work = new LinkedBlockingQueue<>();
-    private final Thread pulls = thread("raft-work", this::pull);
+    private final Thread polls = thread("raft-work", this::poll);
     private final Thread calls = thread("raft-machine", this::call);
 
     Worker(long server, Group group, StateMachine machine) {
@@ -59,13 +59,13 @@ final class Worker {
     }
 
     void start() {
-        pulls.start();
+        polls.start();
         calls.start();
     }
 
     void join() {
         boolean isInterrupted = false;
-        for (Thread thread : new Thread[] {pulls, calls}) {
+        for (Thread thread : new Thread[] {polls, calls}) {
             while (thread.isAlive()) {
                 try {
                     thread.join();
@@ -79,7 +79,7 @@ final class Worker {
         }
     }
 
-    private void pull() {
+    private void poll() {
         long[] fields = new long[4];
         try {
             for (ByteBuffer[] buffers = Native.next(server, fields); buffers != null; buffers = Native.next(server, fields)) {

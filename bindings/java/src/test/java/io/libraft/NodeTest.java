@@ -201,7 +201,7 @@ class NodeTest {
     }
 
     @Test
-    void aInitialMemberGivesItsGroupSettings() throws Exception {
+    void anInitialMemberGivesItsGroupSettings() throws Exception {
         String address = addresses(1).get(1L);
         Config.Builder named = config(0, Map.of()).listen(address).set("name", "shop").set("initial_members", "shop=" + address);
         RaftException refused = assertThrows(RaftException.class, () -> open(named.set("lease_ms", 60_000), new Journal()));
@@ -245,7 +245,7 @@ class NodeTest {
         Map<Long, String> members = addresses(2);
         Node node = open(config(1, members), new Journal());
         byte[] request = "echo".getBytes();
-        // The library refuses the query while the second server is missing, and the binding repeats it.
+        // The query waits while the second server is missing.
         CompletableFuture<byte[]> answer = node.query(request, Consistency.LINEARIZABLE);
         request[0] = 'x';
         open(config(2, members), new Journal());
