@@ -16,7 +16,7 @@ $machine->apply = function ($user, $commands, $count, $results) use ($raft) {
 $machine->completed = function ($user, $ends) use (&$answer) { $answer = FFI::string($ends[0]->result, $ends[0]->result_length); };
 
 [$config, $server, $group, $session] = array_map(fn($type) => $raft->new("raft_$type *"), ['config', 'server', 'group', 'session']);
-[$member, $start, $command] = array_map(fn($type) => $raft->new("raft_$type"), ['member', 'start', 'proposal']);
+[$member, $start, $command] = array_map(fn($type) => $raft->new("raft_$type"), ['member', 'group_options', 'proposal']);
 [$member->id, $member->address] = [1, $raft->cast('char *', memory('127.0.0.1:1'))];
 [$start->size, $start->group, $start->mode, $start->members, $start->member_count] = [FFI::sizeof($start), 1, $raft->RAFT_START_BOOTSTRAP, FFI::addr($member), 1];
 $start->member_stride = FFI::sizeof($member);
