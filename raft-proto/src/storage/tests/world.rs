@@ -11,8 +11,8 @@ use crate::storage::{
     StorageOptions, WriteNumber,
 };
 use crate::types::{
-    ClusterId, Configuration, DiskDone, DiskWork, DiskWorkId, Entry, EntryKind, GroupId, HardState, Index, Lineage,
-    LogTime, Position, ServerId, SnapshotMeta, SnapshotSection,
+    ClusterId, Configuration, DiskDone, DiskError, DiskStep, DiskWork, DiskWorkId, Entry, EntryKind, FileName, GroupId,
+    HardState, Index, Lack, Lacking, Lineage, LogTime, Position, ServerId, SnapshotMeta, SnapshotSection,
 };
 
 pub(super) fn options() -> StorageOptions {
@@ -77,6 +77,8 @@ pub(super) enum Crash {
 
 /// One incarnation on a disk.
 pub(super) struct World {
+    /// The disk has no space to give this file another name, as on btrfs.
+    pub(super) no_space_to_rename: Option<FileName>,
     pub(super) disk: Disk,
     pub(super) storage: Storage,
     pub(super) recovered: Recovered,
@@ -117,6 +119,7 @@ impl World {
             written: RecordNumber(0),
             last_write: WriteNumber(0),
             is_ready: false,
+            no_space_to_rename: None,
             steps: 0,
         })
     }
@@ -172,6 +175,15 @@ impl World {
     /// Takes the work and the events of the storage.
     pub(super) fn pump(&mut self) {
         for (id, work) in self.storage.take_work() {
+            if let DiskWork::Job(steps) = &work
+                && let Some(DiskStep::Rename { from, .. }) = steps.first()
+                && self.no_space_to_rename.as_ref() == Some(from)
+            {
+                let error = DiskError { action: "rename", file: from.clone(), message: "no space".into() };
+                self.storage
+                    .complete(id, Ok(DiskDone::Lacking(Box::new(Lacking { what: Lack::Space, error, rest: work }))));
+                continue;
+            }
             self.io_queues.submit(&self.disk, id, work);
         }
         for event in self.storage.take_events() {
