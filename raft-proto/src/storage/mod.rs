@@ -172,7 +172,7 @@ impl Storage {
             Purpose::Segment => self.complete_segment(result.map(drop)),
             Purpose::Manifest => self.complete_manifest(result.map(drop)),
             Purpose::Fill => self.complete_fill(result.map(drop)),
-            Purpose::Recycle => self.complete_recycle(result.map(drop)),
+            Purpose::Recycle(files) => self.complete_recycle(&files, result.map(drop)),
             Purpose::CleanUp => {}
             Purpose::Scrub => self.complete_scrub(result),
             Purpose::CheckSnapshot(check) => self.complete_check(check, result),

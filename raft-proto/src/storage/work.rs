@@ -29,8 +29,8 @@ pub(super) enum Purpose {
     Manifest,
     /// Fills the next piece of a spare segment with blank bytes.
     Fill,
-    /// Turns dead segments into spare ones.
-    Recycle,
+    /// Turns dead segments into the spare files with these names.
+    Recycle(Vec<FileName>),
     /// Removes files that nothing refers to. If that fails, the next open removes them.
     CleanUp,
     /// One piece of a read of entries.

@@ -59,6 +59,11 @@ fn a_server_remembers_when_it_last_heard_a_leader() {
     cluster.pass(5_000);
     assert_eq!(cluster.raft(2).leader_contact(), last, "campaigns in later terms do not change it");
     assert!(cluster.raft(1).leader_contact() >= cut, "a leader heard itself until it stepped down");
+
+    let mut cluster = Cluster::elected(3);
+    cluster.pass(1_000);
+    cluster.deliver(2, 1, Message::Vote { term: 9, last: Position::default(), is_transfer: true });
+    assert_eq!(cluster.raft(1).leader_contact(), cluster.now, "also if a request for its vote made it step down");
 }
 
 #[test]

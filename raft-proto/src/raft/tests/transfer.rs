@@ -228,8 +228,10 @@ fn a_voter_waits_longer_for_each_higher_priority() {
 
 #[test]
 fn a_voter_of_lower_priority_campaigns_later() {
-    for _ in 0..20 {
+    // Each heartbeat draws other election timeouts.
+    for heartbeats in 0..20 {
         let mut cluster = with_priorities([3, 2, 1]);
+        cluster.pass(100 * heartbeats);
         cluster.isolate(1);
         cluster.pass(3_000);
         assert_eq!(cluster.leader(), Some(2));

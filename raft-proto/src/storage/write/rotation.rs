@@ -438,15 +438,14 @@ impl Storage {
 
     /// Turns dead segments into spare files, or removes them if there are enough. No manifest names them any more.
     fn recycle(&mut self, dead: Vec<LiveSegment>) {
-        let mut steps = Vec::new();
-        let mut purpose = Purpose::CleanUp;
+        let (mut steps, mut renamed) = (Vec::new(), Vec::new());
         for segment in dead {
             let file = segment_name(segment.number);
             let spares = self.rotation.ready.len() + self.rotation.recycling.len();
             if spares < MAX_SPARES && segment.bytes == self.options.segment_bytes {
                 let to = self.next_spare_name();
                 self.rotation.recycling.push((to.clone(), segment.bytes));
-                purpose = Purpose::Recycle;
+                renamed.push(to.clone());
                 steps.push(DiskStep::Rename { from: file, to });
             } else {
                 steps.push(DiskStep::Remove { file });
@@ -454,12 +453,14 @@ impl Storage {
         }
         if !steps.is_empty() {
             steps.push(DiskStep::SyncDirectory);
+            let purpose = if renamed.is_empty() { Purpose::CleanUp } else { Purpose::Recycle(renamed) };
             self.work.submit(DiskWork::Job(steps), purpose);
         }
     }
 
-    pub(in crate::storage) fn complete_recycle(&mut self, result: Result<(), DiskError>) {
-        let recycled = std::mem::take(&mut self.rotation.recycling);
+    /// These spare files have their names. An earlier job may still wait for space, so its files may not exist yet.
+    pub(in crate::storage) fn complete_recycle(&mut self, files: &[FileName], result: Result<(), DiskError>) {
+        let recycled: Vec<_> = self.rotation.recycling.extract_if(.., |(file, _)| files.contains(file)).collect();
         // If it failed, another spare file is filled, and the next open removes what is left.
         if result.is_ok() {
             self.rotation.ready.extend(recycled);

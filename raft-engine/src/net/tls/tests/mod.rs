@@ -366,6 +366,12 @@ fn changed_files_give_new_credentials() {
     assert!(failed.contains("line 1") && failed.contains("copy it again"), "{failed}");
     let Ok(Update::Warning(warning)) = updates.recv_timeout(BOUND) else { panic!("then a warning") };
     assert!(warning.contains("the earlier ones stay"), "{warning}");
+
+    // The same mistake is reported again after it was mended.
+    std::fs::write(&path, old.reveal()).unwrap();
+    assert!(matches!(updates.recv_timeout(BOUND), Ok(Update::Credentials(_))));
+    std::fs::write(&path, "raft-secret-1-mistyped").unwrap();
+    assert!(matches!(updates.recv_timeout(BOUND), Ok(Update::Warning(again)) if again == warning));
     watch.stop();
     thread.join().unwrap();
 }
