@@ -252,9 +252,8 @@ impl Raft {
         let vote_is_free = term > current.term || current.vote.is_none();
         let granted = self.is_up_to_date(last) && (vote_is_free || current.vote == Some(from));
         if term > current.term {
-            self.fail_reads();
             self.enter_term(term, granted.then_some(from));
-            self.role = Role::Follower { leader: None };
+            self.follow(now, term, None);
         } else if granted && current.vote.is_none() {
             self.replica.set_hard_state(term, Some(from));
         }
