@@ -44,7 +44,7 @@ struct State {
     present: Loaded,
     /// Why the files cannot be used now.
     failure: Option<String>,
-    /// The last warning about the files or the certificate's age. It is not repeated.
+    /// The last warning about the files or the certificate's age. It is not repeated, unless the files were mended since.
     warned: Option<String>,
 }
 
@@ -146,6 +146,9 @@ impl Watch {
         if let Some(reason) = failure.as_ref().filter(|_| is_lasting) {
             let warning = format!("the changed credentials cannot be used, and the earlier ones stay: {reason}");
             self.warn(state, warning);
+        }
+        if failure.is_none() && state.failure.is_some() {
+            state.warned = None;
         }
         state.failure = failure;
     }
