@@ -26,14 +26,17 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
     match change {
         Change::Add { id, member_address: address, replace, learner, metadata } => {
             let role = if learner { MemberRole::Learner } else { MemberRole::Voter };
-            let (priority, metadata) = (Member::DEFAULT_PRIORITY, metadata.unwrap_or_default().into_bytes());
+            let (priority, metadata) = (Member::DEFAULT_PRIORITY, metadata.map(String::into_bytes));
             let (id, members) = (ServerId(id), answered(target, Scope::Reachable)?.configuration);
             let present = members.and_then(|members| members.member(id).map(|member| member.role));
             let mut changes = match (present, role) {
                 (Some(MemberRole::Learner), MemberRole::Voter) => {
-                    vec![MemberChange::SetRole { id, role }, MemberChange::SetAddress { id, address }]
+                    let mut changes =
+                        vec![MemberChange::SetRole { id, role }, MemberChange::SetAddress { id, address }];
+                    changes.extend(metadata.map(|metadata| MemberChange::SetMetadata { id, metadata }));
+                    changes
                 }
-                _ => vec![MemberChange::Add { id, role, priority, address, metadata }],
+                _ => vec![MemberChange::Add { id, role, priority, address, metadata: metadata.unwrap_or_default() }],
             };
             changes.extend(replace.map(|old| MemberChange::Remove { id: ServerId(old) }));
             let instead = replace.map(|old| format!(", in place of server {old}")).unwrap_or_default();

@@ -31,6 +31,8 @@ fn an_operator_changes_members_and_leader() {
     cluster.change(1, "reset-time").says(0, &["the wall time is set to the voters' clocks"]);
     let snapshot = cluster.change(2, "snapshot --json").json();
     assert!(snapshot["server"] == 2 && snapshot["revision"].as_u64() >= Some(1), "{snapshot}");
+    cluster.change(1, &format!("add 4 {} --metadata promoted", cluster.address(4)));
+    cluster.ask_until(1, "members --json", |it| it.text.contains("promoted") && !it.text.contains("learner"));
     cluster.change(1, "remove 4").says(0, &["server 4 is no member any more"]);
     cluster.ask(1, "members").says(0, &["an id above 4"]);
     assert!(cluster.ask(1, "remove 4 --json").says(1, &[]).json()["error"].is_string());
