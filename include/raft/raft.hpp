@@ -859,6 +859,7 @@ struct directory_group {
     std::vector<std::uint64_t> voters;
     std::array<std::uint8_t, 32> lineage{};
     bool recovered = false;
+    std::uint64_t behind_damage = 0;
 };
 
 /// Reads what a data directory holds, and changes nothing. The server must not run.
@@ -1767,6 +1768,7 @@ inline returned<std::vector<directory_group>> inspect_directory(const std::strin
         group.voters.assign(given->voters, given->voters + given->voter_count);
         std::memcpy(group.lineage.data(), given->lineage, sizeof given->lineage);
         group.recovered = given->recovered != 0;
+        group.behind_damage = given->behind_damage;
         static_cast<groups *>(user)->push_back(std::move(group));
     };
     groups found;

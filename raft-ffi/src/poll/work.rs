@@ -271,7 +271,8 @@ pub unsafe extern "C" fn raft_group_propose_packed(
             return Err(argument("`ends` must ascend"));
         }
         let begins = std::iter::once(0).chain(ends.iter().copied());
-        let proposals = (first_tag..)
+        let proposals = (0..)
+            .map(|position| first_tag.wrapping_add(position))
             .zip(begins.zip(ends))
             .map(|(tag, (begin, end))| Proposal::new(tag, &data[begin as usize..*end as usize]));
         let timeout = timeout(timeout_ms)?;

@@ -75,7 +75,7 @@ static void what_cannot_be(void) {
     set.settings = NULL;
     refused(RAFT_ERR_ARGUMENT, set, "settings");
     refused(RAFT_ERR_ARGUMENT, (raft_member_change){.kind = 0, .id = 1}, "kind");
-    refused(RAFT_ERR_ARGUMENT, (raft_member_change){.kind = 8, .id = 1}, "kind");
+    refused(RAFT_ERR_ARGUMENT, (raft_member_change){.kind = 99, .id = 1}, "the kind is 99");
     refused(RAFT_ERR_ARGUMENT, (raft_member_change){.kind = RAFT_CHANGE_REMOVE}, "must not be 0");
     refused(RAFT_ERR_ARGUMENT, (raft_member_change){.kind = RAFT_CHANGE_REMOVE, .id = 1, .role = 1}, "does not belong");
     refused(RAFT_ERR_ARGUMENT, (raft_member_change){.kind = RAFT_CHANGE_REMOVE, .id = 1, .reserved0 = 1}, "reserved");

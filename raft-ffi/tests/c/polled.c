@@ -176,7 +176,7 @@ int main(void) {
     OK(raft_group_snapshot(group, 10000, &number, &error));
     CHECK(number == seen.last_revision && snapshots == 2);
     lengths[0] = 3;
-    OK(raft_group_propose_packed(group, NULL, 1, data, lengths, 1, -1, &error));
+    OK(raft_group_propose_packed(group, NULL, UINT64_MAX, data, lengths, 1, -1, &error));
     WAIT(&seen, seen.completed == COMMANDS + 1);
     close_all(thread);
     CHECK(ends == 1);

@@ -72,8 +72,8 @@ static int32_t query(void *user, const raft_query *query, raft_reply *reply) {
         snprintf(count, sizeof count, "%zu", entry_count);
         answer = count;
     }
-    const char *given = answer == NULL ? "unknown query" : answer;
-    raft_reply_set(reply, (const uint8_t *)given, strlen(given));
+    if (answer == NULL) raft_fail("unknown query");
+    else raft_reply_set(reply, (const uint8_t *)answer, strlen(answer));
     pthread_mutex_unlock(&state_lock);
     free(line);
     return answer == NULL;
