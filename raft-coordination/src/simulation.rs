@@ -11,7 +11,7 @@ use bytes::Bytes;
 use fastrand::Rng;
 use raft_engine::ServerId;
 use raft_engine::service::{decode, encode};
-use raft_sim::{Call, Committed, Turn, Workload, run_workload};
+use raft_sim::{Call, Committed, Observation, Workload, run_workload};
 
 use crate::command::{Begin, Command, Grant, Outcome, Process};
 use crate::error::Error;
@@ -321,22 +321,22 @@ impl Workload for Run<'_> {
         (past.void_token, past.is_replaying, past.first_process) = (past.highest_token, true, self.programs.len());
     }
 
-    fn turn(&mut self, now: Duration, process: usize, turn: &Turn) -> Vec<Vec<u8>> {
+    fn tick(&mut self, now: Duration, process: usize, seen: &Observation) -> Vec<Vec<u8>> {
         let max_ttl = self.ttl;
         let begin =
-            turn.lineage.map(|(lineage, may_have_old_holders)| Begin { lineage, max_ttl, may_have_old_holders });
+            seen.lineage.map(|(lineage, may_have_old_holders)| Begin { lineage, max_ttl, may_have_old_holders });
         let has_begun = begin.is_some_and(|begin| self.programs[process].replica.state.has_begun(begin.lineage));
         let mut commands = if has_begun { self.serve(now, process) } else { Vec::new() };
         let program = &mut self.programs[process];
         let clock = program.clock(now);
         commands.extend(program.holder.due(clock).map(|renewal| Command::Renew(renewal.leases)));
         let others = (1..=3).filter(|id| *id != program.server);
-        let unheard: Vec<_> = others.filter(|id| !turn.heard.contains(&ServerId(*id))).collect();
+        let unheard: Vec<_> = others.filter(|id| !seen.heard.contains(&ServerId(*id))).collect();
         // Now and then a firewall makes living processes seem dead.
-        let dead = if self.rng.u8(..200) == 0 { vec![1, 2, 3] } else { turn.dead.iter().map(|id| id.0).collect() };
+        let dead = if self.rng.u8(..200) == 0 { vec![1, 2, 3] } else { seen.dead.iter().map(|id| id.0).collect() };
         let own = Process { server: program.server, incarnation: process as u64 };
         commands.extend(
-            program.replica.duties(&View { own, is_leader: turn.is_leader, begin, unheard, dead }, clock).commands,
+            program.replica.duties(&View { own, is_leader: seen.is_leader, begin, unheard, dead }, clock).commands,
         );
         commands.into_iter().map(|command| encode::<Proposed>(&(process, clock, command))).collect()
     }

@@ -50,4 +50,4 @@ pub use run::panics::catching;
 pub use run::profile::Scale;
 pub use run::report::{Failure, Report, address, record, run, run_workload, shrink};
 pub use run::shrink::Reduction;
-pub use workload::{Turn, Workload};
+pub use workload::{Observation, Workload};

@@ -10,9 +10,9 @@ use raft_proto::types::{Lineage, Revision, ServerId};
 
 use crate::calls::{Call, Committed};
 
-/// What a process knows when it has a turn.
+/// What a process knows at a tick.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Turn {
+pub struct Observation {
     /// Whether its server leads.
     pub is_leader: bool,
     /// The peers that its server hears.
@@ -39,7 +39,7 @@ pub trait Workload {
     /// lost. Others that no process has applied may become committed, under the same revisions.
     fn recovered(&mut self, through: Revision);
 
-    /// A process that is not paused has a turn, every few milliseconds while faults come. Returns commands to propose. It
+    /// A process that is not paused has a tick, every few milliseconds while faults come. Returns commands to propose. It
     /// learns their results in [`Workload::apply`], or never.
-    fn turn(&mut self, now: Duration, process: usize, turn: &Turn) -> Vec<Vec<u8>>;
+    fn tick(&mut self, now: Duration, process: usize, seen: &Observation) -> Vec<Vec<u8>>;
 }

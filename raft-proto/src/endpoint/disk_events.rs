@@ -56,7 +56,7 @@ impl Endpoint {
                 // An initial member says that it is empty only when it cannot forget its promise.
                 StorageEvent::Promised => self.for_each_group(now, |group, _| group.ask_at = now),
                 StorageEvent::Lacking { what, error } => self.shared.warn(match what {
-                    Lack::Space => format!("{error}: work that needs room on the disk waits, and is tried again"),
+                    Lack::Space => format!("{error}: work that needs space on the disk waits, and is tried again"),
                     Lack::Length => format!(
                         "{error}: this process may not write a file of this length. Raise its limit (RLIMIT_FSIZE, `ulimit -f`) \
                          above segment_bytes and the longest snapshot. It is tried again"
@@ -72,7 +72,7 @@ impl Endpoint {
                     Lack::Memory => format!("{error}: the kernel has no memory for this; it is tried again"),
                 }),
                 StorageEvent::Available { what } => self.shared.warn(match what {
-                    Lack::Space => "no work waits for room on the disk any more",
+                    Lack::Space => "no work waits for space on the disk any more",
                     Lack::Length => "files can be as long as necessary again",
                     Lack::Spare => "the log has a new file again",
                     Lack::Descriptors => "the log has its file descriptors again",

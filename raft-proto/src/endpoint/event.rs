@@ -304,7 +304,7 @@ impl fmt::Display for HostEvent {
                 f.write_str(reason)
             }
             Self::Warning { message, .. } => f.write_str(message),
-            Self::Writable => f.write_str("there is room for requests again"),
+            Self::Writable => f.write_str("the server takes requests again"),
         }
     }
 }

@@ -135,7 +135,7 @@ pub enum SnapshotError {
     #[error("{0}; the snapshot was dropped")]
     Disk(#[from] DiskError),
     /// The bytes are not those of the announced snapshot.
-    #[error("snapshot of group {group}: {what}; it was dropped")]
+    #[error("snapshot of group {group}: {what}")]
     Damaged {
         /// The group.
         group: GroupId,

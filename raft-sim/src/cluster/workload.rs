@@ -8,10 +8,10 @@ use raft_proto::types::{Revision, Time};
 use super::clients::Wanted;
 use super::{Checked, Phase, World, group_id, server_id};
 use crate::calls::{CARRIES, Call, Called};
-use crate::workload::{Turn, Workload};
+use crate::workload::{Observation, Workload};
 
-/// The least time between two turns of a process.
-const TURN_INTERVAL: Duration = Duration::from_millis(5);
+/// The least time between two ticks of a process.
+const TICK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A workload, and how far it is.
 pub(crate) struct Guest<'a> {
@@ -24,12 +24,12 @@ pub(crate) struct Guest<'a> {
     reached: Vec<Revision>,
     /// The revision of each snapshot.
     snapshots: Vec<Revision>,
-    turn_at: Time,
+    tick_at: Time,
 }
 
 impl<'a> Guest<'a> {
     pub(crate) fn new(workload: &'a mut dyn Workload) -> Self {
-        Self { workload, calls: 0, recoveries: 0, reached: Vec::new(), snapshots: Vec::new(), turn_at: Time(0) }
+        Self { workload, calls: 0, recoveries: 0, reached: Vec::new(), snapshots: Vec::new(), tick_at: Time(0) }
     }
 }
 
@@ -37,11 +37,11 @@ impl World {
     /// The world has made a step.
     pub(crate) fn serve_guest(&mut self, guest: &mut Guest<'_>) -> Checked {
         let now = self.queue.now();
-        if now < guest.turn_at || self.phase != Phase::Faults {
+        if now < guest.tick_at || self.phase != Phase::Faults {
             self.tell_guest(guest);
             return Ok(());
         }
-        guest.turn_at = now + TURN_INTERVAL;
+        guest.tick_at = now + TICK_INTERVAL;
         for server in 0..self.servers.len() {
             self.tell_guest(guest);
             let this = &self.servers[server];
@@ -53,13 +53,13 @@ impl World {
                 continue;
             }
             let status = running.endpoint.group_status(group_id(0));
-            let turn = Turn {
+            let seen = Observation {
                 lineage: status.and_then(|status| status.lineage.zip(status.may_have_old_holders)),
                 is_leader: running.endpoint.observe(group_id(0)).is_some_and(|it| it.role == Role::Leader),
                 heard: running.endpoint.heard_peers(running.clock(now)),
                 dead: running.endpoint.dead_peers().collect(),
             };
-            for data in guest.workload.turn(now.since(Time(0)), process, &turn) {
+            for data in guest.workload.tick(now.since(Time(0)), process, &seen) {
                 if self.is_up(server, 0) {
                     let wanted = [Wanted::Carrying([&CARRIES[..], &data].concat())];
                     let entries = vec![self.entry(server, 0, self.origin(server, 0), &wanted)];
