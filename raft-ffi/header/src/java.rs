@@ -5,7 +5,7 @@ use crate::description::{
     Description, ENUMS, FAMILIES, Family, IN_PLACE, Kind, RECORDS, Record, camel, pascal, translated,
 };
 
-const FOLDER: &str = "bindings/java/src/main/java/io/libraft";
+const FOLDER: &str = "bindings/java/src/generated/java/io/libraft";
 
 fn plain(text: &[String]) -> Vec<String> {
     let constant = |family: &str, name: &str| {

@@ -37,9 +37,9 @@ public final class Client implements AutoCloseable {
      * {@code client_}: {@code client_listen} opens an address for programs that are no members.
      */
     public static Client open(Config config) {
-        long server = Opening.open(config, key -> !isOwn(key));
+        long server = config.openServer(key -> !isOwn(key));
         try {
-            long handle = Opening.start(server, config, Opening.words(config.settings(), Client::isOwn));
+            long handle = config.startGroup(server, Native.words(config.settings(), Client::isOwn));
             return new Client(handle, server, new AtomicBoolean(), Wait.SLICE_MS);
         } catch (RuntimeException failure) {
             Native.free(server);
@@ -55,7 +55,7 @@ public final class Client implements AutoCloseable {
      * @param settings the credentials of clients, such as {@code client_secret_file}
      */
     public static Client connect(String cluster, List<String> addresses, Map<String, String> settings) {
-        byte[][] words = Opening.words(settings, key -> true);
+        byte[][] words = Native.words(settings, key -> true);
         long handle = Native.connect(Native.text(cluster), Native.text(String.join(",", addresses)), words);
         return new Client(handle, 0, new AtomicBoolean(), Wait.SLICE_MS);
     }

@@ -4,6 +4,7 @@ import java.nio.file.Path;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.function.Predicate;
 
 /**
  * How to open a server with one group. Use the same at every start.
@@ -20,6 +21,10 @@ import java.util.Map;
 public record Config(String cluster, long id, Path dataDir, Map<Long, String> members, String listen, List<String> join,
         Map<String, String> settings) {
 
+    /** Settings of a group, which its members agree on when they bootstrap it. */
+    private static final List<String> GROUP_SETTINGS =
+            List.of("lease_ms", "session_expiry_ms", "max_sessions", "session_reply_bytes");
+
     /** Leaves out the settings, which may hold the secret. */
     @Override
     public String toString() {
@@ -29,6 +34,23 @@ public record Config(String cluster, long id, Path dataDir, Map<Long, String> me
     /** Begins a configuration. */
     public static Builder of(String cluster, long id, Path dataDir) {
         return new Builder(cluster, id, dataDir);
+    }
+
+    /** Returns the handle of the server. It gets the chosen settings, except those of the group. */
+    long openServer(Predicate<String> isChosen) {
+        byte[][] words = Native.words(settings, key -> isChosen.test(key) && !GROUP_SETTINGS.contains(key));
+        return Native.open(Native.text(cluster), id, Native.text(dataDir.toString()), Native.text(listen), words);
+    }
+
+    /** Returns the handle of the group; or, with settings for coordination, that of its client. */
+    long startGroup(long server, byte[][] coordination) {
+        boolean joins = !join.isEmpty();
+        boolean bootstraps = !members.isEmpty() || settings.containsKey("initial_members");
+        int mode = joins ? Constants.START_JOIN : bootstraps ? Constants.START_BOOTSTRAP : Constants.START_RESTART;
+        long[] ids = members.keySet().stream().mapToLong(Long::longValue).toArray();
+        var addresses = joins ? join.stream() : members.keySet().stream().map(members::get);
+        byte[][] shared = Native.words(settings, GROUP_SETTINGS::contains);
+        return Native.start(server, 1, mode, ids, addresses.map(Native::text).toArray(byte[][]::new), shared, coordination);
     }
 
     /** Collects the parts of a {@link Config}. */

@@ -9,6 +9,9 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
+import java.util.function.Predicate;
+import java.util.stream.Stream;
 
 /** The functions of {@code raft_jni.c}, which translates them to the C library. Texts are UTF-8 and end with a zero. */
 final class Native {
@@ -53,6 +56,15 @@ final class Native {
 
     static byte[] text(String text) {
         return text == null ? null : (text.replace('\0', ' ') + "\0").getBytes(StandardCharsets.UTF_8);
+    }
+
+    /** Returns the chosen settings: each key, and then its value. */
+    static byte[][] words(Map<String, String> settings, Predicate<String> isChosen) {
+        return settings.entrySet().stream()
+                .filter(setting -> isChosen.test(setting.getKey()))
+                .flatMap(setting -> Stream.of(setting.getKey(), setting.getValue()))
+                .map(Native::text)
+                .toArray(byte[][]::new);
     }
 
     static String text(byte[] text) {

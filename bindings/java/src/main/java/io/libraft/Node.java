@@ -16,11 +16,11 @@ public final class Node extends Group implements AutoCloseable {
      * members once. Requests wait for that.
      */
     public static Node open(Config config, StateMachine machine) {
-        long server = Opening.open(config, key -> true);
+        long server = config.openServer(key -> true);
         Node node = new Node(server, machine);
         node.worker.start();
         try {
-            node.start(Opening.start(server, config, null));
+            node.start(config.startGroup(server, null));
         } catch (RuntimeException failure) {
             node.closeAndWait();
             throw failure;
