@@ -296,7 +296,7 @@ impl Endpoint {
             return;
         }
         if self.shared.server.is_running() {
-            // Recovery may wait for room on the disk, too.
+            // Recovery may wait for space on the disk, too.
             self.shared.log.storage.tick(now);
         }
         if self.shared.server.takes_part() {
