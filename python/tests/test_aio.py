@@ -71,8 +71,7 @@ def test_every_kind_of_request_can_be_awaited(cluster):
     asyncio.run(run())
 
 
-def test_every_method_is_a_coroutine(cluster):
-    node = open_leader(cluster)
+def test_every_method_is_a_coroutine(node):
     public = {name for name in vars(raft_engine.AsyncGroup) if not name.startswith("_")}
     assert set(calls(node.aio)) == public
 
@@ -86,9 +85,7 @@ def test_every_method_is_a_coroutine(cluster):
     asyncio.run(run())
 
 
-def test_a_coroutine_that_never_runs_makes_no_request(cluster):
-    machine = Journal()
-    node = open_leader(cluster, machine)
+def test_a_coroutine_that_never_runs_makes_no_request(node, machine):
     last = node.propose(b"before", SECONDS).revision
 
     async def run():
@@ -110,10 +107,7 @@ def test_a_coroutine_that_never_runs_makes_no_request(cluster):
     assert machine.applied == [b"before", b"after"]
 
 
-def test_tasks_make_their_requests_in_order_of_creation(cluster):
-    machine = Journal()
-    node = open_leader(cluster, machine)
-
+def test_tasks_make_their_requests_in_order_of_creation(node, machine):
     async def run():
         tasks = [asyncio.create_task(node.aio.propose(b"%d" % number)) for number in range(250)]
         more = [node.aio.propose(b"%d" % number) for number in range(250, 500)]
@@ -145,10 +139,7 @@ def test_an_await_raises_what_the_request_ended_with(cluster):
     asyncio.run(run())
 
 
-def test_a_request_continues_after_its_task_is_cancelled(cluster):
-    machine = Journal()
-    node = open_leader(cluster, machine)
-
+def test_a_request_continues_after_its_task_is_cancelled(node, machine):
     async def run():
         cancelled = asyncio.create_task(node.aio.propose(b"a"))
         other = asyncio.create_task(node.aio.propose(b"b"))
@@ -162,9 +153,7 @@ def test_a_request_continues_after_its_task_is_cancelled(cluster):
     assert machine.applied == [b"a", b"b"]
 
 
-def test_wait_for_ends_the_wait_of_a_read(cluster):
-    node = open_leader(cluster)
-
+def test_wait_for_ends_the_wait_of_a_read(node):
     async def run():
         with pytest.raises(asyncio.TimeoutError):
             await asyncio.wait_for(node.aio.read_barrier(NEVER), 0.01)
@@ -191,8 +180,7 @@ def test_a_wait_for_a_leader_leaves_nothing_behind(cluster):
     assert node._requester.bridge._leader_waits == []
 
 
-def test_a_completion_for_a_closed_event_loop_is_ignored(cluster):
-    node = open_leader(cluster)
+def test_a_completion_for_a_closed_event_loop_is_ignored(node):
     asyncio.run(submit_and_leave(node))
     assert node.propose(b"b", timeout=SECONDS).result == b"2"
     until(lambda: len(node._requester.bridge.requests) == 0, "the completion of all requests")

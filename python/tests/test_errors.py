@@ -51,14 +51,12 @@ def test_a_restart_needs_a_directory_with_the_group(cluster):
         open_node(cluster, restart=True)
 
 
-def test_a_group_can_be_started_once(cluster):
-    node = open_leader(cluster)
+def test_a_group_can_be_started_once(node):
     with pytest.raises(raft_engine.StartError):
         node.server.start_group(node._requester.bridge._machine, node.status().members)
 
 
-def test_only_bytes_can_be_proposed(cluster):
-    node = open_leader(cluster)
+def test_only_bytes_can_be_proposed(node):
     for call in (lambda: node.propose("text"), lambda: node.propose_submit(7), lambda: node.query(None)):
         with pytest.raises(TypeError, match="expected bytes, got"):
             call()
@@ -88,8 +86,7 @@ def test_a_group_that_is_bootstrapping_refuses_proposals(cluster):
         node.wait_for_leader(timeout=0.01)
 
 
-def test_a_second_snapshot_of_the_same_state_is_refused(cluster):
-    node = open_leader(cluster)
+def test_a_second_snapshot_of_the_same_state_is_refused(node):
     node.propose(b"a", timeout=SECONDS)
     node.snapshot(SECONDS)
     with pytest.raises(raft_engine.BusyError):
@@ -110,8 +107,7 @@ def test_a_call_returns_at_its_deadline_although_the_state_machine_is_busy(clust
     assert any(lateness() < 0.01 for _ in range(100))
 
 
-def test_after_a_timeout_the_outcome_is_unknown(cluster):
-    node = open_leader(cluster)
+def test_after_a_timeout_the_outcome_is_unknown(node):
     with pytest.raises(TimeoutError) as caught:
         node.query(b"a", raft_engine.at_least(1 << 53), timeout=0)
     assert isinstance(caught.value, raft_engine.UnknownOutcomeError)

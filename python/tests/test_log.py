@@ -84,8 +84,7 @@ def test_a_log_handler_that_blocks_stops_nothing(cluster):
         logger.setLevel(logging.NOTSET)
 
 
-def test_metrics_are_in_the_format_of_prometheus(cluster):
-    node = open_leader(cluster)
+def test_metrics_are_in_the_format_of_prometheus(node):
     node.propose(b"a", SECONDS)
     assert re.search(r'(?m)^raft_applied_total\{server="1",group="1"\} 1$', node.server.metrics())
 
@@ -106,8 +105,7 @@ def test_an_object_that_is_not_open_yet_says_so(cluster):
         raft_engine.Config("test", "1", cluster.folder)
 
 
-def test_objects_describe_themselves(cluster):
-    node = open_leader(cluster)
+def test_objects_describe_themselves(node):
     assert repr(node) == "<Node 1 on server 1>"
     assert re.search(r"<Server 1 on 127\.0\.0\.1:\d+>", repr(node.server))
     for name, value in vars(raft_engine).items():

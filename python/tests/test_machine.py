@@ -23,9 +23,7 @@ def stopped(node: raft_engine.Node) -> str:
     return until(lambda: node.status().stopped, "the stop of the group")
 
 
-def test_an_exception_stops_the_group_at_its_command(cluster):
-    machine = Journal()
-    node = open_leader(cluster, machine)
+def test_an_exception_stops_the_group_at_its_command(node, machine):
     first = node.propose(b"a", timeout=SECONDS)
     completions = node.propose_many([b"b", b"fail", b"c"], timeout=SECONDS)
     assert completions[0].result == b"2"
@@ -43,8 +41,7 @@ def test_an_exception_stops_the_group_at_its_command(cluster):
             call()
 
 
-def test_a_failed_command_is_tried_again_after_a_restart(cluster):
-    node = open_leader(cluster)
+def test_a_failed_command_is_tried_again_after_a_restart(cluster, node):
     with pytest.raises(raft_engine.StoppedWhilePendingError):
         node.propose(b"fail", timeout=SECONDS)
     node.close()
@@ -120,8 +117,7 @@ def test_a_command_has_its_number_term_and_time(cluster):
 # ---- Other methods ----
 
 
-def test_a_failed_query_has_no_other_effect(cluster):
-    node = open_leader(cluster)
+def test_a_failed_query_has_no_other_effect(node):
     with pytest.raises(raft_engine.StateMachineError, match="KeyError: 'failure on request'"):
         node.query(b"fail", timeout=SECONDS)
     assert node.propose(b"a", timeout=SECONDS).result == b"1"
@@ -158,8 +154,7 @@ def test_an_empty_piece_of_a_snapshot_means_not_yet(cluster):
     assert open_leader(cluster).propose(b"b", timeout=SECONDS).result == b"2"
 
 
-def test_a_failed_restore_stops_the_group(cluster):
-    node = open_leader(cluster)
+def test_a_failed_restore_stops_the_group(cluster, node):
     node.propose(b"a", timeout=SECONDS)
     node.snapshot(SECONDS)
     node.close()
@@ -173,8 +168,7 @@ def test_a_failed_restore_stops_the_group(cluster):
     assert isinstance(node.failure, LookupError)
 
 
-def test_a_snapshot_cannot_be_read_after_restore(cluster):
-    node = open_leader(cluster)
+def test_a_snapshot_cannot_be_read_after_restore(cluster, node):
     node.propose(b"a", timeout=SECONDS)
     node.snapshot(SECONDS)
     node.close()

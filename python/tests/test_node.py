@@ -19,17 +19,14 @@ from support import Gated, Journal, open_leader, open_node, started
 # ---- Requests ----
 
 
-def test_a_proposal_returns_its_result_number_and_term(cluster):
-    node = open_leader(cluster)
+def test_a_proposal_returns_its_result_number_and_term(node):
     first = node.propose(b"a", timeout=SECONDS)
     second = node.propose(bytearray(b"b"), timeout=SECONDS)
     assert (first.result, second.result) == (b"1", b"2")
     assert (first.revision + 1, first.term) == (second.revision, second.term)
 
 
-def test_a_batch_is_applied_in_order(cluster):
-    machine = Journal()
-    node = open_leader(cluster, machine)
+def test_a_batch_is_applied_in_order(node, machine):
     proposals = [b"%d" % number for number in range(3000)]
     completions = node.propose_many(proposals, timeout=SECONDS)
     assert [completion.result for completion in completions] == [b"%d" % (number + 1) for number in range(3000)]
@@ -38,8 +35,7 @@ def test_a_batch_is_applied_in_order(cluster):
     assert node.propose_many([]) == []
 
 
-def test_a_submitted_request_has_its_result_in_a_future(cluster):
-    node = open_leader(cluster)
+def test_a_submitted_request_has_its_result_in_a_future(node):
     applied = node.propose_submit(b"a").result(SECONDS)
     assert applied.result == b"1"
     assert node.query_submit(b"a").result(SECONDS) == b"1"
@@ -56,8 +52,7 @@ def test_a_submitted_request_has_its_result_in_a_future(cluster):
         assert isinstance(refused.exception(SECONDS), raft_engine.InvalidRequestError)
 
 
-def test_many_threads_can_propose_at_once(cluster):
-    node = open_leader(cluster)
+def test_many_threads_can_propose_at_once(node):
     results = []
 
     def propose():
@@ -86,8 +81,7 @@ def test_an_exit_in_the_callback_of_a_future_is_reported(cluster):
     assert node.propose(b"c", timeout=SECONDS).result == b"3"
 
 
-def test_queries_and_reads_are_as_fresh_as_requested(cluster):
-    node = open_leader(cluster)
+def test_queries_and_reads_are_as_fresh_as_requested(node):
     number = node.propose(b"a", timeout=SECONDS).revision
     for consistency in (LINEARIZABLE, at_least(number), STALE):
         assert node.query(b"a", consistency, SECONDS) == b"1"
@@ -96,14 +90,12 @@ def test_queries_and_reads_are_as_fresh_as_requested(cluster):
         node.query(b"a", at_least(number + 1000), timeout=0.01)
 
 
-def test_an_empty_proposal_is_applied(cluster):
-    machine = Journal()
-    open_leader(cluster, machine).propose(b"", timeout=SECONDS)
+def test_an_empty_proposal_is_applied(node, machine):
+    node.propose(b"", timeout=SECONDS)
     assert machine.applied == [b""]
 
 
-def test_the_status_describes_server_and_group(cluster):
-    node = open_leader(cluster)
+def test_the_status_describes_server_and_group(node):
     applied = node.propose(b"a", timeout=SECONDS)
     group = until(lambda: (status := node.status()).commit == status.applied and status, "the new commit index")
     assert (group.role, group.leader, group.term) == (Role.LEADER, 1, applied.term)
@@ -116,9 +108,7 @@ def test_the_status_describes_server_and_group(cluster):
     assert server.listen != "127.0.0.1:0"
 
 
-def test_events_report_the_bootstrap_and_the_role(cluster):
-    machine = Journal()
-    open_leader(cluster, machine)
+def test_events_report_the_bootstrap_and_the_role(node, machine):
     kinds = {event.kind for event in machine.events}
     assert {raft_engine.EventKind.BOOTSTRAPPED, raft_engine.EventKind.ROLE} <= kinds
     last = [event for event in machine.events if event.kind is raft_engine.EventKind.ROLE][-1]
@@ -128,8 +118,7 @@ def test_events_report_the_bootstrap_and_the_role(cluster):
 # ---- Durability ----
 
 
-def test_a_restart_applies_the_log_again(cluster):
-    node = open_leader(cluster)
+def test_a_restart_applies_the_log_again(cluster, node):
     node.propose_many([b"a", b"b"], timeout=SECONDS)
     node.close()
     machine = Journal()
@@ -139,8 +128,7 @@ def test_a_restart_applies_the_log_again(cluster):
     assert node.server.status().incarnation == 2
 
 
-def test_a_snapshot_replaces_the_log_before_it(cluster):
-    node = open_leader(cluster)
+def test_a_snapshot_replaces_the_log_before_it(cluster, node):
     big = bytes(1 << 20)
     node.propose_many([b"a", big, b"c"], timeout=SECONDS)
     number = node.snapshot(SECONDS)
@@ -229,8 +217,7 @@ def test_close_completes_every_pending_request(cluster):
     assert len(node._requester.bridge.requests) == 0
 
 
-def test_a_closed_server_refuses_requests(cluster):
-    node = open_leader(cluster)
+def test_a_closed_server_refuses_requests(node):
     node.close()
     node.close()
     for call in (lambda: node.propose(b"a"), lambda: node.query(b"a"), node.snapshot, node.wait_for_leader):

@@ -14,9 +14,7 @@ from support import Journal, Replicas, find_leader, members_of, open_leader, ope
 # ---- Keys ----
 
 
-def test_a_retry_is_not_applied_again(cluster):
-    machine = Journal()
-    node = open_leader(cluster, machine)
+def test_a_retry_is_not_applied_again(node, machine):
     session = node.open_session(SECONDS)
     first, second = session.next_key(), session.next_key()
     one = node.propose(b"a", SECONDS, key=first)
@@ -45,8 +43,7 @@ def test_a_retry_is_not_applied_again(cluster):
     assert machine.applied == [b"a", b"b", b"c", b"d"]
 
 
-def test_a_session_survives_a_restart(cluster):
-    node = open_leader(cluster, Journal())
+def test_a_session_survives_a_restart(cluster, node):
     session = node.open_session(SECONDS)
     before, after = session.next_key(), session.next_key()
     node.propose(b"a", SECONDS, key=before)
@@ -60,8 +57,7 @@ def test_a_session_survives_a_restart(cluster):
     assert machine.applied == [b"a", b"b"]
 
 
-def test_a_batch_needs_a_key_for_each_proposal(cluster):
-    node = open_leader(cluster, Journal())
+def test_a_batch_needs_a_key_for_each_proposal(node):
     key = PortableSession(1).next_key()
     with pytest.raises(ValueError):
         node.propose_many([b"a", b"b"], SECONDS, keys=[key])
@@ -69,9 +65,7 @@ def test_a_batch_needs_a_key_for_each_proposal(cluster):
         node.propose(b"a", SECONDS, key=key)
 
 
-def test_an_invalid_key_is_refused(cluster):
-    machine = Journal()
-    node = open_leader(cluster, machine)
+def test_an_invalid_key_is_refused(node, machine):
     session = node.open_session(SECONDS).id
     for wrong in (
         SessionKey(session, 0, 0),
@@ -87,9 +81,7 @@ def test_an_invalid_key_is_refused(cluster):
     assert machine.applied == []
 
 
-def test_a_late_command_is_applied_or_abandoned(cluster):
-    machine = Journal()
-    node = open_leader(cluster, machine)
+def test_a_late_command_is_applied_or_abandoned(node, machine):
     session = node.open_session(SECONDS).id
     sequences = range(3, 1025)
     node.propose_many([b"x"] * 1022, SECONDS, keys=[SessionKey(session, sequence, 1) for sequence in sequences])
@@ -105,9 +97,7 @@ def test_a_late_command_is_applied_or_abandoned(cluster):
 # ---- Session objects ----
 
 
-def test_each_command_is_applied_once_and_in_order(cluster):
-    machine = Journal()
-    node = open_leader(cluster, machine)
+def test_each_command_is_applied_once_and_in_order(node, machine):
     session = node.session()
     assert session.propose(b"a", SECONDS).result == b"1"
     assert session.propose_submit(b"b").result(SECONDS).result == b"2"
