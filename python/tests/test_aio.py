@@ -55,113 +55,89 @@ def test_every_request_has_three_forms(name):
     assert waits == submits
 
 
-def test_every_kind_of_request_can_be_awaited(cluster):
-    async def run():
-        async with open_node(cluster) as node:
-            assert await node.aio.wait_for_leader(SECONDS) == 1
-            first = await node.aio.propose(b"a", timeout=SECONDS)
-            assert first.result == b"1"
-            completions = await node.aio.propose_many([b"b", b"c"])
-            assert [completion.result for completion in completions] == [b"2", b"3"]
-            assert await node.aio.propose_many([]) == []
-            assert await node.aio.query(b"a") == b"1"
-            assert await node.aio.read_barrier(raft_engine.at_least(first.revision)) == completions[-1].revision
-            assert await node.aio.snapshot() == completions[-1].revision
-
-    asyncio.run(run())
+async def test_every_kind_of_request_can_be_awaited(cluster):
+    async with open_node(cluster) as node:
+        assert await node.aio.wait_for_leader(SECONDS) == 1
+        first = await node.aio.propose(b"a", timeout=SECONDS)
+        assert first.result == b"1"
+        completions = await node.aio.propose_many([b"b", b"c"])
+        assert [completion.result for completion in completions] == [b"2", b"3"]
+        assert await node.aio.propose_many([]) == []
+        assert await node.aio.query(b"a") == b"1"
+        assert await node.aio.read_barrier(raft_engine.at_least(first.revision)) == completions[-1].revision
+        assert await node.aio.snapshot() == completions[-1].revision
 
 
-def test_every_method_is_a_coroutine(node):
+async def test_every_method_is_a_coroutine(node):
     public = {name for name in vars(raft_engine.AsyncGroup) if not name.startswith("_")}
     assert set(calls(node.aio)) == public
-
-    async def run():
-        for name, call in calls(node.aio).items():
-            task = asyncio.create_task(call())
-            [completion] = await asyncio.gather(task, return_exceptions=True)
-            # Some of these requests are invalid now, and end with an exception of the package.
-            assert not isinstance(completion, Exception) or isinstance(completion, raft_engine.RaftError), name
-
-    asyncio.run(run())
+    for name, call in calls(node.aio).items():
+        task = asyncio.create_task(call())
+        [completion] = await asyncio.gather(task, return_exceptions=True)
+        # Some of these requests are invalid now, and end with an exception of the package.
+        assert not isinstance(completion, Exception) or isinstance(completion, raft_engine.RaftError), name
 
 
-def test_a_coroutine_that_never_runs_makes_no_request(node, machine):
+async def test_a_coroutine_that_never_runs_makes_no_request(node, machine):
     last = node.propose(b"before", SECONDS).revision
-
-    async def run():
-        for call in calls(node.aio).values():
-            with warnings.catch_warnings(record=True) as caught:
-                warnings.simplefilter("always")
-                coroutine = call()
-                assert inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED
-                del coroutine
-                gc.collect()
-                assert "was never awaited" in str(caught[0].message)
-            task = asyncio.create_task(call())
-            task.cancel()
-            await asyncio.wait([task])
-            assert task.cancelled()
-        return await node.aio.propose(b"after", SECONDS)
-
-    assert asyncio.run(run()).revision == last + 1, "there is no other command in the log"
+    for call in calls(node.aio).values():
+        with warnings.catch_warnings(record=True) as caught:
+            warnings.simplefilter("always")
+            coroutine = call()
+            assert inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED
+            del coroutine
+            gc.collect()
+            assert "was never awaited" in str(caught[0].message)
+        task = asyncio.create_task(call())
+        task.cancel()
+        await asyncio.wait([task])
+        assert task.cancelled()
+    assert (await node.aio.propose(b"after", SECONDS)).revision == last + 1, "there is no other command in the log"
     assert machine.applied == [b"before", b"after"]
 
 
-def test_tasks_make_their_requests_in_order_of_creation(node, machine):
-    async def run():
-        tasks = [asyncio.create_task(node.aio.propose(b"%d" % number)) for number in range(250)]
-        more = [node.aio.propose(b"%d" % number) for number in range(250, 500)]
-        results = await asyncio.gather(*tasks, *more)
-        return [applied.revision for applied in results]
-
-    indices = asyncio.run(run())
+async def test_tasks_make_their_requests_in_order_of_creation(node, machine):
+    tasks = [asyncio.create_task(node.aio.propose(b"%d" % number)) for number in range(250)]
+    more = [node.aio.propose(b"%d" % number) for number in range(250, 500)]
+    results = await asyncio.gather(*tasks, *more)
+    indices = [applied.revision for applied in results]
     assert indices == sorted(indices)
     assert machine.applied == [b"%d" % number for number in range(500)]
 
 
-def test_an_await_raises_what_the_request_ended_with(cluster):
+async def test_an_await_raises_what_the_request_ended_with(cluster):
     node = open_leader(cluster, max_entry_bytes=100)
-
-    async def run():
-        refused = node.aio.propose(bytes(101), SECONDS)
-        with pytest.raises(raft_engine.TooLargeError):
-            await refused
-        with pytest.raises(raft_engine.RequestTimeoutError):
-            await node.aio.query(b"a", NEVER, timeout=0.01)
-        with pytest.raises(raft_engine.StateMachineError):
-            await node.aio.query(b"fail")
-        completions = await node.aio.propose_many([b"a", b"fail"])
-        kinds = [type(completion) for completion in completions]
-        assert kinds == [raft_engine.Applied, raft_engine.StoppedWhilePendingError]
-        with pytest.raises(TypeError):
-            await node.aio.propose("text", SECONDS)
-
-    asyncio.run(run())
+    refused = node.aio.propose(bytes(101), SECONDS)
+    with pytest.raises(raft_engine.TooLargeError):
+        await refused
+    with pytest.raises(raft_engine.RequestTimeoutError):
+        await node.aio.query(b"a", NEVER, timeout=0.01)
+    with pytest.raises(raft_engine.StateMachineError):
+        await node.aio.query(b"fail")
+    completions = await node.aio.propose_many([b"a", b"fail"])
+    kinds = [type(completion) for completion in completions]
+    assert kinds == [raft_engine.Applied, raft_engine.StoppedWhilePendingError]
+    with pytest.raises(TypeError):
+        await node.aio.propose("text", SECONDS)
 
 
-def test_a_request_continues_after_its_task_is_cancelled(node, machine):
-    async def run():
-        cancelled = asyncio.create_task(node.aio.propose(b"a"))
-        other = asyncio.create_task(node.aio.propose(b"b"))
-        await asyncio.sleep(0)  # Both tasks run, and make their requests.
-        cancelled.cancel()
-        assert (await other).result == b"2"
-        with pytest.raises(asyncio.CancelledError):
-            await cancelled
-
-    asyncio.run(run())
+async def test_a_request_continues_after_its_task_is_cancelled(node, machine):
+    cancelled = asyncio.create_task(node.aio.propose(b"a"))
+    other = asyncio.create_task(node.aio.propose(b"b"))
+    await asyncio.sleep(0)  # Both tasks run, and make their requests.
+    cancelled.cancel()
+    assert (await other).result == b"2"
+    with pytest.raises(asyncio.CancelledError):
+        await cancelled
     assert machine.applied == [b"a", b"b"]
 
 
-def test_wait_for_ends_the_wait_of_a_read(node):
-    async def run():
-        with pytest.raises(asyncio.TimeoutError):
-            await asyncio.wait_for(node.aio.read_barrier(NEVER), 0.01)
-        with pytest.raises(asyncio.TimeoutError):
-            await asyncio.wait_for(node.aio.query(b"a", NEVER), 0.01)
-        return await asyncio.wait_for(node.aio.propose(b"a"), SECONDS)
-
-    assert asyncio.run(run()).result == b"1"
+async def test_wait_for_ends_the_wait_of_a_read(node):
+    with pytest.raises(asyncio.TimeoutError):
+        await asyncio.wait_for(node.aio.read_barrier(NEVER), 0.01)
+    with pytest.raises(asyncio.TimeoutError):
+        await asyncio.wait_for(node.aio.query(b"a", NEVER), 0.01)
+    assert (await asyncio.wait_for(node.aio.propose(b"a"), SECONDS)).result == b"1"
 
 
 def test_a_wait_for_a_leader_leaves_nothing_behind(cluster):
@@ -192,21 +168,18 @@ async def submit_and_leave(node):
     assert not task.done()
 
 
-def test_close_ends_every_wait(cluster):
-    async def run():
-        node = open_node(cluster)
-        await node.aio.wait_for_leader(SECONDS)
-        never = asyncio.create_task(node.aio.read_barrier(NEVER))
-        await asyncio.sleep(0)
-        await node.aio.close()
-        with pytest.raises(raft_engine.ClosedError):
-            await never
-        with pytest.raises(raft_engine.ClosedError):
-            await node.aio.propose(b"a")
-        with pytest.raises(raft_engine.ClosedError):
-            await node.aio.wait_for_leader()
-
-    asyncio.run(run())
+async def test_close_ends_every_wait(cluster):
+    node = open_node(cluster)
+    await node.aio.wait_for_leader(SECONDS)
+    never = asyncio.create_task(node.aio.read_barrier(NEVER))
+    await asyncio.sleep(0)
+    await node.aio.close()
+    with pytest.raises(raft_engine.ClosedError):
+        await never
+    with pytest.raises(raft_engine.ClosedError):
+        await node.aio.propose(b"a")
+    with pytest.raises(raft_engine.ClosedError):
+        await node.aio.wait_for_leader()
 
 
 def test_a_cancelled_close_closes_the_server_nevertheless(cluster):
@@ -231,7 +204,7 @@ def test_without_asyncio_nothing_stays_open(cluster):
         node.aio.propose(b"a").send(None)
 
 
-def test_after_a_cancelled_open_the_next_one_succeeds(cluster):
+async def test_after_a_cancelled_open_the_next_one_succeeds(cluster):
     config = raft_engine.Config("test", 1, cluster.folder / "1", {1: "127.0.0.1:1"}, listen="127.0.0.1:0")
     is_opening, may_continue = threading.Event(), threading.Event()
 
@@ -241,55 +214,46 @@ def test_after_a_cancelled_open_the_next_one_succeeds(cluster):
             may_continue.wait(SECONDS)
             return 0
 
-    async def run():
-        opening = asyncio.ensure_future(raft_engine.Node.open(Slow(), config).__aenter__())
-        await asyncio.get_running_loop().run_in_executor(None, is_opening.wait, SECONDS)
-        opening.cancel()
-        asyncio.get_running_loop().call_later(0.1, may_continue.set)
-        with pytest.raises(asyncio.CancelledError):
-            await opening
-        async with raft_engine.Node.open(Journal(), config) as node:
-            assert (await node.aio.propose(b"a", SECONDS)).result == b"1"
-
-    asyncio.run(run())
+    opening = asyncio.ensure_future(raft_engine.Node.open(Slow(), config).__aenter__())
+    await asyncio.get_running_loop().run_in_executor(None, is_opening.wait, SECONDS)
+    opening.cancel()
+    asyncio.get_running_loop().call_later(0.1, may_continue.set)
+    with pytest.raises(asyncio.CancelledError):
+        await opening
+    async with raft_engine.Node.open(Journal(), config) as node:
+        assert (await node.aio.propose(b"a", SECONDS)).result == b"1"
 
 
-def test_a_full_executor_delays_neither_open_nor_close(cluster):
-    async def run():
-        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
-        node = open_node(cluster)
-        never = asyncio.get_running_loop().run_in_executor(None, node.read_barrier, NEVER)
-        opening = asyncio.create_task(open_and_close())
-        closing = asyncio.create_task(node.aio.close())
-        done, _ = await asyncio.wait([opening, closing], timeout=SECONDS)
-        node.close()  # If the test has failed, this ends the call in the executor.
-        with pytest.raises(raft_engine.ClosedError):
-            await never
-        assert done == {opening, closing}
-
+async def test_a_full_executor_delays_neither_open_nor_close(cluster):
     async def open_and_close():
         config = raft_engine.Config("test", 2, cluster.folder / "2", {2: "127.0.0.1:1"}, listen="127.0.0.1:0")
         async with raft_engine.Node.open(Journal(), config):
             pass
 
-    asyncio.run(run())
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+    node = open_node(cluster)
+    never = asyncio.get_running_loop().run_in_executor(None, node.read_barrier, NEVER)
+    opening = asyncio.create_task(open_and_close())
+    closing = asyncio.create_task(node.aio.close())
+    done, _ = await asyncio.wait([opening, closing], timeout=SECONDS)
+    node.close()  # If the test has failed, this ends the call in the executor.
+    with pytest.raises(raft_engine.ClosedError):
+        await never
+    assert done == {opening, closing}
 
 
-def test_a_loop_is_woken_when_two_threads_deliver_at_once():
-    async def run():
-        loop = asyncio.get_running_loop()
-        waker, first, second = Waker(loop), loop.create_future(), loop.create_future()
+async def test_a_loop_is_woken_when_two_threads_deliver_at_once():
+    loop = asyncio.get_running_loop()
+    waker, first, second = Waker(loop), loop.create_future(), loop.create_future()
 
-        class Interrupted(deque):
-            """Lets the other thread deliver in the middle of the first delivery."""
+    class Interrupted(deque):
+        """Lets the other thread deliver in the middle of the first delivery."""
 
-            def append(self, results):
-                super().append(results)
-                if results[0][0] is first:
-                    waker.deliver([(second, 2)])
+        def append(self, results):
+            super().append(results)
+            if results[0][0] is first:
+                waker.deliver([(second, 2)])
 
-        waker._gathered = Interrupted()
-        waker.deliver([(first, 1)])
-        return await asyncio.wait_for(asyncio.gather(first, second), 5)
-
-    assert asyncio.run(run()) == [1, 2]
+    waker._gathered = Interrupted()
+    waker.deliver([(first, 1)])
+    assert await asyncio.wait_for(asyncio.gather(first, second), 5) == [1, 2]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
 
 import pytest
@@ -92,14 +91,10 @@ def test_a_negative_time_is_refused(group):
         group.nodes[1].check_consistency(-1.0)
 
 
-def test_only_the_leader_checks_consistency(group):
+async def test_only_the_leader_checks_consistency(group):
     leader = find_leader(group.nodes)
     follower = group.nodes[leader % 3 + 1]
-
-    async def run():
-        check = await group.nodes[leader].aio.check_consistency(SECONDS)
-        assert check.result is CheckResult.AGREED
-        with pytest.raises(raft_engine.NotLeaderError):
-            await follower.aio.check_consistency()
-
-    asyncio.run(run())
+    check = await group.nodes[leader].aio.check_consistency(SECONDS)
+    assert check.result is CheckResult.AGREED
+    with pytest.raises(raft_engine.NotLeaderError):
+        await follower.aio.check_consistency()

@@ -164,22 +164,18 @@ def test_the_wall_time_can_be_reset(group):
     assert group.lead().status().wall_time_fault is None
 
 
-def test_a_change_can_be_cancelled(group):
+async def test_a_change_can_be_cancelled(group):
     group.lead().propose(b"a", timeout=SECONDS)
     group.start(3)
     leader = group.lead()
-
-    async def run():
-        learner = AddMember(3, group.addresses[3], role=MemberRole.LEARNER)
-        assert await leader.aio.change_members([learner], timeout=SECONDS) > 0
-        waits = asyncio.create_task(leader.aio.change_members([AddMember(4, group.addresses[4])]))
-        await asyncio.sleep(0)  # The task runs, and makes its request.
-        assert await leader.aio.cancel_change(SECONDS) > 0
-        with pytest.raises(raft_engine.RequestCancelledError):
-            await waits
-        assert await leader.aio.transfer_leadership(timeout=SECONDS) is None
-
-    asyncio.run(run())
+    learner = AddMember(3, group.addresses[3], role=MemberRole.LEARNER)
+    assert await leader.aio.change_members([learner], timeout=SECONDS) > 0
+    waits = asyncio.create_task(leader.aio.change_members([AddMember(4, group.addresses[4])]))
+    await asyncio.sleep(0)  # The task runs, and makes its request.
+    assert await leader.aio.cancel_change(SECONDS) > 0
+    with pytest.raises(raft_engine.RequestCancelledError):
+        await waits
+    assert await leader.aio.transfer_leadership(timeout=SECONDS) is None
     status = until(
         lambda: (status := group.lead().status()).followers.get(3) and status, "the leader to hear from the learner"
     )
