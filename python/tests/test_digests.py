@@ -31,14 +31,8 @@ def group(cluster):
 
 def check_consistency(group, timeout=60.0):
     """Ask the leader for a check. Try again if the leader changed."""
-
-    def attempt():
-        try:
-            return group.leader().check_consistency(timeout)
-        except (raft_engine.NotLeaderError, raft_engine.BusyError, raft_engine.UnknownOutcomeError):
-            return None
-
-    return until(attempt, "a consistency check")
+    passing = (raft_engine.NotLeaderError, raft_engine.BusyError, raft_engine.UnknownOutcomeError)
+    return until(lambda: group.leader().check_consistency(timeout), "a consistency check", despite=passing)
 
 
 def test_replicas_with_equal_states_agree(group):

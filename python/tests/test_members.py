@@ -44,28 +44,13 @@ class Members:
 
     def change(self, *changes):
         """Change members on the leader. Try again if the leader changed."""
-
-        def attempt():
-            try:
-                return self.lead().change_members(changes, timeout=SECONDS)
-            except (raft_engine.NotLeaderError, raft_engine.BusyError):
-                return None
-
-        return until(attempt, "the change")
+        passing = (raft_engine.NotLeaderError, raft_engine.BusyError)
+        return until(lambda: self.lead().change_members(changes, timeout=SECONDS), "the change", despite=passing)
 
     def refuse(self, *changes):
         """Check that the leader refuses an invalid change."""
-
-        def attempt():
-            try:
-                self.lead().change_members(changes, timeout=SECONDS)
-            except (raft_engine.NotLeaderError, raft_engine.BusyError):
-                return None
-            except raft_engine.InvalidRequestError:
-                return True
-            raise AssertionError(f"the leader made the change {changes}")
-
-        until(attempt, "the refusal")
+        with pytest.raises(raft_engine.InvalidRequestError):
+            self.change(*changes)
 
 
 @pytest.fixture
