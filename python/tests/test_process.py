@@ -67,18 +67,13 @@ def test_an_exit_closes_the_server(cluster):
 
 
 def test_an_exit_does_not_wait_for_a_daemon_thread(cluster):
-    done = run_program(
-        cluster,
-        OPEN + "threading.Thread(target=lambda: node.read_barrier(raft_engine.at_least(1 << 53)), daemon=True).start()",
-    )
+    program = "threading.Thread(target=lambda: node.read_barrier(raft_engine.at_least(1 << 53)), daemon=True).start()"
+    done = run_program(cluster, OPEN + program)
     assert done.returncode == 0
 
 
 def test_an_interrupt_ends_a_wait(cluster):
-    check(
-        cluster,
-        OPEN
-        + """
+    program = """
 # A process in the background of a shell starts with this signal ignored.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 threading.Timer(0.2, os.kill, (os.getpid(), signal.SIGINT)).start()
@@ -87,16 +82,12 @@ try:
 except KeyboardInterrupt:
     print("interrupted")
 node.close()
-""",
-        "interrupted\n",
-    )
+"""
+    check(cluster, OPEN + program, "interrupted\n")
 
 
 def test_an_interrupt_of_close_ends_only_the_wait(cluster):
-    check(
-        cluster,
-        OPEN
-        + """
+    program = """
 signal.signal(signal.SIGINT, signal.default_int_handler)
 is_busy, may_continue = threading.Event(), threading.Event()
 
@@ -124,9 +115,8 @@ except KeyboardInterrupt:
 may_continue.set()
 node.close()
 print(node.server.status().closed, type(never.exception(0)).__name__)
-""",
-        "interrupted\nTrue ClosedError\n",
-    )
+"""
+    check(cluster, OPEN + program, "interrupted\nTrue ClosedError\n")
 
 
 @pytest.mark.parametrize("tool", GREENLETS)
@@ -156,10 +146,7 @@ def test_an_object_says_why_it_cannot_be_sent_to_a_process(cluster):
 
 def test_a_forked_worker_does_not_keep_the_server_open(cluster):
     text = OPEN.replace("127.0.0.1:0", cluster.address())
-    done = run_program(
-        cluster,
-        text
-        + """
+    program = """
 import multiprocessing, warnings
 warnings.simplefilter("ignore", DeprecationWarning)  # Python 3.12 warns if a process with threads forks.
 
@@ -174,8 +161,8 @@ worker = multiprocessing.get_context("fork").Process(target=work)
 worker.start()
 print(worker.pid, flush=True)
 os.kill(os.getpid(), signal.SIGKILL)
-""",
-    )
+"""
+    done = run_program(cluster, text + program)
     assert (done.returncode, done.stderr) == (-signal.SIGKILL, "")
     worker = int(done.stdout)
     try:
@@ -186,10 +173,7 @@ os.kill(os.getpid(), signal.SIGKILL)
 
 
 def test_after_a_fork_the_server_works_in_the_parent(cluster):
-    check(
-        cluster,
-        OPEN
-        + """
+    program = """
 import warnings
 warnings.simplefilter("ignore", DeprecationWarning)  # Python 3.12 warns if a process with threads forks.
 child = os.fork()
@@ -206,14 +190,12 @@ if child == 0:
 assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 7
 assert node.propose(b"b", 60).result == b"b"
 node.close()
-""",
-    )
+"""
+    check(cluster, OPEN + program)
 
 
 def test_after_a_fork_an_object_works_in_the_parent(cluster):
-    check(
-        cluster,
-        """
+    program = """
 import os, signal, threading, warnings
 import raft_engine
 warnings.simplefilter("ignore", DeprecationWarning)  # Python 3.12 warns if a process with threads forks.
@@ -250,5 +232,5 @@ with raft_engine.open(Shop, config) as shop:
     may_continue.set()
     putting.join()
     assert (code, shop.stock["a"]) == (7, 1)
-""",
-    )
+"""
+    check(cluster, program)
