@@ -56,7 +56,17 @@ def test_a_failed_command_is_tried_again_after_a_restart(cluster, node):
     assert machine.applied == [b"fail"]
 
 
-def check_refused(cluster, apply, message):
+@pytest.mark.parametrize(
+    ("apply", "message"),
+    [
+        (lambda self, commands: [], "`apply` gave 0 results for"),
+        (lambda self, commands: [None] * (len(commands) + 1), "`apply` gave more than"),
+        (lambda self, commands: ["a"] * len(commands), "must give bytes, None or a `Rejected`"),
+        (lambda self, commands: sys.exit(3), "SystemExit: 3"),
+    ],
+    ids=["too_few_results", "too_many_results", "results_other_than_bytes", "an_exit"],
+)
+def test_a_wrong_apply_stops_only_the_group(cluster, apply, message):
     class Wrong(raft_engine.StateMachine):
         pass
 
@@ -64,18 +74,6 @@ def check_refused(cluster, apply, message):
     node = open_leader(cluster, Wrong())
     assert isinstance(node.propose_many([b"a", b"b"], timeout=SECONDS)[1], raft_engine.StoppedWhilePendingError)
     assert message in stopped(node)
-
-
-def test_too_few_results_are_refused(cluster):
-    check_refused(cluster, lambda self, commands: [], "`apply` gave 0 results for")
-
-
-def test_too_many_results_are_refused(cluster):
-    check_refused(cluster, lambda self, commands: [None] * (len(commands) + 1), "`apply` gave more than")
-
-
-def test_results_other_than_bytes_are_refused(cluster):
-    check_refused(cluster, lambda self, commands: ["a"] * len(commands), "must give bytes, None or a `Rejected`")
 
 
 def test_a_result_that_is_too_long_stops_nothing(cluster):
@@ -88,10 +86,6 @@ def test_a_result_that_is_too_long_stops_nothing(cluster):
         node.propose(b"1048577", timeout=SECONDS)
     assert not too_large.value.retriable
     assert len(node.propose(b"1048576", timeout=SECONDS).result) == 1 << 20
-
-
-def test_an_exit_in_apply_stops_only_the_group(cluster):
-    check_refused(cluster, lambda self, commands: sys.exit(3), "SystemExit: 3")
 
 
 def test_a_command_has_its_number_term_and_time(cluster):
