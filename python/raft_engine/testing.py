@@ -254,28 +254,28 @@ def replay(directory: Union[str, os.PathLike[str]], create: Callable[[], _Made])
     """
     refuse_in_callback("replay")
     subject = _Subject(create)
-    with tempfile.TemporaryDirectory(prefix="raft-replay-") as folder:
-        copy = pathlib.Path(folder, "data")
-        shutil.copytree(directory, copy)
-        _replay(copy, subject.machine)
+    _replay(directory, subject.machine)
     made: _Made = subject.made
     return made
 
 
-def _replay(copy: pathlib.Path, machine: StateMachine) -> None:
-    found = recover.inspect(copy)
-    if len(found.groups) != 1:
-        raise ValueError(f"{copy} has {len(found.groups)} groups: only directories with one group can be replayed")
-    [group] = found.groups
-    if group.voters != (found.server,):
-        last = (group.last_term, group.last_index)
-        recover.recover(copy, cluster=found.cluster, server=found.server, group=group.group, last=last)
-    config = Config(found.cluster, found.server, copy, listen="127.0.0.1:0", group=group.group)
-    with Node(machine, config) as node:
-        try:
-            node.read_barrier()
-        except ClosedError as error:
-            raise (error.__cause__ or error) from None
+def _replay(directory: Union[str, os.PathLike[str]], machine: StateMachine) -> None:
+    with tempfile.TemporaryDirectory(prefix="raft-replay-") as folder:
+        copy = pathlib.Path(folder, "data")
+        shutil.copytree(directory, copy)
+        found = recover.inspect(copy)
+        if len(found.groups) != 1:
+            raise ValueError(f"{copy} has {len(found.groups)} groups: only directories with one group can be replayed")
+        [group] = found.groups
+        if group.voters != (found.server,):
+            last = (group.last_term, group.last_index)
+            recover.recover(copy, cluster=found.cluster, server=found.server, group=group.group, last=last)
+        config = Config(found.cluster, found.server, copy, listen="127.0.0.1:0", group=group.group)
+        with Node(machine, config) as node:
+            try:
+                node.read_barrier()
+            except ClosedError as error:
+                raise (error.__cause__ or error) from None
 
 
 def determinism_check(
@@ -340,10 +340,7 @@ def _work() -> None:
             passed = number * 1_000_000
             list(machine.apply([Command(number, 1, passed, bytes.fromhex(command), 1_900_000_000 * 10**9 + passed)]))
     else:
-        with tempfile.TemporaryDirectory(prefix="raft-replay-") as folder:
-            copy = pathlib.Path(folder, "data")
-            shutil.copytree(directory, copy)
-            _replay(copy, machine)
+        _replay(directory, machine)
     print(json.dumps([*machine.results, subject.state().hex()]))
 
 
