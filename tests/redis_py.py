@@ -17,6 +17,15 @@ def expect(seen, wanted, what):
         sys.exit(f"{what}: expected {wanted!r}, got {seen!r}")
 
 
+def error_of(call, *arguments):
+    """Returns the text of the error that a call gets. Ends the script if it gets none."""
+    try:
+        call(*arguments)
+    except redis.ResponseError as error:
+        return str(error)
+    sys.exit(f"{call.__name__}{arguments} was accepted")
+
+
 def split(address):
     """Splits `host:port` for redis-py."""
     host, port = address.rsplit(":", 1)
@@ -25,8 +34,7 @@ def split(address):
 
 def one_at_a_time(address, protocol):
     """Sends every command of the example in a request of its own."""
-    host, port = split(address)
-    client = redis.Redis(host, port, protocol=protocol, decode_responses=True)
+    client = redis.Redis(*split(address), protocol=protocol, decode_responses=True)
     expect(client.flushall(), True, "flushall")
     expect(client.ping(), True, "ping")
     expect(client.echo("hi"), "hi", "echo")
@@ -44,13 +52,8 @@ def one_at_a_time(address, protocol):
     expect(client.dbsize(), 4, "dbsize")
     expect(client.delete("a", "b", "none"), 2, "delete")
     expect(client.info()["role"] in ("master", "slave"), True, "info")
-    try:
-        client.incr("name")
-    except redis.ResponseError as error:
-        expect("not an integer" in str(error), True, "incr of text")
-    else:
-        sys.exit("incr of text was accepted")
-    binary = redis.Redis(host, port, protocol=protocol)
+    expect("not an integer" in error_of(client.incr, "name"), True, "incr of text")
+    binary = redis.Redis(*split(address), protocol=protocol)
     blob = bytes(range(256)) * 1000
     binary.set(b"\x00\r\n", blob)
     expect(binary.get(b"\x00\r\n"), blob, "binary value")
@@ -60,8 +63,7 @@ def one_at_a_time(address, protocol):
 
 def pipelined(address):
     """Sends many requests in one write, which are answered in order."""
-    host, port = split(address)
-    client = redis.Redis(host, port)
+    client = redis.Redis(*split(address))
     pipeline = client.pipeline(transaction=False)
     for number in range(500):
         pipeline.set(f"p:{number}", number).get(f"p:{number}").incr("pipelined")
@@ -74,8 +76,7 @@ def pipelined(address):
 
 def as_cluster(address):
     """Connects a cluster client to a follower. It finds the leader."""
-    host, port = split(address)
-    cluster = RedisCluster(startup_nodes=[ClusterNode(host, port)], decode_responses=True)
+    cluster = RedisCluster(startup_nodes=[ClusterNode(*split(address))], decode_responses=True)
     for number in range(100):
         cluster.set(f"c:{number}", number)
     expect([cluster.get(f"c:{number}") for number in range(100)], [str(number) for number in range(100)], "cluster get")
@@ -85,8 +86,7 @@ def as_cluster(address):
 def as_operator(leader, follower):
     """Sends the commands of an operator, which redis-py does not know."""
     for protocol in (2, 3):
-        host, port = split(leader)
-        client = redis.Redis(host, port, protocol=protocol, decode_responses=True)
+        client = redis.Redis(*split(leader), protocol=protocol, decode_responses=True)
         rows = client.execute_command("RAFT.MEMBERS")
         members = [dict(zip(row[::2], row[1::2])) if isinstance(row, list) else row for row in rows]
         expect([member["id"] for member in members], [1, 2, 3], "members")
@@ -99,26 +99,17 @@ def as_operator(leader, follower):
             (("RAFT.TRANSFER", 9), "server 9"),
             (("RAFT.CANCEL",), "change"),
         ):
-            try:
-                client.execute_command(*wrong)
-            except redis.ResponseError as error:
-                expect(text in str(error), True, f"{wrong}: {error}")
-            else:
-                sys.exit(f"{wrong} was accepted")
+            error = error_of(client.execute_command, *wrong)
+            expect(text in error, True, f"{wrong}: {error}")
         client.set("for a snapshot", protocol)
         expect(client.execute_command("RAFT.SNAPSHOT") > 0, True, "snapshot")
         index, check_result, *replicas = client.execute_command("RAFT.DIGEST")
         expect((index > 0, check_result), (True, "agreed"), "consistency check")
         expect([row[1] for row in replicas], ["given"] * len(replicas), "digests of replicas")
         client.close()
-    host, port = split(follower)
-    client = redis.Redis(host, port)
-    try:
-        client.execute_command("RAFT.TRANSFER")
-    except redis.ResponseError as error:
-        expect(str(error).endswith(leader), True, f"moved: {error}")
-    else:
-        sys.exit("a follower accepted a leadership transfer")
+    client = redis.Redis(*split(follower))
+    error = error_of(client.execute_command, "RAFT.TRANSFER")
+    expect(error.endswith(leader), True, f"moved: {error}")
     client.close()
 
 
