@@ -10,15 +10,13 @@ import argparse
 import json
 import os
 import platform
-import queue
 import random
 import shutil
 import signal
 import subprocess
 import sys
-import threading
 import time
-from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 from typing import NamedTuple
 
@@ -55,6 +53,8 @@ SINGLE_BYTES = 16
 IDLE_SECONDS = 3.0
 # With these settings, the log keeps a million commands, and no snapshot is taken.
 KEEP_THE_LOG = {"snapshot_log_bytes": 8 << 30, "log_bytes": 16 << 30}
+# Each of these options chooses the measures whose names begin with it, and no others.
+PARTS = ("against", "tls", "abi", "python", "groups", "large")
 
 
 class Build(NamedTuple):
@@ -66,37 +66,23 @@ class Build(NamedTuple):
 
 
 class Bench:
-    def __init__(
-        self,
-        binaries: Path,
-        other: Path | None,
-        rounds: int,
-        kills: int,
-        state_bytes: int,
-        config: dict[str, object],
-        wanted: Callable[[str], bool],
-    ) -> None:
-        self.node = binaries / "bench-node"
-        self.floor_program = binaries / "floor"
+    def __init__(self, options: argparse.Namespace) -> None:
+        self.node = options.bin / "bench-node"
+        self.floor_program = options.bin / "floor"
         # The same program of another build.
-        self.other = other
-        self.rounds = rounds
-        self.kills = kills
-        self.state_bytes = state_bytes
-        self.config = config
+        self.other = options.against / "build" / "bench" / "bench-node" if options.against else None
+        self.rounds = options.rounds or (MANY_ROUNDS if options.against or options.abi else ROUNDS)
+        self.kills = options.kills
+        self.state_bytes = options.state_mb * 1_000_000
+        self.config: dict[str, object] = dict(item.split("=", 1) for item in options.config)
         self.all = measures()
-        self.wanted = {name for name in self.all if wanted(name)}
+        self.wanted = {name for name in self.all if is_wanted(name, options)}
         self.disk: str | None = None
         self.leader_changes = 0
         self.busy_elsewhere = 0.0
 
     def run(self) -> None:
         began, busy = time.monotonic(), busy_seconds()
-        self.measure()
-        # Processors that other programs used: figures that are taken during a build say little.
-        self.busy_elsewhere = max(0.0, busy_seconds() - busy) / (time.monotonic() - began)
-
-    def measure(self) -> None:
         self.shapes()
         self.first_seconds()
         self.reads()
@@ -109,6 +95,8 @@ class Bench:
         self.against()
         self.python()
         self.scale()
+        # Processors that other programs used: figures that are taken during a build say little.
+        self.busy_elsewhere = max(0.0, busy_seconds() - busy) / (time.monotonic() - began)
 
     def keep(self, name: str, ours: float, floor: float | None = None) -> None:
         measure = self.all[name]
@@ -204,9 +192,7 @@ class Bench:
                 killed_ns = time.monotonic_ns()
                 leader.send_signal(signal.SIGKILL)
                 survivors = [node for node in servers.nodes.values() if node is not leader]
-                for node in survivors:
-                    node.say(f"probe {status['term']}")
-                times.append((first_commit_ns(survivors) - killed_ns) / 1e9)
+                times.append((first_commit_ns(survivors, status["term"]) - killed_ns) / 1e9)
                 self.keep("failover", times[-1])
                 leader.end()
                 servers.start([leader.number])
@@ -249,9 +235,7 @@ class Bench:
                     servers.end(signal.SIGKILL)
                     started_ns = time.monotonic_ns()
                     servers.start()
-                    for node in servers.nodes.values():
-                        node.say(f"probe {status['term']}")
-                    seconds = (first_commit_ns(list(servers.nodes.values())) - started_ns) / 1e9
+                    seconds = (first_commit_ns(list(servers.nodes.values()), status["term"]) - started_ns) / 1e9
                     if name in self.wanted:
                         self.keep(name, seconds)
                     servers.check_replicas()
@@ -380,33 +364,23 @@ class Bench:
         }
 
 
-def first_commit_ns(nodes: list[Node]) -> int:
-    """Returns when the first of these servers had its probe applied. Then cancels all other probes."""
-    answers: queue.Queue[dict | NodeError] = queue.Queue()
+def is_wanted(name: str, options: argparse.Namespace) -> bool:
+    """Returns whether the command line asks for this measure."""
+    is_in_part = all(name.startswith(f"{part}_") == bool(getattr(options, part)) for part in PARTS)
+    return is_in_part and (not options.only or any(text in name for text in options.only))
 
-    def wait(node: Node) -> None:
-        try:
-            answers.put(node.answer("probe"))
-        except NodeError as error:
-            answers.put(error)
 
-    threads = [threading.Thread(target=wait, args=(node,)) for node in nodes]
-    for thread in threads:
-        thread.start()
+def first_commit_ns(nodes: list[Node], above_term: int) -> int:
+    """Returns when the first of these servers had a probe applied in a later term. Then cancels all other probes."""
+    for node in nodes:
+        node.say(f"probe {above_term}")
     found: list[int] = []
-    failed: NodeError | None = None
-    for _ in nodes:
-        answer = answers.get()
-        if isinstance(answer, NodeError):
-            failed = answer
-        elif "at_ns" in answer:
-            found.append(answer["at_ns"])
-            for node in nodes:
-                node.say("cancel")
-    for thread in threads:
-        thread.join()
-    if failed is not None:
-        raise failed
+    with ThreadPoolExecutor(len(nodes)) as pool:
+        for probe in as_completed([pool.submit(node.answer, "probe") for node in nodes]):
+            if "at_ns" in probe.result():
+                found.append(probe.result()["at_ns"])
+                for node in nodes:
+                    node.say("cancel")
     return min(found)
 
 
@@ -439,31 +413,11 @@ def main() -> int:
     parser.add_argument("--state-mb", type=int, default=4000, help="the size of the state for --large")
     options = parser.parse_args()
 
-    config: dict[str, object] = dict(item.split("=", 1) for item in options.config)
     shutil.rmtree(DATA, ignore_errors=True)
     DATA.mkdir(parents=True)
-    other = None
     if options.against is not None:
         subprocess.run(["make", "--no-print-directory", "-C", str(options.against / "bench")], check=True)
-        other = options.against / "build" / "bench" / "bench-node"
-    comparisons = {
-        "against_": other is not None,
-        "tls_": options.tls,
-        "abi_": options.abi,
-        "python_": options.python,
-        "groups_": options.groups,
-        "large_": options.large,
-    }
-    bench = Bench(
-        options.bin,
-        other,
-        options.rounds or (MANY_ROUNDS if other or options.abi else ROUNDS),
-        options.kills,
-        options.state_mb * 1_000_000,
-        config,
-        lambda name: all(name.startswith(prefix) == is_asked for prefix, is_asked in comparisons.items())
-        and (not options.only or any(part in name for part in options.only)),
-    )
+    bench = Bench(options)
     began = time.monotonic()
     try:
         bench.run()
@@ -475,7 +429,7 @@ def main() -> int:
     seconds = time.monotonic() - began
     report = bench.report(seconds)
     # The results of a partial run must not replace those of a full one.
-    name = "partial.json" if options.only or any(comparisons.values()) else "latest.json"
+    name = "partial.json" if options.only or any(getattr(options, part) for part in PARTS) else "latest.json"
     (OUT / name).write_text(json.dumps(report, indent=2) + "\n")
     rows = [measure for measure in bench.all.values() if measure.ours]
     print(f"\n{table(rows)}\n\n{seconds:.0f} s, log writes: {bench.disk}; {OUT / name}")

@@ -8,6 +8,8 @@ from __future__ import annotations
 import argparse
 import asyncio
 import json
+import os
+import signal
 import statistics
 import sys
 import time
@@ -53,6 +55,8 @@ async def load(propose: Callable[[bytes], Awaitable[object]], outstanding: int, 
 
 async def serve(status: Callable[[], dict], propose: Callable[[bytes], Awaitable[object]]) -> None:
     """Answer the requests on standard input, until it ends."""
+    # A thread reads the standard input, and would not let Python end.
+    signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
     lines: asyncio.Queue[str] = asyncio.Queue()
     loop = asyncio.get_running_loop()
 

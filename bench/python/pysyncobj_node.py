@@ -4,8 +4,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
-import signal
 
 from host import arguments, serve
 from pysyncobj import SyncObj, SyncObjConf, replicated
@@ -25,8 +23,6 @@ class Machine(SyncObj):
 
 
 async def main() -> None:
-    # A thread reads the standard input, and would not let Python end.
-    signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
     options = arguments()
     me = options.member.pop(options.id)
     machine = Machine(me, list(options.member.values()), options.data)

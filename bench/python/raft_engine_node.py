@@ -4,8 +4,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
-import signal
 
 import raft_engine
 from host import arguments, serve
@@ -31,8 +29,6 @@ class Machine(raft_engine.StateMachine):
 
 
 async def main() -> None:
-    # A thread reads the standard input, and would not let Python end.
-    signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
     options, machine = arguments(), Machine()
     config = raft_engine.Config(options.cluster, options.id, options.data, options.member, settings=options.config)
     async with raft_engine.Node.open(machine, config) as node:
