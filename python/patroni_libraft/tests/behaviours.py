@@ -19,7 +19,6 @@ def promoted(cluster: Patronis, old: Machine) -> Machine:
 
 def test_switchover_and_shutdown_lose_no_row():
     with Patronis(synchronous_mode="quorum") as cluster:
-        cluster.start()
         with Writers(cluster) as writers:
             first = writers.next_acknowledged().machine
             second = next(machine for machine in cluster.databases if machine is not first)
@@ -38,7 +37,6 @@ def test_switchover_and_shutdown_lose_no_row():
 
 def test_a_killed_patroni_keeps_its_key_for_the_ttl():
     with Patronis(synchronous_mode=True) as cluster:
-        cluster.start()
         old = cluster.settled()
         old.wait_for_renewal()
         old.end("patroni", signal.SIGKILL)
@@ -55,7 +53,6 @@ def test_a_killed_patroni_keeps_its_key_for_the_ttl():
 
 def test_a_restarted_patroni_stays_the_leader():
     with Patronis(ttl=40) as cluster:
-        cluster.start()
         with Writers(cluster) as writers:
             leader = writers.next_acknowledged().machine
             leader.end("patroni", signal.SIGKILL)
@@ -69,7 +66,6 @@ def test_a_restarted_patroni_stays_the_leader():
 
 def test_a_frozen_primary_comes_back_as_a_replica():
     with Patronis() as cluster:
-        cluster.start()
         old = cluster.settled()
         old.programs["patroni"].send_signal(signal.SIGSTOP)
         new = promoted(cluster, old)
@@ -80,7 +76,6 @@ def test_a_frozen_primary_comes_back_as_a_replica():
 
 def test_a_primary_without_a_majority_demotes_in_time():
     with Patronis() as cluster:
-        cluster.start()
         leader = cluster.settled()
         others = [machine for machine in cluster.machines if machine is not leader]
         for machine in others:
@@ -98,7 +93,6 @@ def test_a_primary_without_a_majority_demotes_in_time():
 
 def test_a_paused_cluster_does_not_fail_over():
     with Patronis() as cluster:
-        cluster.start()
         old = cluster.settled()
         cluster.patronictl("pause", "--wait")
         old.kill()
@@ -113,7 +107,6 @@ def test_a_paused_cluster_does_not_fail_over():
 
 def test_patronictl_changes_the_cluster():
     with Patronis() as cluster:
-        cluster.start()
         leader = cluster.settled()
         replica = next(machine for machine in cluster.databases if machine is not leader)
         cluster.patronictl("edit-config", "--force", "--set", "ttl=25", "--pg", "work_mem=7MB", on=replica)
@@ -133,7 +126,6 @@ def test_patronictl_changes_the_cluster():
 
 def test_two_databases_fail_over_with_a_third_member():
     with Patronis(databases=2) as cluster:
-        cluster.start()
         old = cluster.settled()
         old.kill()
         promoted(cluster, old).sql("CREATE TABLE writes_again ()")
@@ -141,11 +133,9 @@ def test_two_databases_fail_over_with_a_third_member():
 
 def test_a_standby_leader_fails_over_and_is_promoted():
     with Patronis(databases=1) as source:
-        source.start()
         primary = source.settled()
         host, port = primary.address["postgresql"].split(":")
         with Patronis(standby_cluster={"host": host, "port": int(port)}) as standby:
-            standby.start()
             old = standby.settled()
             assert old.api("/standby-leader")
             old.kill()
@@ -159,7 +149,6 @@ def test_a_standby_leader_fails_over_and_is_promoted():
 
 def test_a_cluster_moves_over_from_etcd():
     with Patronis("etcd3", synchronous_mode=True) as cluster:
-        cluster.start()
         with Writers(cluster) as writers:
             leader = writers.next_acknowledged().machine
             cluster.patronictl("edit-config", "--force", "--pg", "work_mem=7MB")

@@ -28,7 +28,6 @@ def fail_over(store: str, phases: list[float]) -> tuple[list[float], int]:
     """
     outages = []
     with Patronis(store, synchronous_mode=True, synchronous_mode_strict=True) as cluster:
-        cluster.start()
         with Writers(cluster) as writers:
             primaries = [writers.next_acknowledged().machine]
             for phase in phases:

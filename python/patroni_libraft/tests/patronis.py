@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import secrets
 import subprocess
 from typing import Any, Optional
@@ -31,7 +32,7 @@ SMALL_POSTGRESQL = {
 
 
 class Patronis(Cluster):
-    """Three machines. Use it in a `with` statement, which prints the ends of the logs after a failure.
+    """Three machines. A `with` statement starts them, and prints the ends of the logs after a failure.
 
     Args:
         store: `libraft` or `etcd3`: the name of the section in Patroni's configuration.
@@ -49,6 +50,13 @@ class Patronis(Cluster):
         for name in ("members.secret", "clients.secret"):
             (self.folder / name).touch(0o600)
             give_away(self.folder / name).write_text(raft_engine.generate_secret())
+
+    def __enter__(self) -> Patronis:
+        with contextlib.ExitStack() as after_failure:
+            after_failure.push(self)
+            self.start()
+            after_failure.pop_all()
+        return self
 
     # ---- Configuration ----
 

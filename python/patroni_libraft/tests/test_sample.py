@@ -13,7 +13,6 @@ from patronis import Patronis
 @pytest.mark.skipif(postgresql_programs() is None, reason="Patroni with PostgreSQL, because initdb is missing")
 def test_two_databases_bootstrap_and_switch_over():
     with Patronis(databases=2, loop_wait=1) as cluster:
-        cluster.start()
         old = cluster.settled()
         [new] = set(cluster.databases) - {old}
         old.sql("CREATE TABLE rows AS SELECT 1")
