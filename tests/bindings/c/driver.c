@@ -171,7 +171,7 @@ static void completed(void *user, const raft_completion *completions, size_t cou
     pthread_mutex_unlock(&load.lock);
 }
 
-static int32_t run_load(raft_group *group, size_t outstanding, size_t size, uint64_t ms, char *text) {
+static void run_load(raft_group *group, size_t outstanding, size_t size, uint64_t ms, char *text) {
     memset(load.data, 'x', size);
     memcpy(load.data, "load ", 5);
     pthread_mutex_lock(&load.lock);
@@ -184,7 +184,6 @@ static int32_t run_load(raft_group *group, size_t outstanding, size_t size, uint
     while (load.in_flight > 0) pthread_cond_wait(&load.ended, &load.lock);
     sprintf(text, "%" PRIu64, load.completed * 1000 / ms);
     pthread_mutex_unlock(&load.lock);
-    return RAFT_OK;
 }
 
 /* ---- Requests ---- */
@@ -192,10 +191,9 @@ static int32_t run_load(raft_group *group, size_t outstanding, size_t size, uint
 static raft_server *server;
 static raft_group *group;
 static raft_session *session;
-static pthread_mutex_t output = PTHREAD_MUTEX_INITIALIZER;
 
+/* Each line is one call of printf, so the lines of threads do not mix. */
 static void say(const char *tag, int32_t status, raft_error *error, const char *text) {
-    pthread_mutex_lock(&output);
     if (status == RAFT_OK) {
         printf("%s ok %s\n", tag, text);
     } else {
@@ -203,7 +201,6 @@ static void say(const char *tag, int32_t status, raft_error *error, const char *
         printf("%s %s %s %s\n", tag, raft_name(RAFT_ENUM_STATUS, status), raft_name(RAFT_ENUM_OUTCOME, raft_error_outcome(error)), message);
     }
     fflush(stdout);
-    pthread_mutex_unlock(&output);
     raft_error_free(error);
 }
 
@@ -261,7 +258,7 @@ static int32_t obey(const char *verb, char *rest, char *text, raft_error **error
     } else if (strcmp(verb, "load") == 0) {
         size_t outstanding = 0, size = 0, ms = 0;
         sscanf(rest, "%zu %zu %zu", &outstanding, &size, &ms);
-        status = run_load(group, outstanding, size, ms, text);
+        run_load(group, outstanding, size, ms, text);
     }
     if (result != NULL) sprintf(text, "%.*s", (int)raft_result_length(result), (const char *)raft_result_data(result));
     raft_result_free(result);
