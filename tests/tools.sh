@@ -14,7 +14,7 @@ package_of() {
     case $1 in
         redis-*) echo redis-tools ;;
         c++) echo g++ ;;
-    ip) echo iproute2 ;;
+        ip) echo iproute2 ;;
         abidiff | abidw) echo abigail-tools ;;
         sqlite3.h) echo libsqlite3-dev ;;
         *) echo "$1" ;;
