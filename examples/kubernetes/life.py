@@ -15,7 +15,7 @@ import threading
 import time
 from pathlib import Path
 
-from pods import MANIFEST, Connection, Refused, StatefulSet, isolate, until
+from pods import MANIFEST, PORT, Client, Error, StatefulSet, isolate, until
 
 # The service is back so soon after the names resolve, and a rolling restart delays no write for longer. On a machine that has
 # other work, times say little. So a sample only prints them.
@@ -39,10 +39,12 @@ class Writer(threading.Thread):
         for number in map(str, range(sys.maxsize)):
             began = time.monotonic()
             try:
-                connection = connection or Connection(random.choice(self.endpoints).address, 0.2)
+                connection = connection or Client(PORT, random.choice(self.endpoints).address, 0.2)
                 self.unknown.add(number)
-                before = connection.call("SET", "chain", number, "GET")
-            except (OSError, Refused):
+                before = connection("SET", "chain", number, "GET")
+            except OSError as error:
+                before = Error(error)
+            if isinstance(before, Error):
                 connection = connection and connection.close()
                 time.sleep(self.interval)
                 continue

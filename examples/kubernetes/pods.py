@@ -8,7 +8,6 @@ import functools
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -18,6 +17,7 @@ import yaml
 sys.path.append(str(Path(__file__).resolve().parents[2] / "tests"))
 from cluster import Cluster, Process  # noqa: E402
 from cluster import until as until_true  # noqa: E402
+from resp import Client, Error  # noqa: E402
 
 MANIFEST = Path(__file__).with_name("shop.yaml")
 # Short files, frequent snapshots, and a replacement after one second.
@@ -47,39 +47,6 @@ def isolate():
 
 def ip(*commands, within=()):
     subprocess.run([*within, "ip", "-batch", "-"], input="\n".join(commands), text=True, check=True)
-
-
-class Refused(Exception):
-    """A server answered with an error."""
-
-
-class Connection:
-    """A client of one server."""
-
-    def __init__(self, address, seconds):
-        self.socket = socket.create_connection((address, PORT), seconds)
-        self.replies = self.socket.makefile("rb")
-
-    def call(self, *words):
-        self.socket.sendall(f"*{len(words)}\r\n".encode() + b"".join(f"${len(it)}\r\n{it}\r\n".encode() for it in words))
-        return self.reply()
-
-    def reply(self):
-        line = self.replies.readline().decode()
-        if not line:
-            raise ConnectionError("closed")
-        kind, text = line[0], line[1:-2]
-        if kind == "-":
-            raise Refused(text)
-        if kind == "*":
-            return [self.reply() for _ in range(int(text))]
-        if kind == "$":
-            return None if text == "-1" else self.replies.read(int(text) + 2)[:-2].decode()
-        return text
-
-    def close(self):
-        self.replies.close()
-        self.socket.close()
 
 
 class Pod:
@@ -147,13 +114,11 @@ class Pod:
     def call(self, *words):
         """The reply of the pod, or None if it does not answer or answers with an error."""
         try:
-            connection = Connection(self.address, 10)
-            try:
-                return connection.call(*words)
-            finally:
-                connection.close()
-        except (OSError, Refused):
+            with Client(PORT, self.address, 10) as client:
+                reply = client(*words)
+        except OSError:
             return None
+        return None if isinstance(reply, Error) else reply
 
     def status(self):
         return fields(self.call("RAFT.STATUS") or [])
@@ -192,7 +157,7 @@ class StatefulSet(Cluster):
 
     def is_whole(self):
         """Whether every pod knows exactly the present pods as the voters, and has caught up."""
-        ids = sorted(pod.status().get("id", "") for pod in self.pods)
+        ids = sorted(pod.status().get("id", 0) for pod in self.pods)
         for pod in self.pods:
             members = [fields(member) for member in pod.call("RAFT.MEMBERS") or []]
             if sorted(it["id"] for it in members) != ids or any(it["role"] != "voter" for it in members):

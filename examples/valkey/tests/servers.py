@@ -1,59 +1,17 @@
-"""Valkey servers with the module, and a client."""
+"""Valkey servers with the module."""
 
-import contextlib
 import functools
-import socket
 import subprocess
 from pathlib import Path
 
-from cluster import SECONDS, Process
+from cluster import Process
 from cluster import until as until_true
+from resp import Client
 
 BUILD = Path(__file__).resolve().parents[3] / "build" / "valkey"
 
 # A server that does not answer is asked again.
 until = functools.partial(until_true, despite=OSError)
-
-
-class Error(str):
-    """An error reply."""
-
-
-class Client:
-    def __init__(self, port):
-        with socket.create_connection(("127.0.0.1", port), SECONDS) as connection:
-            self.file = connection.makefile("rwb")
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        with contextlib.suppress(OSError):
-            self.file.close()
-
-    def __call__(self, *words):
-        self.send(*words)
-        return self.receive()
-
-    def send(self, *words):
-        words = [str(word).encode("latin-1") for word in words]
-        self.file.write(b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words))
-
-    def receive(self):
-        self.file.flush()
-        line = self.file.readline().decode("latin-1")
-        if not line.endswith("\r\n"):
-            raise ConnectionError("the server has closed the connection")
-        kind, text = line[0], line[1:-2]
-        if kind == "_" or kind in "$*" and text == "-1":
-            return None
-        if kind == "$":
-            return self.file.read(int(text) + 2)[:-2].decode("latin-1")
-        if kind == "%":
-            return {self.receive(): self.receive() for _ in range(int(text))}
-        if kind in "*~":
-            return [self.receive() for _ in range(int(text))]
-        return {"+": str, "-": Error, ":": int, ",": float}[kind](text)
 
 
 class Server:

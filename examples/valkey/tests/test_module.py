@@ -10,7 +10,8 @@ import threading
 import time
 
 import pytest
-from servers import BUILD, Client, Error, Server, leader_of, start_group, until
+from resp import Client, Error
+from servers import BUILD, Server, leader_of, start_group, until
 
 KILLS = int(os.environ.get("RAFT_TEST_VALKEY_KILLS", 6))
 # Snapshots are frequent, and the log is short: a server that was away needs one.
