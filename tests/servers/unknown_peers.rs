@@ -1,43 +1,8 @@
 //! What a TLS client learns that the server does not trust: the server's certificate and an alert, and nothing else.
 
-/// A client that accepts every server, and shows this certificate, if it has one, to every server.
+/// A client that shows this certificate, if it has one, to every server.
 #[derive(Debug)]
 struct UnknownPeer(Option<Arc<CertifiedKey>>);
-
-impl ServerCertVerifier for UnknownPeer {
-    fn verify_server_cert(
-        &self,
-        _end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _message: &[u8],
-        _cert: &CertificateDer<'_>,
-        _dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Err(Error::General("the servers speak TLS 1.3 only".into()))
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        _message: &[u8],
-        _cert: &CertificateDer<'_>,
-        _dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        provider().signature_verification_algorithms.supported_schemes()
-    }
-}
 
 impl ResolvesClientCert for UnknownPeer {
     fn resolve(&self, authorities: &[&[u8]], _schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
@@ -67,7 +32,8 @@ fn shown(company: &Company, name: &str) -> Arc<CertifiedKey> {
 fn ask(server: SocketAddr, certificate: Option<Arc<CertifiedKey>>) -> (CertificateDer<'static>, AlertDescription) {
     let config =
         ClientConfig::builder_with_provider(Arc::new(provider())).with_safe_default_protocol_versions().unwrap();
-    let config = config.dangerous().with_custom_certificate_verifier(Arc::new(UnknownPeer(None)));
+    let verifier = AnyServer(provider().signature_verification_algorithms.supported_schemes());
+    let config = config.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
     let mut config = config.with_client_cert_resolver(Arc::new(UnknownPeer(certificate)));
     config.alpn_protocols = vec![b"libraft".to_vec()];
     let mut client = ClientConnection::new(Arc::new(config), ServerName::try_from("libraft").unwrap()).unwrap();
@@ -117,12 +83,12 @@ fn an_unknown_peer_gets_a_certificate_and_an_alert() {
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 
+use raft_tests::tls::AnyServer;
 use rustls::client::ResolvesClientCert;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::sign::CertifiedKey;
-use rustls::{AlertDescription, ClientConfig, ClientConnection, DigitallySignedStruct, Error, SignatureScheme};
+use rustls::{AlertDescription, ClientConfig, ClientConnection, Error, SignatureScheme};
 
 use crate::company::Company;
 use crate::{BOUND, Cluster};
