@@ -30,6 +30,9 @@ impl Gate {
     }
 }
 
+/// Is called for each connection, with the address that it goes to. What it returns gets the bytes that the dialler sends.
+pub type Tap = fn(SocketAddr) -> Box<dyn FnMut(&[u8])>;
+
 /// All links of a cluster. Their threads run until the process of the test ends.
 #[derive(Debug)]
 pub struct Links {
@@ -40,6 +43,11 @@ pub struct Links {
 impl Links {
     /// Makes the proxies between all of these servers, which are given with the addresses where they listen.
     pub fn new(servers: &[(u64, SocketAddr)]) -> Self {
+        Self::tapped(servers, |_| Box::new(|_: &[u8]| ()))
+    }
+
+    /// The same, with a tap on every link.
+    pub fn tapped(servers: &[(u64, SocketAddr)], tap: Tap) -> Self {
         let (mut gates, mut addresses) = (BTreeMap::new(), BTreeMap::new());
         for &(from, _) in servers {
             for &(to, target) in servers.iter().filter(|(to, _)| *to != from) {
@@ -47,7 +55,7 @@ impl Links {
                 addresses.insert((from, to), listener.local_addr().expect("it is bound"));
                 let gate = Arc::new(Gate::default());
                 gates.insert((from, to), Arc::clone(&gate));
-                std::thread::spawn(move || accept(&listener, target, &gate));
+                std::thread::spawn(move || accept(&listener, target, &gate, tap));
             }
         }
         Self { gates, addresses }
@@ -71,7 +79,7 @@ impl Links {
     }
 }
 
-fn accept(listener: &TcpListener, target: SocketAddr, gate: &Arc<Gate>) {
+fn accept(listener: &TcpListener, target: SocketAddr, gate: &Arc<Gate>, tap: Tap) {
     for accepted in listener.incoming() {
         let Ok(near) = accepted else { return };
         let gate = Arc::clone(gate);
@@ -81,16 +89,17 @@ fn accept(listener: &TcpListener, target: SocketAddr, gate: &Arc<Gate>) {
             let Ok(far) = TcpStream::connect(target) else { return };
             let (Ok(near_too), Ok(far_too)) = (near.try_clone(), far.try_clone()) else { return };
             let back = Arc::clone(&gate);
-            std::thread::spawn(move || copy(far_too, near_too, &back));
-            copy(near, far, &gate);
+            std::thread::spawn(move || copy(far_too, near_too, &back, |_| ()));
+            copy(near, far, &gate, tap(target));
         });
     }
 }
 
-fn copy(mut from: TcpStream, mut to: TcpStream, gate: &Gate) {
+fn copy(mut from: TcpStream, mut to: TcpStream, gate: &Gate, mut record: impl FnMut(&[u8])) {
     let _ = to.set_nodelay(true);
     let mut piece = vec![0; 64 << 10];
     while let Ok(length @ 1..) = from.read(&mut piece) {
+        record(&piece[..length]);
         gate.pass();
         if to.write_all(&piece[..length]).is_err() {
             break;

@@ -1,10 +1,10 @@
 //! Real traffic between the servers, recorded on its way, and sent again.
 
-use std::collections::BTreeMap;
 use std::io::{Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
+
+use raft_tests::links::Links;
 
 use super::siege::Targets;
 use super::unknown_peers::connect;
@@ -22,59 +22,24 @@ fn recordings() -> std::sync::MutexGuard<'static, Vec<Recording>> {
     RECORDINGS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A recorder for each pair of servers and each direction. Their threads run until the process of the test ends.
-#[derive(Debug)]
-pub(crate) struct Recorders(BTreeMap<(u64, u64), SocketAddr>);
-
-impl Recorders {
-    /// Makes the recorders between these servers, which are given with the addresses where they listen.
-    pub(crate) fn new(servers: &[(u64, SocketAddr)]) -> Self {
-        recordings().clear();
-        let pairs = servers.iter().flat_map(|&(from, _)| servers.iter().map(move |&(to, target)| (from, to, target)));
-        let recorders = pairs.filter(|(from, to, _)| from != to).map(|(from, to, target)| {
-            let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-            let address = listener.local_addr().expect("it is bound");
-            thread::spawn(move || listener.incoming().map_while(Result::ok).for_each(|near| forward(near, target)));
-            ((from, to), address)
-        });
-        Self(recorders.collect())
-    }
-
-    /// The address at which `from` must connect to `to`.
-    pub(crate) fn address(&self, from: u64, to: u64) -> SocketAddr {
-        self.0[&(from, to)]
-    }
+/// Links between these servers that record what diallers send. Earlier recordings are dropped.
+pub(crate) fn recorded_links(servers: &[(u64, SocketAddr)]) -> Links {
+    recordings().clear();
+    Links::tapped(servers, record)
 }
 
-/// Forwards a connection in both directions, and records what the dialler sends.
-fn forward(near: TcpStream, target: SocketAddr) {
-    let Ok(far) = TcpStream::connect(target) else { return };
-    let (Ok(near_too), Ok(far_too)) = (near.try_clone(), far.try_clone()) else { return };
-    let recording = Arc::default();
+/// Begins the recording of a connection.
+fn record(target: SocketAddr) -> Box<dyn FnMut(&[u8])> {
+    let recording = Arc::new(Mutex::new(Vec::new()));
     recordings().push((target, Arc::clone(&recording)));
-    thread::spawn(move || {
-        let mut room = MAX_KEPT_BYTES;
-        copy(near, far, |bytes| {
-            let part = &bytes[..bytes.len().min(room)];
-            if !part.is_empty() {
-                room -= part.len();
-                recording.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(part);
-            }
-        })
-    });
-    thread::spawn(move || copy(far_too, near_too, |_| ()));
-}
-
-fn copy(mut from: TcpStream, mut to: TcpStream, mut record: impl FnMut(&[u8])) {
-    let _ = to.set_nodelay(true);
-    let mut piece = vec![0; 64 << 10];
-    while let Ok(length @ 1..) = from.read(&mut piece) {
-        record(&piece[..length]);
-        if to.write_all(&piece[..length]).is_err() {
-            break;
+    let mut left = MAX_KEPT_BYTES;
+    Box::new(move |bytes: &[u8]| {
+        let part = &bytes[..bytes.len().min(left)];
+        if !part.is_empty() {
+            left -= part.len();
+            recording.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(part);
         }
-    }
-    let _ = (from.shutdown(Shutdown::Both), to.shutdown(Shutdown::Both));
+    })
 }
 
 /// Sends recorded connections again, to the server that they went to or to another one.

@@ -10,7 +10,7 @@ use raft_tests::linux::{connections, only_idle_time, resident_bytes};
 use raft_tests::wait::{BOUND, pause, poll};
 use raft_tests::workload::Workload;
 
-use super::replay::Recorders;
+use super::replay::recorded_links;
 use super::unknown_peers::{CONNECTIONS, elsewhere};
 
 /// Clients of the cluster. Their work is fixed by the disk, so that the processors have some time left.
@@ -154,7 +154,7 @@ impl Siege {
         let setup = settings.iter().fold(setup, |setup, (key, value)| setup.with(key, value));
         let mut cluster = KvCluster::prepare(setup);
         let addresses: Vec<_> = cluster.ids().into_iter().map(|id| (id, cluster.address(id))).collect();
-        let recorders = is_recorded.then(|| Recorders::new(&addresses));
+        let recorders = is_recorded.then(|| recorded_links(&addresses));
         let mut dialled = BTreeMap::new();
         for &(from, _) in &addresses {
             for &(to, address) in addresses.iter().filter(|(to, _)| *to != from) {
