@@ -33,7 +33,7 @@ fn a_silent_follower_costs_its_leader_bounded_memory() {
     let process = cluster.process(leader);
     let resident = || resident_bytes(process).expect("it runs");
     let before = resident();
-    let follower = cluster.ids().into_iter().find(|&id| id != leader).expect("three members");
+    let follower = cluster.others(leader)[0];
     let mut most = 0;
     for signal in [Signal::STOP, Signal::KILL] {
         cluster.signal(follower, signal);
@@ -48,6 +48,5 @@ fn a_silent_follower_costs_its_leader_bounded_memory() {
     assert_eq!(cluster.leader(), leader, "the leader did not change");
     // The follower gets a snapshot, because the leader no longer has the entries that it lacks.
     cluster.restart(follower);
-    cluster.wait_equal();
-    cluster.terminate_all();
+    cluster.finish();
 }

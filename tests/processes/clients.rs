@@ -29,10 +29,6 @@ fn run(program: &str, address: SocketAddr, arguments: &[&str]) -> String {
     stdout.trim_end().to_owned()
 }
 
-fn follower_of(cluster: &KvCluster, leader: u64) -> u64 {
-    cluster.ids().into_iter().find(|&id| id != leader).expect("three members")
-}
-
 #[test]
 fn redis_cli_finds_every_command() {
     let mut cluster = KvCluster::start(Setup::new(3));
@@ -59,7 +55,7 @@ fn redis_cli_finds_every_command() {
     assert!(cli(&["INCR", "greeting"]).starts_with("ERR value is not an integer"));
     assert_eq!(cli(&["-3", "GET", "greeting"]), "again!", "RESP3 after HELLO 3");
 
-    let follower = cluster.client_address(follower_of(&cluster, leader));
+    let follower = cluster.client_address(cluster.others(leader)[0]);
     assert_eq!(run("redis-cli", follower, &["SET", "k", "v"]), format!("MOVED 0 {at}"));
     assert!(
         run("redis-cli", follower, &["-c", "SET", "k", "v"]).ends_with("OK"),
@@ -68,8 +64,7 @@ fn redis_cli_finds_every_command() {
     assert!(run("redis-cli", follower, &["-c", "GET", "k"]).ends_with('v'));
     assert_eq!(cli(&["FLUSHALL"]), "OK");
     assert_eq!(cli(&["DBSIZE"]), "0");
-    cluster.wait_equal();
-    cluster.terminate_all();
+    cluster.finish();
 }
 
 /// An operator with redis-cli adds a server, transfers leadership to it, and removes the old leader. Cluster clients
@@ -78,7 +73,7 @@ fn redis_cli_finds_every_command() {
 fn redis_cli_changes_members() {
     let mut cluster = KvCluster::start(Setup::new(3));
     let first = cluster.leader();
-    let follower = cluster.client_address(follower_of(&cluster, first));
+    let follower = cluster.client_address(cluster.others(first)[0]);
     let id = cluster.prepare_joiner();
     cluster.restart(id);
     let (raft, resp) = (cluster.address(id).to_string(), cluster.client_address(id).to_string());
@@ -97,8 +92,7 @@ fn redis_cli_changes_members() {
     assert!(!slots.contains(&format!("{first:040x}")) && slots.contains(&format!("{id:040x}")), "{slots}");
     let why = run("redis-cli", follower, &["-c", "RAFT.ADD", &first.to_string(), &raft]);
     assert!(why.contains("never used again"), "{why}");
-    cluster.wait_equal();
-    cluster.terminate_all();
+    cluster.finish();
 }
 
 #[test]
@@ -117,15 +111,14 @@ fn redis_benchmark_measures_every_command() {
             println!("{name}: {rate}");
         }
     }
-    cluster.wait_equal();
-    cluster.terminate_all();
+    cluster.finish();
 }
 
 #[test]
 fn redis_py_gets_correct_replies() {
     let mut cluster = KvCluster::start(Setup::new(3));
     let leader = cluster.leader();
-    let follower = follower_of(&cluster, leader);
+    let follower = cluster.others(leader)[0];
     let Output { status, stdout, stderr } = Command::new(in_tree(".venv/bin/python"))
         .arg(in_tree("tests/redis_py.py"))
         .arg(cluster.client_address(leader).to_string())
@@ -134,8 +127,7 @@ fn redis_py_gets_correct_replies() {
         .expect("the virtual environment is missing: run `make python`");
     let said = [stdout, stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).concat();
     assert!(status.success(), "redis_py.py: {status}\n{said}");
-    cluster.wait_equal();
-    cluster.terminate_all();
+    cluster.finish();
 }
 
 /// Each server reads what the others wrote, also from their snapshots.
@@ -245,8 +237,7 @@ fn a_repeated_increment_in_a_session_counts_once() {
             assert_eq!(value, Value::Integer(sequence));
         }
     }
-    cluster.wait_equal();
-    cluster.terminate_all();
+    cluster.finish();
 }
 
 /// A leader has lost its followers, and does not know it yet. When it ends, it answers the reads that wait for them.
@@ -256,10 +247,8 @@ fn a_server_that_ends_answers_waiting_reads() {
     let leader = cluster.leader();
     let open = || cluster.connect(leader);
     let (mut clients, mut other): (Vec<_>, _) = ((0..12).map(|_| open()).collect(), open());
-    for id in cluster.ids() {
-        if id != leader {
-            cluster.signal(id, Signal::STOP);
-        }
+    for id in cluster.others(leader) {
+        cluster.signal(id, Signal::STOP);
     }
     for client in &mut clients {
         client.add(&["GET", "key"]);

@@ -8,6 +8,8 @@ use raft_tests::links::Links;
 use raft_tests::wait::poll;
 use raft_tests::workload::Workload;
 
+use crate::check;
+
 /// Long enough for several elections, if a server campaigned.
 const SEVERAL_TIMEOUTS: Duration = Duration::from_secs(4);
 
@@ -35,18 +37,14 @@ fn between(some: &[u64], others: &[u64]) -> Vec<(u64, u64)> {
 fn finish(cluster: &mut KvCluster, links: &Links, workload: Workload) {
     links.heal();
     workload.wait_progress(100);
-    let record = workload.stop();
-    cluster.leader();
-    cluster.wait_equal();
-    record.assert_linearizable();
-    record.assert_ledger(&cluster.client_addresses());
+    check(cluster, workload);
     cluster.terminate_all();
 }
 
 /// The ids of the leader and of its followers.
 fn roles(cluster: &KvCluster) -> (u64, Vec<u64>) {
     let leader = cluster.leader();
-    (leader, cluster.ids().into_iter().filter(|&id| id != leader).collect())
+    (leader, cluster.others(leader))
 }
 
 /// Cuts links, waits until clients have made progress, and heals them.

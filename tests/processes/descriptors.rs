@@ -55,8 +55,7 @@ fn idle_clients_leave_descriptors_for_the_log() {
     }
     // This needs connections of its own.
     drop(clients);
-    cluster.wait_equal();
-    cluster.terminate_all();
+    cluster.finish();
 }
 
 #[test]
@@ -75,6 +74,5 @@ fn servers_recover_from_a_lack_of_descriptors() {
     for _ in 0..WRITES {
         poll("a write after the lack", || write(&mut servers));
     }
-    cluster.wait_equal();
-    cluster.terminate_all();
+    cluster.finish();
 }

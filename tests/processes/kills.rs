@@ -8,9 +8,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use raft_tests::kv::{KvCluster, Setup};
 use raft_tests::number_from;
 use raft_tests::resp::{Client, Connection, Outcome, Value};
-use raft_tests::wait::poll;
+use raft_tests::wait::{poll, until};
 use raft_tests::workload::Workload;
 use rustix::process::Signal;
+
+use crate::check_with_restart;
 
 const CLIENTS: u32 = 8;
 
@@ -62,20 +64,8 @@ fn kill_under_load(forwarding: &str) {
         workload.wait_progress(random.u64(1..500));
     }
 
-    let record = workload.stop();
-    println!("{killed} kills, {:?}, {} ledger keys acknowledged", record.outcomes, record.ledger_length());
-    cluster.leader();
-    let (applied, digest) = cluster.wait_equal();
-    println!("all replicas equal at command {applied}: {digest}");
-    record.assert_linearizable();
-    record.assert_ledger(&cluster.client_addresses());
-
-    // The state is on the disks: it survives an orderly restart as well.
-    cluster.terminate_all();
-    cluster.start_all();
-    assert_eq!(cluster.wait_equal().1, digest, "a restart changed the state");
-    record.assert_ledger(&cluster.client_addresses());
-    cluster.terminate_all();
+    println!("{killed} kills");
+    check_with_restart(&mut cluster, workload);
 }
 
 #[test]
@@ -104,8 +94,7 @@ fn a_paused_leader_answers_no_stale_read() {
         }
         cluster.signal(leader, Signal::STOP);
         let written = poll("another leader to take a write", || {
-            let others = cluster.ids().into_iter().filter(|&id| id != leader);
-            others.into_iter().find(|&id| {
+            cluster.others(leader).into_iter().find(|&id| {
                 let answer = Connection::open(cluster.client_address(id))
                     .and_then(|mut it| it.call(&["SET", "key", &value.to_string()]));
                 answer.is_ok_and(|answer| answer.text() == Some("OK"))
@@ -129,8 +118,7 @@ fn a_paused_leader_answers_no_stale_read() {
         println!("pause {value}: server {leader} was paused, server {written} took the write");
     }
     println!("{refused} reads were refused, none was stale");
-    cluster.wait_equal();
-    cluster.terminate_all();
+    cluster.finish();
 }
 
 /// A client repeats each increment of its session, at any server, until it has an answer. Each increment counts once,
@@ -164,9 +152,7 @@ fn increments_in_a_session_count_once_despite_leader_kills() {
     };
     let wait_progress = || {
         let begun = count.load(Ordering::Relaxed);
-        poll("the count to increase", || {
-            (count.load(Ordering::Relaxed) >= begun + 20 || client.is_finished()).then_some(())
-        });
+        until("the count to increase", || count.load(Ordering::Relaxed) >= begun + 20 || client.is_finished());
     };
     let kills = number_from("RAFT_TEST_LEADER_KILLS", 10);
     for _ in 0..kills {

@@ -5,8 +5,10 @@ use std::time::{Duration, Instant};
 
 use raft_tests::kv::{KvCluster, Setup};
 use raft_tests::resp::{Client, Outcome, Value};
-use raft_tests::wait::poll;
-use raft_tests::workload::{Record, Workload};
+use raft_tests::wait::{poll, until};
+use raft_tests::workload::Workload;
+
+use crate::check;
 
 const CLIENTS: u32 = 6;
 
@@ -18,17 +20,6 @@ fn setup(members: u64) -> Setup {
 /// Starts clients of the present servers.
 fn load(cluster: &KvCluster, seed: u64) -> Workload {
     Workload::start(&cluster.client_addresses(), CLIENTS, seed)
-}
-
-/// Checks the servers against what the clients saw.
-fn check(cluster: &KvCluster, records: &[Record]) {
-    cluster.leader();
-    let (applied, digest) = cluster.wait_equal();
-    println!("all replicas equal at command {applied}: {digest}");
-    for record in records {
-        record.assert_linearizable();
-        record.assert_ledger(&cluster.client_addresses());
-    }
 }
 
 /// The answer of this server, whether it leads or not.
@@ -65,17 +56,14 @@ fn every_member_is_replaced_under_load_and_nothing_is_lost() {
         println!("server {added} replaced {old}; the killed leader was {leader}");
         workload.wait_progress(200);
     }
-    let record = workload.stop();
-    println!("{:?}, {} ledger keys acknowledged", record.outcomes, record.ledger_length());
+    check(&cluster, workload);
     assert_eq!(cluster.member_ids(), Some(vec![4, 5, 6]));
-    check(&cluster, &[record]);
     // The new members find each other without any initial member, by the configuration in their logs.
     for id in cluster.ids() {
         cluster.kill(id);
     }
     cluster.start_all();
-    cluster.wait_equal();
-    cluster.terminate_all();
+    cluster.finish();
 }
 
 #[test]
@@ -91,14 +79,13 @@ fn a_group_shrinks_to_one_and_grows_again() {
     let added = cluster.add();
     workload.learn(&cluster.client_addresses());
     workload.wait_progress(200);
-    let old = cluster.ids().into_iter().find(|&id| id != added).expect("two members");
+    let old = cluster.others(added)[0];
     cluster.remove(old);
     workload.wait_progress(200);
     cluster.add();
     workload.learn(&cluster.client_addresses());
     workload.wait_progress(200);
-    let record = workload.stop();
-    check(&cluster, &[record]);
+    check(&cluster, workload);
     cluster.terminate_all();
 }
 
@@ -123,9 +110,7 @@ fn leadership_transfers_under_load_lose_nothing() {
     }
     gaps.sort();
     println!("longest pauses between acknowledged writes of one client, in nine leadership transfers: {gaps:?}");
-    let record = workload.stop();
-    println!("{:?}, {} ledger keys acknowledged", record.outcomes, record.ledger_length());
-    check(&cluster, &[record]);
+    check(&cluster, workload);
     cluster.terminate_all();
 }
 
@@ -179,9 +164,7 @@ fn a_wrong_change_of_members_is_refused_with_a_reason() {
     let mut adding = cluster.connect(leader);
     adding.add(&["RAFT.ADD", "5", "127.0.0.1:1"]);
     adding.flush().expect("a leader that listens");
-    poll("the change to be cancelled", || {
-        matches!(ask(&cluster, leader, &["RAFT.CANCEL"]), Value::Integer(_)).then_some(())
-    });
+    until("the change to be cancelled", || matches!(ask(&cluster, leader, &["RAFT.CANCEL"]), Value::Integer(_)));
     let Value::Error(why) = adding.receive().expect("an answer") else {
         panic!("a server that does not run was added")
     };
@@ -190,6 +173,5 @@ fn a_wrong_change_of_members_is_refused_with_a_reason() {
     let added = cluster.add();
     assert_eq!(added, 4);
     assert!(matches!(ask(&cluster, added, &["RAFT.SNAPSHOT"]), Value::Integer(_) | Value::Error(_)));
-    cluster.wait_equal();
-    cluster.terminate_all();
+    cluster.finish();
 }

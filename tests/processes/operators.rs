@@ -4,7 +4,7 @@ use std::fs;
 
 use raft_tests::kv::{KvCluster, Setup};
 use raft_tests::resp::{Client, Outcome, Value};
-use raft_tests::wait::poll;
+use raft_tests::wait::{poll, until};
 
 /// Writes known values, so that a test can see that none was lost.
 fn write_some(cluster: &KvCluster, from: u64, to: u64) {
@@ -48,12 +48,12 @@ fn a_wiped_server_is_refused_under_its_old_id() {
         write_some(&cluster, 50, 100);
         assert_all_there(&cluster, 100);
         // The wiped server never takes part: when one of the other two is down, there is no leader.
-        let others: Vec<u64> = cluster.ids().into_iter().filter(|&id| id != victim).collect();
+        let others = cluster.others(victim);
         let down = others[0];
         cluster.kill(down);
         let mut client = Client::new(vec![cluster.client_address(others[1])], 0);
-        poll("the last member to refuse writes", || {
-            matches!(client.call(&["SET", "k0", "0"]), Outcome::NotApplied(_)).then_some(())
+        until("the last member to refuse writes", || {
+            matches!(client.call(&["SET", "k0", "0"]), Outcome::NotApplied(_))
         });
         let term = cluster.status(others[1]).expect("it answers").number("term");
         cluster.restart(down);

@@ -76,7 +76,7 @@ fn messages_wait_for_the_disk_and_proposals_share_writes() {
     cluster.kill(first);
     let second = cluster.leader();
     load(&cluster, second);
-    let survivors: Vec<u64> = cluster.ids().into_iter().filter(|&id| id != first).collect();
+    let survivors = cluster.others(first);
     for &id in &survivors {
         cluster.terminate(id);
     }

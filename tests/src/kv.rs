@@ -187,6 +187,11 @@ impl KvCluster {
         self.ids.iter().copied().collect()
     }
 
+    /// The same without this one.
+    pub fn others(&self, id: u64) -> Vec<u64> {
+        self.ids.iter().copied().filter(|&other| other != id).collect()
+    }
+
     /// The client addresses of all servers that were not removed, in order of id.
     pub fn client_addresses(&self) -> Vec<SocketAddr> {
         self.ids.iter().map(|&id| self.client_address(id)).collect()
@@ -225,8 +230,8 @@ impl KvCluster {
 
     /// Starts a member's process, without waiting.
     pub fn launch(&mut self, id: u64) {
-        let others = self.ids.iter().filter(|&&other| other != id);
-        let contacts = others.flat_map(|&other| ["--join".to_owned(), self.address(other).to_string()]).collect();
+        let others = self.others(id).into_iter();
+        let contacts = others.flat_map(|other| ["--join".to_owned(), self.address(other).to_string()]).collect();
         self.launch_with(id, &if id > self.setup.members { contacts } else { self.member_arguments() });
     }
 
@@ -281,6 +286,13 @@ impl KvCluster {
             };
             statuses.iter().all(agreed).then(reads)?
         })
+    }
+
+    /// Waits until all servers have the same state, and ends them.
+    #[track_caller]
+    pub fn finish(&mut self) {
+        self.wait_equal();
+        self.terminate_all();
     }
 
     /// Waits until all servers have applied the same commands and have the same state. Returns the number of the last

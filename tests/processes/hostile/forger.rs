@@ -8,7 +8,7 @@ use raft_proto::transport::{
     Connection, ConnectionEvent, ConnectionLimits, Holds, Local, Peer, PeerMessage, Purpose, Refusal, Registry,
     frame_of,
 };
-use raft_proto::types::Time;
+use raft_proto::types::{ServerName, Time};
 use raft_tests::wait::{pause, poll};
 
 use super::unknown_peers::{TIMEOUT, connect};
@@ -46,12 +46,7 @@ impl Mask {
 }
 
 impl Registry for Mask {
-    fn check_peer(
-        &self,
-        _id: ServerId,
-        _identity: Identity,
-        _name: Option<raft_proto::types::ServerName>,
-    ) -> Result<(), Refusal> {
+    fn check_peer(&self, _id: ServerId, _identity: Identity, _name: Option<ServerName>) -> Result<(), Refusal> {
         Ok(())
     }
 
@@ -146,7 +141,7 @@ impl Forger {
 
     /// Sends a long message without its end.
     pub(crate) fn begin(&mut self, group: GroupId, message: &PeerMessage) -> bool {
-        assert!(self.connection.send(group, Some(Lineage([7; 32])), message), "the connection has room");
+        assert!(self.connection.send(group, Some(Lineage([7; 32])), message), "the connection has capacity");
         let mut frames = Vec::new();
         while let Some(frame) = self.connection.next_frame(Time(0)) {
             self.connection.sent(frame.len(), Time(0));

@@ -65,6 +65,7 @@ pub(crate) fn strange_leaders(targets: &Targets) {
     let command = NewEntry::command(None, b"forged");
     let entry = Entry::numbered(at(term, 1 << 40), LogTime(1 << 60), 1 << 40, command);
     let last = at(targets.term, 1 << 40);
+    let clock = WallTime(u64::MAX);
     let claims = [
         Message::Append { term, number: 1, previous: at(0, 0), commit: 0, entries: Vec::new() },
         Message::Append { term, number: 1, previous: at(term, (1 << 40) - 1), commit: 0, entries: vec![entry] },
@@ -74,8 +75,8 @@ pub(crate) fn strange_leaders(targets: &Targets) {
         Message::Vote { term, last, is_transfer: false },
         Message::TimeoutNow { term: targets.term },
         Message::TimeoutNow { term },
-        Message::HeartbeatReply { term, round: 0, promise: Duration::ZERO, clock: WallTime(u64::MAX) },
-        Message::VoteReply { term, granted: false, clock: WallTime(u64::MAX) },
+        Message::HeartbeatReply { term, round: 0, promise: Duration::ZERO, clock },
+        Message::VoteReply { term, granted: false, clock },
     ];
     while !targets.is_over() {
         let (mask, claim) = (Mask::invented(), &claims[fastrand::usize(..claims.len())]);
@@ -124,24 +125,18 @@ pub(crate) fn greatest_values(targets: &Targets) {
     let mask_of = |address| Some(Mask::like(Forger::dial(address, Mask::invented())?.peer()));
     let is_leader = |(id, _): &&(u64, SocketAddr)| !targets.followers.iter().any(|(follower, _)| follower == id);
     let (_, leader) = *targets.servers.iter().find(is_leader).expect("a leader");
-    let (term, last) = (targets.term, MAX_INDEX - 1);
+    let (term, last, clock) = (targets.term, MAX_INDEX - 1, WallTime(u64::MAX));
     let heartbeat = |round| Message::Heartbeat { term, round, commit: 0, log_time: LogTime::LAST };
     let request = ForwardId { incarnation: u64::MAX, number: u64::MAX };
     let unknown = vec![NewEntry::command(None, b"a command that the state machine does not know")];
     let of_leader = [heartbeat(0), heartbeat(last), Message::Removed { index: last }].map(PeerMessage::Raft);
     // Two members that name a far term would be a quorum.
     let liar = targets.followers[0].1;
-    let far_term =
-        PeerMessage::Raft(Message::VoteReply { term: MAX_TERM - 1, granted: false, clock: WallTime(u64::MAX) });
+    let far_term = PeerMessage::Raft(Message::VoteReply { term: MAX_TERM - 1, granted: false, clock });
     let of_follower = [
         PeerMessage::Forward { request, previous: None, term, proposals: unknown },
         PeerMessage::ReadIndex { request, term },
-        PeerMessage::Raft(Message::HeartbeatReply {
-            term,
-            round: 0,
-            promise: Duration::MAX,
-            clock: WallTime(u64::MAX),
-        }),
+        PeerMessage::Raft(Message::HeartbeatReply { term, round: 0, promise: Duration::MAX, clock }),
         far_term.clone(),
     ];
     while !targets.is_over() {
@@ -162,7 +157,7 @@ pub(crate) fn greatest_values(targets: &Targets) {
 fn impossible(term: u64) -> Vec<PeerMessage> {
     const MOST: u64 = u64::MAX;
     let request = ForwardId { incarnation: MOST, number: MOST };
-    let last = at(term, MOST);
+    let (last, clock) = (at(term, MOST), WallTime(MOST));
     let mut nowhere = Configuration::default();
     nowhere.outgoing_voters = vec![ServerId(0)];
     let meta = |term, index| SnapshotMeta {
@@ -175,6 +170,7 @@ fn impossible(term: u64) -> Vec<PeerMessage> {
         file_crc: 0,
         hashes_end: 0,
     };
+    let forged = vec![NewEntry::command(None, b"forged")];
     let bootstrap_entry = Entry::numbered(at(0, 1), LogTime(0), 0, NewEntry::command(None, b"not the bootstrap entry"));
     let entries =
         |term, index| vec![Entry::numbered(at(term, index), LogTime(MOST), MOST - 1, NewEntry::command(None, b""))];
@@ -195,7 +191,7 @@ fn impossible(term: u64) -> Vec<PeerMessage> {
         Message::PreVote { campaign_term: MOST, last },
         Message::PreVoteReply { term: MOST, campaign_term: MOST, granted: true },
         Message::Vote { term: MOST, last, is_transfer: true },
-        Message::VoteReply { term: MOST, granted: true, clock: WallTime(u64::MAX) },
+        Message::VoteReply { term: MOST, granted: true, clock },
         Message::TimeoutNow { term: MOST },
         Message::Removed { index: MOST },
     ]
@@ -206,13 +202,7 @@ fn impossible(term: u64) -> Vec<PeerMessage> {
     all.extend([
         PeerMessage::Heartbeats(vec![HeartbeatRow { group, term: MOST, round, commit: MOST, log_time: LogTime(MOST) }]),
         PeerMessage::Heartbeats(vec![HeartbeatRow { group, term, round, commit: MOST, log_time: LogTime(0) }; 3_000]),
-        PeerMessage::HeartbeatReplies(vec![HeartbeatReplyRow {
-            group,
-            term,
-            round,
-            promise: MOST,
-            clock: WallTime(u64::MAX),
-        }]),
+        PeerMessage::HeartbeatReplies(vec![HeartbeatReplyRow { group, term, round, promise: MOST, clock }]),
         PeerMessage::Lineage(Lineage([7; 32])),
         PeerMessage::LineageRefused(Lineage([7; 32])),
         PeerMessage::Introduce { digest: [7; 32], bootstrapped: None },
@@ -231,12 +221,7 @@ fn impossible(term: u64) -> Vec<PeerMessage> {
         PeerMessage::SnapshotProgress { term, number: 1, position: last, written_bytes: MOST, is_installed: true },
         PeerMessage::SnapshotWanted { number: 1, ranges: vec![0..MOST, MOST..MOST] },
         PeerMessage::SnapshotRefused { term, number: 1, position: last, reason: SnapshotRefusal::Damaged },
-        PeerMessage::Forward {
-            request,
-            previous: None,
-            term: MOST,
-            proposals: vec![NewEntry::command(None, b"forged")],
-        },
+        PeerMessage::Forward { request, previous: None, term: MOST, proposals: forged },
         PeerMessage::ForwardReply { request, answer: ForwardAnswer::Taken(last) },
         PeerMessage::ForwardReply { request, answer: ForwardAnswer::Refused(ForwardRefusal::NotLeader(None)) },
         PeerMessage::ReadIndex { request, term: MOST },

@@ -12,6 +12,7 @@ use raft_tests::workload::Workload;
 
 use super::replay::recorded_links;
 use super::unknown_peers::{CONNECTIONS, elsewhere};
+use crate::check_with_restart;
 
 /// Clients of the cluster. Their work is fixed by the disk, so that the processors have some time left.
 const CLIENTS: u32 = 4;
@@ -319,14 +320,7 @@ impl Siege {
     /// Everything that clients saw is right, and every server opens its data directory again.
     pub(crate) fn end(mut self) {
         self.workload.wait_progress(100);
-        let record = self.workload.stop();
-        record.assert_linearizable();
-        let (_, digest) = self.cluster.wait_equal();
-        self.cluster.terminate_all();
-        self.cluster.start_all();
-        assert_eq!(self.cluster.wait_equal().1, digest, "a restart changed the state");
-        record.assert_ledger(&self.cluster.client_addresses());
-        self.cluster.terminate_all();
+        check_with_restart(&mut self.cluster, self.workload);
     }
 }
 
