@@ -11,8 +11,7 @@ fn terms(cluster: &Cluster) -> Vec<u64> {
 fn an_entry_of_64_mib_commits_without_an_election() {
     // A long election timeout, for a machine that is busy with other tests.
     let raised = [("max_entry_bytes", "67108864"), ("queue_bytes", "68000000"), ("election_timeout_ms", "4000")];
-    let mut cluster = Cluster::new(3, &raised);
-    cluster.propose("first");
+    let mut cluster = Cluster::serving(3, &raised);
     let leader = cluster.leader().id;
     until("one term", || terms(&cluster).windows(2).all(|pair| pair[0] == pair[1]));
     let before = terms(&cluster);
@@ -45,8 +44,7 @@ fn an_overloaded_group_refuses_and_recovers() {
     const IN_A_CALL: usize = 30;
     let budgets = [("uncommitted_bytes", "65536"), ("max_entry_bytes", "8192"), ("queue_bytes", "1048576")];
     // Few of them may wait for their next attempt.
-    let cluster = Cluster::new(3, &[&budgets[..], &[("forward_bytes", "8192")]].concat());
-    cluster.propose("first");
+    let cluster = Cluster::serving(3, &[&budgets[..], &[("forward_bytes", "8192")]].concat());
     let leader = cluster.leader();
     let command = |tag: &u64| {
         let mut data = tag.to_le_bytes().to_vec();
@@ -110,8 +108,7 @@ fn pass_through(group: &Group) {
 #[test]
 fn queries_that_wait_for_a_busy_host_are_limited() {
     let budgets = [("max_entry_bytes", "8192"), ("queue_bytes", "1048576")];
-    let cluster = Cluster::new(1, &budgets);
-    cluster.propose("first");
+    let cluster = Cluster::serving(1, &budgets);
     let node = cluster.leader();
     let propose = |tag, data| node.group().propose_submit([Proposal::new(tag, data)], Duration::MAX);
     propose(1, b"wait").unwrap();
@@ -139,8 +136,7 @@ fn queries_that_wait_for_a_busy_host_are_limited() {
 /// Refusals wait for a busy host like all completions. Beyond a limit, nothing more is accepted.
 #[test]
 fn refusals_that_wait_for_a_busy_host_are_limited() {
-    let cluster = Cluster::new(2, &[("forwarding", "off"), ("election_timeout_ms", "4000")]);
-    cluster.propose("first");
+    let cluster = Cluster::serving(2, &[("forwarding", "off"), ("election_timeout_ms", "4000")]);
     let leader = cluster.leader().id;
     cluster.node(leader).seen.change(|state| state.is_released = true);
     cluster.propose("wait");
@@ -166,8 +162,7 @@ fn refusals_that_wait_for_a_busy_host_are_limited() {
 #[test]
 fn reads_that_timed_out_cost_nothing() {
     let budgets = [("max_entry_bytes", "8192"), ("queue_bytes", "1048576")];
-    let cluster = Cluster::new(1, &budgets);
-    cluster.propose("first");
+    let cluster = Cluster::serving(1, &budgets);
     let group = cluster.leader().group();
     for _ in 0..20 {
         let request = Bytes::from(vec![0; 250_000]);

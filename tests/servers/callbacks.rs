@@ -25,8 +25,7 @@ fn a_failed_state_machine_stops_only_its_group() {
 #[test]
 fn a_callback_that_blocks_costs_no_leadership() {
     const COMMITTING_FOR: Duration = Duration::from_secs(1);
-    let cluster = Cluster::new(3, &[("heartbeat_ms", "50"), ("election_timeout_ms", "150")]);
-    cluster.propose("first");
+    let cluster = Cluster::serving(3, &[("heartbeat_ms", "50"), ("election_timeout_ms", "150")]);
     let leader = cluster.leader();
     let group = leader.group();
     let status = || group.status().unwrap();
@@ -50,8 +49,7 @@ fn a_callback_that_blocks_costs_no_leadership() {
 
 #[test]
 fn a_callback_may_submit_but_not_wait() {
-    let mut cluster = Cluster::new(1, &[]);
-    cluster.propose("first");
+    let mut cluster = Cluster::serving(1, &[]);
     let node = cluster.open(0);
     let handles: Arc<Mutex<Option<(Server, Group)>>> = Arc::default();
     let mut machine = List::new(&node.seen);
@@ -93,8 +91,7 @@ fn dropping_the_last_handle_in_a_callback_closes_the_server() {
     until("the lock", || !matches!(Server::open(cluster.config(0)), Err(OpenError::Locked { .. })));
 }
 
-use std::sync::Arc;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use raft_engine::{

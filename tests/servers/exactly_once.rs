@@ -3,8 +3,7 @@
 
 #[test]
 fn one_attempt_waits_for_no_leader() {
-    let mut cluster = Cluster::new(2, &[]);
-    cluster.propose("first");
+    let mut cluster = Cluster::serving(2, &[]);
     cluster.nodes.iter_mut().for_each(|node| node.stop());
     cluster.restart(0);
     let (ended, start) = (|| cluster.nodes[0].group().propose_once("second", BOUND), Instant::now());
@@ -23,8 +22,7 @@ fn a_waiting_call_waits_for_the_first_leader() {
 
 #[test]
 fn without_a_majority_the_last_refusal_is_the_error() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.propose("first");
+    let mut cluster = Cluster::serving(3, &[]);
     cluster.nodes[..2].iter_mut().for_each(Node::stop);
     let group = cluster.nodes[2].group();
     until("the leader is gone", || group.status().unwrap().leader.is_none());
@@ -86,8 +84,7 @@ fn a_session_applies_each_command_once_when_leaders_change() {
 fn assert_order_during_transfers(in_session: bool) {
     const ROUNDS: u64 = 6;
     const IN_A_ROUND: u64 = 300;
-    let cluster = Cluster::new(3, &[("log_bytes", "1073741824"), ("segment_bytes", "8388608")]);
-    cluster.propose("first");
+    let cluster = Cluster::serving(3, &[("log_bytes", "1073741824"), ("segment_bytes", "8388608")]);
     let Node { seen, .. } = &cluster.nodes[0];
     let (group, mut data) = (cluster.nodes[0].group(), vec![0; 20_000]);
     let session = group.session();
@@ -100,11 +97,8 @@ fn assert_order_during_transfers(in_session: bool) {
                 false => group.propose_submit(proposal, BOUND).is_ok(),
             });
             if tag % 100 == 50 {
-                cluster
-                    .leader()
-                    .group()
-                    .transfer_leadership_submit(u64::MAX, Some(ServerId(1 + tag / 100 % 3)), BOUND)
-                    .unwrap();
+                let to = Some(ServerId(1 + tag / 100 % 3));
+                cluster.leader().group().transfer_leadership_submit(u64::MAX, to, BOUND).unwrap();
             }
         }
         let count = (round + 1) * IN_A_ROUND;
@@ -192,8 +186,7 @@ fn a_command_without_an_answer_in_time_ends() {
 
 #[test]
 fn a_removed_server_says_so_also_after_a_restart() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.propose("first");
+    let mut cluster = Cluster::serving(3, &[]);
     let leader = cluster.leader();
     let place = cluster.nodes.iter().position(|node| node.id != leader.id).unwrap();
     let change = vec![MemberChange::Remove { id: ServerId(cluster.nodes[place].id) }];
@@ -232,13 +225,9 @@ fn a_command_that_ends_as_not_applied_is_not_applied() {
         let not_applied = ended.filter(|completion| matches!(completion.outcome, Outcome::NotApplied(_)));
         refused.extend(not_applied.map(|completion| texts[completion.tag as usize].clone().into_bytes()));
     }
-    let last = loop {
-        // The leader may still change. A refusal means that it did.
-        match cluster.leader().group().propose("last", BOUND) {
-            Ok(_) => break cluster.leader(),
-            Err(error) => assert!(error.is_retriable(), "{error}"),
-        }
-    };
+    // The leader may still change. A refusal means that it did.
+    cluster.propose("last");
+    let last = cluster.leader();
     last.seen.wait("the last command", |state| state.items.contains(&b"last".to_vec()));
     let applied: BTreeSet<_> = last.seen.items().into_iter().collect();
     assert_eq!(applied.intersection(&refused).next(), None, "ended as not applied, and was applied");
@@ -257,8 +246,7 @@ fn leader_alone(cluster: &mut Cluster) -> usize {
 
 #[test]
 fn a_command_of_a_session_is_repeated_when_the_leader_is_lost() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.propose("first");
+    let mut cluster = Cluster::serving(3, &[]);
     let mut session = cluster.nodes[0].group().open_session(BOUND).unwrap();
     let leader = leader_alone(&mut cluster);
     let (group, key) = (cluster.nodes[leader].group().clone(), session.next_key());
@@ -278,8 +266,7 @@ fn a_command_of_a_session_is_repeated_when_the_leader_is_lost() {
 #[test]
 fn a_repeated_command_of_an_expired_session_is_unknown() {
     const EXPIRY_MS: u64 = 1_000;
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.propose("first");
+    let mut cluster = Cluster::serving(3, &[]);
     let mut settings = GroupSettings::default();
     settings.session_expiry = Duration::from_millis(EXPIRY_MS);
     cluster.leader().group().change_members(vec![MemberChange::SetSettings(settings)], BOUND).unwrap();
@@ -299,8 +286,7 @@ fn a_repeated_command_of_an_expired_session_is_unknown() {
 
 #[test]
 fn a_refusal_does_not_hide_that_a_command_may_be_applied() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.propose("first");
+    let mut cluster = Cluster::serving(3, &[]);
     let mut session = cluster.nodes[0].group().open_session(BOUND).unwrap();
     let leader = leader_alone(&mut cluster);
     // The leader appends the command, and steps down. From then on, no server takes it.
@@ -310,8 +296,7 @@ fn a_refusal_does_not_hide_that_a_command_may_be_applied() {
 
 #[test]
 fn a_session_that_pauses_learns_that_the_server_closed() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.propose("first");
+    let mut cluster = Cluster::serving(3, &[]);
     cluster.nodes[..2].iter_mut().for_each(Node::stop);
     let node = &cluster.nodes[2];
     until("the leader is gone", || node.status().leader.is_none());
@@ -324,8 +309,7 @@ fn a_session_that_pauses_learns_that_the_server_closed() {
 
 #[test]
 fn waiting_for_a_leader_outlasts_an_election() {
-    let mut cluster = Cluster::new(3, &[("forwarding", "off")]);
-    cluster.propose("first");
+    let mut cluster = Cluster::serving(3, &[("forwarding", "off")]);
     cluster.nodes[..2].iter_mut().for_each(Node::stop);
     let group = cluster.nodes[2].group().clone();
     until("the leader is gone", || group.status().unwrap().leader.is_none());
@@ -337,8 +321,7 @@ fn waiting_for_a_leader_outlasts_an_election() {
 #[test]
 fn a_full_session_makes_its_callers_wait() {
     let budgets = [("max_entry_bytes", "131072"), ("queue_bytes", "262144")];
-    let cluster = Cluster::new(1, &budgets);
-    cluster.propose("first");
+    let cluster = Cluster::serving(1, &budgets);
     let group = cluster.leader().group();
     let session = group.session();
     std::thread::scope(|scope| {

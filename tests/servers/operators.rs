@@ -71,8 +71,7 @@ fn operators_ask_any_server_with_the_secret() {
 
 #[test]
 fn a_change_is_cancelled_from_another_connection() {
-    let cluster = Cluster::new(1, &[]);
-    cluster.propose("first");
+    let cluster = Cluster::serving(1, &[]);
     let credentials = credentials("test", &[]);
     let [mut one, mut other] = [0, 1].map(|_| connect(&cluster.nodes[0], &credentials).unwrap());
     let (role, address) = (MemberRole::Voter, "127.0.0.1:1".to_owned());
@@ -131,8 +130,7 @@ fn the_wrong_cluster_or_secret_is_refused() {
 
 #[test]
 fn a_malformed_request_ends_only_its_own_connection() {
-    let cluster = Cluster::new(1, &[]);
-    cluster.propose("first");
+    let cluster = Cluster::serving(1, &[]);
     let node = &cluster.nodes[0];
     let mut operator = connect(node, &credentials("test", &[])).unwrap();
     for garbage in [&b"GET / HTTP/1.1\r\n\r\n"[..], &[0; 100], b"rft\x01\x70"] {
@@ -150,8 +148,7 @@ fn a_malformed_request_ends_only_its_own_connection() {
 
 #[test]
 fn an_operator_connects_again_after_a_restart() {
-    let mut cluster = Cluster::new(1, &[]);
-    cluster.propose("first");
+    let mut cluster = Cluster::serving(1, &[]);
     let mut operator = connect(&cluster.nodes[0], &credentials("test", &[])).unwrap();
     cluster.restart(0);
     let status = retried(|| operator.server_status(BOUND));
@@ -176,8 +173,7 @@ fn a_silent_server_costs_an_operator_only_its_timeout() {
 
 #[test]
 fn a_silent_leader_shows_in_the_status() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.propose("first");
+    let mut cluster = Cluster::serving(3, &[]);
     until("a leader hears itself", || cluster.leader().status().leader_silence_ms == 0);
     let leader = cluster.leader().id;
     let left = cluster.nodes.iter().find(|node| node.id != leader).unwrap().id;

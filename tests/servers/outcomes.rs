@@ -14,8 +14,7 @@ fn every_proposal_completes_once_when_the_server_closes() {
     // Low limits: some proposals are refused, some are overloaded, and the test does not take too long.
     let budgets = [("max_entry_bytes", "4096"), ("queue_bytes", "200000"), ("uncommitted_bytes", "1000000")];
     for round in 0..4 {
-        let mut cluster = Cluster::new(1, &budgets);
-        cluster.propose("first");
+        let mut cluster = Cluster::serving(1, &budgets);
         let node = &cluster.nodes[0];
         let mut accepted = Vec::new();
         let server = node.server().clone();
@@ -54,13 +53,10 @@ fn every_proposal_completes_once_when_the_server_closes() {
 
 #[test]
 fn without_forwarding_a_follower_names_the_leader() {
-    let cluster = Cluster::new(3, &[("forwarding", "off")]);
-    cluster.propose("first");
+    let cluster = Cluster::serving(3, &[("forwarding", "off")]);
     let leader = cluster.leader();
     let follower = cluster.nodes.iter().find(|node| !node.is_leader()).unwrap();
-    until("the follower knows its leader", || {
-        follower.group().status().is_some_and(|status| status.leader == Some(ServerId(leader.id)))
-    });
+    until("the follower knows its leader", || follower.status().leader == Some(ServerId(leader.id)));
     let refused = follower.group().propose("no", BOUND).unwrap_err();
     assert_eq!(refused.leader(), Some(ServerId(leader.id)));
     let refused = follower.group().read_barrier(Consistency::Linearizable, BOUND).unwrap_err();
@@ -71,8 +67,7 @@ fn without_forwarding_a_follower_names_the_leader() {
 /// twice.
 #[test]
 fn forwarded_proposals_end_once_when_the_leader_stops() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.propose("first");
+    let mut cluster = Cluster::serving(3, &[]);
     let gone = cluster.nodes.iter().position(Node::is_leader).unwrap();
     let seen = cluster.nodes[(gone + 1) % 3].seen.clone();
     let group = cluster.nodes[(gone + 1) % 3].group().clone();
@@ -112,10 +107,8 @@ fn forwarded_proposals_end_once_when_the_leader_stops() {
     seen.wait("the last", |state| state.items.last().is_some_and(|item| item == b"last"));
     let state = seen.state.lock().unwrap();
     check_once(&accepted, &state.completions);
-    let times: BTreeMap<&[u8], usize> = state.items.iter().fold(BTreeMap::new(), |mut times, item| {
-        *times.entry(item.as_slice()).or_default() += 1;
-        times
-    });
+    let mut times: BTreeMap<&[u8], usize> = BTreeMap::new();
+    state.items.iter().for_each(|item| *times.entry(item.as_slice()).or_default() += 1);
     for end in &state.completions {
         let times = times.get(end.tag.to_string().as_bytes()).copied().unwrap_or(0);
         match end.outcome {
@@ -204,8 +197,7 @@ fn a_call_returns_at_its_deadline() {
         };
         assert!((0..100).map(lateness).any(|late| late < Duration::from_millis(10)), "{what} is always late");
     };
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.propose("first");
+    let mut cluster = Cluster::serving(3, &[]);
     let (node, session) = (&cluster.nodes[0], cluster.nodes[0].group().session());
     let group = node.group().clone();
     let check_all = || {

@@ -2,8 +2,7 @@
 
 #[test]
 fn a_refused_start_names_the_reason() {
-    let mut cluster = Cluster::new(1, &[]);
-    cluster.propose("first");
+    let mut cluster = Cluster::serving(1, &[]);
     let node = &cluster.nodes[0];
     let seen = Arc::default();
     let again = node.server().start_group(GROUP, List::new(&seen), StartMode::Restart);
@@ -31,8 +30,7 @@ fn a_refused_start_names_the_reason() {
 
 #[test]
 fn a_closed_server_does_not_start_without_its_last_write() {
-    let mut cluster = Cluster::new(1, &[]);
-    cluster.propose("first");
+    let mut cluster = Cluster::serving(1, &[]);
     cluster.nodes[0].stop();
     let segment = cluster.nodes[0].directory.join("segment-0000000001");
     let mut content = std::fs::read(&segment).unwrap();

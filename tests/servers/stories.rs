@@ -4,11 +4,7 @@
 fn story(dispatch: Dispatch) {
     let mut cluster = Cluster::with(3, &[], |cluster| cluster.dispatch = dispatch);
     let mut items = Vec::new();
-    for at in 0..20 {
-        items.push(format!("item {at}"));
-        cluster.propose(&items[at]);
-    }
-    cluster.agree_on(&items);
+    cluster.propose_items(&mut items, 20);
 
     let leader = cluster.leader();
     let index = leader.group().read_barrier(Consistency::Linearizable, BOUND).unwrap();
@@ -32,11 +28,7 @@ fn story(dispatch: Dispatch) {
 
     let place = cluster.nodes.iter().position(Node::is_leader).unwrap();
     cluster.nodes[place].stop();
-    for at in 22..40 {
-        items.push(format!("item {at}"));
-        cluster.propose(&items[at]);
-    }
-    cluster.agree_on(&items);
+    cluster.propose_items(&mut items, 18);
     cluster.restart(place);
     cluster.agree_on(&items);
 
@@ -80,9 +72,8 @@ fn a_server_stays_in_its_directory_when_that_is_renamed() {
 
 /// A server that was stopped for so long that the log has dropped the entries it needs receives a snapshot.
 fn away(dispatch: Dispatch) {
-    let mut cluster = Cluster::with(3, &[("snapshot_log_bytes", "200000"), ("cache_bytes", "100000")], |cluster| {
-        cluster.dispatch = dispatch
-    });
+    let settings = [("snapshot_log_bytes", "200000"), ("cache_bytes", "100000")];
+    let mut cluster = Cluster::with(3, &settings, |cluster| cluster.dispatch = dispatch);
     let mut items = vec!["first".to_owned()];
     cluster.propose("first");
     cluster.agree_on(&items);

@@ -137,6 +137,14 @@ impl Cluster {
         cluster
     }
 
+    /// So many running servers with a short log, whose leader has applied the command `first`.
+    #[track_caller]
+    pub fn serving(count: u64, settings: &[(&'static str, &str)]) -> Self {
+        let cluster = Self::new(count, settings);
+        cluster.propose("first");
+        cluster
+    }
+
     /// Adds settings. They override earlier ones.
     pub fn set(&mut self, settings: &[(&'static str, &str)]) {
         self.settings.extend(settings.iter().map(|(key, value)| (*key, (*value).to_owned())));
@@ -229,6 +237,16 @@ impl Cluster {
     pub fn propose(&self, command: &str) -> u64 {
         let propose = || self.leader().group().propose(command.to_owned(), BOUND);
         retry(|| propose().inspect_err(|error| assert!(error.is_retriable(), "{error}"))).revision
+    }
+
+    /// Proposes so many new items, and waits until all running servers have them.
+    #[track_caller]
+    pub fn propose_items(&self, items: &mut Vec<String>, count: usize) {
+        for _ in 0..count {
+            items.push(format!("item {}", items.len()));
+            self.propose(&items[items.len() - 1]);
+        }
+        self.agree_on(items);
     }
 
     /// Waits until every running server has applied these items, and no others.

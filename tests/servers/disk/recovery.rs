@@ -21,15 +21,6 @@ fn report(node: &Node, group: GroupId) -> GroupReport {
     report.groups.into_iter().find(|found| found.group == group).unwrap()
 }
 
-/// Proposes so many new items, and waits until all running servers have them.
-fn propose(cluster: &Cluster, items: &mut Vec<String>, count: usize) {
-    for _ in 0..count {
-        items.push(format!("item {}", items.len()));
-        cluster.propose(&items[items.len() - 1]);
-    }
-    cluster.agree_on(items);
-}
-
 /// Proposes an item in the other group, and waits until all its servers have so many.
 fn propose_in_other(others: &[(Group, Arc<Seen>)], count: usize) {
     let session = others[0].0.session();
@@ -49,12 +40,12 @@ fn one_server_that_is_left_goes_on_alone_and_gets_new_members() {
     let mut cluster = Cluster::new(3, &[]);
     let (usual, mut items) = (cluster.bootstrap(), Vec::new());
     let others: Vec<_> = cluster.nodes.iter().map(|node| start_other(node, usual.clone())).collect();
-    propose(&cluster, &mut items, 20);
+    cluster.propose_items(&mut items, 20);
     propose_in_other(&others, 1);
     // Server 3 will be recovered. New servers will get this snapshot, which is older than the recovery, and the later
     // entries.
     cluster.nodes[2].group().snapshot(BOUND).unwrap();
-    propose(&cluster, &mut items, 10);
+    cluster.propose_items(&mut items, 10);
 
     let given = Position { term: 1, index: 1 };
     for result in [
@@ -86,7 +77,7 @@ fn one_server_that_is_left_goes_on_alone_and_gets_new_members() {
     // Started with its usual arguments, the server leads alone, and has every acknowledged item.
     cluster.open(2).start(usual.clone());
     let mut others = vec![start_other(&cluster.nodes[2], usual)];
-    propose(&cluster, &mut items, 10);
+    cluster.propose_items(&mut items, 10);
     assert!(cluster.nodes[2].group().read_barrier(Consistency::Linearizable, BOUND).unwrap() > done.position.index);
     let term = cluster.nodes[2].status().term;
     assert_eq!(term, done.position.term + 1);
@@ -119,13 +110,13 @@ fn one_server_that_is_left_goes_on_alone_and_gets_new_members() {
     };
     let changes = cluster.nodes[1..].iter().map(add).collect();
     cluster.nodes[0].group().change_members(changes, BOUND).unwrap();
-    propose(&cluster, &mut items, 10);
+    cluster.propose_items(&mut items, 10);
 
     // The new members run the group without the recovered server, also after a restart.
     cluster.nodes[0].stop();
-    propose(&cluster, &mut items, 5);
+    cluster.propose_items(&mut items, 5);
     (1..3).for_each(|place| _ = cluster.restart(place));
-    propose(&cluster, &mut items, 5);
+    cluster.propose_items(&mut items, 5);
     cluster.nodes[1..].iter_mut().for_each(Node::stop);
     assert_eq!(report(&cluster.nodes[1], GROUP).lineage, done.lineage);
     assert!(RECOVERY_RISK.contains("LOST"), "the text does not warn of lost data");
