@@ -34,8 +34,7 @@ fn replace(cluster: &mut Cluster, status: &Ran) {
 
 #[test]
 fn a_dead_server_is_started_or_replaced() {
-    let mut cluster = Cluster::new();
-    cluster.stop(3);
+    let mut cluster = Cluster::without(&[3]);
     let status = cluster.until_problems(1, &[("server-down", Some(3))]);
     status.says(1, &["is degraded", &format!("server 3 at {} does not run", cluster.address(3)), "Start server 3"]);
     cluster.ask_until(1, "health --local", |ran| ran.code == 0);
@@ -52,11 +51,8 @@ fn a_full_disk_is_named_until_it_has_space() {
     if std::env::var_os(INSIDE).is_none() {
         // Any user may mount a small disk in namespaces of its own. The test runs again there.
         let unshare = || Command::new("unshare");
-        if !unshare()
-            .args(["-Urm", "mount", "-t", "tmpfs", "tmpfs", "/tmp"])
-            .output()
-            .is_ok_and(|it| it.status.success())
-        {
+        let probe = unshare().args(["-Urm", "mount", "-t", "tmpfs", "tmpfs", "/tmp"]).output();
+        if !probe.is_ok_and(|it| it.status.success()) {
             // The test runner hides what the macros print.
             let line = b"\nnot run: raftctl with a full disk, because `unshare -Urm` cannot mount one\n";
             return std::io::stderr().write_all(line).unwrap();
@@ -123,8 +119,7 @@ fn a_lost_quorum_comes_back_or_is_recovered() {
 
 #[test]
 fn the_most_recent_log_is_the_one_to_recover() {
-    let mut cluster = Cluster::new();
-    cluster.stop(1);
+    let mut cluster = Cluster::without(&[1]);
     cluster.propose(2, 1);
     [2, 3].into_iter().for_each(|id| cluster.stop(id));
     for (first, second) in [(1, 2), (2, 1)] {
@@ -135,8 +130,7 @@ fn the_most_recent_log_is_the_one_to_recover() {
 
 #[test]
 fn a_wrong_secret_is_found_from_both_sides() {
-    let mut cluster = Cluster::new();
-    cluster.stop(3);
+    let mut cluster = Cluster::without(&[3]);
     let (wrong, file) = (cluster.path("wrong"), cluster.path("secret-3"));
     Ran::of(raftctl("secret").arg(&wrong)).says(0, &[]);
     fs::copy(&wrong, &file).unwrap();
@@ -155,8 +149,7 @@ fn a_wrong_secret_is_found_from_both_sides() {
 
 #[test]
 fn what_answers_in_place_of_a_server_is_named() {
-    let mut cluster = Cluster::new();
-    cluster.stop(3);
+    let mut cluster = Cluster::without(&[3]);
     cluster.start_with(Config::new("test", 3, cluster.directory(3), cluster.address(3)));
     cluster.until_problems(1, &[("connection-closed", Some(3))]).says(1, &["only one side uses encryption"]);
     cluster.stop(3);
@@ -223,8 +216,7 @@ fn a_refused_directory_serves_only_in_a_new_lineage() {
 
 #[test]
 fn an_emptied_directory_is_replaced() {
-    let mut cluster = Cluster::new();
-    cluster.stop(3);
+    let mut cluster = Cluster::without(&[3]);
     fs::remove_dir_all(cluster.directory(3)).unwrap();
     offline(&format!("verify {}", cluster.directory(3))).says(1, &["cannot be used", "is lost, replace"]);
     offline(&format!("verify {}", cluster.path("disk-3").display())).says(1, &["do not start it under its old id"]);
@@ -357,8 +349,7 @@ fn a_group_that_is_not_bootstrapped_names_the_missing_server() {
 
 #[test]
 fn a_server_that_dials_a_wrong_address_is_cut_off() {
-    let mut cluster = Cluster::new();
-    cluster.stop(3);
+    let mut cluster = Cluster::without(&[3]);
     let mut config = cluster.config(3);
     ["peer.1", "peer.2"].into_iter().for_each(|peer| config.set(peer, &cluster.address(9)).unwrap());
     cluster.start_with(config);
@@ -373,8 +364,7 @@ fn a_server_that_dials_a_wrong_address_is_cut_off() {
 
 #[test]
 fn a_moved_server_is_found_at_its_new_address() {
-    let mut cluster = Cluster::new();
-    cluster.stop(3);
+    let mut cluster = Cluster::without(&[3]);
     let mut config = cluster.config(3);
     config.listen = cluster.address(7);
     cluster.start_with(config);
@@ -394,8 +384,7 @@ fn other_groups_without_a_leader_are_named() {
 
 #[test]
 fn silent_members_are_not_waited_for() {
-    let mut cluster = Cluster::new();
-    [1, 2].into_iter().for_each(|id| cluster.stop(id));
+    let cluster = Cluster::without(&[1, 2]);
     // The system accepts connections for them, as it does for a suspended process.
     let _silent = [1, 2].map(|id| retry(|| TcpListener::bind(cluster.address(id))));
     // A busy machine only adds time, so the best attempt counts. To wait for them would take 2 s each time.

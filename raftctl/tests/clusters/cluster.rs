@@ -69,6 +69,13 @@ impl Cluster {
         Self::stopped().started()
     }
 
+    /// A cluster that was healthy until these servers stopped.
+    pub(crate) fn without(stopped: &[u64]) -> Self {
+        let mut cluster = Self::new();
+        stopped.iter().for_each(|&id| cluster.stop(id));
+        cluster
+    }
+
     /// Starts three servers, and waits until they have a command.
     pub(crate) fn started(mut self) -> Self {
         (1..=3).for_each(|id| self.start(id));

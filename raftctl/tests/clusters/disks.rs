@@ -84,8 +84,7 @@ fn a_majority_of_stalled_disks_makes_a_group_unavailable() {
 #[test]
 fn a_server_whose_disk_hangs_at_its_start_says_so() {
     with_disks_that_stall(|| {
-        let mut cluster = Cluster::new();
-        cluster.stop(3);
+        let mut cluster = Cluster::without(&[3]);
         let stall = Stall::of(&cluster, 3);
         restart_with_long_timeout(&mut cluster);
         let says = ["server 3 has not recovered its log yet", &cluster.directory(3)];
@@ -103,8 +102,7 @@ fn a_server_whose_disk_hangs_at_its_start_says_so() {
 #[test]
 fn a_server_that_lacks_few_entries_for_long_is_behind() {
     with_disks_that_stall(|| {
-        let mut cluster = Cluster::new();
-        cluster.stop(3);
+        let mut cluster = Cluster::without(&[3]);
         restart_with_long_timeout(&mut cluster);
         cluster.until_healthy(3);
         cluster.make_leader(1);

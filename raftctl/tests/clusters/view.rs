@@ -180,8 +180,7 @@ fn the_state_outlives_the_server_that_the_user_named() {
 
 #[test]
 fn a_wrong_secret_is_the_advice() {
-    let mut cluster = Cluster::new();
-    cluster.stop(3);
+    let mut cluster = Cluster::without(&[3]);
     fs::remove_file(cluster.path("secret-3")).unwrap();
     Ran::of(raftctl("secret").arg(cluster.path("secret-3"))).says(0, &[]);
     cluster.start(3);
