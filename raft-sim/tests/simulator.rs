@@ -56,10 +56,8 @@ fn a_seed_replays_exactly() {
         });
         assert_eq!(hashes[0], hashes[1], "seed {seed}");
     }
-    assert_ne!(
-        run(Options { seed: 1_000, ..Options::default() }).trace_hash,
-        run(Options { seed: 1_001, ..Options::default() }).trace_hash
-    );
+    let hash = |seed| run(Options { seed, ..Options::default() }).trace_hash;
+    assert_ne!(hash(1_000), hash(1_001));
 }
 
 // ---- the checkers catch what they are for ----
@@ -134,10 +132,8 @@ impl Group {
         let entry = |index: u64| -> Option<Seen> {
             let &(term, crc) = log.get(usize::try_from(index).ok()?.checked_sub(1)?)?;
             let kind = if index == 1 { EntryKind::BootstrapEntry } else { EntryKind::NoOp };
-            Some((
-                term,
-                Some(ObservedEntry { first_bytes: [0; 12], kind, payload_crc: crc, last_revision: 0, count: 0 }),
-            ))
+            let entry = ObservedEntry { first_bytes: [0; 12], kind, payload_crc: crc, last_revision: 0, count: 0 };
+            Some((term, Some(entry)))
         };
         self.invariants.observe(server, view, &self.configurations, &entry, &mut self.history).map(|_| ())
     }

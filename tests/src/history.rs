@@ -219,20 +219,16 @@ pub fn check_counter(operations: &[Operation<CounterAction>]) -> Result<(), Anom
 mod tests {
     use super::*;
 
-    fn register(operations: &[(Tick, Tick, RegisterAction)]) -> Result<(), Anomaly> {
-        let operations: Vec<_> = operations
-            .iter()
-            .map(|&(invoked, returned, action)| Operation { client: 0, invoked, returned, action })
-            .collect();
-        check_register(&operations)
+    fn of_one_client<A: Copy>(history: &[(Tick, Tick, A)]) -> Vec<Operation<A>> {
+        history.iter().map(|&(invoked, returned, action)| Operation { client: 0, invoked, returned, action }).collect()
     }
 
-    fn counter(operations: &[(Tick, Tick, CounterAction)]) -> Result<(), Anomaly> {
-        let operations: Vec<_> = operations
-            .iter()
-            .map(|&(invoked, returned, action)| Operation { client: 0, invoked, returned, action })
-            .collect();
-        check_counter(&operations)
+    fn register(history: &[(Tick, Tick, RegisterAction)]) -> Result<(), Anomaly> {
+        check_register(&of_one_client(history))
+    }
+
+    fn counter(history: &[(Tick, Tick, CounterAction)]) -> Result<(), Anomaly> {
+        check_counter(&of_one_client(history))
     }
 
     use CounterAction::Increment;
@@ -317,18 +313,15 @@ mod tests {
         let mut ticks: Vec<Tick> = (2..2 + 2 * count as Tick).collect();
         random.shuffle(&mut ticks);
         // Often short intervals, or all of them would overlap.
-        let mut pairs: Vec<(Tick, Tick)> =
-            ticks.chunks(2).map(|pair| (pair[0].min(pair[1]), pair[0].max(pair[1]))).collect();
         if random.bool() {
-            let mut flat: Vec<Tick> = (2..2 + 2 * count as Tick).collect();
-            for at in 0..flat.len() - 1 {
+            ticks.sort_unstable();
+            for at in 0..ticks.len() - 1 {
                 if random.u8(..3) == 0 {
-                    flat.swap(at, at + 1);
+                    ticks.swap(at, at + 1);
                 }
             }
-            pairs = flat.chunks(2).map(|pair| (pair[0].min(pair[1]), pair[0].max(pair[1]))).collect();
         }
-        pairs
+        ticks.chunks(2).map(|pair| (pair[0].min(pair[1]), pair[0].max(pair[1]))).collect()
     }
 
     #[test]
