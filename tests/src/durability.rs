@@ -476,7 +476,7 @@ mod tests {
             self.enter(number, "sendmsg", socket, bytes).left(number, bytes.len())
         }
 
-        fn verdict(&self) -> Result<Account, TooEarly> {
+        fn checked(&self) -> Result<Account, TooEarly> {
             check(&self.0, &BTreeMap::from([("127.0.0.1:2".to_owned(), 2)]))
         }
     }
@@ -485,7 +485,7 @@ mod tests {
     fn an_acknowledgement_after_its_write_is_accepted() {
         let mut story = Story::new("O_RDWR|O_DIRECT|O_DSYNC");
         story.write(2, &batch(&[1, 2], Some((5, 2)))).left(2, 8192).send(3, &acknowledgement(5, 2)).send(4, &vote(5));
-        let account = story.verdict().expect("the write was complete");
+        let account = story.checked().expect("the write was complete");
         let expected = Account { log_batches: 1, commands: 2, acknowledgements: 1, votes: 1, terms: 2 };
         assert_eq!(account, expected);
     }
@@ -495,7 +495,7 @@ mod tests {
         let mut story = Story::new("O_RDWR|O_DSYNC");
         story.write(2, &batch(&[1], Some((5, 0)))).left(2, 8192);
         story.write(3, &batch(&[2], None)).send(4, &acknowledgement(5, 2)).left(3, 8192);
-        let error = story.verdict().expect_err("entry 2 was not durable");
+        let error = story.checked().expect_err("entry 2 was not durable");
         assert!(error.what.contains("through 2"), "{error}");
     }
 
@@ -503,11 +503,11 @@ mod tests {
     fn a_write_without_sync_makes_nothing_durable() {
         let mut story = Story::new("O_RDWR");
         story.write(2, &batch(&[1], Some((5, 0)))).left(2, 8192).send(3, &acknowledgement(5, 1));
-        assert!(story.verdict().is_err());
+        assert!(story.checked().is_err());
         let mut story = Story::new("O_RDWR");
         story.write(2, &batch(&[1], Some((5, 0)))).left(2, 8192);
         story.enter(3, "fdatasync", Story::file(), &[]).left(3, 0).send(4, &acknowledgement(5, 1));
-        assert!(story.verdict().is_ok());
+        assert!(story.checked().is_ok());
     }
 
     #[test]
@@ -515,7 +515,7 @@ mod tests {
         let mut story = Story::new("O_RDWR");
         story.enter(2, "fdatasync", Story::file(), &[]).write(3, &batch(&[1], Some((5, 0)))).left(3, 8192);
         story.left(2, 0).send(4, &acknowledgement(5, 1));
-        assert!(story.verdict().is_err());
+        assert!(story.checked().is_err());
     }
 
     #[test]
@@ -523,33 +523,33 @@ mod tests {
         let mut story = Story::new("O_RDWR|O_DSYNC");
         story.write(2, &batch(&[1], Some((5, 0)))).write(3, &batch(&[2], None)).left(3, 8192);
         story.send(4, &acknowledgement(5, 2)).left(2, 8192);
-        assert!(story.verdict().is_err());
+        assert!(story.checked().is_err());
     }
 
     #[test]
     fn a_vote_or_a_term_that_is_not_durable_is_found() {
         let mut story = Story::new("O_RDWR|O_DSYNC");
         story.write(2, &batch(&[], Some((5, 2)))).send(3, &vote(5)).left(2, 8192);
-        assert!(story.verdict().is_err(), "the vote was sent before its write was complete");
+        assert!(story.checked().is_err(), "the vote was sent before its write was complete");
         let mut story = Story::new("O_RDWR|O_DSYNC");
         story.write(2, &batch(&[], Some((5, 3)))).left(2, 8192).send(3, &vote(5));
-        assert!(story.verdict().is_err(), "the vote on the disk is for another server");
+        assert!(story.checked().is_err(), "the vote on the disk is for another server");
         let mut story = Story::new("O_RDWR|O_DSYNC");
         story.write(2, &batch(&[], Some((5, 2)))).left(2, 8192).send(3, &frame(0x22, &6_u64.to_le_bytes()));
-        assert!(story.verdict().is_err(), "the candidate's term is not on its disk");
+        assert!(story.checked().is_err(), "the candidate's term is not on its disk");
         for (term, is_durable) in [(5, true), (6, false)] {
             let mut story = Story::new("O_RDWR|O_DSYNC");
             let heartbeat = [1, 1, term, 3, 0, 0].map(u64::to_le_bytes).concat();
             story.write(2, &batch(&[], Some((5, 2)))).left(2, 8192).send(3, &frame(0x26, &heartbeat));
-            assert_eq!(story.verdict().is_ok(), is_durable, "a leader's heartbeat in term {term}");
+            assert_eq!(story.checked().is_ok(), is_durable, "a leader's heartbeat in term {term}");
         }
     }
 
     #[test]
-    fn a_frame_in_pieces_is_judged_by_its_first_byte() {
+    fn a_frame_in_pieces_is_checked_at_its_first_byte() {
         let reply = acknowledgement(5, 1);
         let mut story = Story::new("O_RDWR|O_DSYNC");
         story.send(2, &reply[..10]).write(3, &batch(&[1], Some((5, 0)))).left(3, 8192).send(4, &reply[10..]);
-        assert!(story.verdict().is_err());
+        assert!(story.checked().is_err());
     }
 }

@@ -327,7 +327,7 @@ mod tests {
     #[test]
     fn the_register_check_agrees_with_a_search_of_all_orders() {
         let mut random = fastrand::Rng::with_seed(1);
-        let mut verdicts = [0_u32; 2];
+        let mut results = [0_u32; 2];
         for _ in 0..30_000 {
             let count = random.usize(2..7);
             let mut next_value = 0;
@@ -350,15 +350,15 @@ mod tests {
             };
             let expected = search(&operations, 0, &step);
             assert_eq!(check_register(&operations).is_ok(), expected, "{operations:#?}");
-            verdicts[usize::from(expected)] += 1;
+            results[usize::from(expected)] += 1;
         }
-        assert!(verdicts.iter().all(|&count| count > 3_000), "too few histories of one kind: {verdicts:?}");
+        assert!(results.iter().all(|&count| count > 3_000), "too few histories of one kind: {results:?}");
     }
 
     #[test]
     fn the_counter_check_agrees_with_a_search_of_all_orders() {
         let mut random = fastrand::Rng::with_seed(2);
-        let mut verdicts = [0_u32; 2];
+        let mut results = [0_u32; 2];
         for _ in 0..30_000 {
             let count = random.usize(2..7);
             let mut last: u64 = 0;
@@ -384,8 +384,8 @@ mod tests {
             };
             let expected = search(&operations, 0, &step);
             assert_eq!(check_counter(&operations).is_ok(), expected, "{operations:#?}");
-            verdicts[usize::from(expected)] += 1;
+            results[usize::from(expected)] += 1;
         }
-        assert!(verdicts.iter().all(|&count| count > 3_000), "too few histories of one kind: {verdicts:?}");
+        assert!(results.iter().all(|&count| count > 3_000), "too few histories of one kind: {results:?}");
     }
 }
