@@ -25,8 +25,9 @@ const LONGEST_PIPELINE: usize = 8;
 const LEDGER_PAGE: usize = 500;
 
 /// What all clients share.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Shared {
+    record: Mutex<Record>,
     servers: Mutex<Vec<SocketAddr>>,
     ticks: AtomicU64,
     values: AtomicU64,
@@ -38,7 +39,7 @@ struct Shared {
 #[derive(Debug)]
 pub struct Workload {
     shared: Arc<Shared>,
-    clients: Vec<JoinHandle<Record>>,
+    clients: Vec<JoinHandle<()>>,
 }
 
 /// What the clients saw.
@@ -115,13 +116,8 @@ fn ledger_key(value: u64) -> String {
 impl Workload {
     /// Starts this many clients, spread over the servers. `seed` determines their requests, but not the timing.
     pub fn start(servers: &[SocketAddr], clients: u32, seed: u64) -> Self {
-        let shared = Arc::new(Shared {
-            servers: Mutex::new(servers.to_vec()),
-            ticks: AtomicU64::new(2),
-            values: AtomicU64::new(0),
-            acknowledged: AtomicU64::new(0),
-            stop: AtomicBool::new(false),
-        });
+        let shared =
+            Arc::new(Shared { servers: Mutex::new(servers.to_vec()), ticks: AtomicU64::new(2), ..Shared::default() });
         let clients = (0..clients)
             .map(|client| {
                 let shared = Arc::clone(&shared);
@@ -156,29 +152,17 @@ impl Workload {
         });
     }
 
-    /// Stops all clients, and returns their records as one.
+    /// Stops all clients, and returns what they saw.
     pub fn stop(self) -> Record {
         self.shared.stop.store(true, Ordering::Relaxed);
-        let mut whole = Record::default();
         for client in self.clients {
-            let part = client.join().expect("the client got no wrong answer");
-            for (key, operations) in part.registers {
-                whole.registers.entry(key).or_default().extend(operations);
-            }
-            for (key, operations) in part.counters {
-                whole.counters.entry(key).or_default().extend(operations);
-            }
-            whole.ledger.extend(part.ledger);
-            whole.outcomes.done += part.outcomes.done;
-            whole.outcomes.not_applied += part.outcomes.not_applied;
-            whole.outcomes.unknown += part.outcomes.unknown;
+            client.join().expect("the client got no wrong answer");
         }
-        whole
+        std::mem::take(&mut *self.shared.record.lock().expect("no client has failed"))
     }
 }
 
-fn run_client(client: u32, mut connection: Client, mut random: fastrand::Rng, shared: &Shared) -> Record {
-    let mut record = Record::default();
+fn run_client(client: u32, mut connection: Client, mut random: fastrand::Rng, shared: &Shared) {
     while !shared.stop.load(Ordering::Relaxed) {
         let requests: Vec<Request> =
             (0..random.usize(1..=LONGEST_PIPELINE)).map(|_| Request::random(&mut random, shared)).collect();
@@ -194,22 +178,21 @@ fn run_client(client: u32, mut connection: Client, mut random: fastrand::Rng, sh
                 connection.learn(shared.servers.lock().expect("no panic while held").clone());
                 pause();
             }
-            record.note(client, invoked, returned, request, &outcome);
+            shared.record.lock().expect("no client has failed").note(client, invoked, returned, request, &outcome);
         }
     }
-    record
 }
 
 impl Record {
     fn note(&mut self, client: u32, invoked: Tick, returned: Tick, request: Request, outcome: &Outcome) {
-        let returned = match outcome {
-            Outcome::Done(_) => {
+        let (done, returned) = match outcome {
+            Outcome::Done(value) => {
                 self.outcomes.done += 1;
-                returned
+                (Some(value), returned)
             }
             Outcome::Unknown(_) => {
                 self.outcomes.unknown += 1;
-                NEVER
+                (None, NEVER)
             }
             Outcome::NotApplied(_) => {
                 self.outcomes.not_applied += 1;
@@ -219,10 +202,6 @@ impl Record {
                 return; // It is not in the history. If a client reads its value, that is an anomaly.
             }
             Outcome::Refused(why) => panic!("{request:?} was refused: {why}"),
-        };
-        let done = match outcome {
-            Outcome::Done(value) => Some(value),
-            _ => None,
         };
         match request {
             Request::Write { key, value } => {
@@ -306,10 +285,6 @@ impl Record {
 }
 
 fn number_or_nil(value: &Value) -> Option<u64> {
-    match value {
-        Value::Nil => None,
-        other => {
-            Some(other.text().and_then(|text| text.parse().ok()).unwrap_or_else(|| panic!("no client wrote {other:?}")))
-        }
-    }
+    let number = value.text().and_then(|text| text.parse().ok());
+    (*value != Value::Nil).then(|| number.unwrap_or_else(|| panic!("no client wrote {value:?}")))
 }
