@@ -1,5 +1,14 @@
 //! The limits of a group's memory: a proposal that does not fit is refused, and accepted later.
 
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use raft_engine::{
+    Bytes, CallError, Consistency, Event, Group, NotApplied, Outcome, Proposal, QueryRequest, Refused, Unknown,
+};
+
+use crate::{BOUND, Cluster, submit, until};
+
 /// The terms that the servers are in.
 fn terms(cluster: &Cluster) -> Vec<u64> {
     cluster.nodes.iter().map(|node| node.status().term).collect()
@@ -171,12 +180,3 @@ fn reads_that_timed_out_cost_nothing() {
         until("capacity for others", || cluster.nodes[0].server().status().queued_bytes == 0);
     }
 }
-
-use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
-
-use raft_engine::{
-    Bytes, CallError, Consistency, Event, Group, NotApplied, Outcome, Proposal, QueryRequest, Refused, Unknown,
-};
-
-use crate::{BOUND, Cluster, submit, until};

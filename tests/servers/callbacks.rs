@@ -1,5 +1,15 @@
 //! What a state machine may do in a callback, and what happens if it fails.
 
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use raft_engine::{
+    ApplyBudget, Bytes, CallError, CloseError, Consistency, DispatchError, Event, Group, NotApplied, OpenError,
+    Proposal, Refused, Role, Server, StartMode, Unknown,
+};
+
+use crate::{BOUND, Cluster, GROUP, List, submit, until};
+
 #[test]
 fn a_failed_state_machine_stops_only_its_group() {
     for (command, reason) in [("fail", "told to fail"), ("panic", "told to panic")] {
@@ -90,13 +100,3 @@ fn dropping_the_last_handle_in_a_callback_closes_the_server() {
     // The directory is free again.
     until("the lock", || !matches!(Server::open(cluster.config(0)), Err(OpenError::Locked { .. })));
 }
-
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
-
-use raft_engine::{
-    ApplyBudget, Bytes, CallError, CloseError, Consistency, DispatchError, Event, Group, NotApplied, OpenError,
-    Proposal, Refused, Role, Server, StartMode, Unknown,
-};
-
-use crate::{BOUND, Cluster, GROUP, List, submit, until};

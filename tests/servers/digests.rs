@@ -1,5 +1,13 @@
 //! Consistency checks, with a state machine whose digest a test can falsify.
 
+use std::sync::Arc;
+
+use raft_engine::{
+    Bytes, CallError, CheckResult, Consistency, ConsistencyCheck, DigestAnswer, Dispatch, Event, NotApplied, ServerId,
+};
+
+use crate::{BOUND, Cluster, Node, retry};
+
 /// Compares the replicas at the leader, and tries again after a failure.
 fn check_consistency(cluster: &Cluster) -> Arc<ConsistencyCheck> {
     retry(|| cluster.leader().group().check_consistency(BOUND))
@@ -77,11 +85,3 @@ fn a_replica_that_differs_stops() {
 fn a_replica_that_differs_stops_in_host_mode() {
     compared(Dispatch::Host);
 }
-
-use std::sync::Arc;
-
-use raft_engine::{
-    Bytes, CallError, CheckResult, Consistency, ConsistencyCheck, DigestAnswer, Dispatch, Event, NotApplied, ServerId,
-};
-
-use crate::{BOUND, Cluster, Node, retry};

@@ -1,6 +1,16 @@
 //! What the library does for a host that only proposes and waits: it waits for a leader, repeats what is safe to repeat,
 //! and applies each command of a session once.
 
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use raft_engine::{
+    Bytes, CallError, Consistency, Event, GroupSettings, MemberChange, NotApplied, Outcome, Proposal, Refused,
+    ServerId, Unknown,
+};
+
+use crate::{BOUND, Cluster, Node, number, until};
+
 #[test]
 fn one_attempt_waits_for_no_leader() {
     let mut cluster = Cluster::serving(2, &[]);
@@ -349,13 +359,3 @@ fn all_sessions_of_a_group_have_one_budget_whose_end_is_announced() {
     node.seen.wait("the event", |state| state.events.contains(&Event::Writable));
     submit(&data).unwrap();
 }
-
-use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
-
-use raft_engine::{
-    Bytes, CallError, Consistency, Event, GroupSettings, MemberChange, NotApplied, Outcome, Proposal, Refused,
-    ServerId, Unknown,
-};
-
-use crate::{BOUND, Cluster, Node, number, until};

@@ -1,5 +1,12 @@
 //! Servers with names, whose directories draw their ids.
 
+use std::sync::mpsc::channel;
+
+use raft_engine::operator::{Credentials, Operator};
+use raft_engine::{Log, LogLevel, OpenError, Server, ServerId, StartMode, generate_secret};
+
+use crate::{BOUND, Cluster, Node, until};
+
 /// Three named servers that have their group.
 fn bootstrapped(settings: &[(&'static str, &str)]) -> Cluster {
     let mut cluster = Cluster::stopped(3, &[&[("replace_after_ms", "300")], settings].concat());
@@ -83,10 +90,3 @@ fn servers_that_have_quarantined_their_files_bootstrap_no_group() {
         node.stop();
     }
 }
-
-use std::sync::mpsc::channel;
-
-use raft_engine::operator::{Credentials, Operator};
-use raft_engine::{Log, LogLevel, OpenError, Server, ServerId, StartMode, generate_secret};
-
-use crate::{BOUND, Cluster, Node, until};

@@ -1,5 +1,16 @@
 //! Operators at running servers, over real connections.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::thread;
+use std::time::Duration;
+
+use raft_engine::operator::{Credentials, Operator, OperatorError};
+use raft_engine::{CheckResult, MemberChange, MemberRole, NotApplied, Role, ServerId, generate_secret};
+
+use crate::company::Company;
+use crate::{BOUND, Cluster, GROUP, Node, retry, until};
+
 fn credentials(cluster: &str, settings: &[(&str, &str)]) -> Credentials {
     let mut credentials = Credentials::new(cluster);
     settings.iter().for_each(|(key, value)| credentials.set(key, value).unwrap());
@@ -184,14 +195,3 @@ fn a_silent_leader_shows_in_the_status() {
     let status = connect(cluster.node(left), &credentials("test", &[])).unwrap().group_status(GROUP, BOUND).unwrap();
     assert!(status.leader_silence_ms > before + 500 && status.leader.is_none(), "{status:?}");
 }
-
-use std::io::{Read, Write};
-use std::net::TcpStream;
-use std::thread;
-use std::time::Duration;
-
-use raft_engine::operator::{Credentials, Operator, OperatorError};
-use raft_engine::{CheckResult, MemberChange, MemberRole, NotApplied, Role, ServerId, generate_secret};
-
-use crate::company::Company;
-use crate::{BOUND, Cluster, GROUP, Node, retry, until};

@@ -1,5 +1,17 @@
 //! Every proposal ends exactly once, with the outcome that is true.
 
+use std::collections::BTreeMap;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use raft_engine::{
+    ApplyBudget, Completion, Consistency, Dispatch, DispatchError, MemberChange, NotApplied, Outcome, ReadRequest,
+    Refused, Role, ServerId, Unknown,
+};
+use raft_tests::machine::SeenState;
+
+use crate::{BOUND, Cluster, Node, number, submit, until};
+
 /// Checks that each accepted tag has exactly one completion.
 fn check_once(accepted: &[u64], completions: &[Completion]) {
     let mut count: BTreeMap<u64, usize> = accepted.iter().map(|&tag| (tag, 0)).collect();
@@ -214,15 +226,3 @@ fn a_call_returns_at_its_deadline() {
     cluster.nodes[1..].iter_mut().for_each(Node::stop);
     check_all();
 }
-
-use std::collections::BTreeMap;
-use std::thread;
-use std::time::{Duration, Instant};
-
-use raft_engine::{
-    ApplyBudget, Completion, Consistency, Dispatch, DispatchError, MemberChange, NotApplied, Outcome, ReadRequest,
-    Refused, Role, ServerId, Unknown,
-};
-use raft_tests::machine::SeenState;
-
-use crate::{BOUND, Cluster, Node, number, submit, until};

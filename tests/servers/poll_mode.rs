@@ -1,5 +1,14 @@
 //! A program that polls for the tasks of its state machine.
 
+use std::time::Duration;
+
+use raft_engine::{
+    Bytes, Consistency, DispatchError, Group, Outcome, PendingTask, Polled, Proposal, QueryRequest, Server, Task,
+    TaskResult, Unknown,
+};
+
+use crate::{BOUND, Cluster, GROUP, until};
+
 /// A group of one server.
 fn start() -> (Cluster, Server, Group) {
     let mut cluster = Cluster::stopped(1, &[]);
@@ -83,12 +92,3 @@ fn a_close_ends_the_requests_of_a_task_that_the_program_keeps() {
     assert!(matches!(poll(&server, BOUND), Ok(Some(Polled::End(GROUP)))));
     assert!(matches!(poll(&server, BOUND), Err(DispatchError::Closed)));
 }
-
-use std::time::Duration;
-
-use raft_engine::{
-    Bytes, Consistency, DispatchError, Group, Outcome, PendingTask, Polled, Proposal, QueryRequest, Server, Task,
-    TaskResult, Unknown,
-};
-
-use crate::{BOUND, Cluster, GROUP, until};

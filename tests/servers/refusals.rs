@@ -1,5 +1,12 @@
 //! Invalid requests are refused with the reason, and change nothing.
 
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_engine::{Consistency, GroupId, OpenError, Proposal, QueryRequest, Refused, Server, StartError, StartMode};
+
+use crate::{Cluster, GROUP, List};
+
 #[test]
 fn a_refused_start_names_the_reason() {
     let mut cluster = Cluster::serving(1, &[]);
@@ -58,10 +65,3 @@ fn a_batch_that_is_too_large_is_refused_as_a_whole() {
     assert!(matches!(refused, Err(Refused::TooLarge { position: 0, limit_bytes: 10000, .. })), "{refused:?}");
     assert!(cluster.nodes[0].seen.state.lock().unwrap().completions.is_empty());
 }
-
-use std::sync::Arc;
-use std::time::Duration;
-
-use raft_engine::{Consistency, GroupId, OpenError, Proposal, QueryRequest, Refused, Server, StartError, StartMode};
-
-use crate::{Cluster, GROUP, List};

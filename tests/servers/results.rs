@@ -1,5 +1,13 @@
 //! The results of commands: how long they may be, and what their proposers learn.
 
+use std::io::Cursor;
+
+use raft_engine::{
+    ApplyBatch, ApplyFailure, Bytes, CallError, Consistency, Group, Query, SnapshotReader, SnapshotSource, StateMachine,
+};
+
+use crate::{BOUND, Cluster};
+
 const LEAST_LIMIT: usize = 1 << 20;
 
 /// Answers a command or a query with as many zeros as its bytes say.
@@ -69,11 +77,3 @@ fn a_retry_never_gets_an_empty_result_for_a_long_one() {
     assert_eq!(propose(), Err(CallError::ResultTooLarge));
     assert_eq!(propose(), Err(CallError::ReplyForgotten));
 }
-
-use std::io::Cursor;
-
-use raft_engine::{
-    ApplyBatch, ApplyFailure, Bytes, CallError, Consistency, Group, Query, SnapshotReader, SnapshotSource, StateMachine,
-};
-
-use crate::{BOUND, Cluster};

@@ -1,5 +1,14 @@
 //! Groups whose connections are encrypted, servers that are not let in, and the guide of docs/security.md.
 
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use raft_engine::{Event, OpenError, Server, StartMode, generate_secret};
+
+use crate::company::Company;
+use crate::{BOUND, Cluster, Node, until};
+
 /// Waits until every server has connections to all others.
 fn connected(cluster: &Cluster) {
     for node in &cluster.nodes {
@@ -171,12 +180,3 @@ fn a_group_changes_its_credentials_while_it_serves() {
         assert!(!events.iter().any(is_refusal), "no member was refused on the way: {events:?}");
     }
 }
-
-use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
-
-use raft_engine::{Event, OpenError, Server, StartMode, generate_secret};
-
-use crate::company::Company;
-use crate::{BOUND, Cluster, Node, until};

@@ -1,6 +1,15 @@
 //! Sessions on real servers, as a host sees them. Whatever happens between a command and its retry, the command is
 //! applied once, and both have the same result.
 
+use std::time::{Duration, Instant};
+
+use raft_engine::{
+    CallError, GroupSettings, NotApplied, Outcome, PortableSession, Proposal, Refused, ServerId, SessionId, SessionKey,
+    SessionKeyError, StartMode, Unknown,
+};
+
+use crate::{BOUND, Cluster, number, until};
+
 fn start(servers: u64, change: impl FnOnce(&mut GroupSettings)) -> Cluster {
     // Almost no cache, so that a server that was stopped needs a snapshot.
     Cluster::with(servers, &[("cache_bytes", "4096")], |cluster| change(&mut cluster.group_settings))
@@ -169,12 +178,3 @@ fn a_host_with_durable_state_applies_nothing_twice() {
     }
     assert_eq!(count(&cluster, session.next_key()), Ok(3));
 }
-
-use std::time::{Duration, Instant};
-
-use raft_engine::{
-    CallError, GroupSettings, NotApplied, Outcome, PortableSession, Proposal, Refused, ServerId, SessionId, SessionKey,
-    SessionKeyError, StartMode, Unknown,
-};
-
-use crate::{BOUND, Cluster, number, until};

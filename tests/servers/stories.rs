@@ -1,5 +1,9 @@
 //! The life of a group: it is bootstrapped, agrees, reads, loses a server and takes it back.
 
+use raft_engine::{Bytes, CallError, Consistency, Dispatch, NotApplied, ServerId};
+
+use crate::{BOUND, Cluster, Node, number, until};
+
 /// The group is bootstrapped, proposes, reads, loses its leader, and takes it back.
 fn story(dispatch: Dispatch) {
     let mut cluster = Cluster::with(3, &[], |cluster| cluster.dispatch = dispatch);
@@ -123,7 +127,3 @@ fn a_server_far_behind_catches_up_by_a_snapshot() {
 fn a_server_far_behind_catches_up_by_a_snapshot_in_host_mode() {
     away(Dispatch::Host);
 }
-
-use raft_engine::{Bytes, CallError, Consistency, Dispatch, NotApplied, ServerId};
-
-use crate::{BOUND, Cluster, Node, number, until};

@@ -1,5 +1,18 @@
 //! What a TLS client learns that the server does not trust: the server's certificate and an alert, and nothing else.
 
+use std::net::{SocketAddr, TcpStream};
+use std::sync::Arc;
+
+use raft_tests::tls::AnyServer;
+use rustls::client::ResolvesClientCert;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::sign::CertifiedKey;
+use rustls::{AlertDescription, ClientConfig, ClientConnection, Error, SignatureScheme};
+
+use crate::company::Company;
+use crate::{BOUND, Cluster};
+
 /// A client that shows this certificate, if it has one, to every server.
 #[derive(Debug)]
 struct UnknownPeer(Option<Arc<CertifiedKey>>);
@@ -79,16 +92,3 @@ fn an_unknown_peer_gets_a_certificate_and_an_alert() {
     }
     assert!(node.server().status().engine.connected_peers.is_empty());
 }
-
-use std::net::{SocketAddr, TcpStream};
-use std::sync::Arc;
-
-use raft_tests::tls::AnyServer;
-use rustls::client::ResolvesClientCert;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::sign::CertifiedKey;
-use rustls::{AlertDescription, ClientConfig, ClientConnection, Error, SignatureScheme};
-
-use crate::company::Company;
-use crate::{BOUND, Cluster};

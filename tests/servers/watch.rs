@@ -1,5 +1,11 @@
 //! What an operator can see of a server: its events, its log and its numbers.
 
+use std::sync::{Arc, Mutex};
+
+use raft_engine::{Event, Log, LogLevel, Role};
+
+use crate::{BOUND, Cluster, GROUP, until};
+
 #[test]
 fn events_and_numbers_tell_what_a_group_did() {
     let cluster = Cluster::new(3, &[]);
@@ -52,9 +58,3 @@ fn the_log_gets_events_of_its_level() {
     let last = group.events().pop().unwrap();
     assert!(matches!(last.event, Event::GroupStopped { .. }), "events outlive the group: {last:?}");
 }
-
-use std::sync::{Arc, Mutex};
-
-use raft_engine::{Event, Log, LogLevel, Role};
-
-use crate::{BOUND, Cluster, GROUP, until};

@@ -1,5 +1,11 @@
 //! Blocks that the disk cannot read.
 
+use std::thread;
+
+use raft_engine::Server;
+
+use crate::{Cluster, until};
+
 /// From now on, every read of this thread and of those that it starts fails if it includes this offset of a file.
 fn break_reads_of(offset: u32) {
     use libc::{
@@ -65,9 +71,3 @@ fn the_only_copy_of_a_command_is_never_overwritten() {
     cluster.restart(0);
     until("the disk has given it", || cluster.nodes[0].status().applied_revision == revision);
 }
-
-use std::thread;
-
-use raft_engine::Server;
-
-use crate::{Cluster, until};

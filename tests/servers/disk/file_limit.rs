@@ -1,5 +1,14 @@
 //! A server in a process that may not write long files (RLIMIT_FSIZE).
 
+use std::process::Command;
+use std::sync::mpsc::channel;
+
+use raft_engine::offline::inspect;
+use raft_engine::{Log, LogLevel, Server};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use crate::{BOUND, Cluster, until};
+
 /// Set in the process that has the limit.
 const HAS_LIMIT: &str = "RAFT_TEST_FILE_LIMIT";
 
@@ -33,12 +42,3 @@ fn run_with_limit() {
     setrlimit(Resource::Fsize, none).unwrap();
     assert_eq!(inspect(&cluster.nodes[0].directory).unwrap().server.0, 1);
 }
-
-use std::process::Command;
-use std::sync::mpsc::channel;
-
-use raft_engine::offline::inspect;
-use raft_engine::{Log, LogLevel, Server};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-
-use crate::{BOUND, Cluster, until};

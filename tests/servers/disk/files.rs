@@ -1,5 +1,15 @@
 //! Snapshots that are files of the host.
 
+use std::fs;
+use std::path::PathBuf;
+use std::sync::mpsc::{Sender, channel};
+
+use raft_engine::{
+    ApplyBatch, ApplyFailure, Dispatch, Group, SnapshotFile, SnapshotReader, SnapshotSource, SnapshotStep, StateMachine,
+};
+
+use crate::{BOUND, Cluster, until};
+
 /// Its snapshot is a fixed list of files. It restores by moving the folder to `restored`, if there is such a place.
 #[derive(Clone)]
 struct Files {
@@ -103,13 +113,3 @@ fn a_restore_that_ignores_the_files_stops_the_group() {
         });
     });
 }
-
-use std::fs;
-use std::path::PathBuf;
-use std::sync::mpsc::{Sender, channel};
-
-use raft_engine::{
-    ApplyBatch, ApplyFailure, Dispatch, Group, SnapshotFile, SnapshotReader, SnapshotSource, SnapshotStep, StateMachine,
-};
-
-use crate::{BOUND, Cluster, until};

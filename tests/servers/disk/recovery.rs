@@ -1,6 +1,15 @@
 //! A group that has lost its quorum, on real servers: one server is recovered offline, leads alone, and gets new
 //! members.
 
+use std::sync::Arc;
+
+use raft_engine::offline::{GroupReport, OfflineError, RECOVERY_RISK, RecoveryRefusal, inspect, recover_quorum};
+use raft_engine::{
+    Consistency, Event, Group, GroupId, MemberChange, MemberRole, OpenError, Position, ServerId, StartMode,
+};
+
+use crate::{BOUND, Cluster, GROUP, List, Node, Seen};
+
 const OTHER: GroupId = GroupId(2);
 
 fn start_other(node: &Node, mode: StartMode) -> (Group, Arc<Seen>) {
@@ -131,12 +140,3 @@ fn inspecting_a_foreign_directory_changes_nothing() {
     assert!(matches!(inspect(&missing), Err(OfflineError::Directory(OpenError::Directory { .. }))));
     assert!(!missing.exists());
 }
-
-use std::sync::Arc;
-
-use raft_engine::offline::{GroupReport, OfflineError, RECOVERY_RISK, RecoveryRefusal, inspect, recover_quorum};
-use raft_engine::{
-    Consistency, Event, Group, GroupId, MemberChange, MemberRole, OpenError, Position, ServerId, StartMode,
-};
-
-use crate::{BOUND, Cluster, GROUP, List, Node, Seen};
