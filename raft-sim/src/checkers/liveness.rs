@@ -11,7 +11,7 @@ use raft_proto::types::{Configuration, Index, Member, Revision, ServerId, Time};
 use super::invariants::{at as server_at, is_quorum};
 use super::violation::Violation;
 use crate::cluster::scheduled::Scheduled;
-use crate::cluster::{Checked, Phase, World, server_id};
+use crate::cluster::{Checked, Phase, World};
 use crate::exemptions::Exemption;
 use crate::faults::moments::Shape;
 use crate::network::Masks;
@@ -355,17 +355,18 @@ impl World {
             return Err(format!("group {group}: a change is under way"));
         }
         for server in 0..self.profile.servers {
-            let Some(status) = status(server).filter(|_| configuration.member(server_id(server)).is_none()) else {
+            let id = self.id_of(server);
+            let Some(status) = status(server).filter(|_| configuration.member(id).is_none()) else {
                 continue;
             };
             // A removed server learns it only from members, and asks only voters. If no voter that it knows is a member
             // any more, it asks for votes for ever.
             let is_member = |id: ServerId| configuration.member(id).is_some();
-            let Some(own) = status.configuration.filter(|own| own.member(server_id(server)).is_some()) else {
+            let Some(own) = status.configuration.filter(|own| own.member(id).is_some()) else {
                 continue;
             };
             let is_unaware = self.invariants[group].takes_part(server) && status.removed.is_none();
-            let can_learn = own.is_voter(server_id(server)) && own.voters().any(is_member);
+            let can_learn = own.is_voter(id) && own.voters().any(is_member);
             if is_unaware && !self.exemptions.grant(Exemption::RemovedUnawares, !can_learn) {
                 return Err(format!("group {group}: server {server} does not know that it was removed"));
             }
