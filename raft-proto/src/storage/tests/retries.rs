@@ -203,14 +203,16 @@ fn dead_segments_of_any_length_free_their_space() {
 fn a_segment_that_waits_for_its_new_name_is_no_spare_file() {
     let mut world = ready(Disk::default(), 1);
     let write_into = |world: &mut World, segment| write_while(world, 1500, |it| it.storage.active.id.number < segment);
-    let ends = [2, 3, 4].map(|segment| write_into(&mut world, segment));
+    let ends = [2, 3].map(|segment| write_into(&mut world, segment));
     world.no_space_to_rename = Some(file("segment-0000000001"));
     // Each snapshot frees one segment. The job for the second one overtakes that for the first.
-    for (end, segment) in ends.into_iter().zip(5..) {
+    for (end, segment) in ends.into_iter().zip(4..) {
         world.mark_snapshot(GROUP, end, b"small");
         world.storage.compact(GROUP, end, &[]);
         write_into(&mut world, segment);
     }
-    let last = write_into(&mut world, 10);
+    world.no_space_to_rename = None;
+    [0, 60].into_iter().for_each(|seconds| world.storage.tick(Time(0) + Duration::from_secs(seconds)));
+    let last = write_into(&mut world, 8);
     assert_eq!(world.storage.durable_index(GROUP), last);
 }

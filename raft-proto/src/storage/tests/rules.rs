@@ -35,6 +35,7 @@ pub(super) fn write(world: &mut World, from: Index, through: Index, term: u64, l
 pub(super) fn write_while(world: &mut World, length: usize, condition: impl Fn(&World) -> bool) -> Index {
     let mut last = world.storage.last_index(GROUP);
     while condition(world) {
+        assert!(last < 100_000, "the log does not get there");
         last += 1;
         write(world, last, last, 1, length);
     }
