@@ -7,9 +7,10 @@
     python3 tests/run.py --quick     the steps for a change of the engine (`make check`)
     python3 tests/run.py --list      the names of all steps
 
-A step is a command. Steps in the *front* lane build things or wait for real clocks; they run one after the other, and print what
-they do. Steps in the *back* lane only compute. They run beside the others, and take only the time of the processors that the
-front lane leaves idle. Everything that a step prints is in build/test/STEP.log.
+A step is a command. There are three queues, and the steps of each run one after the other. Those of the *front* build things or
+wait for real clocks, and print what they do. Those at the *side* mostly wait, so they run meanwhile. Those at the *back* only
+compute, and take only the time of the processors that the others leave idle. Everything that a step prints is in
+build/test/STEP.log.
 
 The tests of a step are counted from what its test runner prints. A step that prints no count, or that fails without one, counts as
 one test. If a step fails, the others still run, unless they need it. A line "not run: WHAT, because WHY" names a check that a step had to
@@ -30,11 +31,11 @@ LOGS = ROOT / "build" / "test"
 PROGRAMS = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "checked"
 CARGO = os.environ.get("CARGO", "cargo")
 CORES = str(os.cpu_count())
-SEEDS = 500
+SEEDS = 300
 ALL_SEEDS = 5000
-QUICK_SEEDS = "300"
 STATES = 100_000
 ALL_STATES = 1_500_000
+FRONT, SIDE, BACK = "front", "side", "back"
 # The same words for every build: with others, cargo would build the engine again.
 CHECKED = ["--workspace", "--all-features", "--profile", "checked"]
 
@@ -45,7 +46,7 @@ class Step:
     purpose: str
     command: list
     needs: tuple = ()
-    back: bool = False
+    queue: str = FRONT
     extra: bool = False  # `make test` leaves it out.
 
 
@@ -64,27 +65,28 @@ def tests_in(folder):
 
 
 FORMAT = Step("format", "the Rust sources are formatted", cargo("fmt", "--all", "--check"))
-LINT = Step("lint", "no lint fires", cargo("clippy", "--workspace", "--all-targets", "--all-features", "--", "-D", "warnings"), back=True, extra=True)
+LINT = Step("lint", "no lint fires", cargo("clippy", "--workspace", "--all-targets", "--all-features", "--", "-D", "warnings"), queue=BACK, extra=True)
 STEPS = [
     Step("tools", "programs that tests call are installed", make("tools"), extra=True),
     FORMAT,
     Step("deny", "origin, licences and known vulnerabilities of the dependencies", make("deny"), extra=True),
     LINT,
-    Step("mutants", "every mutant fits the sources", [sys.executable, "tests/mutants/run.py", "--check"], back=True),
-    Step("wasm", "the engine builds for WebAssembly", make("wasm"), ("tools",), back=True, extra=True),
+    Step("mutants", "every mutant fits the sources", [sys.executable, "tests/mutants/run.py", "--check"], queue=BACK),
+    Step("wasm", "the engine builds for WebAssembly", make("wasm"), ("tools",), queue=BACK, extra=True),
     Step("build", "everything builds", make("build")),
     Step(
         "unit",
         "unit tests, recovery, real servers in one process, raftctl",
-        cargo("test", *CHECKED, "--no-fail-fast", "--lib", "--bins", *tests_in("raft-sim/tests"), *tests_in("raft-engine/tests"), "--test", "servers", "--test", "groups", *tests_in("raftctl/tests"), *tests_in("tests/tests")),
+        cargo("test", *CHECKED, "--no-fail-fast", "--lib", "--bins", *tests_in("raft-engine/tests"), "--test", "servers", "--test", "groups", *tests_in("raftctl/tests"), *tests_in("tests/tests")),
         ("build",),
     ),
     Step("doc", "the examples in the Rust documentation run", cargo("test", *CHECKED, "--doc"), ("build",)),
-    Step("exhaustive", f"the first {STATES} states of small worlds", make("exhaustive", f"STATES={STATES}"), ("build",), back=True),
-    Step("more-states", f"the first {ALL_STATES} of them", make("exhaustive", f"STATES={ALL_STATES}"), ("build",), back=True, extra=True),
-    Step("five-mutants", "five broken rules are noticed", [sys.executable, "tests/mutants/run.py", "--five"], ("mutants",), back=True, extra=True),
+    Step("simulator", "the simulator finds what it should", cargo("test", *CHECKED, *tests_in("raft-sim/tests")), ("build",), queue=BACK),
+    Step("exhaustive", f"the first {STATES} states of small worlds", make("exhaustive", f"STATES={STATES}"), ("build",), queue=BACK),
+    Step("more-states", f"the first {ALL_STATES} of them", make("exhaustive", f"STATES={ALL_STATES}"), ("build",), queue=BACK, extra=True),
+    Step("five-mutants", "five broken rules are noticed", [sys.executable, "tests/mutants/run.py", "--five"], ("mutants",), queue=BACK, extra=True),
     Step("header", "raft.h and the types of all languages are what the C ABI says", [PROGRAMS / "raft-header", "--check"], ("build",)),
-    Step("standards", "raft.h compiles alone from C99 to C++20, and raft.hpp from C++17 to C++23", ["sh", "tests/header.sh"], ("tools",)),
+    Step("standards", "raft.h compiles alone from C99 to C++20, and raft.hpp from C++17 to C++23", ["sh", "tests/header.sh"], ("tools",), queue=BACK),
     Step("abi", "no function or struct of the C ABI has changed", ["raft-ffi/install/abi.sh", "compare"], ("tools",), extra=True),
     Step(
         "library",
@@ -95,15 +97,16 @@ STEPS = [
     Step("examples", "the examples in C build", make("examples", "PROFILE=checked"), ("build",)),
     Step("bench", "the programs of the benchmark build", make("-C", "bench", "PROFILE=checked"), ("examples",), extra=True),
     Step("kv-c", "the parts of the key-value server that need no library", make("-C", "examples/kv-c", "test"), ("examples",)),
-    Step("small-examples", "the smaller examples in C lose nothing when they are killed", make("-C", "examples", "test", f"LIBRARY={PROGRAMS}/libraft.a"), ("examples",)),
+    Step("small-examples", "the smaller examples in C lose nothing when they are killed", make("-C", "examples", "test", f"LIBRARY={PROGRAMS}/libraft.a"), ("examples", "venv")),
     Step("valkey", "Valkey with the module loses nothing when leaders are killed", make("-C", "examples/valkey", "test", f"LIBRARY={PROGRAMS}/libraft.a"), ("tools", "examples"), extra=True),
     Step("kubernetes", "servers that lose pods and volumes come back by themselves", make("kubernetes", "PROFILE=checked"), ("tools", "examples"), extra=True),
-    Step("wheel", "the Python package installs from a wheel", make("wheel"), ("build",), back=True, extra=True),
-    # The last ones in the back lane, because they can use all processors when the front lane has ended.
-    Step("sim", f"{SEEDS} seeds of the simulator", [PROGRAMS / "raft-sim", "--seeds", SEEDS, "--threads", CORES], ("build",), back=True),
-    Step("more-seeds", f"the seeds up to {ALL_SEEDS}", [PROGRAMS / "raft-sim", "--from", SEEDS, "--seeds", ALL_SEEDS - SEEDS, "--threads", CORES], ("build",), back=True, extra=True),
-    Step("pytests", "the Python package builds, and its tests and those of its example pass", make("pytests", "PROFILE=checked"), ("build",)),
-    Step("fragments", "the code in the documents compiles", make("fragments", "PROFILE=checked"), ("build",)),
+    Step("wheel", "the Python package installs from a wheel", make("wheel"), ("build", "venv"), queue=BACK, extra=True),
+    # The last ones at the back, because they can use all processors when the others have ended.
+    Step("sim", f"{SEEDS} seeds of the simulator", [PROGRAMS / "raft-sim", "--seeds", SEEDS, "--threads", CORES], ("build",), queue=BACK),
+    Step("more-seeds", f"the seeds up to {ALL_SEEDS}", [PROGRAMS / "raft-sim", "--from", SEEDS, "--seeds", ALL_SEEDS - SEEDS, "--threads", CORES], ("build",), queue=BACK, extra=True),
+    Step("venv", "the programs for the tests in Python are installed", make("venv"), ("deny",), queue=SIDE),
+    Step("pytests", "the Python package builds, and its tests and those of its example pass", make("pytests", "PROFILE=checked"), ("build",), queue=SIDE),
+    Step("fragments", "the code in the documents compiles", make("fragments", "PROFILE=checked"), ("build", "venv")),
     Step("patroni", "Patroni and PostgreSQL run on the library", make("patroni", "PROFILE=checked"), ("pytests",), extra=True),
     Step("bindings", "the bindings for Go, Java and Node.js, and the same program in seven languages", make("bindings", "PROFILE=checked"), ("tools", "examples", "pytests"), extra=True),
     Step("browser", "the pages, in headless Chromium", make("browser", "PROFILE=checked"), ("tools", "build", "wasm"), extra=True),
@@ -114,14 +117,14 @@ STEPS = [
         ("tools", "examples", "pytests"),
         extra=True,
     ),
-    # It measures processor time, which grows while the back lane computes on the same core.
+    # It measures processor time, which grows while the back computes on the same core.
     Step("lab-budgets", "the lab is small and fast", make("lab-budgets", "PROFILE=checked"), ("tools", "wasm", "more-seeds"), extra=True),
 ]
 QUICK = [
     FORMAT,
     LINT,
     Step("unit", "the engine's unit tests", cargo("test", "-p", "libraft-proto", "-p", "libraft-sim", "-p", "libraft-engine", "--lib")),
-    Step("sim", f"{QUICK_SEEDS} seeds of the simulator", cargo("run", "--quiet", "--profile", "test", "-p", "libraft-sim", "--", "--seeds", QUICK_SEEDS, "--threads", CORES)),
+    Step("sim", f"{SEEDS} seeds of the simulator", cargo("run", "--quiet", "--profile", "test", "-p", "libraft-sim", "--", "--seeds", SEEDS, "--threads", CORES)),
 ]
 
 CARGO_COUNT = re.compile(r"^test result: \w+\. (\d+) passed; (\d+) failed;", re.M)
@@ -147,7 +150,7 @@ def count(text, succeeded):
 
 
 class Run:
-    """Runs steps in two lanes, and remembers how each ended."""
+    """Runs steps in their queues, and remembers how each ended."""
 
     def __init__(self, steps, chosen):
         self.steps = steps
@@ -169,9 +172,9 @@ class Run:
             self.changed.wait_for(lambda: all(need in self.ended for need in needs))
             return [need for need in needs if self.ended[need][0] == "FAILED"]
 
-    def run_lane(self, back):
+    def run_queue(self, queue):
         for step in self.steps:
-            if step.back == back and (not self.chosen or step.name in self.chosen):
+            if step.queue == queue and (not self.chosen or step.name in self.chosen):
                 missing = self.wait_for(step.needs)
                 began = time.monotonic()
                 if missing:
@@ -185,16 +188,16 @@ class Run:
 
     def run_step(self, step):
         command = [str(word) for word in step.command]
-        self.say(f"==> {step.name}: {step.purpose}{' (beside the others)' if step.back else ''}")
+        self.say(f"==> {step.name}: {step.purpose}{'' if step.queue == FRONT else ' (beside the others)'}")
         log = LOGS / f"{step.name}.log"
         with log.open("w") as kept:
             process = subprocess.Popen(
                 command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace",
-                preexec_fn=only_idle_time if step.back else None,
+                preexec_fn=only_idle_time if step.queue == BACK else None,
             )
             for line in process.stdout:
                 kept.write(line)
-                if not step.back:
+                if step.queue == FRONT:
                     print(line, end="", flush=True)
         # Like `wait`, but it also tells the processor time of the step and of all that it started.
         _, status, usage = os.wait4(process.pid, 0)
@@ -205,7 +208,7 @@ class Run:
         if not succeeded:
             self.failures += [f"{step.name}: failed: {''.join(names)}" for names in FAILED_TEST.findall(text)]
             self.failures += [f"{step.name}: {' '.join(panic.split())[:400]}" for panic in PANIC.findall(text)[:3]]
-        if step.back:
+        if step.queue != FRONT:
             self.say(f"    {step.name} {'is done' if succeeded else 'FAILED:'}")
             if not succeeded:
                 print("\n".join(text.splitlines()[-60:]), flush=True)
@@ -235,10 +238,12 @@ def main():
         sys.exit(f"tests/run.py: there is no step {', '.join(unknown)}. The steps are {', '.join(names)}")
     LOGS.mkdir(parents=True, exist_ok=True)
     run = Run(steps, chosen)
-    back = threading.Thread(target=run.run_lane, args=(True,))
-    back.start()
-    run.run_lane(False)
-    back.join()
+    others = [threading.Thread(target=run.run_queue, args=(queue,)) for queue in (SIDE, BACK)]
+    for thread in others:
+        thread.start()
+    run.run_queue(FRONT)
+    for thread in others:
+        thread.join()
     print("\n==> summary (logs in build/test/)")
     for step in steps:
         if step.name in run.ended:

@@ -114,9 +114,9 @@ int main(void) {
     proposal.length = sizeof kibibyte;
     for (uint64_t i = 0; i < 100; i++) {
         proposal.tag = i;
-        OK(raft_group_propose_submit(groups[last], &proposal, 1, sizeof(raft_proposal), -1, &error));
+        OK(raft_group_propose_submit(groups[last], &proposal, 1, sizeof(raft_proposal), i < 99 ? -1 : 0, &error));
     }
-    /* Proposals beyond `uncommitted_bytes` end at once. */
+    /* The last one has a single attempt, so it ends also if this server has stepped down. */
     WAIT(&journals[last], journals[last].completed > before);
     OK(raft_server_close(servers[last], &error));
     CHECK(journals[last].completed == before + 100);
