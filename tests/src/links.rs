@@ -30,8 +30,11 @@ impl Gate {
     }
 }
 
-/// Is called for each connection, with the address that it goes to. What it returns gets the bytes that the dialler sends.
-pub type Tap = fn(SocketAddr) -> Box<dyn FnMut(&[u8])>;
+/// Gets the bytes that the dialler of a connection sends.
+pub type Recorder = Box<dyn FnMut(&[u8])>;
+
+/// Is called for each connection, with the address that it goes to.
+pub type Tap = fn(SocketAddr) -> Recorder;
 
 /// All links of a cluster. Their threads run until the process of the test ends.
 #[derive(Debug)]

@@ -235,7 +235,7 @@ impl Cluster {
     /// Proposes at the leader until the command is applied. Returns its revision.
     #[track_caller]
     pub fn propose(&self, command: &str) -> u64 {
-        let propose = || self.leader().group().propose(command.to_owned(), BOUND);
+        let propose = || self.leader().group().propose(command, BOUND);
         retry(|| propose().inspect_err(|error| assert!(error.is_retriable(), "{error}"))).revision
     }
 

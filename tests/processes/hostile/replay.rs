@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use raft_tests::links::Links;
+use raft_tests::links::{Links, Recorder};
 
 use super::siege::Targets;
 use super::unknown_peers::connect;
@@ -29,7 +29,7 @@ pub(crate) fn recorded_links(servers: &[(u64, SocketAddr)]) -> Links {
 }
 
 /// Begins the recording of a connection.
-fn record(target: SocketAddr) -> Box<dyn FnMut(&[u8])> {
+fn record(target: SocketAddr) -> Recorder {
     let recording = Arc::new(Mutex::new(Vec::new()));
     recordings().push((target, Arc::clone(&recording)));
     let mut left = MAX_KEPT_BYTES;
