@@ -135,7 +135,7 @@ impl Log {
         }
     }
 
-    /// Writes what has gathered, if no write is in progress (or fewer than the settings allow).
+    /// Writes what has gathered, if no write is in flight.
     pub(super) fn write(&mut self, now: Time, settings: &Settings) {
         let waiting_bytes = self.storage.pending_bytes();
         // On a full disk no write may follow. After a restart, only a snapshot frees room, and a host that keeps its own state
@@ -147,9 +147,9 @@ impl Log {
                 self.storage.append(Record::Commit { group, index: commit.index });
             }
         }
-        while self.storage.writes_in_flight() < settings.writes_in_flight && self.storage.write_next().is_some() {
+        if self.storage.writes_in_flight() == 0 && self.storage.write_next().is_some() {
             self.writes += 1;
-            self.write_began.get_or_insert(now);
+            self.write_began = Some(now);
         }
         if !self.storage.watermark_due() {
             self.idle_since = None;

@@ -66,8 +66,6 @@ pub struct Settings {
     pub log_bytes: u64,
     /// The most records in one log write, in bytes. With short segments it is less.
     pub batch_bytes: usize,
-    /// How many log writes may be in progress at once: one in a server, one to four in the simulator.
-    pub writes_in_flight: usize,
     /// Whether a server that does not lead forwards proposals and reads to the leader. If not, it refuses them and
     /// names the leader.
     pub forwarding: bool,
@@ -110,7 +108,6 @@ impl Default for Settings {
             snapshot_bytes_per_second: 0,
             log_bytes: 1 << 30,
             batch_bytes: 1536 << 10,
-            writes_in_flight: 1,
             forwarding: true,
             forward_bytes: 8 << 20,
             many_groups: 16,
@@ -161,8 +158,8 @@ impl Settings {
         if self.max_entry_bytes == 0 || self.max_entry_bytes > Entry::LONGEST_COMMAND_BYTES {
             return Err(format!("max_entry_bytes ({}) must be between 1 and 64 MiB", self.max_entry_bytes));
         }
-        if self.writes_in_flight == 0 || self.campaigns == 0 {
-            return Err("writes_in_flight and campaigns must be at least 1".into());
+        if self.campaigns == 0 {
+            return Err("campaigns must be at least 1".into());
         }
         for (name, value) in [
             ("in_flight_bytes", self.in_flight_bytes),

@@ -124,7 +124,6 @@ impl Profile {
         settings.connection_bytes = rng.usize(300_000..1_000_000);
         settings.segment_bytes = if has_large_entries { 1 << 20 } else { (64 << 10) << rng.u32(..2) };
         settings.snapshot_log_bytes = if rng.u8(..5) == 0 { 10 << 20 } else { rng.u64(4_000..120_000) };
-        settings.writes_in_flight = rng.usize(1..=4);
         settings.log_bytes = settings.segment_bytes * rng.u64(3..8);
         let is_lossy = rng.u8(..3) != 0;
         let permille = |rng: &mut Rng, most: u32| if is_lossy && rng.bool() { rng.u32(..most) } else { 0 };

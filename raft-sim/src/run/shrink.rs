@@ -25,8 +25,6 @@ pub enum Reduction {
     Digests,
     /// Bits that flip on disks.
     FlippedBits,
-    /// Log writes that overlap.
-    Overlap,
     /// Iterations that gather events.
     Gathering,
     /// Clocks of different rates.
@@ -103,7 +101,6 @@ const NAMES: &[(Reduction, &str)] = &[
     (Reduction::Fault(Fault::Wipe), "wipe"),
     (Reduction::Fault(Fault::AllDown), "all-down"),
     (Reduction::Fault(Fault::NoDescriptors), "no-descriptors"),
-    (Reduction::Overlap, "overlap"),
     (Reduction::Gathering, "gathering"),
 ];
 
@@ -138,7 +135,6 @@ impl Reduction {
             Self::LostVolumes => profile.attacks.volume_interval = None,
             Self::Digests => (profile.digest_interval, profile.corrupt_at) = (None, None),
             Self::FlippedBits => (profile.flipped_bits, profile.damaged_reads) = (0, 0),
-            Self::Overlap => profile.settings.writes_in_flight = 1,
             Self::Gathering => profile.gather_eighths = 0,
             Self::After(milliseconds) => {
                 profile.faults_end = profile.faults_end.min(Duration::from_millis(milliseconds));
