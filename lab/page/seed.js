@@ -10,11 +10,11 @@ import { Run } from "./run.js";
 /** A failed seed begins so many milliseconds before its failure. */
 const LEAD_MS = 100;
 
-function verdict({ broken, now, steps, hash }) {
+function summary({ broken, now, steps, hash }) {
   const facts = [`${steps} steps in ${(now / 1000).toFixed(1)}\u00a0s, trace hash `, html("code", { id: "hash" }, hash), "."];
-  if (!broken) return [html("p", { id: "verdict", class: "banner good" }, html("b", {}, "Every check passes. "), facts)];
+  if (!broken) return [html("p", { id: "summary", class: "banner good" }, html("b", {}, "Every check passes. "), facts)];
   return [
-    html("p", { id: "verdict", class: "banner bad" }, html("b", {}, `This seed fails. It breaks the rule "${broken.rule}". `), facts),
+    html("p", { id: "summary", class: "banner bad" }, html("b", {}, `This seed fails. It breaks the rule "${broken.rule}". `), facts),
     html("details", {}, html("summary", {}, "What the simulator says"),
       html("p", { class: "faint" }, "Its message counts servers from 0: server 0 is S1."),
       html("p", {}, html("code", {}, broken.what)), html("pre", { tabindex: 0 }, broken.trace)),
@@ -53,7 +53,7 @@ export async function playSeed(page) {
   const draw = () => {
     if (isKnown || !run.ending) return;
     isKnown = true;
-    result.replaceChildren(...verdict(run.ending));
+    result.replaceChildren(...summary(run.ending));
     const firstLeader = run.events.find(({ what }) => what.kind === "leads")?.at ?? 0;
     // A seed lasts many seconds.
     player.slowness = run.ending.broken ? USUAL_SLOWNESS : 5;

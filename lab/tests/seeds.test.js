@@ -10,21 +10,21 @@ import { SITE, labTest, openLab, shown } from './lab.js';
 
 const SEEDS = Number(process.env.LAB_SEEDS ?? 20);
 
-/** Goes to an address without loading the page again, and waits for the verdict of its seed. */
-async function verdictOf(page, query) {
+/** Goes to an address without loading the page again, and waits for the summary of its seed. */
+async function summaryOf(page, query) {
   await page.evaluate((address) => {
-    document.getElementById('verdict')?.remove();
+    document.getElementById('summary')?.remove();
     history.pushState(null, '', address);
     dispatchEvent(new PopStateEvent('popstate'));
   }, query);
-  return page.locator('#verdict').textContent();
+  return page.locator('#summary').textContent();
 }
 
 async function compare(page, ...words) {
   const { stdout } = await promisify(execFile)(path.join(BUILT, 'raft-sim'), words);
   const [, steps, hash] = stdout.match(/(\d+) steps, trace hash (\w+)/);
-  const verdict = await verdictOf(page, new URL(stdout.match(/http:\S+/)[0]).search);
-  assert.match(verdict, new RegExp(`^Every check passes. ${steps} steps .* ${hash}`), words.join(' '));
+  const summary = await summaryOf(page, new URL(stdout.match(/http:\S+/)[0]).search);
+  assert.match(summary, new RegExp(`^Every check passes. ${steps} steps .* ${hash}`), words.join(' '));
 }
 
 labTest(`${SEEDS} seeds have the trace hashes of raft-sim, at the address that it prints`, async (t) => {
@@ -37,13 +37,13 @@ labTest(`${SEEDS} seeds have the trace hashes of raft-sim, at the address that i
 
 labTest('a failed seed begins shortly before its failure, and names the broken rule', async (t) => {
   const page = await openLab(t, '');
-  let verdict = '';
-  for (let seed = 0; !verdict.includes('fails'); seed++) {
+  let summary = '';
+  for (let seed = 0; !summary.includes('fails'); seed++) {
     assert.ok(seed < 200, 'no seed notices a server that votes twice');
-    verdict = await verdictOf(page, `?seed=${seed}&mutant=votes-twice&without=groups`);
+    summary = await summaryOf(page, `?seed=${seed}&mutant=votes-twice&without=groups`);
   }
   await shown(page);
-  assert.match(verdict, /one vote a term/);
+  assert.match(summary, /one vote a term/);
   const end = Number(await page.getByRole('slider').getAttribute('max'));
   assert.ok(end - parseFloat(await page.locator('#clock').textContent()) <= 101);
   await page.getByRole('slider').press('End');

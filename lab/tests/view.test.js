@@ -92,7 +92,7 @@ test('a lost quorum: the page shows all members, also when none is left', async 
   await Promise.all([cluster.kill(1), cluster.kill(2)]);
   await advises(t, page, /^Group 1 is unavailable: server 1 at .* does not run.* Start server 1, /);
   await shows(page, '[data-problem="no-quorum"]', 'it needs 2 of its 3 voters, and has 1');
-  await shows(page, '#verdict', 'unavailable');
+  await shows(page, '#health', 'unavailable');
   await shows(page, '#figures', 'none');
   assert.equal(await page.locator('.server.down').count(), 2);
   await checkLayout(page, 'view-no-quorum');
@@ -126,7 +126,7 @@ test('a suspended server: the page names it, and shows its lag in entries and in
   await healthy(page);
 });
 
-test('a full disk: the page names it until there is room', async (t) => {
+test('a full disk: the page names it until there is space', async (t) => {
   // Any user may mount a small disk in namespaces of its own.
   const onSmallDisk = (folder) => ['unshare', '-Urm', 'sh', '-c', 'mount -t tmpfs -o size=64m tmpfs "$0" && exec "$@"', folder];
   if (spawnSync('env', [...onSmallDisk('/tmp'), 'true']).status !== 0) {

@@ -102,8 +102,8 @@ function problemsList(parent) {
 function drawHeader({ cluster, group, health, now_ms, allows_changes }) {
   document.title = `${health}: ${cluster}, group ${group}`;
   write(part("title"), `${cluster}, group ${group}`);
-  write(part("verdict"), health);
-  set(part("verdict"), { class: TONES[health], hidden: null });
+  write(part("health"), health);
+  set(part("health"), { class: TONES[health], hidden: null });
   write(part("updated"), `${clock(now_ms)}, ${allows_changes ? "changes are allowed" : "read-only"}`);
   set(part("cluster"), { class: null, hidden: null });
 }
@@ -111,7 +111,7 @@ function drawHeader({ cluster, group, health, now_ms, allows_changes }) {
 /** What the page shows may no longer be true, and must not look as if it were. */
 function drawFailure(error) {
   document.title = "raftctl view";
-  part("verdict").hidden = true;
+  part("health").hidden = true;
   set(part("cluster"), { class: "old" });
   announce(part("advice"), "bad", "this page is out of date", sentence(error.message));
 }

@@ -38,7 +38,7 @@ mod workload;
 pub use calls::{Call, Called, Calls, Committed};
 pub use checkers::history::{Ended, History, Request};
 pub use checkers::invariants::{Changed, EntryId, Invariants, Limits, Lost, Seen};
-pub use checkers::linearizability::{Action, NEVER, Operation, Tick, Verdict, check};
+pub use checkers::linearizability::{Action, NEVER, Operation, SearchResult, Tick, check};
 pub use checkers::operations::{Cell, Change};
 pub use checkers::violation::Violation;
 pub use exemptions::Exemption;

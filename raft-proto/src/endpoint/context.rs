@@ -391,7 +391,7 @@ impl Context<'_> {
         let is_removed = self.common.raft().is_some_and(|raft| raft.removed().is_some());
         let reason = match reason {
             NotApplied::NotLeader { .. } if is_removed => NotApplied::Removed,
-            // A vote needs room, too. In a group whose disks are all full, this is why it has no leader.
+            // A vote needs space, too. In a group whose disks are all full, this is why it has no leader.
             NotApplied::NotLeader { leader: None } if !self.log.storage.has_capacity() => NotApplied::DiskFull,
             reason => reason,
         };

@@ -39,7 +39,7 @@ pub struct RareCounts {
     pub snapshots_kept: u64,
     /// Snapshots that were refused, because this server had everything in them, or because their sender no longer led.
     pub snapshots_unwanted: u64,
-    /// Logs that were truncated although a server still needed them to catch up, because they took too much room.
+    /// Logs that were truncated although a server still needed them to catch up, because they took too much space.
     pub logs_cut: u64,
     /// Messages that were refused because no correct server sends them.
     pub messages_refused: u64,

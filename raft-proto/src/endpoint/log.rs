@@ -138,7 +138,7 @@ impl Log {
     /// Writes what has gathered, if no write is in flight.
     pub(super) fn write(&mut self, now: Time, settings: &Settings) {
         let waiting_bytes = self.storage.pending_bytes();
-        // On a full disk no write may follow. After a restart, only a snapshot frees room, and a host that keeps its own state
+        // On a full disk no write may follow. After a restart, only a snapshot frees space, and a host that keeps its own state
         // gives none before the log is known to be committed as far.
         if self.storage.pending_bytes() > 0 || !self.storage.has_capacity() {
             for group in self.unrecorded.drain(..) {

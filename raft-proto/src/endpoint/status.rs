@@ -78,7 +78,7 @@ impl Endpoint {
             && slot.group.forwarding.unanswered_bytes() <= settings.forward_bytes / 2
     }
 
-    /// Whether the disk has room for entries.
+    /// Whether the disk has space for entries.
     pub fn has_capacity_on_disk(&self) -> bool {
         self.shared.log.storage.has_capacity()
     }

@@ -27,7 +27,7 @@ pub enum Offer {
 
 impl Raft {
     /// A durable snapshot covers every entry up to `index`, and the log on disk now begins after it. Entries in memory
-    /// stay as long as the cache has room: peers that lag a little still need them.
+    /// stay as long as the cache has capacity: peers that lag a little still need them.
     pub fn compact(&mut self, index: Index) {
         let replica = &mut self.replica;
         assert!(index <= replica.delivered, "a snapshot covers only entries that the state machine was given");

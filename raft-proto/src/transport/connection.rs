@@ -256,7 +256,7 @@ impl Connection {
         is_queued
     }
 
-    /// Ends the connection with a reason, which the peer reports. The reason is still sent if the reserve has room for
+    /// Ends the connection with a reason, which the peer reports. The reason is still sent if the reserve has capacity for
     /// it. A peer that has not read for long does not get it.
     pub fn refuse(&mut self, refusal: &Refusal) {
         if !self.is_closed() {
@@ -327,7 +327,7 @@ impl Connection {
     /// Queues a frame of the handshake.
     fn queue_handshake(&mut self, frame: Frame) {
         let is_queued = self.outbox.push_prompt(frame);
-        assert!(is_queued, "the reserve has room for a handshake");
+        assert!(is_queued, "the reserve has capacity for a handshake");
     }
 
     /// Closes the connection and drops incomplete messages. Frames that are queued can still be sent.

@@ -178,7 +178,7 @@ impl Reassembly {
     }
 }
 
-/// Makes room for `more` bytes. Allocates at most twice the bytes received, and at most `most`, the length of the
+/// Reserves `more` bytes. Allocates at most twice the bytes received, and at most `most`, the length of the
 /// message.
 fn reserve(bytes: &mut Vec<u8>, more: usize, most: usize) -> Result<(), Violation> {
     if bytes.capacity() - bytes.len() >= more {

@@ -85,7 +85,7 @@ impl Outbox {
         self.bulk.is_empty() && self.unsent_bytes == 0
     }
 
-    /// Whether the reserve has room for a frame of this cost. It has its room also beside a message that is longer than
+    /// Whether the reserve has capacity for a frame of this cost. It has its capacity also beside a message that is longer than
     /// the budget.
     fn has_reserve(&self, cost_bytes: usize) -> bool {
         self.pending_bytes() + cost_bytes <= self.limit_bytes.max(self.oversize_bytes) + PROMPT_RESERVE_BYTES
@@ -114,7 +114,7 @@ impl Outbox {
         true
     }
 
-    /// Queues a message of any length in the bulk queue. Returns `false` and drops it if the budget has no room. A
+    /// Queues a message of any length in the bulk queue. Returns `false` and drops it if the budget has no capacity. A
     /// message longer than the whole budget is accepted only if nothing else is pending: otherwise it could never be
     /// sent.
     pub(super) fn push_bulk(&mut self, group: GroupId, encoded: Encoded) -> bool {

@@ -6,9 +6,9 @@
 //! (Herlihy and Wing, 1990), so each key is checked alone, and the histories stay short.
 //!
 //! The caller can name an expected order. The search tries it first, and then needs one step for each operation of a
-//! history that has this order. A wrong expected order costs time, never correctness. The verdict is exact, or missing
+//! history that has this order. A wrong expected order costs time, never correctness. The result is exact, or missing
 //! if the search needs too many steps, which counts as a failure. The limit is in steps, not in seconds, so that the
-//! verdict is always the same.
+//! result is always the same.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -46,7 +46,7 @@ pub trait Action: Copy + fmt::Debug {
 
 /// The result of the search.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Verdict {
+pub enum SearchResult {
     /// There is such an order.
     Linearizable,
     /// There is no such order. The text says how far the search came.
@@ -127,7 +127,7 @@ impl Left {
 }
 
 /// Looks for an order of `operations` on one object whose first state is `initial`, within a limit of steps.
-pub fn check<A: Action>(operations: &[Operation<A>], initial: A::State, most_steps: u64) -> Verdict {
+pub fn check<A: Action>(operations: &[Operation<A>], initial: A::State, most_steps: u64) -> SearchResult {
     let mut sorted = operations.to_vec();
     sorted.sort_by_key(|operation| operation.invoked);
     let operations = &sorted[..];
@@ -142,7 +142,10 @@ pub fn check<A: Action>(operations: &[Operation<A>], initial: A::State, most_ste
         let depth = frames.len();
         let Some(frame) = frames.last_mut() else {
             let (depth, state) = deepest;
-            return Verdict::Not(format!("after {depth} of {} operations, no other fits {state:?}", operations.len()));
+            return SearchResult::Not(format!(
+                "after {depth} of {} operations, no other fits {state:?}",
+                operations.len()
+            ));
         };
         let Some(&at) = pile.get(frame.next) else {
             failed.insert((frame.state, left.taken.clone()));
@@ -157,7 +160,7 @@ pub fn check<A: Action>(operations: &[Operation<A>], initial: A::State, most_ste
         let Some(state) = operations[at].action.step(frame.state) else { continue };
         steps += 1;
         if steps > most_steps {
-            return Verdict::Undecided;
+            return SearchResult::Undecided;
         }
         left.take(at, operations);
         // A history in the expected order has no failed state.
@@ -173,7 +176,7 @@ pub fn check<A: Action>(operations: &[Operation<A>], initial: A::State, most_ste
             deepest = (depth, state);
         }
     }
-    Verdict::Linearizable
+    SearchResult::Linearizable
 }
 
 #[cfg(test)]
@@ -188,7 +191,7 @@ mod tests {
         Cell::Changed(Change::Add(1), made.into())
     }
 
-    fn verdict(history: &[(Tick, Tick, Cell)]) -> Verdict {
+    fn search(history: &[(Tick, Tick, Cell)]) -> SearchResult {
         let operations: Vec<_> = (history.iter())
             .map(|&(invoked, returned, action)| Operation { invoked, returned, expected: invoked, action })
             .collect();
@@ -197,12 +200,12 @@ mod tests {
 
     #[track_caller]
     fn holds(history: &[(Tick, Tick, Cell)]) {
-        assert_eq!(verdict(history), Verdict::Linearizable);
+        assert_eq!(search(history), SearchResult::Linearizable);
     }
 
     #[track_caller]
     fn is_caught(history: &[(Tick, Tick, Cell)]) {
-        assert!(matches!(verdict(history), Verdict::Not(_)), "{:?}", verdict(history));
+        assert!(matches!(search(history), SearchResult::Not(_)), "{:?}", search(history));
     }
 
     #[test]
@@ -262,11 +265,11 @@ mod tests {
     }
 
     #[test]
-    fn too_many_steps_give_no_verdict() {
+    fn too_many_steps_give_no_result() {
         // Writes of unknown outcome, and a read that none of them explains.
         let mut history: Vec<_> = (1..=12).map(|value| (value, NEVER, WRITE(value))).collect();
         history.push((20, 21, READ(Some(99))));
-        assert_eq!(verdict(&history), Verdict::Undecided);
+        assert_eq!(search(&history), SearchResult::Undecided);
     }
 
     #[test]
@@ -277,7 +280,7 @@ mod tests {
             let returned = if at % 3 == 0 { NEVER } else { invoked + 15 };
             operations.push(Operation { invoked, returned, expected: at, action });
         }
-        assert_eq!(check(&operations, None, 1_000), Verdict::Linearizable);
+        assert_eq!(check(&operations, None, 1_000), SearchResult::Linearizable);
     }
 
     /// Tries every order.
@@ -294,9 +297,9 @@ mod tests {
     }
 
     #[test]
-    fn the_verdict_equals_that_of_a_full_search() {
+    fn the_result_equals_that_of_a_full_search() {
         let mut rng = Rng::with_seed(1);
-        let mut verdicts = [0_u32; 2];
+        let mut results = [0_u32; 2];
         for _ in 0..30_000 {
             let count = rng.usize(2..8);
             let mut ticks: Vec<Tick> = (1..=2 * count as Tick).collect();
@@ -331,10 +334,10 @@ mod tests {
                 })
                 .collect();
             let is_linearizable = search(&operations, None);
-            verdicts[usize::from(is_linearizable)] += 1;
-            let verdict = check(&operations, None, 100_000);
-            assert_eq!(verdict == Verdict::Linearizable, is_linearizable, "{operations:?}: {verdict:?}");
+            results[usize::from(is_linearizable)] += 1;
+            let result = check(&operations, None, 100_000);
+            assert_eq!(result == SearchResult::Linearizable, is_linearizable, "{operations:?}: {result:?}");
         }
-        assert!(verdicts.iter().all(|&count| count > 3_000), "{verdicts:?}");
+        assert!(results.iter().all(|&count| count > 3_000), "{results:?}");
     }
 }

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use super::history::History;
-use super::linearizability::{Action, NEVER, Operation, Tick, Verdict, check};
+use super::linearizability::{Action, NEVER, Operation, SearchResult, Tick, check};
 use super::violation::Violation;
 
 /// The number of keys of one generation.
@@ -263,9 +263,9 @@ impl Operations {
         for (key, operations) in by_key {
             checked.keys += 1;
             let what = match check(&operations, None, MOST_STEPS) {
-                Verdict::Linearizable => continue,
-                Verdict::Not(why) => why,
-                Verdict::Undecided => format!("no decision within {MOST_STEPS} steps"),
+                SearchResult::Linearizable => continue,
+                SearchResult::Not(why) => why,
+                SearchResult::Undecided => format!("no decision within {MOST_STEPS} steps"),
             };
             return Err(Violation::new(
                 "what clients saw is linearizable",

@@ -39,7 +39,7 @@ use serde::{Deserialize, Serialize};
 
 use self::digests::Digests;
 use self::replies::Replies;
-use self::table::{Bounds, Table, Verdict};
+use self::table::{Bounds, Classification, Table};
 use crate::codec;
 use crate::types::{
     Ballot, ClusterId, Commands, Configuration, Entry, EntryKind, GroupClock, GroupId, GroupSettings, Index, LogTime,
@@ -375,16 +375,16 @@ impl Sessions {
             self.table.expire(&mut |session| changes.0.push(ReplyChange::End { session }));
             let forgotten = &mut |revision| changes.0.push(ReplyChange::Forget { session, revision });
             match self.table.decide(key, revision, forgotten) {
-                Verdict::Unknown => return Decision::Expired,
-                Verdict::Forgotten => return Decision::Forgotten,
-                Verdict::Abandoned => return Decision::Abandoned,
-                Verdict::Ignored => return Decision::Ignored,
-                Verdict::Repeats { revision } => {
+                Classification::Unknown => return Decision::Expired,
+                Classification::Forgotten => return Decision::Forgotten,
+                Classification::Abandoned => return Decision::Abandoned,
+                Classification::Ignored => return Decision::Ignored,
+                Classification::Repeats { revision } => {
                     changes.0.push(ReplyChange::Repeat { position: admitted.decisions.len(), session, revision });
                     return Decision::Pending;
                 }
-                Verdict::New if is_included => {}
-                Verdict::New => {
+                Classification::New if is_included => {}
+                Classification::New => {
                     changes.0.push(ReplyChange::Keep { command: admitted.commands.len(), session, revision, term })
                 }
             }
@@ -455,7 +455,7 @@ impl Sessions {
         self.table.len()
     }
 
-    /// How many sessions expired, and how many ended to make room for others, since the start or the last restore.
+    /// How many sessions expired, and how many were evicted, since the start or the last restore.
     pub fn ended(&self) -> (u64, u64) {
         (self.table.expired, self.table.evicted)
     }

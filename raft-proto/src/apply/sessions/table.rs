@@ -31,7 +31,7 @@ impl From<&GroupSettings> for Bounds {
 
 /// What the key of a command says about it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Verdict {
+pub(super) enum Classification {
     /// It is the first command with its sequence: apply it.
     New,
     /// It was applied before, as the command with this revision.
@@ -179,18 +179,18 @@ impl Table {
         key: SessionKey,
         revision: Revision,
         forgotten: &mut impl FnMut(Revision),
-    ) -> Verdict {
+    ) -> Classification {
         if !self.touch(key.session, revision) {
-            return Verdict::Unknown;
+            return Classification::Unknown;
         }
         let session = self.sessions.get_mut(&key.session).expect("`touch` found the session");
         let session = Arc::make_mut(session);
         session.raise_lowest(key.lowest_outstanding.min(key.sequence), forgotten);
-        let verdict = session.classify(key.sequence);
-        if verdict == Verdict::New {
+        let class = session.classify(key.sequence);
+        if class == Classification::New {
             session.applied.insert(key.sequence, revision);
         }
-        verdict
+        class
     }
 }
 
@@ -201,18 +201,18 @@ impl Session {
         Self { used, lowest: 1, applied: BTreeMap::new(), abandoned: VecDeque::new(), known_from: 1 }
     }
 
-    fn classify(&self, sequence: u64) -> Verdict {
+    fn classify(&self, sequence: u64) -> Classification {
         if sequence < self.known_from {
-            Verdict::Ignored
+            Classification::Ignored
         } else if sequence < self.lowest {
             let is_abandoned = self.abandoned.iter().any(|&(first, end)| (first..end).contains(&sequence));
-            if is_abandoned { Verdict::Abandoned } else { Verdict::Forgotten }
+            if is_abandoned { Classification::Abandoned } else { Classification::Forgotten }
         } else if let Some(&revision) = self.applied.get(&sequence) {
-            Verdict::Repeats { revision }
+            Classification::Repeats { revision }
         } else if sequence - self.lowest >= SessionKey::WINDOW {
-            Verdict::Ignored
+            Classification::Ignored
         } else {
-            Verdict::New
+            Classification::New
         }
     }
 

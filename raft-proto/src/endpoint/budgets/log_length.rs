@@ -12,7 +12,7 @@
 //!
 //! A full disk counts as a log that is too long: then only snapshots free anything, and only those that are shorter than the
 //! log, of the groups in the oldest segment. They are taken in rounds, because storage can find out only between snapshots
-//! that the disk has room again. Only entries that are not applied are copied then, if they are few: no snapshot frees them, and
+//! that the disk has space again. Only entries that are not applied are copied then, if they are few: no snapshot frees them, and
 //! while a majority is full they are not committed.
 //!
 //! So copying at most doubles the bytes written, and the log is at most twice as long as its live part or as

@@ -35,7 +35,7 @@ fn bulk_waits_for_unsent_bytes_and_heartbeats_do_not() {
     assert_eq!(dialler.connection.next_frame(NOW), None);
 
     dialler.connection.sent(released, NOW);
-    assert_eq!(kind(&dialler.connection.next_frame(NOW).expect("there is room again")), 0x24);
+    assert_eq!(kind(&dialler.connection.next_frame(NOW).expect("there is capacity again")), 0x24);
 }
 
 #[test]

@@ -46,7 +46,7 @@ struct Given {
     stored: u64,
     /// When `stored` last grew, or when the server last connected.
     moved_at: Time,
-    /// The file still exists, and so does the log after it, unless that took too much room.
+    /// The file still exists, and so does the log after it, unless that took too much space.
     is_kept: bool,
 }
 

@@ -63,7 +63,7 @@ struct Writing {
 impl Writing {
     /// Whether the next piece is due.
     fn wants_piece(&mut self, cx: &Context<'_>) -> bool {
-        // On a full disk, the log waits for the snapshot. And only the last write can be done again when there is room.
+        // On a full disk, the log waits for the snapshot. And only the last write can be done again when there is space.
         let overlaps = self.is_long && cx.log.storage.has_capacity();
         let (began, log_writes) = self.slice;
         if cx.now >= began + SLICE {

@@ -26,7 +26,7 @@ fn a_start_on_a_full_disk_wakes_up_to_try_again() {
     assert!((1..=3).contains(&host_events), "the host is not warned at every attempt: {host_events} events");
 }
 
-/// A vote needs room, too. If a group has no leader, a full disk may be the cause.
+/// A vote needs space, too. If a group has no leader, a full disk may be the cause.
 #[test]
 fn a_group_that_has_no_leader_names_the_full_disk() {
     let mut cluster = Cluster::new(3);
@@ -65,7 +65,7 @@ fn free_space_is_noticed_between_the_snapshots_of_many_groups() {
     cluster.not_yet = None;
     cluster.pass(1_000);
     assert!(cluster.endpoint(1).shared.log.storage.has_capacity());
-    assert_eq!(cluster.snapshots.len(), begun, "the disk has room again, so no more are needed");
+    assert_eq!(cluster.snapshots.len(), begun, "the disk has space again, so no more are needed");
 }
 
 /// Only the oldest segment can be freed. Any other snapshot would use some of the last free space.

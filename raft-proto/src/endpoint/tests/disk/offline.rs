@@ -313,7 +313,7 @@ fn damage_to_a_recovery_never_looks_like_a_torn_write() {
 
 #[test]
 fn a_recovery_on_a_full_disk_fails_and_changes_nothing() {
-    // The segment has no room for one more batch, and there is none for another segment.
+    // The segment has no space for one more batch, and there is none for another segment.
     let mut disk = directory(40_000);
     let spares: Vec<_> = disk.names().into_iter().filter(|name| name.0.starts_with("spare-")).collect();
     spares.iter().for_each(|spare| disk.remove(spare));
