@@ -8,11 +8,11 @@
     python3 tests/mutants/run.py --check          only checks that the table fits the sources and docs/protocol.md
     python3 tests/mutants/run.py --patch NAME     prints one mutant for `git apply`
 
-The mutants are in `mutants.toml`. The test that the table names runs first. If it passes, all other tests of the crates run, and
-the table needs a correction. A test that does not end in time counts as a failure.
+The mutants are in `mutants.toml`. The test that the table names must fail. A test that does not end in time counts as a failure
+only if it ends in time without the mutant.
 
-Everything happens in a copy of the sources under build/mutants/. It is built without optimisation, so that one mutant takes a few
-seconds to build.
+Everything happens in a copy of the sources under build/mutants/. Only the simulator's tests are optimised, so that most mutants take
+a few seconds to build.
 """
 
 import argparse
@@ -22,7 +22,6 @@ import re
 import signal
 import subprocess
 import sys
-import threading
 import time
 from pathlib import Path
 
@@ -32,11 +31,9 @@ from table import ROOT
 WORK = ROOT / "build" / "mutants"
 TREE = WORK / "tree"
 CARGO = os.environ.get("CARGO", "cargo")
-# The unit tests take a minute, and one of them a few seconds.
-SECONDS_FOR_ONE = 60
-SECONDS_FOR_ALL = 600
-# Files of the test programs that run if the named test passes, in this order.
-ALL_TESTS = ["raft-proto/src", "raft-engine/src", "tests/servers", "raft-sim/tests/simulator.rs", "raft-coordination/src"]
+# A unit test takes some seconds, and the seeds of the simulator a minute.
+SECONDS_FOR_A_TEST = 60
+SECONDS_FOR_SEEDS = 300
 # One rule each of elections, commitment, the disk, reads, and restarts.
 FIVE = [
     "vote-skips-log-check",
@@ -61,11 +58,15 @@ def copy_sources(changed):
             target.write_bytes(content)
 
 
+def has_seeds(file):
+    return file.parts[:2] == ("raft-sim", "tests")
+
+
 def build(file):
     """Builds the test program that has the tests of a file, from the copy. Returns its path."""
     crate, folder, *rest = file.parts
     environment = dict(os.environ, CARGO_TARGET_DIR=str(WORK / "target"), CARGO_INCREMENTAL="1")
-    environment.update(CARGO_PROFILE_DEV_DEBUG="0", CARGO_PROFILE_TEST_DEBUG="0", CARGO_PROFILE_TEST_OPT_LEVEL="0")
+    environment.update(CARGO_PROFILE_DEV_DEBUG="0", CARGO_PROFILE_TEST_DEBUG="0", CARGO_PROFILE_TEST_OPT_LEVEL=str(int(has_seeds(file))))
     program = ["--lib"] if folder == "src" else ["--test", Path(rest[0]).stem if folder == "tests" else folder]
     command = [CARGO, "test", *program, "--no-run", "--quiet", "--message-format=json-render-diagnostics"]
     done = subprocess.run(command, cwd=TREE / crate, env=environment, stdout=subprocess.PIPE, text=True)
@@ -75,38 +76,32 @@ def build(file):
     return next(message["executable"] for message in messages if message.get("executable") and message["profile"]["test"])
 
 
-def first_failure(file, test=None):
-    """Runs the tests of the program of a file, or those with a name. Returns the first that fails; None if all pass."""
-    command = [build(file), *([test] if test else [])]
+def passes(file, test):
+    """Runs a test of a file, from the copy. Returns whether it passes; None if it does not end in time."""
     environment = dict(os.environ, RUST_BACKTRACE="0")
-    process = subprocess.Popen(
-        command, cwd=TREE / file.parts[0], env=environment, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, process_group=0
-    )
-    limit = threading.Timer(SECONDS_FOR_ONE if test else SECONDS_FOR_ALL, os.killpg, (process.pid, signal.SIGKILL))
-    limit.start()
-    try:
-        for line in process.stdout:
-            # The exhaustive tests may take longer.
-            failed = re.match(r"test (\S+) \.\.\. FAILED|test (?!\S*exhaustive)(\S+) has been running for over 60", line)
-            if failed:
-                return failed[1] or failed[2]
-        return None if process.wait() == 0 else "a seed or a test that does not end"
-    finally:
-        limit.cancel()
-        if process.poll() is None:
-            os.killpg(process.pid, 9)
-            process.wait()
+    silent = subprocess.DEVNULL
+    command = [build(file), test]
+    with subprocess.Popen(command, cwd=TREE / file.parts[0], env=environment, stdout=silent, stderr=silent, process_group=0) as process:
+        try:
+            return process.wait(SECONDS_FOR_SEEDS if has_seeds(file) else SECONDS_FOR_A_TEST) == 0
+        except subprocess.TimeoutExpired:
+            return None
+        finally:
+            if process.poll() is None:
+                os.killpg(process.pid, signal.SIGKILL)
 
 
 def catcher(mutant):
-    """Builds a mutant, and returns what catches it; None if nothing does."""
-    copy_sources(mutant.sources())
+    """Builds a mutant, and returns what catches it; None if its test does not."""
     for file in mutant.test_files():
-        if failed := first_failure(file, mutant.test):
-            return failed
-    for file in ALL_TESTS:
-        if failed := first_failure(Path(file)):
-            return f"{failed}, and not by the test that the table names" if mutant.test else failed
+        copy_sources(mutant.sources())
+        ending = passes(file, mutant.test)
+        if ending is False:
+            return mutant.test
+        if ending is None:
+            copy_sources({})
+            if passes(file, mutant.test):
+                return f"{mutant.test}, which does not end"
     return None
 
 

@@ -23,7 +23,7 @@ class Mutant:
     rule: str
     # Pairs of a text to find and its replacement.
     edits: tuple
-    test: str | None
+    test: str
 
     def sources(self):
         """The files that the mutant changes, by their paths, with their new texts."""
@@ -49,8 +49,8 @@ class Mutant:
 
     def test_files(self):
         """The files that have a test of the name in the table."""
-        paths = [path for path, text in all_sources().items() if f"fn {self.test}()" in text] if self.test else []
-        if self.test and not paths:
+        paths = [path for path, text in all_sources().items() if f"fn {self.test}()" in text]
+        if not paths:
             raise Unfit(f"{self.name}: there is no test {self.test}")
         return paths
 
@@ -66,6 +66,6 @@ def read():
     """All mutants, in the order of the table."""
     listed = lambda value: value if isinstance(value, list) else [value]
     return [
-        Mutant(name, row["rule"], tuple(zip(listed(row["find"]), listed(row["replace"]), strict=True)), row.get("test"))
+        Mutant(name, row["rule"], tuple(zip(listed(row["find"]), listed(row["replace"]), strict=True)), row["test"])
         for name, row in tomllib.loads(TABLE.read_text()).items()
     ]
