@@ -18,7 +18,7 @@ use super::requests::outcome::{NotApplied, Outcome, RaftRefusal, RequestId};
 use super::requests::table::Requests;
 use super::settings::Settings;
 use crate::apply::Work;
-use crate::raft::{self, Raft};
+use crate::raft::Raft;
 use crate::storage::Record;
 use crate::transport::{Peer, PeerMessage};
 use crate::types::{
@@ -158,15 +158,8 @@ impl Common {
     /// What this server is in the group.
     pub(super) fn role(&self) -> Role {
         let waits = |raft: &Raft| raft.waits_to_be_added() || self.left_out.is_some() && raft.leader().is_none();
-        let Some(bootstrapped) = self.bootstrapped.as_ref().filter(|bootstrapped| !waits(&bootstrapped.raft)) else {
-            return Role::Bootstrapping;
-        };
-        match bootstrapped.raft.role() {
-            raft::RoleName::Follower => Role::Follower,
-            raft::RoleName::PreCandidate => Role::PreCandidate,
-            raft::RoleName::Candidate => Role::Candidate,
-            raft::RoleName::Leader => Role::Leader,
-        }
+        let raft = self.bootstrapped.as_ref().map(|bootstrapped| &bootstrapped.raft);
+        raft.filter(|raft| !waits(raft)).map_or(Role::Bootstrapping, Raft::role)
     }
 
     /// Runs a step of Raft: the only way to change it. A panic means that an invariant is broken. The group

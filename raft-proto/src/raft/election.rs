@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{Raft, Role, WriteId, quorum};
+use super::{Raft, RoleState, WriteId, quorum};
 use crate::types::{MAX_TERM, Message, Position, ServerId, Term, Time, WallTime};
 
 /// A server that was reported as removed asks again after this many election timeouts.
@@ -93,7 +93,7 @@ impl Raft {
         }
         let was_leader = self.is_leader();
         self.fail_reads();
-        self.role = Role::Follower { leader };
+        self.role = RoleState::Follower { leader };
         if was_leader {
             self.contact_at = now;
             self.reset_election_timer(now);
@@ -102,7 +102,7 @@ impl Raft {
 
     /// The election timer has run out, and the campaign must wait. A follower forgets its leader, which is silent.
     pub fn postpone_campaign(&mut self) {
-        if let Role::Follower { leader } = &mut self.role {
+        if let RoleState::Follower { leader } = &mut self.role {
             *leader = None;
         }
     }
@@ -133,8 +133,8 @@ impl Raft {
     pub(super) fn hear_leader(&mut self, now: Time, from: ServerId) {
         let (id, term) = (self.replica.id, self.replica.hard_state.term);
         match self.role {
-            Role::Leader(_) => panic!("two leaders in term {term}: {id} and {from}"),
-            Role::Follower { leader: Some(leader) } => {
+            RoleState::Leader(_) => panic!("two leaders in term {term}: {id} and {from}"),
+            RoleState::Follower { leader: Some(leader) } => {
                 assert!(leader == from, "two leaders in term {term}: {leader} and {from}");
             }
             _ => self.follow(now, term, Some(from)),
@@ -168,7 +168,7 @@ impl Raft {
         }
         self.leader_heard_at = None;
         self.campaign_again_soon(now, false);
-        self.role = Role::PreCandidate { granted: BTreeSet::from([self.replica.id]) };
+        self.role = RoleState::PreCandidate { granted: BTreeSet::from([self.replica.id]) };
         let campaign_term = self.replica.hard_state.term + 1;
         self.ask_voters(&Message::PreVote { campaign_term, last: self.replica.log.last() });
         self.count_pre_votes(now);
@@ -179,7 +179,7 @@ impl Raft {
         let has_leader = self.is_leader_alive(now) || self.promise.is_in_force(now);
         let granted = campaign_term > term && self.is_up_to_date(last) && !has_leader;
         if granted && self.steps_back_for(from, last) {
-            self.role = Role::Follower { leader: None };
+            self.role = RoleState::Follower { leader: None };
         }
         self.replica.send(from, Message::PreVoteReply { term, campaign_term, granted });
     }
@@ -190,7 +190,7 @@ impl Raft {
     fn steps_back_for(&self, from: ServerId, last: Position) -> bool {
         let (id, own_last) = (self.replica.id, self.replica.log.last());
         let rank = |last: Position, id| (last, self.replica.priority_of(id), id);
-        matches!(self.role, Role::PreCandidate { .. }) && rank(last, from) > rank(own_last, id)
+        matches!(self.role, RoleState::PreCandidate { .. }) && rank(last, from) > rank(own_last, id)
     }
 
     pub(super) fn on_pre_vote_reply(
@@ -202,7 +202,7 @@ impl Raft {
         granted: bool,
     ) {
         let current = self.replica.hard_state.term;
-        if let Role::PreCandidate { granted: grants } = &mut self.role
+        if let RoleState::PreCandidate { granted: grants } = &mut self.role
             && granted
             && term <= current
             && campaign_term == current + 1
@@ -213,7 +213,7 @@ impl Raft {
     }
 
     fn count_pre_votes(&mut self, now: Time) {
-        if let Role::PreCandidate { granted } = &self.role
+        if let RoleState::PreCandidate { granted } = &self.role
             && quorum::is_quorum(self.configuration(), |id| granted.contains(&id))
         {
             self.become_candidate(now, false);
@@ -235,7 +235,7 @@ impl Raft {
         // A quorum would vote for this server, or its leader wants it to lead: reports of its removal were wrong.
         self.forget_removal();
         self.replica.clocks.begin_term(now);
-        self.role = Role::Candidate { granted: BTreeSet::new(), is_transfer };
+        self.role = RoleState::Candidate { granted: BTreeSet::new(), is_transfer };
         self.ask_voters(&Message::Vote { term, last: self.replica.log.last(), is_transfer });
     }
 
@@ -270,7 +270,7 @@ impl Raft {
     }
 
     pub(super) fn on_vote_reply(&mut self, now: Time, from: ServerId, term: Term, granted: bool, clock: WallTime) {
-        if let Role::Candidate { granted: grants, .. } = &mut self.role
+        if let RoleState::Candidate { granted: grants, .. } = &mut self.role
             && granted
             && term == self.replica.hard_state.term
         {
@@ -282,14 +282,14 @@ impl Raft {
 
     /// This server's vote for itself is durable, and counts from now on.
     pub(super) fn count_own_vote(&mut self, now: Time) {
-        if let Role::Candidate { granted, .. } = &mut self.role {
+        if let RoleState::Candidate { granted, .. } = &mut self.role {
             granted.insert(self.replica.id);
             self.count_votes(now);
         }
     }
 
     fn count_votes(&mut self, now: Time) {
-        if let Role::Candidate { granted, .. } = &self.role
+        if let RoleState::Candidate { granted, .. } = &self.role
             && quorum::is_quorum(self.configuration(), |id| granted.contains(&id))
         {
             self.lead(now);
@@ -314,10 +314,10 @@ impl Raft {
     pub fn ask_again(&mut self, peer: ServerId) {
         let (term, last) = (self.replica.hard_state.term, self.replica.log.last());
         let message = match &self.role {
-            Role::PreCandidate { granted } if !granted.contains(&peer) => {
+            RoleState::PreCandidate { granted } if !granted.contains(&peer) => {
                 Message::PreVote { campaign_term: term + 1, last }
             }
-            &Role::Candidate { ref granted, is_transfer } if !granted.contains(&peer) => {
+            &RoleState::Candidate { ref granted, is_transfer } if !granted.contains(&peer) => {
                 Message::Vote { term, last, is_transfer }
             }
             _ => return,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::progress::Progress;
 use super::replica::Replica;
-use super::{Leader, Raft, Role};
+use super::{Leader, Raft, RoleState};
 use crate::types::{AppendOutcome, Index, LogTime, Message, ServerId, Term, Time, WallTime};
 
 /// So many parts of long messages count in place of the heartbeats or answers that wait behind them. After that, the peer
@@ -101,14 +101,17 @@ impl Raft {
     pub fn is_routine(&self, from: ServerId, message: &Message) -> bool {
         let current = self.replica.hard_state.term;
         match (message, &self.role) {
-            (Message::Heartbeat { term, commit, .. }, Role::Follower { leader }) => {
+            (Message::Heartbeat { term, commit, .. }, RoleState::Follower { leader }) => {
                 // A report of removal that is refuted is news.
                 *term == current && *leader == Some(from) && *commit <= self.replica.commit && !self.removal.exist()
             }
-            (Message::HeartbeatReply { term, .. }, Role::Leader(leader)) => {
+            (Message::HeartbeatReply { term, .. }, RoleState::Leader(leader)) => {
                 *term == current && leader.reads.in_round.is_empty()
             }
-            (Message::AppendReply { term, outcome: AppendOutcome::Matched { through }, .. }, Role::Leader(leader)) => {
+            (
+                Message::AppendReply { term, outcome: AppendOutcome::Matched { through }, .. },
+                RoleState::Leader(leader),
+            ) => {
                 let is_steady = leader.transfer.is_none() && self.replica.configuration().change.is_none();
                 let needs_nothing = |peer: &Progress| {
                     peer.is_replicated()

@@ -13,7 +13,7 @@ use super::options::Options;
 use super::progress::Progress;
 use super::read::Reads;
 use super::replica::Replica;
-use super::{Leader, Raft, Role, StepDown, quorum};
+use super::{Leader, Raft, RoleState, StepDown, quorum};
 use crate::types::{Entry, LogTime, Reading, ServerId, Time};
 
 impl Raft {
@@ -25,7 +25,7 @@ impl Raft {
         let no_op = replica.next_entries(leader.log_time(replica, now), vec![no_op]);
         leader.append(replica, no_op);
         leader.send_heartbeats(replica, now);
-        self.role = Role::Leader(Box::new(leader));
+        self.role = RoleState::Leader(Box::new(leader));
     }
 }
 

@@ -86,7 +86,6 @@ pub use options::{Options, Restored};
 pub use progress::Capacity;
 pub use replica::configuration_in;
 pub use snapshot::{FOR_REPAIR, Offer, TIMEOUTS_OF_A_SNAPSHOT};
-pub use status::RoleName;
 pub use transfer::TransferRefusal;
 
 use self::durability::Durability;
@@ -105,7 +104,7 @@ use crate::types::{Index, LogTime, Message, NewEntry, Reading, ServerId, Time};
 pub struct Raft {
     /// What a server of any role has: log, term, vote, commit index, configuration.
     replica: Replica,
-    role: Role,
+    role: RoleState,
     /// For election timeouts only.
     random: fastrand::Rng,
     /// When this server campaigns, unless it hears from a leader before. Not used by a leader.
@@ -126,9 +125,9 @@ pub struct Raft {
     own_vote_pending: Option<WriteId>,
 }
 
-/// The role of a server in its term (§5.1, Figure 4).
+/// The role of a server in its term, and what it keeps for it (§5.1, Figure 4).
 #[derive(Clone, Debug)]
-enum Role {
+enum RoleState {
     /// Follows `leader`, or waits to hear from one.
     Follower { leader: Option<ServerId> },
     /// Asks the voters whether they would vote for it, before it begins a new term. `granted`: those that would.
@@ -229,7 +228,7 @@ impl Raft {
         let mut raft = Self {
             promise: Promise::after_restart(now, replica.hard_state.term, restored.longest_lease),
             replica,
-            role: Role::Follower { leader: None },
+            role: RoleState::Follower { leader: None },
             random: fastrand::Rng::with_seed(seed),
             election_at: now,
             leader_heard_at: None,
@@ -247,7 +246,8 @@ impl Raft {
 
     /// Takes a message from a peer.
     pub fn receive(&mut self, now: Time, from: ServerId, message: Message) {
-        if let (Message::PreVote { .. } | Message::Vote { .. }, Role::Leader(leader)) = (&message, &mut self.role) {
+        if let (Message::PreVote { .. } | Message::Vote { .. }, RoleState::Leader(leader)) = (&message, &mut self.role)
+        {
             leader.see(now, from);
         }
         if let Some(term) = message.term().filter(|&term| term > self.replica.hard_state.term) {
@@ -352,7 +352,7 @@ impl Raft {
     /// When [`Raft::tick`] must be called at the latest.
     pub fn deadline(&self) -> Time {
         match &self.role {
-            Role::Leader(leader) => leader.deadline(&self.replica.options),
+            RoleState::Leader(leader) => leader.deadline(&self.replica.options),
             _ => self.election_at,
         }
     }
@@ -367,7 +367,7 @@ impl Raft {
     /// The leader's state and the replica, if this server leads.
     fn leading(&mut self) -> Option<(&mut Leader, &mut Replica)> {
         match &mut self.role {
-            Role::Leader(leader) => Some((leader, &mut self.replica)),
+            RoleState::Leader(leader) => Some((leader, &mut self.replica)),
             _ => None,
         }
     }
@@ -375,7 +375,7 @@ impl Raft {
     /// The leader's state to look at, if this server leads.
     fn leadership(&self) -> Option<&Leader> {
         match &self.role {
-            Role::Leader(leader) => Some(leader),
+            RoleState::Leader(leader) => Some(leader),
             _ => None,
         }
     }

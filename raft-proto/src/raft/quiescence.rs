@@ -8,7 +8,7 @@
 
 use super::progress::Progress;
 use super::replica::Replica;
-use super::{Leader, Raft, Role};
+use super::{Leader, Raft, RoleState};
 use crate::types::{Position, ServerId, Time};
 
 impl Raft {
@@ -17,10 +17,10 @@ impl Raft {
         let is_idle = self.replica.is_idle()
             && match &self.role {
                 // A leader that should not lead looks for a successor with each heartbeat.
-                Role::Leader(leader) => self.is_fit_to_lead() && leader.is_idle(&self.replica, now),
+                RoleState::Leader(leader) => self.is_fit_to_lead() && leader.is_idle(&self.replica, now),
                 // Only a message of the leader refutes the report of a removal.
-                Role::Follower { leader } => leader.is_some() && !self.removal.exist(),
-                Role::PreCandidate { .. } | Role::Candidate { .. } => false,
+                RoleState::Follower { leader } => leader.is_some() && !self.removal.exist(),
+                RoleState::PreCandidate { .. } | RoleState::Candidate { .. } => false,
             };
         is_idle.then(|| self.last())
     }

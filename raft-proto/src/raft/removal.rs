@@ -12,7 +12,7 @@
 use std::collections::BTreeSet;
 
 use super::replica::Replica;
-use super::{Raft, Role, quorum};
+use super::{Raft, RoleState, quorum};
 use crate::types::{Index, ServerId, Time};
 
 /// For so many election timeouts, a voter must hear reports and no leader before it believes one peer.
@@ -63,8 +63,8 @@ impl Raft {
         self.removal.is_certain |= at == index && configuration.member(self.replica.id).is_none();
         if !self.has_quorum_without_reports() {
             self.removal.is_certain |= self.removal.by.len() > 1;
-            if matches!(self.role, Role::PreCandidate { .. } | Role::Candidate { .. }) {
-                self.role = Role::Follower { leader: None };
+            if matches!(self.role, RoleState::PreCandidate { .. } | RoleState::Candidate { .. }) {
+                self.role = RoleState::Follower { leader: None };
             }
         }
     }

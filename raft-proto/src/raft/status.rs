@@ -2,23 +2,10 @@
 
 use std::sync::Arc;
 
-use super::{Raft, Role, quorum};
+use super::{Raft, RoleState, quorum};
 use crate::types::{
-    Configuration, Entry, EntryKind, HardState, Index, LogTime, Position, Revision, ServerId, Term, Time,
+    Configuration, Entry, EntryKind, HardState, Index, LogTime, Position, Revision, Role, ServerId, Term, Time,
 };
-
-/// The role of a server, for its status.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RoleName {
-    /// Follows a leader, or waits to hear from one.
-    Follower,
-    /// Asks whether it would be voted for.
-    PreCandidate,
-    /// Asks for votes.
-    Candidate,
-    /// Leads.
-    Leader,
-}
 
 impl Raft {
     /// This server.
@@ -28,24 +15,24 @@ impl Raft {
 
     /// Its role. A server that was reported as removed is a follower, also while it asks whether that is true: no voter
     /// would vote for it, and nothing changes.
-    pub fn role(&self) -> RoleName {
+    pub fn role(&self) -> Role {
         match self.role {
-            Role::Follower { .. } => RoleName::Follower,
-            Role::PreCandidate { .. } if self.removal.exist() => RoleName::Follower,
-            Role::PreCandidate { .. } => RoleName::PreCandidate,
-            Role::Candidate { .. } => RoleName::Candidate,
-            Role::Leader(_) => RoleName::Leader,
+            RoleState::Follower { .. } => Role::Follower,
+            RoleState::PreCandidate { .. } if self.removal.exist() => Role::Follower,
+            RoleState::PreCandidate { .. } => Role::PreCandidate,
+            RoleState::Candidate { .. } => Role::Candidate,
+            RoleState::Leader(_) => Role::Leader,
         }
     }
 
     /// Whether it leads.
     pub fn is_leader(&self) -> bool {
-        matches!(self.role, Role::Leader(_))
+        matches!(self.role, RoleState::Leader(_))
     }
 
     /// Whether it is a candidate because its leader transfers leadership to it.
     pub fn is_transfer_candidate(&self) -> bool {
-        matches!(self.role, Role::Candidate { is_transfer: true, .. })
+        matches!(self.role, RoleState::Candidate { is_transfer: true, .. })
     }
 
     /// Whether it could lead: it is a voter with a priority above 0, and its disk has capacity, is not stuck and has no damage.
@@ -58,8 +45,8 @@ impl Raft {
     /// The leader of its term, if it knows one.
     pub fn leader(&self) -> Option<ServerId> {
         match self.role {
-            Role::Leader(_) => Some(self.replica.id),
-            Role::Follower { leader } => leader,
+            RoleState::Leader(_) => Some(self.replica.id),
+            RoleState::Follower { leader } => leader,
             _ => None,
         }
     }

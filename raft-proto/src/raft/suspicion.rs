@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use super::{Raft, Role};
+use super::{Raft, RoleState};
 use crate::types::{ServerId, Term, Time};
 
 /// The last leader that was reported dead. One leader is suspected once in its term.
@@ -33,14 +33,17 @@ impl Raft {
         let is_known = self.suspicion.is_some_and(|it| (it.term, it.leader) == (term, peer));
         // With leases, followers have promised to wait, also for a dead leader.
         let has_leases = !self.configuration().settings.lease.is_zero();
-        if !matches!(self.role, Role::Follower { leader: Some(leader) } if leader == peer) || is_known || has_leases {
+        if !matches!(self.role, RoleState::Follower { leader: Some(leader) } if leader == peer)
+            || is_known
+            || has_leases
+        {
             return false;
         }
         let timeout = self.replica.options.election_timeout;
         let spread = spread.min(timeout);
         self.suspicion = Some(Suspicion { term, leader: peer, until: now + timeout, spread });
         self.leader_heard_at = None;
-        self.role = Role::Follower { leader: None };
+        self.role = RoleState::Follower { leader: None };
         // Voters of lower priority wait longer. Those of priority 0 keep their usual time, unless all have that
         // priority. So do those whose disk is full.
         let levels = self.levels_above();

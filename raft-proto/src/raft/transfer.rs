@@ -13,7 +13,7 @@ use std::time::Duration;
 use super::effect::TransferEnd;
 use super::progress::Progress;
 use super::replica::Replica;
-use super::{Effect, Leader, Raft, Role, StepDown, quorum};
+use super::{Effect, Leader, Raft, RoleState, StepDown, quorum};
 use crate::types::{FIRST_INDEX, Index, Message, ServerId, Term, Time};
 
 /// After a failed transfer, a leader that should not lead waits for this many election timeouts before it tries again.
@@ -116,7 +116,7 @@ impl Raft {
     /// The leader wants this server to lead: it campaigns at once, without pre-votes. If its disk is full or stuck, it
     /// does not answer, and the leader aborts the transfer.
     pub(super) fn on_timeout_now(&mut self, now: Time, from: ServerId, term: Term) {
-        let is_from_leader = matches!(self.role, Role::Follower { leader: Some(leader) } if leader == from);
+        let is_from_leader = matches!(self.role, RoleState::Follower { leader: Some(leader) } if leader == from);
         if term == self.replica.hard_state.term && is_from_leader && self.may_campaign() && self.replica.can_write() {
             self.become_candidate(now, true);
         }

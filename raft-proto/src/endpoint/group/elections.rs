@@ -1,7 +1,7 @@
 //! Why this server campaigns. People ask that after every change of the leader, and nothing decides by it.
 
-use crate::raft::{Raft, RoleName};
-use crate::types::{ElectionReason, ServerId, Term};
+use crate::raft::Raft;
+use crate::types::{ElectionReason, Role, ServerId, Term};
 
 /// What this server remembers of the leaders of a group.
 #[derive(Debug, Default)]
@@ -16,9 +16,9 @@ impl Elections {
     /// The role, the term or the leader has changed. If this server is a candidate or the leader now, returns why.
     pub(crate) fn note(&mut self, raft: &Raft) -> Option<ElectionReason> {
         match raft.role() {
-            RoleName::Candidate => self.reason = Some(self.reason_of_candidate(raft)),
-            RoleName::Leader => (),
-            RoleName::Follower | RoleName::PreCandidate => self.reason = None,
+            Role::Candidate => self.reason = Some(self.reason_of_candidate(raft)),
+            Role::Leader => (),
+            Role::Bootstrapping | Role::Follower | Role::PreCandidate => self.reason = None,
         }
         if let Some(leader) = raft.leader() {
             self.last_leader = Some((raft.hard_state().term, leader));

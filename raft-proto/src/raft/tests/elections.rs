@@ -39,7 +39,7 @@ fn a_non_voter_that_loses_its_leader_reports_none() {
     assert_eq!(learner.leader(), Some(ServerId(1)));
     cluster.isolate(3);
     cluster.pass(1_000);
-    assert_eq!((cluster.raft(3).leader(), cluster.raft(3).role()), (None, RoleName::Follower));
+    assert_eq!((cluster.raft(3).leader(), cluster.raft(3).role()), (None, Role::Follower));
     cluster.heal();
     cluster.pass(1_000);
     assert_eq!(cluster.raft(3).leader(), Some(ServerId(1)));
@@ -209,10 +209,10 @@ fn a_candidate_counts_its_own_vote_once_durable() {
     let mut cluster = Cluster::new(1);
     cluster.node(1).is_disk_stuck = true;
     cluster.pass(1000);
-    assert_eq!(cluster.raft(1).role(), RoleName::Candidate);
+    assert_eq!(cluster.raft(1).role(), Role::Candidate);
     cluster.node(1).is_disk_stuck = false;
     cluster.settle();
-    assert_eq!(cluster.raft(1).role(), RoleName::Leader);
+    assert_eq!(cluster.raft(1).role(), Role::Leader);
 }
 
 #[test]
@@ -246,7 +246,7 @@ fn a_removed_server_does_not_campaign() {
         let mut raft = where_entry_2_removes_3(3, commit);
         let now = raft.deadline();
         raft.tick(now);
-        let role = if campaigns { RoleName::PreCandidate } else { RoleName::Follower };
+        let role = if campaigns { Role::PreCandidate } else { Role::Follower };
         assert_eq!(raft.role(), role, "entries through {commit} are committed");
         assert_eq!(!sent(&mut raft).is_empty(), campaigns);
     }
@@ -327,7 +327,7 @@ fn a_reconnected_peer_is_asked_only_for_a_missing_vote() {
         assert!(matches!(asked[..], [(to, Message::PreVote { .. })] if to == peer) == is_asked, "{asked:?}");
     }
     raft.receive(now, ServerId(3), Message::PreVoteReply { term: 0, campaign_term: 1, granted: true });
-    assert_eq!(raft.role(), RoleName::Candidate);
+    assert_eq!(raft.role(), Role::Candidate);
     let write_ids: Vec<_> = (raft.take_effects().into_iter())
         .filter_map(|effect| if let Effect::Persist { write_id, .. } = effect { Some(write_id) } else { None })
         .collect();
@@ -348,7 +348,7 @@ fn a_candidate_asks_again_on_a_new_connection() {
     let now = cluster.now;
     cluster.campaign(1);
     cluster.settle();
-    assert_eq!(cluster.raft(1).role(), RoleName::PreCandidate);
+    assert_eq!(cluster.raft(1).role(), Role::PreCandidate);
     cluster.heal();
     cluster.raft(1).peer_reconnected(now, ServerId(2));
     cluster.settle();
@@ -413,7 +413,7 @@ fn followers_that_learn_of_a_death_in_turn_elect_at_once() {
     cluster.now = early;
     cluster.raft(2).tick(early);
     cluster.settle();
-    assert_eq!(cluster.raft(2).role(), RoleName::PreCandidate, "server 3 still relies on its leader");
+    assert_eq!(cluster.raft(2).role(), Role::PreCandidate, "server 3 still relies on its leader");
     assert!(cluster.report_death(3, 1));
     cluster.pass(50);
     assert_eq!(cluster.leader(), Some(2));

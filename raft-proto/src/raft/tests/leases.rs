@@ -93,7 +93,7 @@ fn a_promise_forbids_votes_and_campaigns() {
     };
     assert!(!cluster.wire.iter().any(|(_, _, message)| granted(message)));
     assert_eq!(cluster.raft(2).hard_state().term, term);
-    assert_eq!(cluster.raft(2).role(), RoleName::Follower);
+    assert_eq!(cluster.raft(2).role(), Role::Follower);
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn a_restarted_server_waits_for_its_longest_lease() {
     assert_eq!(raft.hard_state().term, 4);
     let now = raft.deadline();
     raft.tick(now);
-    assert_eq!(raft.role(), RoleName::Follower, "it does not campaign either");
+    assert_eq!(raft.role(), Role::Follower, "it does not campaign either");
     assert!(raft.deadline() >= Time(1_000) + longest);
     raft.receive(Time(3_000), ServerId(2), Message::Vote { term: 5, last, is_transfer: true });
     assert_eq!(

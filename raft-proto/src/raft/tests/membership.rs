@@ -143,7 +143,7 @@ fn a_removed_leader_steps_down_once_that_is_committed() {
     cluster.propose(leader, b"two are enough");
     assert_eq!(cluster.raft(leader).commit_index(), cluster.raft(leader).last().index);
     cluster.pass(3_000);
-    assert_eq!(cluster.raft(1).role(), RoleName::Follower, "it does not campaign");
+    assert_eq!(cluster.raft(1).role(), Role::Follower, "it does not campaign");
 }
 
 #[test]

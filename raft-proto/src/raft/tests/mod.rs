@@ -19,10 +19,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Effect, Options, Persist, Raft, Refusal, Restored, RoleName, TransferRefusal, WriteId};
+use super::{Effect, Options, Persist, Raft, Refusal, Restored, TransferRefusal, WriteId};
 use crate::types::{
     Configuration, Entry, EntryKind, HardState, Identity, Index, LogTime, Member, MemberChange, MemberRole, Message,
-    NewEntry, Position, ServerId, SnapshotMeta, Term, Time,
+    NewEntry, Position, Role, ServerId, SnapshotMeta, Term, Time,
 };
 
 /// A configuration in which these servers vote.

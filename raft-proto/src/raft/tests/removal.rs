@@ -1,11 +1,11 @@
 //! What a server learns of its own removal. One wrong report must not end it.
 
 use super::*;
-use crate::raft::Role;
+use crate::raft::RoleState;
 
 /// Whether it waits for pre-votes, also if its role does not show that.
 fn is_asking(raft: &Raft) -> bool {
-    matches!(raft.role, Role::PreCandidate { .. })
+    matches!(raft.role, RoleState::PreCandidate { .. })
 }
 
 /// A group of three that has removed server 3. That server is still isolated.
@@ -24,7 +24,7 @@ fn a_removed_server_learns_of_it_and_stops_campaigning() {
     cluster.heal();
     cluster.pass(2_000);
     assert!(cluster.raft(3).removed().is_some(), "it asked for pre-votes, and learned of its removal");
-    assert_eq!(cluster.raft(3).role(), RoleName::Follower);
+    assert_eq!(cluster.raft(3).role(), Role::Follower);
     assert_eq!((cluster.leader(), cluster.raft(1).hard_state().term), (Some(1), term));
     assert_eq!(cluster.raft(1).removed(), None);
 }
@@ -105,7 +105,7 @@ fn a_removed_server_asks_rarely_and_stays_a_follower() {
     while raft.deadline() < end {
         let now = raft.deadline();
         raft.tick(now);
-        assert_eq!((raft.role(), raft.leader(), raft.hard_state().term), (RoleName::Follower, None, term));
+        assert_eq!((raft.role(), raft.leader(), raft.hard_state().term), (Role::Follower, None, term));
         if is_asking(raft) {
             questions += 1;
             [1, 2].into_iter().for_each(|from| raft.receive(now, ServerId(from), Message::Removed { index: 99 }));
@@ -119,7 +119,7 @@ fn a_pre_candidate_that_was_removed_stops_campaigning() {
     let mut cluster = led_by_1(3);
     cluster.isolate(3);
     cluster.campaign(3);
-    assert_eq!(cluster.raft(3).role(), RoleName::PreCandidate);
+    assert_eq!(cluster.raft(3).role(), Role::PreCandidate);
     cluster.deliver(2, 3, Message::Removed { index: 99 });
     assert!(is_asking(cluster.raft(3)), "servers 1 and 3 would be a quorum");
     cluster.deliver(1, 3, Message::Removed { index: 99 });

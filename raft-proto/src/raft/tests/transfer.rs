@@ -199,9 +199,9 @@ fn a_stale_timeout_now_is_ignored() {
     let mut cluster = led_by_1(3);
     let term = cluster.raft(1).hard_state().term;
     cluster.deliver(3, 2, Message::TimeoutNow { term });
-    assert_eq!(cluster.raft(2).role(), RoleName::Follower, "server 3 does not lead");
+    assert_eq!(cluster.raft(2).role(), Role::Follower, "server 3 does not lead");
     cluster.deliver(1, 2, Message::TimeoutNow { term: term - 1 });
-    assert_eq!(cluster.raft(2).role(), RoleName::Follower);
+    assert_eq!(cluster.raft(2).role(), Role::Follower);
 }
 
 #[test]

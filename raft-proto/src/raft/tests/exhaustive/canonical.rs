@@ -20,7 +20,7 @@ use crate::raft::durability::Durability;
 use crate::raft::progress::{InFlight, Progress, ProgressState};
 use crate::raft::replica::Replica;
 use crate::raft::transfer::Transfer;
-use crate::raft::{Leader, Role};
+use crate::raft::{Leader, RoleState};
 
 /// A swap of places: `renaming[id]` is the new id of server `id`.
 pub(super) type Renaming = [u8; 4];
@@ -117,7 +117,7 @@ pub(super) fn exact_words(server: &Server) -> Vec<u64> {
             Counter::Round { round, .. } => round,
         });
     }
-    if let Role::Leader(leader) = &server.raft.role {
+    if let RoleState::Leader(leader) = &server.raft.role {
         words.extend([leader.last_request, leader.last_round]);
         words.extend(leader.reads.in_round.iter().map(|round| round.number));
     }
@@ -126,7 +126,7 @@ pub(super) fn exact_words(server: &Server) -> Vec<u64> {
 
 /// The rounds that the reads of a leader wait for, and its term.
 pub(super) fn awaited_rounds(server: &Server) -> Option<(Term, Vec<u64>)> {
-    let Role::Leader(leader) = &server.raft.role else { return None };
+    let RoleState::Leader(leader) = &server.raft.role else { return None };
     Some((server.raft.replica.hard_state.term, leader.reads.in_round.iter().map(|round| round.number).collect()))
 }
 
@@ -185,19 +185,19 @@ impl Words<'_> {
             Some(write_id) => self.put([1 + write_id.0 - replica.durability.persisted.0]),
         }
         match role {
-            Role::Follower { leader } => {
+            RoleState::Follower { leader } => {
                 self.put([1]);
                 self.put_id(*leader);
             }
-            Role::PreCandidate { granted } => {
+            RoleState::PreCandidate { granted } => {
                 self.put([2]);
                 self.put_ids(granted);
             }
-            Role::Candidate { granted, is_transfer } => {
+            RoleState::Candidate { granted, is_transfer } => {
                 self.put([3, u64::from(*is_transfer)]);
                 self.put_ids(granted);
             }
-            Role::Leader(leader) => {
+            RoleState::Leader(leader) => {
                 self.put([4]);
                 self.put_leader(server, leader);
             }
