@@ -442,6 +442,8 @@ fn a_host_whose_state_ends_inside_an_entry_gets_the_rest() {
     ["a", "b", "c"].iter().for_each(|command| commands.push(None, command.as_bytes()));
     let entry = Entry::numbered(Position { term: 3, index: 9 }, LogTime(0), 20, NewEntry::commands(commands));
     for included in 20..=23 {
+        let (admitted, _) = Sessions::default().admit(vec![entry.clone()], included);
+        assert!((0..admitted.len()).map(|at| admitted.command(at).revision).eq(included + 1..=23));
         let mut replica = Replica { included, ..Replica::default() };
         let decisions = replica.take(std::slice::from_ref(&entry));
         assert_eq!(replica.applied, ["a", "b", "c"][included as usize - 20..]);
