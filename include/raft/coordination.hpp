@@ -119,12 +119,7 @@ public:
 
     /// The group of a member: for its status and its membership changes.
     returned<raft::group> group() const {
-        raft_group *handle = nullptr;
-        raft_error *failed = nullptr;
-        if (raft_kv_group(get(), &handle, &failed) != RAFT_OK) return detail::fail<raft::group>(detail::take(failed));
-        raft::group found;
-        found.handle_.reset(handle);
-        return found;
+        return detail::fetch<raft_group *>(raft::group::of, raft_kv_group, get());
     }
 
     /// Does all ops as one, or none. With errc::condition, `rejection_code` is the position of the op.
@@ -134,12 +129,13 @@ public:
             native.push_back({each.kind_, 0, whole(each.key_), bytes_view(each.value_).data(), each.value_.size(),
                               each.revision_, each.lease_});
         }
-        return ask(listing_of, raft_kv_txn, native.data(), native.size(), sizeof(raft_op), detail::limit(timeout));
+        return detail::fetch<raft_answer *>(take, raft_kv_txn, get(), native.data(), native.size(), sizeof(raft_op),
+                                            detail::limit(timeout));
     }
 
     /// Waits for changes after a revision; none if the time is over. Ask next for those after the answer's `revision`.
     returned<listing> watch(const std::string &prefix, std::uint64_t after, milliseconds timeout = forever) const {
-        return ask(listing_of, raft_kv_watch, whole(prefix), after, detail::limit(timeout));
+        return detail::fetch<raft_answer *>(take, raft_kv_watch, get(), whole(prefix), after, detail::limit(timeout));
     }
 
     /// Asks for a lease, and returns its id.
@@ -183,8 +179,8 @@ public:
 
     /// Numbers for monitoring, in the format that Prometheus reads.
     returned<std::string> metrics(milliseconds timeout = forever) const {
-        const auto text = [](const raft_answer *given) { return listing_of(given).items.front().value; };
-        return ask(text, raft_kv_metrics, detail::limit(timeout));
+        const auto text = [](raft_answer *given) { return take(given).items.front().value; };
+        return detail::fetch<raft_answer *>(text, raft_kv_metrics, get(), detail::limit(timeout));
     }
 
     /// Closes the client, as the destructor does. Another thread may call it, to end calls that wait.
@@ -204,24 +200,12 @@ private:
     template <class Function, class... Arguments>
     static returned<client> open(const setting_list &given, Function function, Arguments... arguments) {
         const detail::native_settings native(given);
-        raft_kv *handle = nullptr;
-        raft_error *failed = nullptr;
-        if (function(arguments..., native.all.data(), native.all.size(), &handle, &failed) != RAFT_OK) {
-            return detail::fail<client>(detail::take(failed));
-        }
-        client opened;
-        opened.handle_.reset(handle);
-        return opened;
-    }
-
-    /// Calls a function that returns a raft_answer, and reads that.
-    template <class Read, class Function, class... Arguments, class T = std::invoke_result_t<Read, const raft_answer *>>
-    returned<T> ask(Read read, Function function, Arguments... arguments) const {
-        raft_answer *given = nullptr;
-        raft_error *failed = nullptr;
-        if (function(get(), arguments..., &given, &failed) != RAFT_OK) return detail::fail<T>(detail::take(failed));
-        const detail::owned<raft_answer> end(given, raft_answer_free);
-        return read(given);
+        const auto of = [](raft_kv *handle) {
+            client opened;
+            opened.handle_.reset(handle);
+            return opened;
+        };
+        return detail::fetch<raft_kv *>(of, function, arguments..., native.all.data(), native.all.size());
     }
 
     returned<std::uint64_t> acquire(const std::string &name, bytes_view value, milliseconds ttl, std::uint32_t with,
@@ -230,7 +214,8 @@ private:
                                            std::int64_t{ttl.count()}, with, detail::limit(timeout));
     }
 
-    static listing listing_of(const raft_answer *given) {
+    static listing take(raft_answer *given) {
+        const detail::owned<raft_answer> end(given, raft_answer_free);
         listing all{raft_answer_revision(given), {}};
         for (std::size_t i = 0; const raft_item *each = raft_answer_at(given, i); i++) {
             all.items.push_back({each->key, bytes(detail::text(each->value, each->value_length)), each->revision,

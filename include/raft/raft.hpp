@@ -52,10 +52,10 @@
  *   group.async_propose("+")              returns a std::future at once
  *   group.async_propose("+", callback)    returns at once, and later calls callback(raft::result<raft::answer>)
  *
- *   Every request has these forms. The callback is always the last argument. It is called exactly once, also if the
- *   server is closed. It runs where the state machine runs, so it must not wait for a request or for a future. It must
- *   not throw: then the program terminates, as with a std::thread. If a request is refused at once, `async_` with a
- *   callback throws, and does not call it.
+ *   Every request has these forms. In the declarations, `last` stands for a timeout, a callback, both in this order, or
+ *   neither. The callback is called exactly once, also if the server is closed. It runs where the state machine runs,
+ *   so it must not wait for a request or for a future. It must not throw: then the program terminates, as with a
+ *   std::thread. If a request is refused at once, `async_` with a callback throws, and does not call it.
  *
  * ERRORS
  *
@@ -279,6 +279,45 @@ template <class T> using returned = result<T>;
 template <class T> using returned = T;
 #endif
 
+namespace detail {
+
+/// Ends a function that returns a T with an error.
+template <class T> returned<T> fail(const error &why) {
+#ifdef RAFT_NO_EXCEPTIONS
+    return why;
+#else
+    raise(why);
+#endif
+}
+
+/// Calls a function of the program, and catches what it throws.
+template <class T, class Call> result<T> attempt(Call call) {
+#ifdef __cpp_exceptions
+    try {
+#endif
+        if constexpr (std::is_void_v<decltype(call())>) {
+            call();
+            return result<T>();
+        } else {
+            return call();
+        }
+#ifdef __cpp_exceptions
+    } catch (const error &why) {
+        return why;
+    } catch (const std::exception &why) {
+        return error(errc::callback, why.what());
+    } catch (...) {
+        return error(errc::callback, "an exception that is not a std::exception");
+    }
+#endif
+}
+
+inline std::string_view text(const void *data, std::size_t length) {
+    return length == 0 ? std::string_view() : std::string_view(static_cast<const char *>(data), length);
+}
+
+} // namespace detail
+
 // ---- State machine --------------------------------------------------------------------------------------------------
 
 /// An event of the past, as group::events returns it.
@@ -409,13 +448,38 @@ public:
     explicit snapshot_reader(raft_snapshot_reader *reader) : reader_(reader) {}
 
     /// Everything that was not read yet. It lives until `restore` returns.
-    returned<std::string_view> rest();
+    returned<std::string_view> rest() {
+        const std::uint8_t *data = nullptr;
+        std::size_t length = 0;
+        if (raft_snapshot_reader_rest(reader_, &data, &length) != RAFT_OK) {
+            return detail::fail<std::string_view>(error(errc::io, "the snapshot cannot be read"));
+        }
+        return detail::text(data, length);
+    }
     /// Reads up to `capacity` bytes, and returns how many; 0 at the end, and only there.
-    returned<std::size_t> read(char *buffer, std::size_t capacity);
+    returned<std::size_t> read(char *buffer, std::size_t capacity) {
+        std::size_t length = 0;
+        if (raft_snapshot_reader_read(reader_, reinterpret_cast<std::uint8_t *>(buffer), capacity, &length) != RAFT_OK) {
+            return detail::fail<std::size_t>(error(errc::io, "the snapshot cannot be read"));
+        }
+        return length;
+    }
     /// Reads exactly so many bytes.
-    returned<void> read_exact(void *buffer, std::size_t length);
+    returned<void> read_exact(void *buffer, std::size_t length) {
+        if (raft_snapshot_reader_read_exact(reader_, buffer, length) != RAFT_OK) {
+            return detail::fail<void>(error(errc::io, "the snapshot cannot be read, or is shorter"));
+        }
+        return returned<void>();
+    }
     /// The path of a folder with copies of the snapshot's files, as raft_snapshot_reader_folder; empty if it has none.
-    returned<std::string> folder();
+    returned<std::string> folder() {
+        const char *path = nullptr;
+        if (raft_snapshot_reader_folder(reader_, &path) != RAFT_OK) {
+            return detail::fail<std::string>(
+                error(errc::io, "the files of the snapshot cannot be written: is the disk full?"));
+        }
+        return std::string(path == nullptr ? "" : path);
+    }
 
     /// The revision of the last command that the snapshot covers.
     std::uint64_t revision() const { return raft_snapshot_reader_revision(reader_); }
@@ -446,9 +510,15 @@ public:
     }
 
     /// Stores the result of a command. Answer the commands in their order.
-    void answer(std::size_t position, bytes_view result);
+    void answer(std::size_t position, bytes_view result) {
+        raft_results_set(results_, position, result.data(), result.size());
+        if (position == answered_) answered_++;
+    }
     /// Rejects a command, as throwing raft::rejected does in `apply`.
-    void reject(std::size_t position, const error &why);
+    void reject(std::size_t position, const error &why) {
+        raft_results_reject(results_, position, why.rejection_code(), why.what());
+        if (position == answered_) answered_++;
+    }
     /// How many commands, from the first one on, were answered or rejected.
     std::size_t answered() const { return answered_; }
 
@@ -489,7 +559,9 @@ public:
     virtual returned<void> restore(snapshot_reader &reader) = 0;
 
     /// Answers a query. If it throws, as the default does, the caller gets errc::callback with the text.
-    virtual returned<bytes> query(const raft::query &query) const;
+    virtual returned<bytes> query(const raft::query &) const {
+        return detail::fail<bytes>(error(errc::callback, "the state machine answers no queries"));
+    }
 
     /// A digest of the state, for group::check_consistency. Equal states must have equal digests. By default there is no
     /// digest, and this replica is not compared. If the empty state has none, the library never asks for one.
@@ -509,7 +581,19 @@ public:
     ///     }
     ///
     /// If it throws, the group stops on this server before the first command that was not answered.
-    virtual returned<void> apply_batch(batch &batch);
+    virtual returned<void> apply_batch(batch &batch) {
+        for (std::size_t i = 0; i < batch.size(); i++) {
+            const result<bytes> applied = detail::attempt<bytes>([&] { return apply(batch[i]); });
+            if (applied) {
+                batch.answer(i, *applied);
+            } else if (applied.error().code() == errc::rejected) {
+                batch.reject(i, applied.error());
+            } else {
+                return detail::fail<void>(applied.error());
+            }
+        }
+        return returned<void>();
+    }
 };
 
 // ---- Members --------------------------------------------------------------------------------------------------------
@@ -539,20 +623,54 @@ struct native_settings {
 class change {
 public:
     /// Adds a server, under an id that the group has never used.
-    static change add(const member &member);
+    static change add(const member &member) {
+        change change(RAFT_CHANGE_ADD, member.id);
+        change.native_.role = static_cast<std::uint32_t>(member.role);
+        change.native_.priority = member.priority;
+        change.address_ = member.address;
+        change.metadata_ = member.metadata;
+        return change;
+    }
     static change remove(std::uint64_t id) { return change(RAFT_CHANGE_REMOVE, id); }
     /// Promotes a learner, or demotes a voter.
-    static change set_role(std::uint64_t id, member_role role);
-    static change set_priority(std::uint64_t id, std::int32_t priority);
-    static change set_address(std::uint64_t id, std::string address);
-    static change set_metadata(std::uint64_t id, bytes_view metadata);
+    static change set_role(std::uint64_t id, member_role role) {
+        change change(RAFT_CHANGE_SET_ROLE, id);
+        change.native_.role = static_cast<std::uint32_t>(role);
+        return change;
+    }
+    static change set_priority(std::uint64_t id, std::int32_t priority) {
+        change change(RAFT_CHANGE_SET_PRIORITY, id);
+        change.native_.priority = priority;
+        return change;
+    }
+    static change set_address(std::uint64_t id, std::string address) {
+        change change(RAFT_CHANGE_SET_ADDRESS, id);
+        change.address_ = std::move(address);
+        return change;
+    }
+    static change set_metadata(std::uint64_t id, bytes_view metadata) {
+        change change(RAFT_CHANGE_SET_METADATA, id);
+        change.metadata_ = bytes(std::string_view(metadata));
+        return change;
+    }
     /// Replaces the group's settings. Those that are not named get their defaults.
-    static change set_settings(const raft::setting_list &settings);
+    static change set_settings(const raft::setting_list &settings) {
+        change change(RAFT_CHANGE_SET_SETTINGS, 0);
+        change.settings_ = std::make_shared<detail::native_settings>(settings);
+        return change;
+    }
     /// Sets the group's wall time to that of the voters' clocks, also backwards.
     static change reset_wall_time() { return change(RAFT_CHANGE_RESET_WALL_TIME, 0); }
 
     /// The same for C. It points into this object.
-    raft_member_change native() const;
+    raft_member_change native() const {
+        raft_member_change native = native_;
+        if (!address_.empty()) native.address = address_.c_str();
+        native.metadata = bytes_view(metadata_).data();
+        native.metadata_length = metadata_.size();
+        if (settings_) native.settings = settings_->all.data(), native.setting_count = settings_->all.size();
+        return native;
+    }
 
 private:
     change(std::uint32_t kind, std::uint64_t id) : native_() {
@@ -607,325 +725,13 @@ struct client_sequence {
     std::uint64_t lowest_outstanding = 0;
 };
 
-/// The default of a callback: the function returns a std::future instead.
-struct use_future {};
-
-namespace detail {
-
-/// Chooses the overloads that take a callback for a result<T>.
-template <class Callback, class T>
-using if_callback = std::enable_if_t<std::is_invocable_v<Callback &, result<T>>, int>;
-
-struct open_server;
-
-// What ends with the objects below.
-struct end_handle {
-    void operator()(open_server *server) const;
-    void operator()(raft_group *) const {}
-    void operator()(raft_session *session) const { raft_session_free(session); }
-};
-
-} // namespace detail
-
-// ---- Session, group and server --------------------------------------------------------------------------------------
-
-/// Proposes commands, and has each applied exactly once, also if servers fail meanwhile. Use one session for many
-/// commands; several threads may use it. Commands in progress continue when it is destroyed.
-class session {
-public:
-    session() = default;
-
-    /// Proposes a command until it is applied, and returns what `apply` answers.
-    returned<answer> propose(bytes_view command, milliseconds timeout = forever);
-
-    /// Ends with an answer. A command without one after `timeout` has an unknown outcome.
-    template <class Callback = use_future>
-    auto async_propose(bytes_view command, milliseconds timeout = forever, Callback callback = {});
-    template <class Callback, detail::if_callback<Callback, answer> = 0>
-    auto async_propose(bytes_view command, Callback callback);
-
-private:
-    friend class group;
-    std::unique_ptr<raft_session, detail::end_handle> handle_;
-};
-
-/// One log and the state machine that it drives, on this server. The group runs until its server is closed, also
-/// without this object. After that, its functions fail with errc::closed or errc::handle.
-class group {
-public:
-    group() = default;
-    group(group &&) = default;
-    group &operator=(group &&) = default;
-
-    // ---- Commands
-
-    /// Makes a session. Its commands are applied exactly once.
-    returned<session> new_session();
-
-    /// Proposes a command, and returns what `apply` answers. If the outcome is unknown, the command may have been
-    /// applied, and a second one may be applied, too.
-    returned<answer> propose(bytes_view command, milliseconds timeout = forever);
-    /// Ends with an answer, after `timeout` at the latest if the state machine does not have it.
-    template <class Callback = use_future>
-    auto async_propose(bytes_view command, milliseconds timeout = forever, Callback callback = {});
-    template <class Callback, detail::if_callback<Callback, answer> = 0>
-    auto async_propose(bytes_view command, Callback callback);
-
-    // ---- Reads
-
-    /// Asks the state machine, by its function `query`.
-    returned<answer> query(bytes_view request, consistency freshness = linearizable, milliseconds timeout = forever);
-    /// Ends with an answer.
-    template <class Callback = use_future>
-    auto async_query(bytes_view request, consistency freshness = linearizable, Callback callback = {});
-    template <class Callback, detail::if_callback<Callback, answer> = 0>
-    auto async_query(bytes_view request, Callback callback);
-
-    /// Waits until this server's state is so fresh, and returns the revision of the last command in it. Then you can read
-    /// the state directly, with your own lock.
-    returned<std::uint64_t> read_barrier(consistency freshness = linearizable, milliseconds timeout = forever);
-    /// Ends with the revision.
-    template <class Callback = use_future>
-    auto async_read_barrier(consistency freshness = linearizable, Callback callback = {});
-    template <class Callback, detail::if_callback<Callback, std::uint64_t> = 0> auto async_read_barrier(Callback callback);
-
-    // ---- Operation
-
-    returned<group_status> status() const;
-    returned<std::vector<member>> members() const;
-    /// One of the settings that all members share. raft_group_setting in raft.h lists them.
-    returned<std::string> setting(const std::string &key) const;
-    /// Numbers for monitoring. raft_metrics in raft.h explains them.
-    returned<raft_metrics> metrics() const;
-    /// The last 1,000 events of the group and those of its server, oldest first, also after it stopped.
-    returned<std::vector<past_event>> events() const;
-
-    /// Waits until this server knows a leader, and returns its id. Requests wait for a leader by themselves.
-    returned<std::uint64_t> wait_for_leader(milliseconds timeout = forever);
-
-    /// Takes a snapshot now, and returns the revision of the last command in it. The library also takes them by itself.
-    returned<std::uint64_t> snapshot(milliseconds timeout = forever);
-    /// Ends with the revision.
-    template <class Callback = use_future> auto async_snapshot(Callback callback = {});
-
-    // ---- Operation, at the leader
-
-    /// Makes all parts one change: the voters change together or not at all. Returns the index of the entry that
-    /// completed it. The leader aborts it if a new voter has not caught up shortly before the timeout.
-    returned<std::uint64_t> change_members(const std::vector<change> &changes, milliseconds timeout = forever);
-    /// Ends with the index.
-    template <class Callback = use_future>
-    auto async_change_members(const std::vector<change> &changes, milliseconds timeout = forever,
-                              Callback callback = {});
-    template <class Callback, detail::if_callback<Callback, std::uint64_t> = 0>
-    auto async_change_members(const std::vector<change> &changes, Callback callback);
-
-    /// Cancels the membership change in progress. Returns the index of the entry that cancelled it.
-    returned<std::uint64_t> cancel_change(milliseconds timeout = forever);
-    /// Ends with the index.
-    template <class Callback = use_future> auto async_cancel_change(Callback callback = {});
-
-    /// Makes another voter the leader: server `to`, or 0 for the voter that is preferred.
-    returned<void> transfer_leadership(std::uint64_t to = 0, milliseconds timeout = forever);
-    template <class Callback = use_future>
-    auto async_transfer_leadership(std::uint64_t to = 0, milliseconds timeout = forever, Callback callback = {});
-    template <class Callback, detail::if_callback<Callback, void> = 0>
-    auto async_transfer_leadership(std::uint64_t to, Callback callback);
-
-    /// Cancels the leadership transfer in progress.
-    returned<void> cancel_transfer(milliseconds timeout = forever);
-    template <class Callback = use_future> auto async_cancel_transfer(Callback callback = {});
-
-    /// Compares the states of all replicas by their digests.
-    returned<consistency_check> check_consistency(milliseconds timeout = forever);
-    /// Ends with the consistency_check.
-    template <class Callback = use_future>
-    auto async_check_consistency(milliseconds timeout = forever, Callback callback = {});
-    template <class Callback, detail::if_callback<Callback, consistency_check> = 0>
-    auto async_check_consistency(Callback callback);
-    /// The latest consistency check that this server knows of.
-    returned<consistency_check> last_consistency_check() const;
-
-    // ---- Sessions whose client numbers its commands itself, so that it can repeat them at another server
-
-    /// Opens a session, and returns its id.
-    returned<std::uint64_t> open_session(milliseconds timeout = forever);
-    /// Ends with the id.
-    template <class Callback = use_future> auto async_open_session(Callback callback = {});
-
-    /// Proposes a command of such a session. If the outcome is unknown, repeat the call with the same `place`.
-    returned<answer> propose_in_session(bytes_view command, const client_sequence &place,
-                                        milliseconds timeout = forever);
-    /// Ends with an answer.
-    template <class Callback = use_future>
-    auto async_propose_in_session(bytes_view command, const client_sequence &place, Callback callback = {});
-
-    /// Keeps a session from expiring.
-    returned<void> renew_session(std::uint64_t session, milliseconds timeout = forever);
-    template <class Callback = use_future>
-    auto async_renew_session(std::uint64_t session, Callback callback = {});
-
-    returned<void> close_session(std::uint64_t session, milliseconds timeout = forever);
-    template <class Callback = use_future>
-    auto async_close_session(std::uint64_t session, Callback callback = {});
-
-private:
-    friend class server;
-    raft_group *get() const;
-    friend class client;
-    std::unique_ptr<raft_group, detail::end_handle> handle_; // It belongs to the server.
-};
-
-/// What a server is opened with.
-struct options {
-    /// The name that all servers of the cluster share.
-    std::string cluster = {};
-    /// The server's id in the cluster. Never use an id again for another directory. A named server has 0 here.
-    std::uint64_t id = 0;
-    /// Where the server keeps its log and snapshots.
-    std::string data_dir = {};
-    /// The address that other servers connect to: "host:port".
-    std::string listen = {};
-    /// Keys and values of raft_config_set, such as {{"secret_file", "/etc/shop/cluster.secret"}}.
-    raft::setting_list settings = {};
-    /// Gets the events of the server: their level, their group (0 if they are about the server) and a sentence. Threads
-    /// of the library call it, also several at once. It must be quick, must not throw, and must not call the library.
-    std::function<void(raft::log_level level, std::uint64_t group, std::string_view message)> log = {};
-    /// The least important events for `log`.
-    raft::log_level log_level = raft::log_level::warning;
-};
-
-/// This process's endpoint: a data directory, a listen address, and the groups on it.
-///
-/// Its destructor closes it: it waits for the callback in progress, ends every open request, and destroys the state
-/// machines. Do not destroy or close a server in a callback, or while you hold a mutex that a callback takes.
-class server {
-public:
-    server() = default;
-
-    /// Opens the data directory, recovers what it holds, and listens.
-    static returned<server> open(const options &options);
-
-    /// Bootstraps a new group of these members; or continues it, if the directory holds it. So use the same arguments at
-    /// every start. A server with the settings `name` and `initial_members` gives no members.
-    returned<group> bootstrap_group(std::uint64_t id, const std::vector<member> &members,
-                                    std::unique_ptr<state_machine> machine, const raft::setting_list &settings = {});
-    /// Continues a group that the directory holds.
-    returned<group> restart_group(std::uint64_t id, std::unique_ptr<state_machine> machine);
-    /// Joins a group that runs elsewhere, when its leader adds this server by group::change_members. `contacts` are the
-    /// addresses of some members.
-    returned<group> join_group(std::uint64_t id, const std::vector<std::string> &contacts,
-                               std::unique_ptr<state_machine> machine);
-
-    returned<server_status> status() const;
-    /// The numbers of the server and of all its groups as text, in the format that Prometheus reads.
-    returned<std::string> metrics() const;
-
-    /// Reads the files with secrets or certificates again.
-    returned<void> reload_credentials();
-
-    /// A file descriptor for your event loop. It is readable while there is work for `dispatch`. Only wait on
-    /// it: do not read it, and do not close it.
-    returned<int> descriptor() const;
-
-    /// With the setting `dispatch` = host, runs the state machines and callbacks on this thread. Waits for `timeout` if
-    /// nothing is due. Applies at most `max_commands`, or all if it is 0, and begins nothing more after `max_time`. Returns
-    /// how many commands and other pieces of work it did.
-    returned<std::size_t> dispatch(milliseconds timeout = milliseconds(0), std::size_t max_commands = 0,
-                                   milliseconds max_time = forever);
-
-    /// Closes the server, as the destructor does. Its status and that of its groups can still be read.
-    returned<void> close();
-
-private:
-    friend class client;
-    raft_server *get() const;
-    returned<group> start(raft_group_options start, std::unique_ptr<state_machine> machine);
-    std::unique_ptr<detail::open_server, detail::end_handle> opened_;
-};
-
-// ---- Directories without a server -----------------------------------------------------------------------------------
-
-/// What a data directory holds of one group. raft_directory_group in raft.h explains the fields.
-struct directory_group {
-    std::string cluster;
-    std::uint64_t server = 0;
-    std::uint64_t group = 0;
-    std::uint64_t last_term = 0;
-    std::uint64_t last_index = 0;
-    std::uint64_t commit_index = 0;
-    std::uint64_t term = 0;
-    std::uint64_t snapshot_index = 0;
-    std::vector<std::uint64_t> voters;
-    std::array<std::uint8_t, 32> lineage{};
-    bool recovered = false;
-    std::uint64_t behind_damage = 0;
-};
-
-/// Reads what a data directory holds, and changes nothing. The server must not run.
-returned<std::vector<directory_group>> inspect_directory(const std::string &directory);
-
-/// Recovers a group that has lost a majority of its voters for good: the server of this directory becomes its only
-/// member. Committed entries that it does not have are lost, so read raft_directory_risk() first. `group` is what
-/// inspect_directory reported: the recovery fails if the directory holds another cluster, server or last entry.
-/// `revision_floor` and `flags` are those of raft_directory_recover.
-returned<void> recover_directory(const std::string &directory, const directory_group &group,
-                                 std::uint64_t revision_floor = 0, std::uint32_t flags = 0);
-
-/// Makes a secret for a new cluster: the setting `secret`, or the content of a `secret_file`.
-returned<std::string> generate_secret();
-
-// ---- Testing your state machine -------------------------------------------------------------------------------------
-
-/// What `simulate` runs. `create` and `command` are needed.
-struct simulation {
-    /// Makes a state machine with the empty state.
-    std::function<std::unique_ptr<state_machine>()> create;
-    /// Makes a command from random bits, always the same one from the same bits. Let few keys and values occur.
-    std::function<bytes(std::uint64_t random)> command;
-    /// Makes a query in the same way. The answers are then compared, too.
-    std::function<bytes(std::uint64_t random)> query;
-    /// Makes a model: a function that applies commands as simply as possible. Its results are compared, too.
-    std::function<std::function<returned<bytes>(const raft::command &)>()> model;
-    std::uint64_t first_seed = 0;
-    std::uint64_t seeds = 100;
-};
-
-/// What `simulate` found.
-struct simulation_report {
-    /// difference::none if the replicas agreed.
-    raft::difference difference{};
-    /// The seed that shows the difference.
-    std::uint64_t seed = 0;
-    /// The whole report, for people.
-    std::string text;
-};
-
-/// Runs your state machine in simulated clusters, with crashes, partitions and snapshots, and reports the first place
-/// where replicas would differ. For your tests: it needs no server, no disk and no network. Link with
-/// `-lraft-simulator` instead of `-lraft`, or with libraft.a.
-///
-///     raft::simulation simulation;
-///     simulation.create = [] { return std::make_unique<counter>(); };
-///     simulation.command = [](std::uint64_t random) { return std::string(random % 3, '+'); };
-///     const raft::simulation_report report = raft::simulate(simulation);
-///     if (report.difference != raft::difference::none) std::cerr << report.text;
-returned<simulation_report> simulate(const simulation &simulation);
-
-/// The version of the library that runs, such as "0.1.0".
-inline const char *library_version() { return raft_library_version_text(); }
-
-// ---- Implementation -------------------------------------------------------------------------------------------------
+// ---- Calls of the C interface. A program needs nothing of this section ----------------------------------------------
 
 namespace detail {
 
 /// A time limit for C, where -1 means no limit.
 inline std::int64_t limit(milliseconds time) {
     return time == forever ? -1 : time.count() < 0 ? 0 : std::int64_t{time.count()};
-}
-
-inline std::string_view text(const void *data, std::size_t length) {
-    return length == 0 ? std::string_view() : std::string_view(static_cast<const char *>(data), length);
 }
 
 /// Releases an object of the C interface at the end of a scope.
@@ -968,32 +774,30 @@ inline std::vector<member> take(raft_members *given) {
     return members;
 }
 
-/// Ends a function that returns a T with an error.
-template <class T> returned<T> fail(const error &why) {
-#ifdef RAFT_NO_EXCEPTIONS
-    return why;
-#else
-    raise(why);
-#endif
+/// Calls a function of the C interface whose last arguments are `out` and `error`, and converts `out`.
+template <class Out, class Convert, class Function, class... Arguments, class T = std::invoke_result_t<Convert, Out>>
+returned<T> fetch(Convert convert, Function function, Arguments... arguments) {
+    Out out{};
+    raft_error *error = nullptr;
+    if (function(arguments..., &out, &error) != RAFT_OK) return fail<T>(take(error));
+    return convert(out);
 }
 
 /// Calls a function of the C interface. Its last arguments are `out`, if it has a result, and `error`.
 template <class T, class Out = T, class Function, class... Arguments>
 returned<T> call(Function function, Arguments... arguments) {
-    raft_error *error = nullptr;
     if constexpr (std::is_void_v<T>) {
+        raft_error *error = nullptr;
         if (function(arguments..., &error) != RAFT_OK) return fail<T>(take(error));
         return returned<T>();
+    } else if constexpr (std::is_same_v<T, Out>) {
+        return fetch<Out>([](Out out) { return out; }, function, arguments...);
     } else {
-        Out out{};
-        if (function(arguments..., &out, &error) != RAFT_OK) return fail<T>(take(error));
-        if constexpr (std::is_same_v<T, Out>) {
-            return out;
-        } else {
-            return take(out);
-        }
+        return fetch<Out>([](Out out) { return take(out); }, function, arguments...);
     }
 }
+
+inline std::string take_text(raft_result *given) { return take(given).data; }
 
 inline raft_metrics from_c(const raft_metrics &metrics) { return metrics; }
 using raft::from_c;
@@ -1006,28 +810,6 @@ auto status(Function function, Handle *handle) -> returned<decltype(from_c(Info(
     raft_error *error = nullptr;
     if (function(handle, &info, &error) != RAFT_OK) return fail<decltype(from_c(Info()))>(take(error));
     return from_c(info);
-}
-
-/// Calls a function of the program, and catches what it throws.
-template <class T, class Call> result<T> attempt(Call call) {
-#ifdef __cpp_exceptions
-    try {
-#endif
-        if constexpr (std::is_void_v<decltype(call())>) {
-            call();
-            return result<T>();
-        } else {
-            return call();
-        }
-#ifdef __cpp_exceptions
-    } catch (const error &why) {
-        return why;
-    } catch (const std::exception &why) {
-        return error(errc::callback, why.what());
-    } catch (...) {
-        return error(errc::callback, "an exception that is not a std::exception");
-    }
-#endif
 }
 
 /// A submitted request. Its tag is its address, and its only completion deletes it.
@@ -1088,34 +870,53 @@ private:
     std::promise<returned<T>> promise_;
 };
 
-/// Submits a request by `call(tag, error)`.
-template <class T, class Callback, class Convert, class Call>
-auto submit(Callback callback, Convert convert, Call call) {
+/// Chooses the overloads that take a callback for a result<T>.
+template <class Callback, class T>
+using if_callback = std::enable_if_t<std::is_invocable_v<Callback &, result<T>>, int>;
+
+// Each `submit` makes a request by `send(tag, timeout, error)`.
+
+template <class T, class Convert, class Send>
+std::future<returned<T>> submit(Convert convert, Send send, milliseconds timeout = forever) {
+    auto submitted = std::make_unique<request<T, Convert, promised<T>>>(convert, promised<T>());
+    auto future = submitted->callback.future();
     raft_error *error = nullptr;
-    if constexpr (std::is_same_v<Callback, use_future>) {
-        promised<T> promise;
-        auto future = promise.future();
-        auto submitted = std::make_unique<request<T, Convert, promised<T>>>(convert, std::move(promise));
-        if (call(submitted->tag(), &error) == RAFT_OK) {
-            submitted.release();
-        } else {
-            submitted->callback(take(error));
-        }
-        return future;
-    } else {
-        static_assert(std::is_invocable_v<Callback &, result<T>>, "the callback must take a raft::result");
-        auto submitted = std::make_unique<request<T, Convert, Callback>>(convert, std::move(callback));
-        if (call(submitted->tag(), &error) != RAFT_OK) return fail<void>(take(error));
+    if (send(submitted->tag(), limit(timeout), &error) == RAFT_OK) {
         submitted.release();
-        return returned<void>();
+    } else {
+        submitted->callback(take(error));
     }
+    return future;
 }
 
-/// Submits a request by a function of the C interface, whose first arguments are the group and the tag.
-template <class T, class Callback, class Convert, class Function, class... Arguments>
-auto submit(Callback callback, Convert convert, Function function, raft_group *group, Arguments... arguments) {
-    return submit<T>(std::move(callback), convert,
-                     [&](std::uint64_t tag, raft_error **error) { return function(group, tag, arguments..., error); });
+template <class T, class Convert, class Send, class Callback>
+returned<void> submit(Convert convert, Send send, milliseconds timeout, Callback callback) {
+    static_assert(std::is_invocable_v<Callback &, result<T>>, "the callback must take a raft::result");
+    auto submitted = std::make_unique<request<T, Convert, Callback>>(convert, std::move(callback));
+    raft_error *error = nullptr;
+    if (send(submitted->tag(), limit(timeout), &error) != RAFT_OK) return fail<void>(take(error));
+    submitted.release();
+    return returned<void>();
+}
+
+template <class T, class Convert, class Send, class Callback, if_callback<Callback, T> = 0>
+returned<void> submit(Convert convert, Send send, Callback callback) {
+    return submit<T>(convert, send, forever, std::move(callback));
+}
+
+/// A `send` by a function of the C interface whose first arguments are the group and the tag.
+template <class Function, class... Arguments> auto by(Function function, raft_group *group, Arguments... arguments) {
+    return [=](std::uint64_t tag, std::int64_t timeout, raft_error **error) {
+        return function(group, tag, arguments..., timeout, error);
+    };
+}
+
+/// A `send` by a function that takes an array of proposals or reads.
+template <class Function, class Handle, class Request> auto alone(Function function, Handle *handle, Request one) {
+    return [=](std::uint64_t tag, std::int64_t timeout, raft_error **error) mutable {
+        one.tag = tag;
+        return function(handle, &one, 1, sizeof one, timeout, error);
+    };
 }
 
 inline constexpr auto as_answer = [](const raft_completion &completion) {
@@ -1138,7 +939,11 @@ struct open_server {
     ~open_server() { raft_server_free(handle, nullptr); }
 };
 
-inline void end_handle::operator()(open_server *server) const { delete server; }
+/// Releases no group: it belongs to its server.
+struct end_handle {
+    void operator()(raft_group *) const {}
+    void operator()(raft_session *session) const { raft_session_free(session); }
+};
 
 inline std::vector<raft_member> native(const std::vector<member> &members) {
     std::vector<raft_member> native(members.size());
@@ -1192,9 +997,8 @@ inline raft_group_options joining(std::uint64_t id, const std::vector<const char
     return start;
 }
 
-inline raft_proposal native(std::uint64_t tag, bytes_view command, const client_sequence &place) {
+inline raft_proposal native(bytes_view command, const client_sequence &place) {
     raft_proposal proposal{};
-    proposal.tag = tag;
     proposal.data = command.data();
     proposal.length = command.size();
     proposal.session = place.session;
@@ -1203,9 +1007,8 @@ inline raft_proposal native(std::uint64_t tag, bytes_view command, const client_
     return proposal;
 }
 
-inline raft_read native(std::uint64_t tag, consistency freshness, bytes_view request) {
+inline raft_read native(consistency freshness, bytes_view request) {
     raft_read read{};
-    read.tag = tag;
     read.consistency = freshness.kind;
     read.revision = freshness.revision;
     read.data = request.data();
@@ -1318,441 +1121,381 @@ struct callbacks {
 
 } // namespace detail
 
-inline returned<std::string_view> snapshot_reader::rest() {
-    const std::uint8_t *data = nullptr;
-    std::size_t length = 0;
-    if (raft_snapshot_reader_rest(reader_, &data, &length) != RAFT_OK) {
-        return detail::fail<std::string_view>(error(errc::io, "the snapshot cannot be read"));
+// ---- Session, group and server --------------------------------------------------------------------------------------
+
+/// Proposes commands, and has each applied exactly once, also if servers fail meanwhile. Use one session for many
+/// commands; several threads may use it. Commands in progress continue when it is destroyed.
+class session {
+public:
+    session() = default;
+
+    /// Proposes a command until it is applied, and returns what `apply` answers.
+    returned<answer> propose(bytes_view command, milliseconds timeout = forever) {
+        return detail::call<answer, raft_result *>(raft_session_propose, handle_.get(), command.data(), command.size(),
+                                                   detail::limit(timeout));
     }
-    return detail::text(data, length);
-}
-
-inline returned<std::string> snapshot_reader::folder() {
-    const char *path = nullptr;
-    if (raft_snapshot_reader_folder(reader_, &path) != RAFT_OK) {
-        return detail::fail<std::string>(error(errc::io, "the files of the snapshot cannot be written: is the disk full?"));
+    /// Ends with an answer. A command without one after its timeout has an unknown outcome.
+    template <class... Last> auto async_propose(bytes_view command, Last... last) {
+        const auto send = detail::alone(raft_session_propose_submit, handle_.get(), detail::native(command, {}));
+        return detail::submit<answer>(detail::as_answer, send, std::move(last)...);
     }
-    return std::string(path == nullptr ? "" : path);
-}
 
-inline returned<std::size_t> snapshot_reader::read(char *buffer, std::size_t capacity) {
-    std::size_t length = 0;
-    if (raft_snapshot_reader_read(reader_, reinterpret_cast<std::uint8_t *>(buffer), capacity, &length) != RAFT_OK) {
-        return detail::fail<std::size_t>(error(errc::io, "the snapshot cannot be read"));
+private:
+    friend class group;
+    explicit session(raft_session *handle) : handle_(handle) {}
+
+    std::unique_ptr<raft_session, detail::end_handle> handle_;
+};
+
+/// One log and the state machine that it drives, on this server. The group runs until its server is closed, also
+/// without this object. After that, its functions fail with errc::closed or errc::handle.
+class group {
+public:
+    group() = default;
+
+    // ---- Commands
+
+    /// Makes a session. Its commands are applied exactly once.
+    returned<session> new_session() {
+        return detail::fetch<raft_session *>([](raft_session *made) { return session(made); }, raft_session_new, get());
     }
-    return length;
-}
 
-inline returned<void> snapshot_reader::read_exact(void *buffer, std::size_t length) {
-    if (raft_snapshot_reader_read_exact(reader_, buffer, length) != RAFT_OK) {
-        return detail::fail<void>(error(errc::io, "the snapshot cannot be read, or is shorter"));
+    /// Proposes a command, and returns what `apply` answers. If the outcome is unknown, the command may have been
+    /// applied, and a second one may be applied, too.
+    returned<answer> propose(bytes_view command, milliseconds timeout = forever) {
+        return detail::call<answer, raft_result *>(raft_group_propose, get(), command.data(), command.size(),
+                                                   detail::limit(timeout));
     }
-    return returned<void>();
-}
-
-inline void batch::answer(std::size_t position, bytes_view result) {
-    raft_results_set(results_, position, result.data(), result.size());
-    if (position == answered_) answered_++;
-}
-
-inline void batch::reject(std::size_t position, const error &why) {
-    raft_results_reject(results_, position, why.rejection_code(), why.what());
-    if (position == answered_) answered_++;
-}
-
-inline returned<bytes> state_machine::query(const raft::query &) const {
-    return detail::fail<bytes>(error(errc::callback, "the state machine answers no queries"));
-}
-
-inline returned<void> state_machine::apply_batch(batch &batch) {
-    for (std::size_t i = 0; i < batch.size(); i++) {
-        const result<bytes> applied = detail::attempt<bytes>([&] { return apply(batch[i]); });
-        if (applied) {
-            batch.answer(i, *applied);
-        } else if (applied.error().code() == errc::rejected) {
-            batch.reject(i, applied.error());
-        } else {
-            return detail::fail<void>(applied.error());
-        }
+    /// Ends with an answer, after its timeout at the latest if the state machine does not have it.
+    template <class... Last> auto async_propose(bytes_view command, Last... last) {
+        return async_propose_in_session(command, client_sequence(), std::move(last)...);
     }
-    return returned<void>();
-}
 
-inline change change::add(const member &member) {
-    change change(RAFT_CHANGE_ADD, member.id);
-    change.native_.role = static_cast<std::uint32_t>(member.role);
-    change.native_.priority = member.priority;
-    change.address_ = member.address;
-    change.metadata_ = member.metadata;
-    return change;
-}
+    // ---- Reads
 
-inline change change::set_role(std::uint64_t id, member_role role) {
-    change change(RAFT_CHANGE_SET_ROLE, id);
-    change.native_.role = static_cast<std::uint32_t>(role);
-    return change;
-}
-
-inline change change::set_priority(std::uint64_t id, std::int32_t priority) {
-    change change(RAFT_CHANGE_SET_PRIORITY, id);
-    change.native_.priority = priority;
-    return change;
-}
-
-inline change change::set_address(std::uint64_t id, std::string address) {
-    change change(RAFT_CHANGE_SET_ADDRESS, id);
-    change.address_ = std::move(address);
-    return change;
-}
-
-inline change change::set_metadata(std::uint64_t id, bytes_view metadata) {
-    change change(RAFT_CHANGE_SET_METADATA, id);
-    change.metadata_ = bytes(std::string_view(metadata));
-    return change;
-}
-
-inline change change::set_settings(const raft::setting_list &settings) {
-    change change(RAFT_CHANGE_SET_SETTINGS, 0);
-    change.settings_ = std::make_shared<detail::native_settings>(settings);
-    return change;
-}
-
-inline raft_member_change change::native() const {
-    raft_member_change native = native_;
-    if (!address_.empty()) native.address = address_.c_str();
-    native.metadata = bytes_view(metadata_).data();
-    native.metadata_length = metadata_.size();
-    if (settings_) native.settings = settings_->all.data(), native.setting_count = settings_->all.size();
-    return native;
-}
-
-inline returned<answer> session::propose(bytes_view command, milliseconds timeout) {
-    return detail::call<answer, raft_result *>(raft_session_propose, handle_.get(), command.data(), command.size(),
-                                               detail::limit(timeout));
-}
-
-template <class Callback>
-auto session::async_propose(bytes_view command, milliseconds timeout, Callback callback) {
-    return detail::submit<answer>(std::move(callback), detail::as_answer, [&](std::uint64_t tag, raft_error **error) {
-        const raft_proposal proposal = detail::native(tag, command, client_sequence());
-        return raft_session_propose_submit(handle_.get(), &proposal, 1, sizeof(raft_proposal), detail::limit(timeout), error);
-    });
-}
-
-template <class Callback, detail::if_callback<Callback, answer>>
-auto session::async_propose(bytes_view command, Callback callback) {
-    return async_propose(command, forever, std::move(callback));
-}
-
-inline raft_group *group::get() const { return handle_.get(); }
-
-inline returned<session> group::new_session() {
-    session session;
-    raft_session *handle = nullptr;
-    raft_error *error = nullptr;
-    if (raft_session_new(get(), &handle, &error) != RAFT_OK) return detail::fail<raft::session>(detail::take(error));
-    session.handle_.reset(handle);
-    return session;
-}
-
-inline returned<answer> group::propose(bytes_view command, milliseconds timeout) {
-    return detail::call<answer, raft_result *>(raft_group_propose, get(), command.data(), command.size(),
-                                               detail::limit(timeout));
-}
-
-template <class Callback>
-auto group::async_propose(bytes_view command, milliseconds timeout, Callback callback) {
-    return detail::submit<answer>(std::move(callback), detail::as_answer, [&](std::uint64_t tag, raft_error **error) {
-        const raft_proposal proposal = detail::native(tag, command, client_sequence());
-        return raft_group_propose_submit(get(), &proposal, 1, sizeof(raft_proposal), detail::limit(timeout), error);
-    });
-}
-
-template <class Callback, detail::if_callback<Callback, answer>>
-auto group::async_propose(bytes_view command, Callback callback) {
-    return async_propose(command, forever, std::move(callback));
-}
-
-inline returned<answer> group::query(bytes_view request, consistency freshness, milliseconds timeout) {
-    return detail::call<answer, raft_result *>(raft_group_query, get(), freshness.kind, freshness.revision,
-                                               request.data(), request.size(), detail::limit(timeout));
-}
-
-template <class Callback> auto group::async_query(bytes_view request, consistency freshness, Callback callback) {
-    return detail::submit<answer>(std::move(callback), detail::as_answer, [&](std::uint64_t tag, raft_error **error) {
-        const raft_read read = detail::native(tag, freshness, request);
-        return raft_group_query_submit(get(), &read, 1, sizeof(raft_read), detail::limit(forever), error);
-    });
-}
-
-template <class Callback, detail::if_callback<Callback, answer>>
-auto group::async_query(bytes_view request, Callback callback) {
-    return async_query(request, linearizable, std::move(callback));
-}
-
-inline returned<std::uint64_t> group::read_barrier(consistency freshness, milliseconds timeout) {
-    return detail::call<std::uint64_t>(raft_group_read_barrier, get(), freshness.kind, freshness.revision,
-                                       detail::limit(timeout));
-}
-
-template <class Callback> auto group::async_read_barrier(consistency freshness, Callback callback) {
-    return detail::submit<std::uint64_t>(std::move(callback), detail::as_revision,
-                                         [&](std::uint64_t tag, raft_error **error) {
-                                             const raft_read read = detail::native(tag, freshness, bytes_view());
-                                             return raft_group_read_barrier_submit(get(), &read, 1, sizeof(raft_read), detail::limit(forever), error);
-                                         });
-}
-
-template <class Callback, detail::if_callback<Callback, std::uint64_t>> auto group::async_read_barrier(Callback callback) {
-    return async_read_barrier(linearizable, std::move(callback));
-}
-
-inline returned<raft_metrics> group::metrics() const {
-    return detail::status<raft_metrics>(raft_group_metrics, get());
-}
-
-inline returned<std::vector<past_event>> group::events() const {
-    const auto each = [](void *user, std::uint64_t unix_ms, const raft_event *given) noexcept {
-        const std::chrono::system_clock::time_point time{milliseconds(unix_ms)};
-        static_cast<std::vector<past_event> *>(user)->push_back({from_c(*given), time});
-    };
-    std::vector<past_event> events;
-    raft_error *error = nullptr;
-    if (raft_group_events(get(), each, &events, &error) != RAFT_OK) {
-        return detail::fail<std::vector<past_event>>(detail::take(error));
+    /// Asks the state machine, by its function `query`.
+    returned<answer> query(bytes_view request, consistency freshness = linearizable, milliseconds timeout = forever) {
+        return detail::call<answer, raft_result *>(raft_group_query, get(), freshness.kind, freshness.revision,
+                                                   request.data(), request.size(), detail::limit(timeout));
     }
-    return events;
-}
-
-inline returned<group_status> group::status() const {
-    return detail::status<raft_group_info>(raft_group_status, get());
-}
-
-inline returned<std::vector<member>> group::members() const {
-    return detail::call<std::vector<member>, raft_members *>(raft_group_members, get());
-}
-
-inline returned<std::string> group::setting(const std::string &key) const {
-    raft_result *value = nullptr;
-    raft_error *error = nullptr;
-    if (raft_group_setting(get(), key.c_str(), &value, &error) != RAFT_OK) return detail::fail<std::string>(detail::take(error));
-    return detail::take(value).data;
-}
-
-inline returned<std::uint64_t> group::wait_for_leader(milliseconds timeout) {
-    return detail::call<std::uint64_t>(raft_group_wait_for_leader, get(), detail::limit(timeout));
-}
-
-inline returned<std::uint64_t> group::snapshot(milliseconds timeout) {
-    return detail::call<std::uint64_t>(raft_group_snapshot, get(), detail::limit(timeout));
-}
-
-template <class Callback> auto group::async_snapshot(Callback callback) {
-    return detail::submit<std::uint64_t>(std::move(callback), detail::as_revision, raft_group_snapshot_submit, get(),
-                                         detail::limit(forever));
-}
-
-inline returned<std::uint64_t> group::change_members(const std::vector<change> &changes, milliseconds timeout) {
-    const std::vector<raft_member_change> native = detail::native(changes);
-    return detail::call<std::uint64_t>(raft_group_change_members, get(), native.data(), native.size(),
-                                       sizeof(raft_member_change), detail::limit(timeout));
-}
-
-template <class Callback>
-auto group::async_change_members(const std::vector<change> &changes, milliseconds timeout, Callback callback) {
-    const std::vector<raft_member_change> native = detail::native(changes);
-    return detail::submit<std::uint64_t>(std::move(callback), detail::as_index, raft_group_change_members_submit, get(),
-                                         native.data(), native.size(), sizeof(raft_member_change), detail::limit(timeout));
-}
-
-template <class Callback, detail::if_callback<Callback, std::uint64_t>>
-auto group::async_change_members(const std::vector<change> &changes, Callback callback) {
-    return async_change_members(changes, forever, std::move(callback));
-}
-
-inline returned<std::uint64_t> group::cancel_change(milliseconds timeout) {
-    return detail::call<std::uint64_t>(raft_group_cancel_change, get(), detail::limit(timeout));
-}
-
-template <class Callback> auto group::async_cancel_change(Callback callback) {
-    return detail::submit<std::uint64_t>(std::move(callback), detail::as_index, raft_group_cancel_change_submit, get(),
-                                         detail::limit(forever));
-}
-
-inline returned<void> group::transfer_leadership(std::uint64_t to, milliseconds timeout) {
-    return detail::call<void>(raft_group_transfer_leadership, get(), to, detail::limit(timeout));
-}
-
-template <class Callback>
-auto group::async_transfer_leadership(std::uint64_t to, milliseconds timeout, Callback callback) {
-    return detail::submit<void>(std::move(callback), detail::as_nothing, raft_group_transfer_leadership_submit, get(),
-                                to, detail::limit(timeout));
-}
-
-template <class Callback, detail::if_callback<Callback, void>>
-auto group::async_transfer_leadership(std::uint64_t to, Callback callback) {
-    return async_transfer_leadership(to, forever, std::move(callback));
-}
-
-inline returned<void> group::cancel_transfer(milliseconds timeout) {
-    return detail::call<void>(raft_group_cancel_transfer, get(), detail::limit(timeout));
-}
-
-template <class Callback> auto group::async_cancel_transfer(Callback callback) {
-    return detail::submit<void>(std::move(callback), detail::as_nothing, raft_group_cancel_transfer_submit, get(),
-                                detail::limit(forever));
-}
-
-inline returned<consistency_check> group::check_consistency(milliseconds timeout) {
-    return detail::call<consistency_check, raft_consistency_check *>(raft_group_check_consistency, get(),
-                                                                     detail::limit(timeout));
-}
-
-template <class Callback> auto group::async_check_consistency(milliseconds timeout, Callback callback) {
-    const auto last = [handle = get()](const raft_completion &) -> result<consistency_check> {
-        raft_consistency_check *check = nullptr;
-        raft_error *error = nullptr;
-        if (raft_group_last_consistency_check(handle, &check, &error) != RAFT_OK) return detail::take(error);
-        return detail::take(check);
-    };
-    return detail::submit<consistency_check>(std::move(callback), last, raft_group_check_consistency_submit, get(),
-                                             detail::limit(timeout));
-}
-
-template <class Callback, detail::if_callback<Callback, consistency_check>>
-auto group::async_check_consistency(Callback callback) {
-    return async_check_consistency(forever, std::move(callback));
-}
-
-inline returned<consistency_check> group::last_consistency_check() const {
-    return detail::call<consistency_check, raft_consistency_check *>(raft_group_last_consistency_check, get());
-}
-
-inline returned<std::uint64_t> group::open_session(milliseconds timeout) {
-    return detail::call<std::uint64_t>(raft_group_open_session, get(), detail::limit(timeout));
-}
-
-template <class Callback> auto group::async_open_session(Callback callback) {
-    return detail::submit<std::uint64_t>(std::move(callback), detail::as_session, raft_group_open_session_submit, get(),
-                                         detail::limit(forever));
-}
-
-inline returned<answer> group::propose_in_session(bytes_view command, const client_sequence &place,
-                                                  milliseconds timeout) {
-    const raft_proposal proposal = detail::native(0, command, place);
-    return detail::call<answer, raft_result *>(raft_group_propose_in_session, get(), &proposal, sizeof proposal,
-                                               detail::limit(timeout));
-}
-
-template <class Callback>
-auto group::async_propose_in_session(bytes_view command, const client_sequence &place, Callback callback) {
-    return detail::submit<answer>(std::move(callback), detail::as_answer, [&](std::uint64_t tag, raft_error **error) {
-        const raft_proposal proposal = detail::native(tag, command, place);
-        return raft_group_propose_submit(get(), &proposal, 1, sizeof(raft_proposal), detail::limit(forever), error);
-    });
-}
-
-inline returned<void> group::renew_session(std::uint64_t session, milliseconds timeout) {
-    return detail::call<void>(raft_group_renew_session, get(), session, detail::limit(timeout));
-}
-
-template <class Callback> auto group::async_renew_session(std::uint64_t session, Callback callback) {
-    return detail::submit<void>(std::move(callback), detail::as_nothing, raft_group_renew_session_submit, get(),
-                                session, detail::limit(forever));
-}
-
-inline returned<void> group::close_session(std::uint64_t session, milliseconds timeout) {
-    return detail::call<void>(raft_group_close_session, get(), session, detail::limit(timeout));
-}
-
-template <class Callback> auto group::async_close_session(std::uint64_t session, Callback callback) {
-    return detail::submit<void>(std::move(callback), detail::as_nothing, raft_group_close_session_submit, get(),
-                                session, detail::limit(forever));
-}
-
-inline raft_server *server::get() const { return opened_ ? opened_->handle : nullptr; }
-
-inline returned<server> server::open(const options &options) {
-    raft_config *config = nullptr;
-    raft_error *error = nullptr;
-    std::int32_t status = raft_config_new(options.cluster.c_str(), options.id, options.data_dir.c_str(),
-                                          options.listen.c_str(), &config, &error);
-    const detail::owned<raft_config> end(config, raft_config_free);
-    for (const auto &[key, value] : options.settings) {
-        if (status == RAFT_OK) status = raft_config_set(config, key.c_str(), value.c_str(), &error);
+    /// Ends with an answer.
+    template <class... Last> auto async_query(bytes_view request, consistency freshness = linearizable, Last... last) {
+        const auto send = detail::alone(raft_group_query_submit, get(), detail::native(freshness, request));
+        return detail::submit<answer>(detail::as_answer, send, std::move(last)...);
     }
-    server server;
-    server.opened_.reset(new detail::open_server);
-    if (options.log && status == RAFT_OK) {
-        const auto say = [](void *user, std::uint32_t level, std::uint64_t group, const char *message) noexcept {
-            static_cast<detail::open_server *>(user)->log(static_cast<raft::log_level>(level), group, message);
+    template <class Callback, detail::if_callback<Callback, answer> = 0>
+    auto async_query(bytes_view request, Callback callback) {
+        return async_query(request, linearizable, std::move(callback));
+    }
+
+    /// Waits until this server's state is so fresh, and returns the revision of the last command in it. Then you can read
+    /// the state directly, with your own lock.
+    returned<std::uint64_t> read_barrier(consistency freshness = linearizable, milliseconds timeout = forever) {
+        return detail::call<std::uint64_t>(raft_group_read_barrier, get(), freshness.kind, freshness.revision,
+                                           detail::limit(timeout));
+    }
+    /// Ends with the revision.
+    template <class... Last> auto async_read_barrier(consistency freshness = linearizable, Last... last) {
+        const auto send = detail::alone(raft_group_read_barrier_submit, get(), detail::native(freshness, {}));
+        return detail::submit<std::uint64_t>(detail::as_revision, send, std::move(last)...);
+    }
+    template <class Callback, detail::if_callback<Callback, std::uint64_t> = 0> auto async_read_barrier(Callback callback) {
+        return async_read_barrier(linearizable, std::move(callback));
+    }
+
+    // ---- Operation
+
+    returned<group_status> status() const { return detail::status<raft_group_info>(raft_group_status, get()); }
+    returned<std::vector<member>> members() const {
+        return detail::call<std::vector<member>, raft_members *>(raft_group_members, get());
+    }
+    /// One of the settings that all members share. raft_group_setting in raft.h lists them.
+    returned<std::string> setting(const std::string &key) const {
+        return detail::fetch<raft_result *>(detail::take_text, raft_group_setting, get(), key.c_str());
+    }
+    /// Numbers for monitoring. raft_metrics in raft.h explains them.
+    returned<raft_metrics> metrics() const { return detail::status<raft_metrics>(raft_group_metrics, get()); }
+    /// The last 1,000 events of the group and those of its server, oldest first, also after it stopped.
+    returned<std::vector<past_event>> events() const {
+        const auto each = [](void *user, std::uint64_t unix_ms, const raft_event *given) noexcept {
+            const std::chrono::system_clock::time_point time{milliseconds(unix_ms)};
+            static_cast<std::vector<past_event> *>(user)->push_back({from_c(*given), time});
         };
-        server.opened_->log = options.log;
-        const auto level = static_cast<std::uint32_t>(options.log_level);
-        status = raft_config_set_log(config, level, say, server.opened_.get(), &error);
+        std::vector<past_event> past;
+        raft_error *error = nullptr;
+        if (raft_group_events(get(), each, &past, &error) != RAFT_OK) {
+            return detail::fail<std::vector<past_event>>(detail::take(error));
+        }
+        return past;
     }
-    if (status == RAFT_OK) status = raft_server_open(config, &server.opened_->handle, &error);
-    if (status != RAFT_OK) return detail::fail<raft::server>(detail::take(error));
-    return server;
-}
 
-inline returned<group> server::start(raft_group_options start, std::unique_ptr<state_machine> machine) {
-    const bool is_given = machine != nullptr;
-    if (is_given) start.applied = machine->applied();
-    // From here on, the library destroys the state machine, also if it refuses it.
-    const raft_state_machine table = is_given ? detail::callbacks::table(std::move(machine)) : raft_state_machine();
-    raft_group *handle = nullptr;
-    raft_error *error = nullptr;
-    if (raft_server_start_group(get(), &start, is_given ? &table : nullptr, &handle, &error) != RAFT_OK) {
-        return detail::fail<group>(detail::take(error));
+    /// Waits until this server knows a leader, and returns its id. Requests wait for a leader by themselves.
+    returned<std::uint64_t> wait_for_leader(milliseconds timeout = forever) {
+        return detail::call<std::uint64_t>(raft_group_wait_for_leader, get(), detail::limit(timeout));
     }
-    group group;
-    group.handle_.reset(handle);
-    return group;
-}
 
-inline returned<group> server::bootstrap_group(std::uint64_t id, const std::vector<member> &members,
-                                               std::unique_ptr<state_machine> machine, const raft::setting_list &settings) {
-    const std::vector<raft_member> native = detail::native(members);
-    const detail::native_settings shared(settings);
-    raft_group_options wanted = detail::bootstrapping(id, native);
-    wanted.settings = shared.all.data();
-    wanted.setting_count = shared.all.size();
-    return start(wanted, std::move(machine));
-}
+    /// Takes a snapshot now, and returns the revision of the last command in it. The library also takes them by itself.
+    returned<std::uint64_t> snapshot(milliseconds timeout = forever) {
+        return detail::call<std::uint64_t>(raft_group_snapshot, get(), detail::limit(timeout));
+    }
+    /// Ends with the revision.
+    template <class... Last> auto async_snapshot(Last... last) {
+        const auto send = detail::by(raft_group_snapshot_submit, get());
+        return detail::submit<std::uint64_t>(detail::as_revision, send, std::move(last)...);
+    }
 
-inline returned<group> server::restart_group(std::uint64_t id, std::unique_ptr<state_machine> machine) {
-    return start(detail::restarting(id), std::move(machine));
-}
+    // ---- Operation, at the leader
 
-inline returned<group> server::join_group(std::uint64_t id, const std::vector<std::string> &contacts,
-                                          std::unique_ptr<state_machine> machine) {
-    const std::vector<const char *> native = detail::native(contacts);
-    return start(detail::joining(id, native), std::move(machine));
-}
+    /// Makes all parts one change: the voters change together or not at all. Returns the index of the entry that
+    /// completed it. The leader aborts it if a new voter has not caught up shortly before the timeout.
+    returned<std::uint64_t> change_members(const std::vector<change> &changes, milliseconds timeout = forever) {
+        const std::vector<raft_member_change> native = detail::native(changes);
+        return detail::call<std::uint64_t>(raft_group_change_members, get(), native.data(), native.size(),
+                                           sizeof(raft_member_change), detail::limit(timeout));
+    }
+    /// Ends with the index.
+    template <class... Last> auto async_change_members(const std::vector<change> &changes, Last... last) {
+        const std::vector<raft_member_change> native = detail::native(changes);
+        const auto send = detail::by(raft_group_change_members_submit, get(), native.data(), native.size(),
+                                     sizeof(raft_member_change));
+        return detail::submit<std::uint64_t>(detail::as_index, send, std::move(last)...);
+    }
 
-inline returned<std::string> server::metrics() const {
-    raft_result *page = nullptr;
-    raft_error *error = nullptr;
-    if (raft_server_metrics(get(), &page, &error) != RAFT_OK) return detail::fail<std::string>(detail::take(error));
-    return detail::take(page).data;
-}
+    /// Cancels the membership change in progress. Returns the index of the entry that cancelled it.
+    returned<std::uint64_t> cancel_change(milliseconds timeout = forever) {
+        return detail::call<std::uint64_t>(raft_group_cancel_change, get(), detail::limit(timeout));
+    }
+    /// Ends with the index.
+    template <class... Last> auto async_cancel_change(Last... last) {
+        const auto send = detail::by(raft_group_cancel_change_submit, get());
+        return detail::submit<std::uint64_t>(detail::as_index, send, std::move(last)...);
+    }
 
-inline returned<server_status> server::status() const {
-    return detail::status<raft_server_info>(raft_server_status, get());
-}
+    /// Makes another voter the leader: server `to`, or 0 for the voter that is preferred.
+    returned<void> transfer_leadership(std::uint64_t to = 0, milliseconds timeout = forever) {
+        return detail::call<void>(raft_group_transfer_leadership, get(), to, detail::limit(timeout));
+    }
+    template <class... Last> auto async_transfer_leadership(std::uint64_t to = 0, Last... last) {
+        const auto send = detail::by(raft_group_transfer_leadership_submit, get(), to);
+        return detail::submit<void>(detail::as_nothing, send, std::move(last)...);
+    }
 
-inline returned<void> server::reload_credentials() { return detail::call<void>(raft_server_reload_credentials, get()); }
+    /// Cancels the leadership transfer in progress.
+    returned<void> cancel_transfer(milliseconds timeout = forever) {
+        return detail::call<void>(raft_group_cancel_transfer, get(), detail::limit(timeout));
+    }
+    template <class... Last> auto async_cancel_transfer(Last... last) {
+        const auto send = detail::by(raft_group_cancel_transfer_submit, get());
+        return detail::submit<void>(detail::as_nothing, send, std::move(last)...);
+    }
 
-inline returned<int> server::descriptor() const { return detail::call<int>(raft_server_descriptor, get()); }
+    /// Compares the states of all replicas by their digests.
+    returned<consistency_check> check_consistency(milliseconds timeout = forever) {
+        return detail::call<consistency_check, raft_consistency_check *>(raft_group_check_consistency, get(),
+                                                                         detail::limit(timeout));
+    }
+    /// Ends with the consistency_check.
+    template <class... Last> auto async_check_consistency(Last... last) {
+        const auto latest = [handle = get()](const raft_completion &) -> result<consistency_check> {
+            raft_consistency_check *check = nullptr;
+            raft_error *error = nullptr;
+            if (raft_group_last_consistency_check(handle, &check, &error) != RAFT_OK) return detail::take(error);
+            return detail::take(check);
+        };
+        const auto send = detail::by(raft_group_check_consistency_submit, get());
+        return detail::submit<consistency_check>(latest, send, std::move(last)...);
+    }
+    /// The latest consistency check that this server knows of.
+    returned<consistency_check> last_consistency_check() const {
+        return detail::call<consistency_check, raft_consistency_check *>(raft_group_last_consistency_check, get());
+    }
 
-inline returned<std::size_t> server::dispatch(milliseconds timeout, std::size_t max_commands, milliseconds max_time) {
-    return detail::call<std::size_t>(raft_server_dispatch, get(), max_commands, detail::limit(max_time),
-                                     detail::limit(timeout));
-}
+    // ---- Sessions whose client numbers its commands itself, so that it can repeat them at another server
 
-inline returned<void> server::close() { return detail::call<void>(raft_server_close, get()); }
+    /// Opens a session, and returns its id.
+    returned<std::uint64_t> open_session(milliseconds timeout = forever) {
+        return detail::call<std::uint64_t>(raft_group_open_session, get(), detail::limit(timeout));
+    }
+    /// Ends with the id.
+    template <class... Last> auto async_open_session(Last... last) {
+        const auto send = detail::by(raft_group_open_session_submit, get());
+        return detail::submit<std::uint64_t>(detail::as_session, send, std::move(last)...);
+    }
 
+    /// Proposes a command of such a session. If the outcome is unknown, repeat the call with the same `place`.
+    returned<answer> propose_in_session(bytes_view command, const client_sequence &place,
+                                        milliseconds timeout = forever) {
+        const raft_proposal proposal = detail::native(command, place);
+        return detail::call<answer, raft_result *>(raft_group_propose_in_session, get(), &proposal, sizeof proposal,
+                                                   detail::limit(timeout));
+    }
+    /// Ends with an answer.
+    template <class... Last> auto async_propose_in_session(bytes_view command, const client_sequence &place, Last... last) {
+        const auto send = detail::alone(raft_group_propose_submit, get(), detail::native(command, place));
+        return detail::submit<answer>(detail::as_answer, send, std::move(last)...);
+    }
+
+    /// Keeps a session from expiring.
+    returned<void> renew_session(std::uint64_t session, milliseconds timeout = forever) {
+        return detail::call<void>(raft_group_renew_session, get(), session, detail::limit(timeout));
+    }
+    template <class... Last> auto async_renew_session(std::uint64_t session, Last... last) {
+        const auto send = detail::by(raft_group_renew_session_submit, get(), session);
+        return detail::submit<void>(detail::as_nothing, send, std::move(last)...);
+    }
+
+    returned<void> close_session(std::uint64_t session, milliseconds timeout = forever) {
+        return detail::call<void>(raft_group_close_session, get(), session, detail::limit(timeout));
+    }
+    template <class... Last> auto async_close_session(std::uint64_t session, Last... last) {
+        const auto send = detail::by(raft_group_close_session_submit, get(), session);
+        return detail::submit<void>(detail::as_nothing, send, std::move(last)...);
+    }
+
+private:
+    friend class server;
+    friend class client;
+    explicit group(raft_group *handle) : handle_(handle) {}
+    static group of(raft_group *handle) { return group(handle); }
+    raft_group *get() const { return handle_.get(); }
+
+    std::unique_ptr<raft_group, detail::end_handle> handle_;
+};
+
+/// What a server is opened with.
+struct options {
+    /// The name that all servers of the cluster share.
+    std::string cluster = {};
+    /// The server's id in the cluster. Never use an id again for another directory. A named server has 0 here.
+    std::uint64_t id = 0;
+    /// Where the server keeps its log and snapshots.
+    std::string data_dir = {};
+    /// The address that other servers connect to: "host:port".
+    std::string listen = {};
+    /// Keys and values of raft_config_set, such as {{"secret_file", "/etc/shop/cluster.secret"}}.
+    raft::setting_list settings = {};
+    /// Gets the events of the server: their level, their group (0 if they are about the server) and a sentence. Threads
+    /// of the library call it, also several at once. It must be quick, must not throw, and must not call the library.
+    std::function<void(raft::log_level level, std::uint64_t group, std::string_view message)> log = {};
+    /// The least important events for `log`.
+    raft::log_level log_level = raft::log_level::warning;
+};
+
+/// This process's endpoint: a data directory, a listen address, and the groups on it.
+///
+/// Its destructor closes it: it waits for the callback in progress, ends every open request, and destroys the state
+/// machines. Do not destroy or close a server in a callback, or while you hold a mutex that a callback takes.
+class server {
+public:
+    server() = default;
+
+    /// Opens the data directory, recovers what it holds, and listens.
+    static returned<server> open(const options &options) {
+        raft_config *config = nullptr;
+        raft_error *error = nullptr;
+        std::int32_t status = raft_config_new(options.cluster.c_str(), options.id, options.data_dir.c_str(),
+                                              options.listen.c_str(), &config, &error);
+        const detail::owned<raft_config> end(config, raft_config_free);
+        for (const auto &[key, value] : options.settings) {
+            if (status == RAFT_OK) status = raft_config_set(config, key.c_str(), value.c_str(), &error);
+        }
+        server server;
+        server.opened_.reset(new detail::open_server);
+        if (options.log && status == RAFT_OK) {
+            const auto say = [](void *user, std::uint32_t level, std::uint64_t group, const char *message) noexcept {
+                static_cast<detail::open_server *>(user)->log(static_cast<raft::log_level>(level), group, message);
+            };
+            server.opened_->log = options.log;
+            const auto level = static_cast<std::uint32_t>(options.log_level);
+            status = raft_config_set_log(config, level, say, server.opened_.get(), &error);
+        }
+        if (status == RAFT_OK) status = raft_server_open(config, &server.opened_->handle, &error);
+        if (status != RAFT_OK) return detail::fail<raft::server>(detail::take(error));
+        return server;
+    }
+
+    /// Bootstraps a new group of these members; or continues it, if the directory holds it. So use the same arguments at
+    /// every start. A server with the settings `name` and `initial_members` gives no members.
+    returned<group> bootstrap_group(std::uint64_t id, const std::vector<member> &members,
+                                    std::unique_ptr<state_machine> machine, const raft::setting_list &settings = {}) {
+        const std::vector<raft_member> native = detail::native(members);
+        const detail::native_settings shared(settings);
+        raft_group_options wanted = detail::bootstrapping(id, native);
+        wanted.settings = shared.all.data();
+        wanted.setting_count = shared.all.size();
+        return start(wanted, std::move(machine));
+    }
+    /// Continues a group that the directory holds.
+    returned<group> restart_group(std::uint64_t id, std::unique_ptr<state_machine> machine) {
+        return start(detail::restarting(id), std::move(machine));
+    }
+    /// Joins a group that runs elsewhere, when its leader adds this server by group::change_members. `contacts` are the
+    /// addresses of some members.
+    returned<group> join_group(std::uint64_t id, const std::vector<std::string> &contacts,
+                               std::unique_ptr<state_machine> machine) {
+        const std::vector<const char *> native = detail::native(contacts);
+        return start(detail::joining(id, native), std::move(machine));
+    }
+
+    returned<server_status> status() const { return detail::status<raft_server_info>(raft_server_status, get()); }
+    /// The numbers of the server and of all its groups as text, in the format that Prometheus reads.
+    returned<std::string> metrics() const {
+        return detail::fetch<raft_result *>(detail::take_text, raft_server_metrics, get());
+    }
+
+    /// Reads the files with secrets or certificates again.
+    returned<void> reload_credentials() { return detail::call<void>(raft_server_reload_credentials, get()); }
+
+    /// A file descriptor for your event loop. It is readable while there is work for `dispatch`. Only wait on
+    /// it: do not read it, and do not close it.
+    returned<int> descriptor() const { return detail::call<int>(raft_server_descriptor, get()); }
+
+    /// With the setting `dispatch` = host, runs the state machines and callbacks on this thread. Waits for `timeout` if
+    /// nothing is due. Applies at most `max_commands`, or all if it is 0, and begins nothing more after `max_time`. Returns
+    /// how many commands and other pieces of work it did.
+    returned<std::size_t> dispatch(milliseconds timeout = milliseconds(0), std::size_t max_commands = 0,
+                                   milliseconds max_time = forever) {
+        return detail::call<std::size_t>(raft_server_dispatch, get(), max_commands, detail::limit(max_time),
+                                         detail::limit(timeout));
+    }
+
+    /// Closes the server, as the destructor does. Its status and that of its groups can still be read.
+    returned<void> close() { return detail::call<void>(raft_server_close, get()); }
+
+private:
+    friend class client;
+    raft_server *get() const { return opened_ ? opened_->handle : nullptr; }
+
+    returned<group> start(raft_group_options wanted, std::unique_ptr<state_machine> machine) {
+        const bool is_given = machine != nullptr;
+        if (is_given) wanted.applied = machine->applied();
+        // From here on, the library destroys the state machine, also if it refuses it.
+        const raft_state_machine table = is_given ? detail::callbacks::table(std::move(machine)) : raft_state_machine();
+        return detail::fetch<raft_group *>(group::of, raft_server_start_group, get(), &wanted, is_given ? &table : nullptr);
+    }
+
+    std::unique_ptr<detail::open_server> opened_;
+};
+
+// ---- Directories without a server -----------------------------------------------------------------------------------
+
+/// What a data directory holds of one group. raft_directory_group in raft.h explains the fields.
+struct directory_group {
+    std::string cluster;
+    std::uint64_t server = 0;
+    std::uint64_t group = 0;
+    std::uint64_t last_term = 0;
+    std::uint64_t last_index = 0;
+    std::uint64_t commit_index = 0;
+    std::uint64_t term = 0;
+    std::uint64_t snapshot_index = 0;
+    std::vector<std::uint64_t> voters;
+    std::array<std::uint8_t, 32> lineage{};
+    bool recovered = false;
+    std::uint64_t behind_damage = 0;
+};
+
+/// Reads what a data directory holds, and changes nothing. The server must not run.
 inline returned<std::vector<directory_group>> inspect_directory(const std::string &directory) {
     using groups = std::vector<directory_group>;
     const auto each = [](void *user, const raft_directory_group *given) noexcept {
@@ -1779,12 +1522,17 @@ inline returned<std::vector<directory_group>> inspect_directory(const std::strin
     return found;
 }
 
+/// Recovers a group that has lost a majority of its voters for good: the server of this directory becomes its only
+/// member. Committed entries that it does not have are lost, so read raft_directory_risk() first. `group` is what
+/// inspect_directory reported: the recovery fails if the directory holds another cluster, server or last entry.
+/// `revision_floor` and `flags` are those of raft_directory_recover.
 inline returned<void> recover_directory(const std::string &directory, const directory_group &group,
-                                        std::uint64_t revision_floor, std::uint32_t flags) {
+                                        std::uint64_t revision_floor = 0, std::uint32_t flags = 0) {
     return detail::call<void>(raft_directory_recover, directory.c_str(), group.cluster.c_str(), group.server,
                               group.group, group.last_term, group.last_index, revision_floor, flags);
 }
 
+/// Makes a secret for a new cluster: the setting `secret`, or the content of a `secret_file`.
 inline returned<std::string> generate_secret() {
     std::array<char, RAFT_SECRET_SIZE> secret{};
     raft_error *error = nullptr;
@@ -1793,6 +1541,32 @@ inline returned<std::string> generate_secret() {
     }
     return std::string(secret.data());
 }
+
+// ---- Testing your state machine -------------------------------------------------------------------------------------
+
+/// What `simulate` runs. `create` and `command` are needed.
+struct simulation {
+    /// Makes a state machine with the empty state.
+    std::function<std::unique_ptr<state_machine>()> create;
+    /// Makes a command from random bits, always the same one from the same bits. Let few keys and values occur.
+    std::function<bytes(std::uint64_t random)> command;
+    /// Makes a query in the same way. The answers are then compared, too.
+    std::function<bytes(std::uint64_t random)> query;
+    /// Makes a model: a function that applies commands as simply as possible. Its results are compared, too.
+    std::function<std::function<returned<bytes>(const raft::command &)>()> model;
+    std::uint64_t first_seed = 0;
+    std::uint64_t seeds = 100;
+};
+
+/// What `simulate` found.
+struct simulation_report {
+    /// difference::none if the replicas agreed.
+    raft::difference difference{};
+    /// The seed that shows the difference.
+    std::uint64_t seed = 0;
+    /// The whole report, for people.
+    std::string text;
+};
 
 namespace detail {
 
@@ -1850,6 +1624,15 @@ struct simulated {
 
 } // namespace detail
 
+/// Runs your state machine in simulated clusters, with crashes, partitions and snapshots, and reports the first place
+/// where replicas would differ. For your tests: it needs no server, no disk and no network. Link with
+/// `-lraft-simulator` instead of `-lraft`, or with libraft.a.
+///
+///     raft::simulation simulation;
+///     simulation.create = [] { return std::make_unique<counter>(); };
+///     simulation.command = [](std::uint64_t random) { return std::string(random % 3, '+'); };
+///     const raft::simulation_report report = raft::simulate(simulation);
+///     if (report.difference != raft::difference::none) std::cerr << report.text;
 inline returned<simulation_report> simulate(const simulation &simulation) {
     detail::simulated simulated{simulation};
     raft_simulation_options options{};
@@ -1870,6 +1653,9 @@ inline returned<simulation_report> simulate(const simulation &simulation) {
     return simulation_report{static_cast<difference>(raft_simulation_report_difference(given)),
                              raft_simulation_report_seed(given), raft_simulation_report_text(given)};
 }
+
+/// The version of the library that runs, such as "0.1.0".
+inline const char *library_version() { return raft_library_version_text(); }
 
 } // namespace throwing or returning
 } // namespace raft

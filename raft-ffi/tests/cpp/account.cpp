@@ -165,6 +165,13 @@ static void requests() {
     group.async_read_barrier([&](raft::result<std::uint64_t> result) { freshness.set_value(*result); });
     CHECK(number.get_future().get() == freshness.get_future().get());
 
+    // Every request takes a timeout, with a future and with a callback. No command will have this revision.
+    const raft::consistency never = raft::at_least(answer.revision + 1000000);
+    CHECK(thrown_by([&] { return group.async_read_barrier(never, 1ms).get(); }).code() == raft::errc::timeout);
+    std::promise<raft::errc> late;
+    group.async_query("", never, 1ms, [&](raft::result<raft::answer> result) { late.set_value(result.error().code()); });
+    CHECK(late.get_future().get() == raft::errc::timeout);
+
     // What is refused at once calls no callback.
     bool called = false;
     const std::string huge(9 << 20, '+');
