@@ -1,7 +1,7 @@
 # libraft: a Raft engine that programs in many languages embed.
 #
-# From a fresh clone, `make test` and `make demo` need Rust, compilers for C and C++, Python 3 and make. They install
-# their Python packages into .venv. `make test-all` installs the other programs that it needs.
+# From a fresh clone, `make test` and `make demo` need Rust, compilers for C and C++, Python 3 and make. The tests
+# install their Python packages into .venv. `make test-all` installs the other programs that it needs.
 
 SHELL := /bin/bash
 ROOT := $(CURDIR)
@@ -48,11 +48,14 @@ test-all: ## Also runs the lints, the longer samples, and what needs other progr
 check: ## Runs the checks for a change of the engine: format, lints, unit tests, 300 seeds (under three minutes)
 	@$(PYTHON) tests/run.py --quick
 
-# Somebody waits for the demo, so it uses the profile that builds fastest, and builds most languages while it runs.
+# A person waits for the demo. So it is not optimised, needs no Python package, and builds most languages while it runs.
 demo: ## Runs one group with servers in several languages, and kills the leader: nothing is lost
-	@$(MAKE) --no-print-directory PROFILE=checked library python
-	@$(MAKE) --silent --no-print-directory -C bindings BUILT="$(TARGET)/checked" $(ROOT)/build/bindings/driver-c
-	@PROFILE=checked $(VENV_PYTHON) examples/demo.py
+	@echo "--- the library and the Python package, without optimisation; the first build takes about two minutes"
+	@$(CARGO) build --quiet --profile demo -p raft-ffi -p raft-python -p raftctl -p raft-tests --lib --bin raftctl --bin bindings-driver
+	@raft-ffi/install/library.sh "$(TARGET)/demo"
+	@cp -r python/raft_engine "$(TARGET)/demo" && cp "$(TARGET)/demo/lib_native.so" "$(TARGET)/demo/raft_engine/_native.abi3.so"
+	@$(MAKE) --silent --no-print-directory -C bindings BUILT="$(TARGET)/demo" $(ROOT)/build/bindings/driver-c
+	@PROFILE=demo PYTHONPATH="$(TARGET)/demo" $(PYTHON) examples/demo.py
 
 build: ## Builds all programs and tests with the profile that the tests use
 	$(CARGO) test $(CHECKED) --no-run
