@@ -28,7 +28,7 @@ Where to read on, with `help(raft_engine.Replicated)` and so on:
     operator                             asks running servers over the network
 """
 
-# Names are exported by `as` or `*`, and there is no `__all__`. So `help(raft_engine)` shows only the text above.
+# Names are exported by `as` or `*`.
 import importlib as _importlib
 import typing as _typing
 
@@ -71,6 +71,8 @@ def __getattr__(name: str) -> _typing.Any:
     """Import a module when it is first used: few programs need these."""
     if name == "open":  # It is given out only here, so that `import *` does not replace the `open` of Python.
         return _importlib.import_module(".replicated", __name__).open
+    if name == "__all__":  # Without the modules: `types` would replace that of Python.
+        return [name for name, it in globals().items() if name[0] != "_" and not isinstance(it, type(errors))]
     if name in ("coordination", "operator", "recover", "testing"):
         return _importlib.import_module(f".{name}", __name__)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

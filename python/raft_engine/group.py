@@ -34,6 +34,9 @@ class Group(OfOneProcess):
 
     All threads may use it. After the server is closed, every request raises `ClosedError`.
 
+    The futures of the methods with `_submit` complete on the thread of the state machines. So they wait while one of the
+    server's state machines works, also beyond their timeout, and a callback must not wait for one.
+
     Attributes:
         group_id: The group's id in its cluster.
     """

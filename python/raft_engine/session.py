@@ -38,7 +38,8 @@ class Session(_Proposer):
 
     An outcome is unknown only if the time is over, if the server is closed, or if the group has ended the session:
     this server had no contact to it for `GroupSettings.session_expiry` seconds, `max_sessions` newer ones took its place,
-    or the group was recovered.
+    or the group was recovered. With the setting `forwarding` off, it is also unknown if this server stops leading: see
+    `Group.open_session`.
     """
 
     @property

@@ -170,7 +170,7 @@ class _Recorder(Core):
         super().__init__(owner, *_Schema.of(type(owner)).new_state())
         self._record = record
 
-    def fails(self, version: Version, data: bytes) -> bool:
+    def fails(self, version: Version, data: bytes, seconds: float) -> bool:
         return False
 
     def run_here(self, data: bytes) -> bytes:

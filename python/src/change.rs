@@ -29,9 +29,12 @@ pub(crate) fn seconds(seconds: f64) -> PyResult<Duration> {
     Duration::try_from_secs_f64(seconds).map_err(|error| PyValueError::new_err(format!("{seconds} seconds: {error}")))
 }
 
-/// As `seconds`, for a timeout; `None`: no limit.
+/// Converts a timeout. `None` and very large numbers are no limit.
 pub(crate) fn duration(timeout: Option<f64>) -> PyResult<Duration> {
-    timeout.map_or(Ok(Duration::MAX), seconds)
+    match timeout.unwrap_or(f64::INFINITY) {
+        seconds if seconds >= 0.0 => Ok(Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX)),
+        wrong => Err(PyValueError::new_err(format!("timeout must be None, 0 or more seconds, not {wrong}"))),
+    }
 }
 
 pub(crate) fn change((kind, id, role, priority, address, metadata, new): ChangeRow) -> PyResult<MemberChange> {

@@ -234,7 +234,7 @@ client = Client.connect("test", [sys.argv[1]], {"client_secret": sys.argv[2]})
 signal.signal(signal.SIGINT, signal.default_int_handler)  # A job in the background inherits that it is ignored.
 try:
     threading.Timer(0.3, signal.pthread_kill, (threading.get_ident(), signal.SIGINT)).start()
-    client.acquire("primary", ttl=300)
+    %s
 except KeyboardInterrupt:
     print("interrupted", flush=True)
 sys.stdin.read()
@@ -244,8 +244,8 @@ sys.stdin.read()
 def test_an_interrupted_candidate_keeps_no_lock(cluster):
     member = open_member(cluster)
     lock = member.acquire("primary", ttl=LONG)
-    command = [sys.executable, "-c", INTERRUPTED, member.listen_address, SECRET["client_secret"]]
-    program = Process(cluster, "candidate", *command, talks=True)
+    command = [sys.executable, "-c", INTERRUPTED % "client.acquire('primary', ttl=300)", member.listen_address]
+    program = Process(cluster, "candidate", *command, SECRET["client_secret"], talks=True)
     assert program.line() == "interrupted"
     lock.release()
     list(member.watch("primary", timeout=0.3))  # The abandoned attempt has time to win.
@@ -253,10 +253,17 @@ def test_an_interrupted_candidate_keeps_no_lock(cluster):
     assert program.end() == 0
 
 
+@pytest.mark.parametrize("call", ["client.put('a', '', timeout=None)", "client.grant(1, timeout=None)"])
+def test_ctrl_c_ends_a_request_without_a_majority(cluster, call):
+    alone = open_member(cluster, 1, cluster.addresses(2))
+    command = [sys.executable, "-c", INTERRUPTED % call, alone.listen_address, SECRET["client_secret"]]
+    assert Process(cluster, "caller", *command, talks=True).line() == "interrupted"
+
+
 def test_a_wait_with_an_unknown_attempt_ends_as_unknown():
     native = mock.Mock()
     native.acquire.side_effect = [raft_engine.UnknownOutcomeError("silent"), raft_engine.UnavailableError("down")]
-    with mock.patch("raft_engine.coordination._waits.Deadline.is_over", side_effect=[False, True]):
+    with mock.patch("raft_engine._edge.deadline.Deadline.is_over", side_effect=[False, True]):
         with pytest.raises(raft_engine.UnknownOutcomeError):
             Client(native).acquire("primary", timeout=SECONDS)
 

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import math
 import pickle
+import sys
 import re
 import time
 
@@ -105,6 +107,11 @@ def test_a_call_returns_at_its_deadline_although_the_state_machine_is_busy(clust
     cluster.callback(machine.gate.set)
     # A busy machine makes some calls late. A wait that is too long makes all of them late.
     assert any(lateness() < 0.01 for _ in range(100))
+
+
+def test_a_timeout_can_be_of_any_length(node):
+    for count, timeout in enumerate((1e10, sys.maxsize, math.inf), 1):
+        assert node.propose(b"a", timeout).result == b"%d" % count
 
 
 def test_after_a_timeout_the_outcome_is_unknown(node):

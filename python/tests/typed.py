@@ -52,7 +52,7 @@ async def in_asyncio() -> None:
     async with raft_engine.open(Shop, config) as shop:
         assert_type(shop, Shop)
         assert_type(await shop.reserve.aio("a", count=2), int)
-        assert_type(await shop.next_order.aio(), Optional[Order])
+        assert_type(await shop.next_order.aio(timeout=5), Optional[Order])
         async for change in shop.stock.watch():
             assert_type(change, Changed[str, int])
         async with shop.nightly.hold(ttl=10) as token:

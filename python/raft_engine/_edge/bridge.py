@@ -42,7 +42,7 @@ def refuse_in_callback(call: str) -> None:
     """Raise `InCallbackError` if this thread runs a callback: a call that waits would never return."""
     if _depth.value:
         raise errors.InCallbackError(
-            f"`{call}` waits, which a callback must not do: use the form with `_submit`, or another thread"
+            f"`{call}` waits, which a callback must not do: use another thread, or a method whose name ends in `_submit`"
         )
 
 

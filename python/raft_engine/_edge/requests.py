@@ -150,7 +150,7 @@ class BlockingBatch(Batch):
 
     def wait(self, timeout: Optional[float], grace: Grace = _no_grace) -> list[Completion]:
         """Wait until all requests have completed, or until the timeout expires."""
-        if not self._is_complete.wait(None if timeout is None else timeout + _DELIVERY):
+        if not self._is_complete.wait(None if timeout is None else min(timeout + _DELIVERY, threading.TIMEOUT_MAX)):
             self._is_complete.wait(grace())
         return self.so_far()
 

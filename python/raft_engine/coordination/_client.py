@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Optional, Union
 
 from .. import _native
+from .._edge.deadline import Deadline
 from .._edge.rows import start_row
 from .._log import write_log
 from .._process import OfOneProcess, refuse_greenlets
@@ -18,7 +19,7 @@ from ..errors import ConfigError, HeldError, RequestError, UnavailableError, Unk
 from ._lease import Lease
 from ._ops import Delete, Get, IfRevision, List, Op, Put, Value, bytes_of, op_row
 from ._values import Answer, Item, MemberState
-from ._waits import TIMEOUT, Deadline, interruptible
+from ._waits import TIMEOUT, interruptible
 
 
 class Client(OfOneProcess):
@@ -87,7 +88,7 @@ class Client(OfOneProcess):
         Raises `ConditionError` if a condition does not hold, and `LeaseEndedError` for a `Put` with a lease that has
         ended.
         """
-        return _answer(self._native.txn([op_row(op) for op in ops], timeout))
+        return _answer(interruptible(lambda: self._native.txn([op_row(op) for op in ops], timeout)))
 
     def get(self, key: str, *, timeout: Optional[float] = TIMEOUT) -> Optional[Item]:
         """Return a key, or None if it does not exist. For a lock, it shows the holder."""
@@ -141,7 +142,8 @@ class Client(OfOneProcess):
         while True:
             changes: tuple[Item, ...] = ()
             try:
-                after, changes = _answer(interruptible(lambda: self._native.watch_once(prefix, after, deadline.slice())))
+                row = interruptible(lambda: self._native.watch_once(prefix, after, deadline.at_most(TIMEOUT)))
+                after, changes = _answer(row)
             except UnavailableError:
                 if deadline.is_over():
                     raise
@@ -165,7 +167,8 @@ class Client(OfOneProcess):
             may_end_early: The lease of a member may end as soon as the group notices that its process has died. Allow
                 it only if everything that the lease protects refuses older fencing tokens.
         """
-        return Lease(self._native, self, self._native.grant((ttl, manual, may_end_early), timeout), ttl)
+        options = (ttl, manual, may_end_early)
+        return interruptible(lambda: Lease(self._native, self, self._native.grant(options, timeout), ttl), _give_back)
 
     def acquire(
         self,
@@ -183,12 +186,13 @@ class Client(OfOneProcess):
             name: The key of the lock. Others see the holder by `get` and `watch`.
             value: What they see, such as the holder's address.
             ttl, manual, may_end_early: As in `grant`.
-            timeout: For how many seconds to wait for another holder, before a `HeldError`. 0: ask only once.
+            timeout: For how many seconds to wait for another holder, before a `HeldError`. 0: ask only once, and wait
+                up to 10 seconds for the group's answer.
         """
         data, options, deadline = bytes_of(value), (ttl, manual, may_end_early), Deadline(timeout)
 
         def attempt() -> Lease:
-            seconds = TIMEOUT if timeout == 0 else deadline.slice()
+            seconds = TIMEOUT if timeout == 0 else deadline.at_most(TIMEOUT)
             return Lease(self._native, self, self._native.acquire(name, data, options, timeout != 0, seconds), ttl)
 
         unknown: Optional[UnknownOutcomeError] = None
@@ -205,11 +209,11 @@ class Client(OfOneProcess):
 
     def members(self, *, timeout: Optional[float] = TIMEOUT) -> tuple[MemberState, ...]:
         """Return the members, and whether the group sees them alive."""
-        return tuple(map(MemberState._make, self._native.members(timeout)))
+        return tuple(map(MemberState._make, interruptible(lambda: self._native.members(timeout))))
 
     def metrics(self, *, timeout: Optional[float] = TIMEOUT) -> str:
         """Return the numbers of the keys, leases and clients, in the text format that Prometheus reads."""
-        return self._native.metrics(timeout)
+        return interruptible(lambda: self._native.metrics(timeout))
 
     @property
     def listen_address(self) -> Optional[str]:

@@ -6,9 +6,10 @@ import contextlib
 from typing import Optional
 
 from .. import _native
+from .._edge.deadline import Deadline
 from .._process import OfOneProcess
 from ..errors import LockLostError, RequestError
-from ._waits import TIMEOUT, Deadline, interruptible
+from ._waits import TIMEOUT, interruptible
 
 
 class Lease(OfOneProcess):
@@ -54,19 +55,19 @@ class Lease(OfOneProcess):
     def wait_lost(self, timeout: Optional[float] = None) -> bool:
         """Wait until the lease is lost or released, or its client is closed. Return False at the timeout."""
         deadline = Deadline(timeout)
-        while not interruptible(lambda: self._native.wait_lost(self.id, deadline.slice())):
+        while not interruptible(lambda: self._native.wait_lost(self.id, deadline.at_most(TIMEOUT))):
             if deadline.is_over():
                 return False
         return True
 
     def renew(self, timeout: Optional[float] = TIMEOUT) -> None:
         """Hold a manual lease for another `ttl`. Raises `LeaseEndedError` if it is lost."""
-        self._native.renew(self.id, timeout)
+        interruptible(lambda: self._native.renew(self.id, timeout))
 
     def release(self, timeout: Optional[float] = TIMEOUT) -> None:
         """End the lease now: its keys are deleted, and its lock is free. After an error, it ends with its `ttl`."""
         self._is_released = True
-        self._native.release(self.id, timeout)
+        interruptible(lambda: self._native.release(self.id, timeout))
 
     def __enter__(self) -> Lease:
         return self

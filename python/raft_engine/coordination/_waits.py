@@ -1,35 +1,19 @@
-"""Long waits: for a lock, for a change, for the end of a lease."""
+"""Waits that Ctrl-C can end."""
 
 from __future__ import annotations
 
-import math
 import threading
-import time
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Optional, TypeVar
+from typing import TypeVar
 
 _Result = TypeVar("_Result")
 
 TIMEOUT = 10.0
-"""For how many seconds a request waits for the group by default."""
+"""For how many seconds a request waits for the group by default.
 
-
-class Deadline:
-    """The end of a wait of `timeout` seconds from now. None: it has no end."""
-
-    def __init__(self, timeout: Optional[float]) -> None:
-        if timeout is not None and not timeout >= 0:
-            raise ValueError(f"timeout must be None, 0 or more seconds, not {timeout}")
-        self._end = math.inf if timeout is None else time.monotonic() + timeout
-
-    def slice(self) -> float:
-        """Return for how many seconds the next call may wait. So a wait that Ctrl-C has abandoned ends soon."""
-        return min(max(self._end - time.monotonic(), 0.0), TIMEOUT)
-
-    def is_over(self) -> bool:
-        """Return whether the wait has ended."""
-        return time.monotonic() >= self._end
+It also bounds one call of a long wait, so that a wait that Ctrl-C has abandoned ends soon.
+"""
 
 
 def interruptible(call: Callable[[], _Result], undo: Callable[[_Result], object] = lambda _: None) -> _Result:
@@ -48,7 +32,10 @@ def interruptible(call: Callable[[], _Result], undo: Callable[[_Result], object]
             future.set_exception(error)
 
     try:
-        threading.Thread(target=run, name="raft-wait", daemon=True).start()
+        try:
+            threading.Thread(target=run, name="raft-wait", daemon=True).start()
+        except RuntimeError:
+            run()  # From Python 3.12, no thread can start when the interpreter exits.
         return future.result()
     except BaseException:
         future.add_done_callback(lambda ended: ended.exception() or undo(ended.result()))

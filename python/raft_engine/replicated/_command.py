@@ -117,15 +117,19 @@ class BoundCommand(Generic[_Arguments, _Result]):
     def __repr__(self) -> str:
         return f"<command {self._name} of {type(self._owner).__name__}>"
 
-    def aio(self, *args: _Arguments.args, **kwargs: _Arguments.kwargs) -> Coroutine[Any, Any, _Result]:
+    @overload
+    def aio(self, *args: _Arguments.args, **kwargs: _Arguments.kwargs) -> Coroutine[Any, Any, _Result]: ...
+    @overload
+    def aio(self, *args: Any, timeout: Optional[float], **kwargs: Any) -> Coroutine[Any, Any, _Result]: ...
+    def aio(self, *args: Any, **kwargs: Any) -> Any:
         """As a call, for asyncio.
 
         If you cancel the task, only its wait ends: the command may be applied.
         """
+        timeout: Optional[float] = kwargs.pop("timeout", None)
         core = self._owner._core
         core.transactions.refuse_wait(self._name)
-        result: Coroutine[Any, Any, _Result] = core.call_async(self._name, args, kwargs)
-        return result
+        return core.call_async(self._name, args, kwargs, timeout)
 
     @overload
     def __call__(self, *args: _Arguments.args, **kwargs: _Arguments.kwargs) -> _Result: ...
@@ -137,6 +141,10 @@ class BoundCommand(Generic[_Arguments, _Result]):
         core = self._owner._core
         core.transactions.refuse_wait(self._name)
         return core.call(self._name, args, kwargs, timeout)
+
+    def _submit(self, *args: Any) -> None:
+        """Propose a command of a field, and do not wait for it."""
+        self._owner._core.submit(self._name, *args)
 
 
 def hints_of(function: Any) -> dict[str, Any]:

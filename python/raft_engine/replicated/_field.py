@@ -9,15 +9,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import math
 import random
 import threading
-import time
 import weakref
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Generic, Optional, TypeVar
 
+from .._edge.deadline import Deadline
 from .._edge.requests import running_loop
 from .._process import OfOneProcess
 from ..errors import InCallbackError, NotInCommandError, Rejected
@@ -134,7 +133,7 @@ class Transactions:
     """
 
     def __init__(self) -> None:
-        self.lock: contextlib.AbstractContextManager[object] = threading.RLock()
+        self.lock: Any = threading.RLock()
         self.running: Optional[Running] = None
         self.revision = 0
         self.now = 0.0
@@ -196,7 +195,7 @@ class Transactions:
         if self._held_by == threading.get_ident():
             raise InCallbackError(
                 f"`{name}` would never end: this thread runs a command, or has frozen the state. "
-                "Move what two commands share to a method without @command"
+                "Call it after the block. Commands can share a method without @command"
             )
 
 
@@ -234,14 +233,13 @@ class Watch(Generic[_Seen]):
 
     def wait(self, timeout: Optional[float] = None) -> bool:
         """Wait in this thread until there is a change. Return False after a timeout."""
-        end = math.inf if timeout is None else time.monotonic() + timeout
+        deadline = Deadline(timeout)
         while True:
             changed = threading.Event()
             if self._take(changed.set):
                 return True
             # There may be nothing to show, if the change has left everything as it was.
-            left = max(end - time.monotonic(), 0.0)
-            if not changed.wait(min(left, threading.TIMEOUT_MAX)):
+            if not changed.wait(deadline.at_most(threading.TIMEOUT_MAX)):
                 return False
 
     async def _wait_async(self) -> None:

@@ -14,13 +14,14 @@ import contextlib
 import secrets
 import threading
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple, Optional
 
 import msgspec
 
+from .._edge.deadline import Deadline
 from .._edge.requests import running_loop
-from ..errors import LockLostError, LockTimeoutError, RaftError, Rejected, RequestTimeoutError
+from ..errors import LockLostError, LockTimeoutError, RaftError, Rejected
 from ._field import Field, Transactions
 
 if TYPE_CHECKING:
@@ -173,8 +174,8 @@ class Lock(_Lease):
             timeout: For how many seconds to wait for another holder, before a `LockTimeoutError`. 0: do not wait.
 
         If `timeout` is given, and the group has no majority, a `RequestError` says so after `ttl` seconds at the earliest.
-        Raises `LockLostError` at the end of the block if the lock was lost meanwhile, because this program had no
-        contact to the group for `ttl` seconds.
+        Raises `LockLostError` at the end of the block if the lock was lost meanwhile, or may have been, because this
+        program had no contact to the group for `ttl` seconds.
         """
         return Hold(self, ttl, name, timeout)
 
@@ -199,43 +200,47 @@ class Hold:
     """Takes a lock at the beginning of a `with` or `async with` block, renews it, and releases it at the end."""
 
     def __init__(self, lease: _Lease, ttl: float, name: str, timeout: Optional[float]) -> None:
-        if not ttl > 0:
-            raise ValueError(f"ttl must be positive, not {ttl}")
+        if not 0 < ttl <= threading.TIMEOUT_MAX:
+            raise ValueError(f"ttl must be a positive and finite number of seconds, not {ttl}")
         self._lease = lease
         self._ttl = ttl
         self._name = name
         self._timeout = timeout
         self._owner = secrets.randbits(63)
-        self._stop: Callable[[], None] = lambda: None
+        self._held_until = 0.0  # By `time.monotonic`. It counts from before the last request that succeeded.
+        self._stop: Callable[[], object] = lambda: None
 
-    def _left(self, end: Optional[float], attempt: Attempt) -> float:
+    def _left(self, deadline: Deadline, attempt: Attempt) -> float:
         """Return how long to wait for the other holder, or raise an exception if the time is over."""
-        if end is None:
-            return attempt.left
-        left = end - time.monotonic()
-        if left <= 0:
+        if deadline.is_over():
             raise LockTimeoutError(f"{self._lease.name} is held by another: it has {attempt.left:.1f} s left")
-        return min(left, attempt.left)
+        return deadline.at_most(attempt.left)
 
-    def _attempt_timeout(self, end: Optional[float]) -> Optional[float]:
-        """Return how long the group may take to answer an attempt. Without a majority it would be for ever."""
-        return None if end is None else max(end - time.monotonic(), self._ttl)
-
-    def _end(self) -> Optional[float]:
-        return None if self._timeout is None else time.monotonic() + self._timeout
+    @contextlib.contextmanager
+    def _taking(self, deadline: Deadline) -> Iterator[Optional[float]]:
+        """Around an attempt to take the lock. Gives its timeout: without a majority, it would last for ever."""
+        left, self._held_until = deadline.left(), time.monotonic() + self._ttl
+        try:
+            yield None if left is None else max(left, self._ttl)
+        except BaseException:
+            # The attempt may still succeed, and no block would release the lock.
+            with contextlib.suppress(RaftError):
+                self._lease.release._submit(self._owner)
+            raise
 
     def _check(self, was_held: bool, error: Optional[BaseException]) -> None:
         if not was_held and error is None:
             raise LockLostError(f"{self._lease.name} was lost before the block ended: another may have held it")
 
     def __enter__(self) -> int:
-        end = self._end()
+        deadline = Deadline(self._timeout)
         while True:
             watch = self._lease.watch()
-            attempt = self._lease.take(self._owner, self._ttl, self._name, timeout=self._attempt_timeout(end))
+            with self._taking(deadline) as timeout:
+                attempt = self._lease.take(self._owner, self._ttl, self._name, timeout=timeout)
             if attempt.token:
                 break
-            watch.wait(self._left(end, attempt))
+            watch.wait(self._left(deadline, attempt))
         stopped = threading.Event()
         renewals = threading.Thread(target=self._renew, args=(stopped,), name="raft-lock", daemon=True)
         renewals.start()
@@ -249,48 +254,46 @@ class Hold:
 
     def _renew(self, stopped: threading.Event) -> None:
         while not stopped.wait(self._ttl / RENEWALS):
+            until = time.monotonic() + self._ttl
             with contextlib.suppress(RaftError):
                 if not self._lease.renew(self._owner, self._ttl, timeout=self._ttl):
                     return
+                self._held_until = until
 
     def __exit__(self, kind: object, error: Optional[BaseException], trace: object) -> None:
+        was_held = time.monotonic() < self._held_until
         self._stop()
-        try:
+        with contextlib.suppress(RaftError):  # Then the lock ends by itself.
             was_held = self._lease.release(self._owner, timeout=self._ttl)
-        except RaftError:
-            was_held = True  # It is not known. The lock ends by itself.
         self._check(was_held, error)
 
     async def __aenter__(self) -> int:
         running_loop()
-        end = self._end()
+        deadline = Deadline(self._timeout)
         while True:
             watch = self._lease.watch()
-            taking = self._lease.take.aio(self._owner, self._ttl, self._name)
-            try:
-                attempt = await asyncio.wait_for(taking, self._attempt_timeout(end))
-            except asyncio.TimeoutError:
-                raise RequestTimeoutError(f"the group did not answer whether {self._lease.name} is free") from None
+            with self._taking(deadline) as timeout:
+                attempt = await self._lease.take.aio(self._owner, self._ttl, self._name, timeout=timeout)
             if attempt.token:
                 break
-            left = self._left(end, attempt)
+            left = self._left(deadline, attempt)
             with contextlib.suppress(asyncio.TimeoutError):
                 await asyncio.wait_for(watch._wait_async(), left)
-        renewals = asyncio.create_task(self._renew_async())
-        self._stop = lambda: None if renewals.cancel() else None
+        self._stop = asyncio.create_task(self._renew_async()).cancel
         return attempt.token
 
     async def _renew_async(self) -> None:
-        is_held = True
-        while is_held:
+        while True:
             await asyncio.sleep(self._ttl / RENEWALS)
-            with contextlib.suppress(RaftError, asyncio.TimeoutError):
-                is_held = await asyncio.wait_for(self._lease.renew.aio(self._owner, self._ttl), self._ttl)
+            until = time.monotonic() + self._ttl
+            with contextlib.suppress(RaftError):
+                if not await self._lease.renew.aio(self._owner, self._ttl, timeout=self._ttl):
+                    return
+                self._held_until = until
 
     async def __aexit__(self, kind: object, error: Optional[BaseException], trace: object) -> None:
+        was_held = time.monotonic() < self._held_until
         self._stop()
-        try:
-            was_held = await asyncio.wait_for(self._lease.release.aio(self._owner), self._ttl)
-        except (RaftError, asyncio.TimeoutError):
-            was_held = True  # It is not known. The lock ends by itself.
+        with contextlib.suppress(RaftError):  # Then the lock ends by itself.
+            was_held = await self._lease.release.aio(self._owner, timeout=self._ttl)
         self._check(was_held, error)

@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import hashlib
 import os
+import threading
 import time
 import weakref
 from collections.abc import Callable, Iterable, Iterator, MutableMapping, Sequence
@@ -16,6 +17,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Optional, Union
 
 import msgspec
 
+from .._edge.deadline import Deadline
 from ..errors import (
     BootstrappingError,
     ClosedError,
@@ -43,6 +45,8 @@ if TYPE_CHECKING:
 _FORMAT = b"raftobj1"
 """The first bytes of a snapshot. docs/replicated-objects.md describes the rest."""
 
+# For so many seconds at most, a call blocks an event loop while another thread has the state.
+_BRIEFLY = 0.02
 _ITEMS_PER_PART = 1_000
 _VERSIONS = ".versions"
 _FIELD_COMMANDS = ("take", "renew", "release")
@@ -164,6 +168,11 @@ class _ForkedLock:
 
     def __exit__(self, *error: object) -> None: ...
 
+    def acquire(self, timeout: float) -> None:
+        self.__enter__()
+
+    def release(self) -> None: ...
+
 
 class Core:
     """What stands behind a replicated object.
@@ -225,7 +234,7 @@ class Core:
         if bridge.ended() is not None:
             self.end_watches()
         self._session = self.node.session()
-        self._session.propose_submit(self.commands[".know", 1].encode((self._id, self.known), {}))
+        self.submit(".know", self._id, self.known)
 
     def end_watches(self) -> None:
         """End the loops over `watch`, after the changes that they have not seen. Later loops end at once."""
@@ -251,9 +260,17 @@ class Core:
             status = self.node.status()
             common = self.versions.common(member.id for member in status.members)
             if common and status.leader == self._id:
-                self._session.propose_submit(self.commands[".use", 1].encode((common,), {}))
+                self.submit(".use", common)
 
     # ---- Calls ----
+
+    def submit(self, name: str, *args: Any) -> None:
+        """Propose a command of this package, and do not wait for it."""
+        data = self.commands[name, 1].encode(args, {})
+        if self._session is None:
+            self.run_here(data)
+        else:
+            self._session.propose_submit(data)
 
     def _choose(self, name: str, args: Any, kwargs: Any) -> Optional[tuple[Version, bytes]]:
         """Return the version of a command that is in use, and the bytes of the command. None: wait for a new one."""
@@ -296,43 +313,49 @@ class Core:
 
     def call(self, name: str, args: Any, kwargs: Any, timeout: Optional[float]) -> Any:
         """Run a command on all servers, and wait in this thread."""
-        end = None if timeout is None else time.monotonic() + timeout
-
-        def left() -> Optional[float]:
-            return None if end is None else max(end - time.monotonic(), 0.0)
-
+        deadline = Deadline(timeout)
         chosen = self._choose(name, args, kwargs)
         if chosen is None:
             watch = self.versions.watch()
             while (chosen := self._choose(name, args, kwargs)) is None:
-                if not watch.wait(left()):
+                if not watch.wait(deadline.left()):
                     raise self._not_in_time(name)
                 if next(watch, self) is self:
                     raise self._ended()
         version, data = chosen
-        if self.fails(version, data):
-            self.read_barrier(left())
-            self._try(version, data)
-        result = self.run_here(data) if self._session is None else self._session.propose(data, left()).result
+        if self.fails(version, data, deadline.at_most(threading.TIMEOUT_MAX)):
+            self.read_barrier(deadline.left())
+            if not self._try(version, data, deadline.at_most(threading.TIMEOUT_MAX)):
+                raise _busy(name)
+        result = self.run_here(data) if self._session is None else self._session.propose(data, deadline.left()).result
         return version.result(result)
 
-    async def call_async(self, name: str, args: Any, kwargs: Any) -> Any:
+    async def call_async(self, name: str, args: Any, kwargs: Any, timeout: Optional[float]) -> Any:
         """Run a command on all servers, and wait in this coroutine."""
+
+        def late() -> RequestError:
+            return self._not_in_time(name) if self._choose(name, args, kwargs) is None else _busy(name)
+
+        deadline = Deadline(timeout)
         chosen = None if self._turns else self._choose(name, args, kwargs)
-        if chosen is None or self.fails(*chosen):
-            chosen = await self._choose_in_turn(name, args, kwargs)
+        if chosen is None or self.fails(*chosen, _BRIEFLY):
+            with deadline.ends_awaits(late):
+                chosen = await self._choose_in_turn(name, args, kwargs)
         version, data = chosen
         if self._session is None:
             return version.result(self.run_here(data))
-        return version.result((await self._session.aio.propose(data)).result)
+        return version.result((await self._session.aio.propose(data, deadline.left())).result)
 
     async def _choose_in_turn(self, name: str, args: Any, kwargs: Any) -> tuple[Version, bytes]:
         """Wait until a command can be proposed. Later tasks of the event loop wait behind it, to keep their order."""
         turn = self._turns.setdefault(asyncio.get_running_loop(), asyncio.Lock())
-        watch = self.versions.watch()
+        watch: Optional[Watch[None]] = None
 
         async def next_versions() -> None:
-            if await _next(watch, self) is self:
+            nonlocal watch
+            if watch is None:
+                watch = self.versions.watch()  # Only now, because it waits for the state. The caller looks once more.
+            elif await _next(watch, self) is self:
                 raise self._ended()
 
         while True:
@@ -341,9 +364,10 @@ class Core:
                     await next_versions()
                 chosen = self._choose(name, args, kwargs)
                 if chosen is not None:
-                    if self.fails(*chosen):
-                        await self.read_barrier_async()
-                        self._try(*chosen)
+                    has_passed = not self.fails(*chosen, _BRIEFLY)
+                    while not has_passed:
+                        await self.read_barrier_async(None)  # It also waits for a slow command.
+                        has_passed = self._try(*chosen, _BRIEFLY)
                     return chosen
             # An upgrade may take days. The other commands continue meanwhile.
             await next_versions()
@@ -357,36 +381,48 @@ class Core:
                 # As the proposer would get it from a server.
                 raise Rejected(rejected.reason, rejected.rejection_code) from None
 
-    def _try(self, version: Version, data: bytes) -> None:
-        """Run a command on the state of this server, and undo it.
+    def _try(self, version: Version, data: bytes, seconds: float) -> bool:
+        """Run a command on the state of this server, and undo it. Return False if another thread has the state for so long.
 
         An exception other than `Rejected` would stop the group on every server. So a command that raises one here is not
         proposed: the caller gets the exception.
         """
-        with contextlib.suppress(Rejected):
-            result = self.machine.run(data, self.transactions.revision + 1, self.transactions.now, is_dry_run=True)
-            version.result(result)
-
-    def fails(self, version: Version, data: bytes) -> bool:
-        """Return whether the command raises an exception. It may only do so because the state here is old."""
+        transactions = self.transactions
         try:
-            self._try(version, data)
+            if not transactions.lock.acquire(timeout=seconds):
+                return False
+            with contextlib.suppress(Rejected):
+                version.result(self.machine.run(data, transactions.revision + 1, transactions.now, is_dry_run=True))
+            return True
+        finally:
+            try:  # The first call here, so that Ctrl-C cannot come before it.
+                transactions.lock.release()
+            except RuntimeError:
+                pass  # This thread does not hold it.
+
+    def fails(self, version: Version, data: bytes, seconds: float) -> bool:
+        """Return whether `_try` does not succeed. The command may only raise an exception because the state here is old."""
+        try:
+            return not self._try(version, data, seconds)
         except Exception:
             return True
-        return False
 
     def read_barrier(self, timeout: Optional[float]) -> None:
         """Wait until the state here is as new as any."""
         if self.node is not None:
             self.node.read_barrier(timeout=timeout)
 
-    async def read_barrier_async(self) -> None:
+    async def read_barrier_async(self, timeout: Optional[float]) -> None:
         """As `read_barrier`, in a coroutine."""
         if self.node is not None:
-            await self.node.aio.read_barrier()
+            await self.node.aio.read_barrier(timeout=timeout)
 
 
 os.register_at_fork(after_in_child=Core.forget_locks)
+
+
+def _busy(name: str) -> RequestError:
+    return DeadlineExceededError(f"{name} was not proposed in time: the state here is busy, or not up to date")
 
 
 async def _next(watch: Watch[Any], default: object) -> object:

@@ -210,10 +210,10 @@ class AsyncReplicated:
     def __init__(self, core: Core) -> None:
         self._core = core
 
-    async def read_barrier(self) -> None:
+    async def read_barrier(self, timeout: Optional[float] = None) -> None:
         """As `Replicated.read_barrier`."""
         self._core.transactions.refuse_wait("read_barrier")
-        await self._core.read_barrier_async()
+        await self._core.read_barrier_async(timeout)
 
     async def close(self) -> None:
         """As `Replicated.close`."""

@@ -41,5 +41,6 @@ def test_no_modules_import_each_other_in_a_circle():
 def test_importing_everything_replaces_nothing_of_python():
     names: dict[str, object] = {}
     exec("from raft_engine import *", names)
+    assert "types" not in names
     assert "Replicated" in names
     assert set(names) & set(dir(builtins)) == set()

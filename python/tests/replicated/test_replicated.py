@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import io
+import math
 import random
 import threading
 from collections import deque
@@ -438,7 +439,7 @@ def test_commands_run_on_all_servers_and_survive_the_leader(cluster):
 def test_tasks_keep_their_order_during_a_read_barrier(shop):
     shop.deliver("a", 1, timeout=SECONDS)
     # As if the first command raised an exception, because the state here is old.
-    shop._core.fails = lambda version, data: data == version.encode(("a", 10), {})
+    shop._core.fails = lambda version, data, seconds: data == version.encode(("a", 10), {})
 
     async def deliver():
         return await asyncio.gather(*(asyncio.create_task(shop.deliver.aio("a", count)) for count in (10, 100)))
@@ -506,6 +507,71 @@ def test_a_lost_lock_is_reported_at_the_end_of_the_block(shop):
         shop.nightly.release(hold._owner, timeout=SECONDS)
 
 
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_lock_that_ends_without_a_majority_is_reported_as_lost(cluster, is_async):
+    shops = open_shops(cluster, Shop, cluster.addresses(2))
+    shops[1].deliver("a", 1, timeout=SECONDS)
+    hold = shops[1].nightly.hold(ttl=0.2)
+
+    def block():
+        shops[2].close()
+        with pytest.raises(raft_engine.RequestError):
+            shops[1].deliver("a", 1, timeout=0.3)  # It outlasts the lock.
+
+    async def in_a_task():
+        async with hold:
+            await asyncio.to_thread(block)
+
+    with pytest.raises(raft_engine.LockLostError):
+        if is_async:
+            asyncio.run(in_a_task())
+        else:
+            with hold:
+                block()
+
+
+async def test_a_cancelled_candidate_keeps_no_lock(shop):
+    await shop.deliver.aio("a", 1)
+    entering = asyncio.create_task(shop.nightly.hold(ttl=5 * SECONDS, name="cancelled").__aenter__())
+    await asyncio.sleep(0)  # The task proposes to take the lock.
+    entering.cancel()
+    await asyncio.wait([entering])
+    await shop.deliver.aio("a", 1)
+    assert entering.cancelled()
+    assert shop.nightly.holder is None
+
+
+async def test_a_busy_state_holds_up_no_timeout_and_no_event_loop(shop):
+    await shop.deliver.aio("a", 1)
+    is_frozen, may_thaw = threading.Event(), threading.Event()
+
+    def freeze():
+        with shop.frozen():
+            is_frozen.set()
+            return may_thaw.wait(SECONDS)
+
+    frozen = started(freeze)
+    assert is_frozen.wait(SECONDS)
+    with pytest.raises(raft_engine.RequestError):
+        shop.deliver("a", 1, timeout=0.05)
+    with pytest.raises(raft_engine.NotAppliedError):
+        await shop.deliver.aio("a", 1, timeout=0.05)
+    waiting = asyncio.create_task(shop.deliver.aio("a", 1))
+    await asyncio.sleep(0)
+    may_thaw.set()
+    assert await waiting == 2
+    assert frozen.result(SECONDS), "a call has waited for the state"
+
+
+def test_a_wrong_time_is_refused_before_the_command_is_proposed(shop):
+    for wrong in (-1, math.nan):
+        with pytest.raises(ValueError, match="timeout"):
+            shop.deliver("a", 1, timeout=wrong)
+    with pytest.raises(ValueError, match="ttl"):
+        shop.nightly.hold(ttl=math.inf)
+    assert shop.deliver("a", 1, timeout=math.inf) == 1
+
+
 def test_a_watch_wakes_a_coroutine_and_a_thread(shop):
     seen = []
     watch = shop.visits.watch()
@@ -559,9 +625,9 @@ def test_a_lock_is_not_awaited_for_ever_without_a_majority(cluster):
         async with shop.nightly.hold(ttl=0.1, timeout=0):
             pass
 
-    with pytest.raises(raft_engine.RaftError), shop.nightly.hold(ttl=0.1, timeout=0):
+    with pytest.raises(raft_engine.BootstrappingError), shop.nightly.hold(ttl=0.1, timeout=0):
         pass
-    with pytest.raises(raft_engine.RequestTimeoutError):
+    with pytest.raises(raft_engine.BootstrappingError):
         asyncio.run(hold())
 
 
