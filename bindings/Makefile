@@ -71,6 +71,7 @@ go: $(INSTALLED)/lib/libraft.so
 	cd go && go vet ./...
 
 test-go: go
+	test -z "$$(gofmt -l go)"
 	cd go && go test -race ./...
 	cd go && CGO_ENABLED=0 go build . 2>&1 | grep -q "undefined: needs_cgo"
 	$(FRAGMENTS) -k test_go_

@@ -54,6 +54,9 @@ func (j *journal) Query(request []byte) ([]byte, error) {
 	if string(request) == "fail" {
 		return nil, errors.New("failure on request")
 	}
+	if string(request) == "typed nil" {
+		return nil, (*raft.Rejected)(nil)
+	}
 	return []byte(strconv.Itoa(len(j.all()))), nil
 }
 
@@ -234,6 +237,12 @@ func TestFailuresStopTheGroup(t *testing.T) {
 		_, err = node.Propose(ctx, nil)
 		expect(t, err, raft.ErrStopped, raft.ErrNotApplied)
 	}
+}
+
+func TestAnErrorWithoutATextFailsOnlyItsQuery(t *testing.T) {
+	node := open(t, config(t.TempDir(), 1, addresses(t, 1)), &journal{})
+	_, err := node.Query(limit(t), []byte("typed nil"), raft.Linearizable)
+	expect(t, err, raft.ErrCallback, raft.ErrNotApplied)
 }
 
 // scribe is a journal whose snapshots are written by the functions of the test, in their order.

@@ -75,7 +75,7 @@ const (
 	// The server lost leadership, or its connection to the leader, or its disk stalled, while the request was open. The
 	// request may be applied or not.
 	ErrOutcomeUnknown Status = C.RAFT_ERR_OUTCOME_UNKNOWN
-	// The timeout of a waiting call is over. The request continues: it may be applied or not.
+	// The timeout is over. The request is not repeated any more, but it may still take effect.
 	ErrTimeout Status = C.RAFT_ERR_TIMEOUT
 	// The server is closed, and all its work was taken. There will be no more.
 	ErrEnd Status = C.RAFT_ERR_END
@@ -131,7 +131,9 @@ const (
 )
 
 // Error returns the name.
-func (v Status) Error() string { return "raft: " + C.GoString(C.raft_name(C.RAFT_ENUM_STATUS, C.int64_t(v))) }
+func (v Status) Error() string {
+	return "raft: " + C.GoString(C.raft_name(C.RAFT_ENUM_STATUS, C.int64_t(v)))
+}
 
 // What became of a request.
 type Outcome uint32
@@ -149,7 +151,9 @@ const (
 )
 
 // Error returns the name.
-func (v Outcome) Error() string { return "raft: " + C.GoString(C.raft_name(C.RAFT_ENUM_OUTCOME, C.int64_t(v))) }
+func (v Outcome) Error() string {
+	return "raft: " + C.GoString(C.raft_name(C.RAFT_ENUM_OUTCOME, C.int64_t(v)))
+}
 
 // What a server does in a group.
 type Role uint32
@@ -274,7 +278,7 @@ type Member struct {
 	// Set by Members at the leader: how old the first entry is that the member lacks, in milliseconds, to a tenth of a
 	// second; at most a minute. 0 if it lacks none.
 	Lag time.Duration
-	// Set by KvMembers: whether the leader hears the member.
+	// Only for a client of coordination: whether the leader hears the member.
 	IsAlive bool
 }
 

@@ -107,7 +107,7 @@ func (a *answer) end(position int, item *C.raft_work_item) (uint64, Result) {
 func (w *worker) done(work *C.raft_work, answer answer) bool {
 	var message *C.char
 	if answer.err != nil {
-		message = C.CString(answer.err.Error())
+		message = C.CString(fmt.Sprint(answer.err)) // Unlike Error, it does not panic for a nil pointer.
 		defer C.free(unsafe.Pointer(message))
 	}
 	var failure *C.raft_error
@@ -226,7 +226,7 @@ func writeSnapshot(handle *C.raft_snapshot_writer, write func(io.Writer) error) 
 		}
 		var message *C.char
 		if err != nil {
-			message = C.CString(err.Error())
+			message = C.CString(fmt.Sprint(err))
 			defer C.free(unsafe.Pointer(message))
 		}
 		C.raft_snapshot_writer_end(handle, message, nil)

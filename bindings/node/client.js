@@ -1,7 +1,7 @@
 // Keys, watches, leases and locks. client.d.ts documents every class and method.
 'use strict';
 
-const { RaftError, call, copyOf, openServer, startGroup, translated, wordsOf } = require('./native');
+const { RaftError, call, copyOf, limitOf, openServer, startGroup, translated, wordsOf } = require('./native');
 const { ERR, LEASE, OUTCOME, OP, readItem, readMember } = require('./types');
 
 // src/client.c has the same numbers.
@@ -46,12 +46,8 @@ function answerOf(parts) {
 const flagsOf = ({ manual, mayEndEarly }) => (manual ? LEASE.MANUAL : 0) | (mayEndEarly ? LEASE.MAY_END_EARLY : 0);
 const conditionOf = (key, revision) => (revision === undefined ? [] : [{ if: key, revision }]);
 const isOwn = ([key]) => key.startsWith('client_') || key === 'state_bytes' || key === 'max_ttl_ms';
-const msUntil = (end) => Math.min(Math.max(Math.ceil(end - performance.now()), 0), Number.MAX_SAFE_INTEGER);
-
-function endOf(timeoutMs) {
-  if (!(timeoutMs >= 0)) throw new TypeError(`\`timeoutMs\` must be 0 or more, and not ${timeoutMs}`);
-  return performance.now() + timeoutMs;
-}
+const endOf = (timeoutMs) => performance.now() + limitOf(timeoutMs);
+const msUntil = (end) => limitOf(Math.max(end - performance.now(), 0));
 
 /** Makes a call, and ends the wait for it when the signal is aborted. If it succeeds after that, `undo` gets its result. */
 function abortable(signal, begin, undo = () => {}) {

@@ -2,7 +2,7 @@
 'use strict';
 
 const { Client } = require('./client');
-const { NOTHING, RaftError, Rejected, bytes, call, copyOf, errorOf, native, openServer, startGroup, translated } = require('./native');
+const { NOTHING, RaftError, Rejected, bytes, call, copyOf, errorOf, limitOf, native, openServer, startGroup, translated } = require('./native');
 const types = require('./types');
 
 const { ERR, OUTCOME, READ, CHANGE, MEMBER, WORK, WORK_ITEM, WORK_RESULT } = types;
@@ -100,9 +100,9 @@ class Session {
     this._gathering = new Gathering(group, call('newSession', group._handle));
   }
 
-  async propose(data, { timeoutMs = NEVER, signal } = {}) {
-    const copied = copyOf(data);
-    return await this._gathering.group._ask((settle) => this._gathering.add(copied, timeoutMs, settle), signal);
+  async propose(data, { timeoutMs = Infinity, signal } = {}) {
+    const [copied, limit] = [copyOf(data), limitOf(timeoutMs)];
+    return await this._gathering.group._ask((settle) => this._gathering.add(copied, limit, settle), signal);
   }
 }
 
@@ -175,9 +175,9 @@ class Node {
     };
   }
 
-  async propose(data, { timeoutMs = NEVER, signal } = {}) {
-    const copied = copyOf(data);
-    return await this._ask((settle) => this._gathering.add(copied, timeoutMs, settle), signal);
+  async propose(data, { timeoutMs = Infinity, signal } = {}) {
+    const [copied, limit] = [copyOf(data), limitOf(timeoutMs)];
+    return await this._ask((settle) => this._gathering.add(copied, limit, settle), signal);
   }
 
   session() {
@@ -193,8 +193,8 @@ class Node {
     return (await this._read(undefined, options)).revision;
   }
 
-  _read(request, { consistency = 'linearizable', atLeast = 0, timeoutMs = NEVER, signal } = {}) {
-    return this._ask(this._call('read', consistencyOf(consistency, atLeast), atLeast, request, timeoutMs), signal);
+  _read(request, { consistency = 'linearizable', atLeast = 0, timeoutMs = Infinity, signal } = {}) {
+    return this._ask(this._call('read', consistencyOf(consistency, atLeast), atLeast, request, limitOf(timeoutMs)), signal);
   }
 
   async snapshot() {

@@ -60,6 +60,12 @@ function copyOf(value) {
   return ArrayBuffer.isView(value) ? Buffer.from(given) : given;
 }
 
+/** Checks a timeout, and returns it in whole milliseconds. `Infinity` is longer than any process runs. */
+function limitOf(timeoutMs) {
+  if (typeof timeoutMs === 'number' && timeoutMs >= 0) return Math.min(Math.ceil(timeoutMs), Number.MAX_SAFE_INTEGER);
+  throw new TypeError(`\`timeoutMs\` must be a number, 0 or more, and not ${timeoutMs}`);
+}
+
 // Settings of a group, which its members agree on when they bootstrap it.
 const GROUP_SETTINGS = ['lease_ms', 'session_expiry_ms', 'max_sessions', 'session_reply_bytes'];
 
@@ -92,4 +98,4 @@ function startGroup(server, config, coordination = undefined) {
   return call('start', server, 1, mode, members.map(([id]) => Number(id)), addresses, shared, coordination);
 }
 
-module.exports = { NOTHING, RaftError, Rejected, bytes, call, copyOf, errorOf, native, openServer, startGroup, translated, wordsOf };
+module.exports = { NOTHING, RaftError, Rejected, bytes, call, copyOf, errorOf, limitOf, native, openServer, startGroup, translated, wordsOf };

@@ -78,7 +78,7 @@ export type Status =
    * request may be applied or not.
    */
   | 'outcome-unknown'
-  /** The timeout of a waiting call is over. The request continues: it may be applied or not. */
+  /** The timeout is over. The request is not repeated any more, but it may still take effect. */
   | 'timeout'
   /** The server is closed, and all its work was taken. There will be no more. */
   | 'end'
@@ -283,7 +283,7 @@ export interface Member {
    * second; at most a minute. 0 if it lacks none.
    */
   lagMs: number;
-  /** Set by `kvMembers`: whether the leader hears the member. */
+  /** Only for a client of coordination: whether the leader hears the member. */
   isAlive: boolean;
 }
 

@@ -83,6 +83,16 @@ async function until(condition) {
   }
 }
 
+test('a timeout is a number from 0 to Infinity', { timeout: SECONDS }, async (t) => {
+  const node = await opener(t)(1, await addresses(1), new Journal());
+  for (const timeoutMs of [-1, NaN, null, '5000']) {
+    await assert.rejects(node.propose('a', { timeoutMs }), TypeError);
+    await assert.rejects(node.session().propose('a', { timeoutMs }), TypeError);
+    await assert.rejects(node.readBarrier({ timeoutMs }), TypeError);
+  }
+  assert.equal(String((await node.propose('a', { timeoutMs: Infinity })).result), '1');
+});
+
 test('every request works', { timeout: SECONDS }, async (t) => {
   const node = await opener(t)(1, await addresses(1), new Journal());
   const first = await node.propose('a');

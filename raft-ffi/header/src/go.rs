@@ -59,9 +59,11 @@ pub(crate) fn types(all: &Description) -> String {
         } else {
             ("func (v VALUE) String()", "")
         };
+        // As gofmt breaks the longer lines.
+        let (open, close) = if prefix.is_empty() { (" ", " ") } else { ("\n\t", "\n") };
         let method = method.replace("VALUE", &name);
         text.push_str(&format!(
-            "\n{method} string {{ return {prefix}C.GoString(C.raft_name(C.RAFT_ENUM_{}, C.int64_t(v))) }}\n",
+            "\n{method} string {{{open}return {prefix}C.GoString(C.raft_name(C.RAFT_ENUM_{}, C.int64_t(v))){close}}}\n",
             family.enum_name()
         ));
     }

@@ -21,7 +21,7 @@ import java.nio.ByteBuffer;
  *     far as the leader knows; else 0.
  * @param lagMs Set by {@code members} at the leader: how old the first entry is that the member lacks, in
  *     milliseconds, to a tenth of a second; at most a minute. 0 if it lacks none.
- * @param isAlive Set by {@code kvMembers}: whether the leader hears the member.
+ * @param isAlive Only for a client of coordination: whether the leader hears the member.
  */
 public record Member(
         long id,

@@ -80,7 +80,7 @@ public enum Status {
      * request may be applied or not.
      */
     OUTCOME_UNKNOWN(-24),
-    /** The timeout of a waiting call is over. The request continues: it may be applied or not. */
+    /** The timeout is over. The request is not repeated any more, but it may still take effect. */
     TIMEOUT(-25),
     /** The server is closed, and all its work was taken. There will be no more. */
     END(-26),

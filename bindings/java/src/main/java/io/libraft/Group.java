@@ -9,6 +9,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.ReadWriteLock;
 import java.util.concurrent.locks.ReentrantReadWriteLock;
@@ -197,9 +198,9 @@ public class Group {
         return result;
     }
 
-    /** At least one: with 0, the library would end the request as soon as its first try has begun. */
+    /** A time that is over counts as 0: one attempt. */
     private static long milliseconds(Duration timeout) {
-        return Math.max(1, timeout.toMillis());
+        return Math.max(0, TimeUnit.MILLISECONDS.convert(timeout));
     }
 
     private static Applied applied(End end) {
@@ -242,9 +243,18 @@ public class Group {
 
         /** Proposes a command until it is applied. The session continues to do so if the caller stops waiting. */
         public CompletableFuture<Applied> propose(byte[] data) {
+            return proposeWithin(NEVER_MS, data);
+        }
+
+        /** As {@link #propose(byte[])}, but ends after this time, unless the state machine has the command then. */
+        public CompletableFuture<Applied> propose(byte[] data, Duration timeout) {
+            return proposeWithin(milliseconds(timeout), data);
+        }
+
+        private CompletableFuture<Applied> proposeWithin(long timeoutMs, byte[] data) {
             byte[] copied = data.clone();
             CompletableFuture<Applied> result =
-                    group.ask(Group::applied, tag -> group.propose(handle, tag, copied, NEVER_MS));
+                    group.ask(Group::applied, tag -> group.propose(handle, tag, copied, timeoutMs));
             // The session must not be cleaned before its command has ended.
             result.whenComplete((end, failure) -> java.lang.ref.Reference.reachabilityFence(this));
             return result;

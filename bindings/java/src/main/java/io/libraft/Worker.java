@@ -110,8 +110,7 @@ final class Worker {
                 }
             }
         } catch (RuntimeException | Error thrown) {
-            LOGGER.log(System.Logger.Level.ERROR, "a piece of work failed", thrown);
-            failure = thrown.toString();
+            failure = logged("a piece of work failed", thrown);
         }
         Native.done(fields[0], null, 0, null, 0, Native.text(failure));
     }
@@ -190,27 +189,42 @@ final class Worker {
 
     private void call() {
         Answer answer = new Answer();
-        try {
-            for (Work piece = work.take(); piece != END; piece = work.take()) {
-                if (piece.event() != null) {
-                    tell(piece.event());
-                    continue;
-                }
-                answer.clear();
-                String failure = null;
-                try {
-                    carryOut(piece, answer);
-                } catch (Throwable thrown) {
-                    LOGGER.log(System.Logger.Level.ERROR, "the state machine failed", thrown);
-                    failure = thrown.toString();
-                }
-                if (done(piece, answer, failure) && !answer.ends.isEmpty()) {
-                    // The answer is the completion of these commands.
-                    group.completing(() -> answer.ends.forEach(group::complete));
-                }
+        for (Work piece = next(); piece != END; piece = next()) {
+            if (piece.event() != null) {
+                tell(piece.event());
+                continue;
             }
-        } catch (InterruptedException interrupted) {
-            LOGGER.log(System.Logger.Level.ERROR, "the thread of the state machine was interrupted", interrupted);
+            answer.clear();
+            String failure = null;
+            try {
+                carryOut(piece, answer);
+            } catch (Throwable thrown) {
+                failure = logged("the state machine failed", thrown);
+            }
+            if (done(piece, answer, failure) && !answer.ends.isEmpty()) {
+                // The answer is the completion of these commands.
+                group.completing(() -> answer.ends.forEach(group::complete));
+            }
+        }
+    }
+
+    private Work next() {
+        while (true) {
+            try {
+                return work.take();
+            } catch (InterruptedException interrupted) {
+                // Code of the program has set the flag. Only the end of the server ends this thread.
+            }
+        }
+    }
+
+    /** Logs an exception of the program, and returns its text. That runs code of the program, too. */
+    private static String logged(String what, Throwable thrown) {
+        try {
+            LOGGER.log(System.Logger.Level.ERROR, what, thrown);
+            return thrown.toString();
+        } catch (RuntimeException | Error again) {
+            return thrown.getClass().getName();
         }
     }
 
@@ -218,7 +232,7 @@ final class Worker {
         try {
             machine.event(event);
         } catch (RuntimeException | Error failure) {
-            LOGGER.log(System.Logger.Level.ERROR, "the method event failed", failure);
+            logged("the method event failed", failure);
         }
     }
 
@@ -276,7 +290,7 @@ final class Worker {
             StateMachine.Snapshot snapshot = machine.snapshot();
             thread("raft-snapshot", () -> write(snapshot, writer)).start();
         } catch (Throwable thrown) {
-            Native.endSnapshot(writer, Native.text(thrown.toString()));
+            Native.endSnapshot(writer, Native.text(logged("a snapshot did not begin", thrown)));
             throw thrown;
         }
     }
@@ -286,7 +300,7 @@ final class Worker {
         try (OutputStream out = new BufferedOutputStream(new Writer(writer), SNAPSHOT_BYTES)) {
             snapshot.write(out);
         } catch (Throwable thrown) {
-            failure = thrown.toString();
+            failure = logged("a snapshot was not written", thrown);
         }
         Native.endSnapshot(writer, Native.text(failure));
     }

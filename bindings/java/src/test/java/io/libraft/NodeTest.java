@@ -13,6 +13,8 @@ import java.io.IOException;
 import java.io.InputStream;
 import java.net.ServerSocket;
 import java.nio.file.Path;
+import java.time.Duration;
+import java.time.temporal.ChronoUnit;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.HashMap;
@@ -54,6 +56,7 @@ class NodeTest {
                 case "reject" -> throw new RejectedException("on request", 7);
                 case "reject without a reason" -> throw new RejectedException(null);
                 case "fail" -> throw new IllegalStateException("failure on request");
+                case "interrupt" -> Thread.currentThread().interrupt();
                 default -> applied.add(data);
             }
             return Integer.toString(applied.size()).getBytes();
@@ -271,6 +274,19 @@ class NodeTest {
         CompletableFuture<Long> ended = node.readBarrier(Consistency.atLeast(1L << 53)).whenComplete((revision, failure) -> node.close());
         get(CompletableFuture.runAsync(node::close));
         assertEquals(Status.CLOSED, failure(ended).status());
+    }
+
+    @Test
+    void anInterruptEndsNoThread() throws Exception {
+        Node node = open(config(1, addresses(1)), new Journal());
+        get(node.propose("interrupt".getBytes()));
+        assertEquals("1", new String(get(node.propose("a".getBytes(), ChronoUnit.FOREVER.getDuration())).result()));
+    }
+
+    @Test
+    void aSessionTakesATimeout() throws Exception {
+        Node alone = open(config(1, addresses(2)), new Journal());
+        assertEquals(Outcome.NOT_APPLIED, failure(alone.session().propose(new byte[0], Duration.ofMillis(1))).outcome());
     }
 
     @Test
