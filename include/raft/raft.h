@@ -31,8 +31,6 @@
  *
  *   Waiting, as raft_group_propose:
  *   - It blocks until the request ends.
- *   - With the setting `forwarding` = off, it does not wait for a leader or for its disk, but returns
- *     RAFT_ERR_NOT_LEADER or RAFT_ERR_DISK_FULL at once.
  *   - It must not be called in a callback: there it returns RAFT_ERR_IN_CALLBACK.
  *   - With the setting `dispatch` = host, another thread must call raft_server_dispatch meanwhile. With
  *     raft_server_start_polled_group, another thread must take the work.
@@ -46,13 +44,17 @@
  *   `timeout_ms` means the same for both:
  *   - The request ends after so many milliseconds at the latest. If it may still take effect then, it ends with
  *     RAFT_ERR_TIMEOUT. -1 is no limit. With 0, it ends as soon as its first attempt has begun.
- *   - Completions wait while your state machine works, and so does a submitted request that it is about to get.
+ *   - A submitted request can end later, if a state machine is slow. Completions wait while any state machine of the
+ *     server works. A command that is committed in time ends when it is applied. A query that waits for its turn ends
+ *     then, without a call if its time is over.
  *
  *   Repeating:
  *   - You need not repeat a request yourself. Within its time, the library repeats a proposal, a read or a request
  *     about a session while the group is being bootstrapped, has no leader, transfers leadership or is overloaded, and
  *     while the leader's disk is full. It does so as soon as there is a leader. If the time ends meanwhile, the error
- *     is the last refusal.
+ *     is the last refusal. If `forward_bytes` wait already, a request ends at once with RAFT_ERR_OVERLOADED.
+ *   - With the setting `forwarding` = off, a request does not wait for a leader or for its disk, but ends at once with
+ *     RAFT_ERR_NOT_LEADER or RAFT_ERR_DISK_FULL.
  *   - After an attempt with an unknown outcome, it repeats only reads and commands of a session. Another command could
  *     be applied twice.
  *   - The outcome is that of all attempts together.
@@ -296,7 +298,7 @@ enum {
      * request may be applied or not.
      */
     RAFT_ERR_OUTCOME_UNKNOWN = -24,
-    /** The timeout of a waiting call is over. The request continues: it may be applied or not. */
+    /** The timeout is over. The request is not repeated any more, but it may still take effect. */
     RAFT_ERR_TIMEOUT = -25,
     /** The server is closed, and all its work was taken. There will be no more. */
     RAFT_ERR_END = -26,
@@ -495,8 +497,8 @@ int32_t raft_config_new(const char *cluster,
                         raft_error **error);
 
 /**
- * Changes one setting. Sizes are in bytes and times in milliseconds, as whole decimal numbers. Only
- * `snapshot_bytes_per_second` may be 0. `segment_bytes` is at least 1 MiB. `queue_bytes`, `uncommitted_bytes`,
+ * Changes one setting. Sizes are in bytes and times in milliseconds, as whole decimal numbers. A number may
+ * be 0 only where the table says so. `segment_bytes` is at least 1 MiB. `queue_bytes`, `uncommitted_bytes`,
  * `in_flight_bytes`, `connection_bytes` and `forward_bytes` are at least 4096. Limits are for new requests: any of
  * them may be lowered later, on one server after the other.
  *
@@ -722,7 +724,7 @@ typedef struct raft_member {
      * a tenth of a second; at most a minute. 0 if it lacks none.
      */
     uint64_t lag_ms;
-    /** Set by raft_kv_members: 1 if the leader hears the member; else 0. */
+    /** Only for a client of coordination: 1 if the leader hears the member; else 0. */
     uint32_t is_alive;
     /** Zero. */
     uint32_t reserved0;
@@ -1229,8 +1231,8 @@ typedef struct raft_group_options {
     size_t setting_count;
     /**
      * With RAFT_START_JOIN, the addresses of some members, as "host:port". Not all of them need to run, and this
-     * server's own address may be among them: so all servers can have one list. Without any, the server waits until a
-     * member connects to it. Else NULL.
+     * server's own address may be among them: so all servers can have one list. At least one is needed.
+     * With another mode, NULL.
      */
     const char *const *contacts;
     /** How many addresses there are. */
@@ -1362,7 +1364,8 @@ int32_t raft_group_propose_submit(raft_group *group,
  *
  * A command has an unknown outcome only if its time ends, the server is closed, or the group has ended the
  * session: after `session_expiry_ms` without contact, for `max_sessions` newer ones, or by a recovery.
- * New commands then use the next session.
+ * New commands then use the next session. With the setting `forwarding` = off, it is also unknown if this server stops
+ * leading: only a client that numbers its commands itself can repeat them elsewhere (raft_group_open_session).
  *
  * The handle ends with raft_session_free or raft_server_free. Like a server's, it is a number, not an address.
  */
@@ -2947,7 +2950,7 @@ int32_t raft_work_read(const raft_work *work,
  * Writes the next bytes of a snapshot. Any thread may do so after the answer to RAFT_WORK_SNAPSHOT, also while more
  * commands are applied.
  *
- * Blocks until the library has taken the bytes before these.
+ * Blocks until the library has taken the bytes before these. It takes none before that answer.
  * Errors: RAFT_ERR_CLOSED (the snapshot is not needed any more: end it).
  */
 int32_t raft_snapshot_writer_write(raft_snapshot_writer *writer,

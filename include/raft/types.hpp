@@ -78,7 +78,7 @@ enum class errc : std::int32_t {
     /// The server lost leadership, or its connection to the leader, or its disk stalled, while the request was open.
     /// The request may be applied or not.
     outcome_unknown = RAFT_ERR_OUTCOME_UNKNOWN,
-    /// The timeout of a waiting call is over. The request continues: it may be applied or not.
+    /// The timeout is over. The request is not repeated any more, but it may still take effect.
     timeout = RAFT_ERR_TIMEOUT,
     /// The server is closed, and all its work was taken. There will be no more.
     end = RAFT_ERR_END,
@@ -308,7 +308,7 @@ struct member {
     /// Set by `members` at the leader: how old the first entry is that the member lacks, in milliseconds, to a tenth of
     /// a second; at most a minute. 0 if it lacks none.
     std::chrono::milliseconds lag{};
-    /// Set by `kv_members`: whether the leader hears the member.
+    /// Only for a client of coordination: whether the leader hears the member.
     bool is_alive = false;
 };
 

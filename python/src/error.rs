@@ -117,7 +117,7 @@ pub(crate) fn refused(error: Refused) -> PyErr {
     let message = error.to_string();
     match error {
         Refused::Full { .. } => class::OverloadedError::new_err(message),
-        Refused::TooLarge { .. } => class::TooLargeError::new_err(message),
+        Refused::TooLarge { .. } | Refused::BatchTooLarge { .. } => class::TooLargeError::new_err(message),
         Refused::SessionKey { .. } => class::InvalidSequenceError::new_err(message),
         Refused::Closed => class::ClosedError::new_err(message),
         Refused::Stopped => class::StoppedError::new_err(message),

@@ -205,9 +205,8 @@ impl From<CallError> for Error {
             CallError::Refused(Refused::Closed) | CallError::NotApplied(NotApplied::Closed) => Self::Closed,
             CallError::Refused(Refused::InCallback) => Self::InCallback,
             CallError::Refused(Refused::Forked) => Self::Forked,
-            CallError::Refused(Refused::TooLarge { .. }) | CallError::NotApplied(NotApplied::TooLarge) => {
-                Self::TooLarge(message)
-            }
+            CallError::Refused(Refused::TooLarge { .. } | Refused::BatchTooLarge { .. })
+            | CallError::NotApplied(NotApplied::TooLarge) => Self::TooLarge(message),
             // It never serves again, so no call may wait for it.
             CallError::NotApplied(NotApplied::Removed) => Self::Auth(message),
             CallError::Refused(_) | CallError::NotApplied(_) => Self::Unavailable(message),

@@ -74,12 +74,20 @@ pub enum Refused {
         /// The limit.
         limit_bytes: usize,
     },
-    /// A proposal is longer than an entry may be (`max_entry_bytes`), or the batch is longer than the queue.
-    #[error("proposal {position} has {bytes} bytes, more than the limit of {limit_bytes}")]
+    /// A proposal is longer than an entry may be (`max_entry_bytes`).
+    #[error("proposal {position} has {bytes} bytes, more than `max_entry_bytes` ({limit_bytes})")]
     TooLarge {
         /// The position of the proposal in its batch.
         position: usize,
-        /// Its length. If only the batch is too long, that of the batch; `position` is then the last one.
+        /// Its length.
+        bytes: usize,
+        /// The limit.
+        limit_bytes: usize,
+    },
+    /// The requests of one call would never fit the queue (`queue_bytes`).
+    #[error("this call needs {bytes} bytes, more than `queue_bytes` ({limit_bytes}): make fewer or shorter requests")]
+    BatchTooLarge {
+        /// What they count together: their lengths, and some bytes for each.
         bytes: usize,
         /// The limit.
         limit_bytes: usize,

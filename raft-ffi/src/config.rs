@@ -41,10 +41,19 @@ pub(crate) unsafe fn read_settings<T: Default, E: ToString>(
     // SAFETY: the caller vouches for it.
     for setting in unsafe { array(given, count, "settings") }? {
         // SAFETY: as above.
-        let (key, value) = unsafe { (text(setting.key, "key")?, text(setting.value, "value")?) };
+        let (key, value) = unsafe { key_and_value(setting.key, setting.value) }?;
         set(&mut settings, key, value).map_err(|error| Failure::new(RAFT_ERR_SETTING, error.to_string()))?;
     }
     Ok(settings)
+}
+
+/// The texts of one setting. The value may be empty: the setting refuses it then, and names itself.
+///
+/// # Safety
+/// As for [`text`].
+unsafe fn key_and_value<'a>(key: *const c_char, value: *const c_char) -> Result<(&'a str, &'a str), Failure> {
+    // SAFETY: the caller vouches for them.
+    unsafe { Ok((text(key, "key")?, if value.as_ref() == Some(&0) { "" } else { text(value, "value")? })) }
 }
 
 pub(crate) fn not_a_configuration() -> Failure {
@@ -86,8 +95,8 @@ pub unsafe extern "C" fn raft_config_new(
     unsafe { entry(error, || give(out, body)) }
 }
 
-/// Changes one setting. Sizes are in bytes and times in milliseconds, as whole decimal numbers. Only
-/// `snapshot_bytes_per_second` may be 0. `segment_bytes` is at least 1 MiB. `queue_bytes`, `uncommitted_bytes`,
+/// Changes one setting. Sizes are in bytes and times in milliseconds, as whole decimal numbers. A number may
+/// be 0 only where the table says so. `segment_bytes` is at least 1 MiB. `queue_bytes`, `uncommitted_bytes`,
 /// `in_flight_bytes`, `connection_bytes` and `forward_bytes` are at least 4096. Limits are for new requests: any of
 /// them may be lowered later, on one server after the other.
 ///
@@ -140,9 +149,9 @@ pub unsafe extern "C" fn raft_config_set(
 ) -> i32 {
     let body = || {
         // SAFETY: the pointers are as the header asks.
-        let (config, key, value) = unsafe {
+        let (config, (key, value)) = unsafe {
             let config = handle::peek_mut(config).ok_or_else(not_a_configuration)?;
-            (&mut config.config, text(key, "key")?, text(value, "value")?)
+            (&mut config.config, key_and_value(key, value)?)
         };
         let bad =
             |expected| Failure::new(RAFT_ERR_SETTING, ConfigError::BadValue { key: key.into(), expected }.to_string());

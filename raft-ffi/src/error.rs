@@ -63,7 +63,7 @@ pub const RAFT_ERR_CALLBACK: i32 = -23;
 /// The server lost leadership, or its connection to the leader, or its disk stalled, while the request was open. The
 /// request may be applied or not.
 pub const RAFT_ERR_OUTCOME_UNKNOWN: i32 = -24;
-/// The timeout of a waiting call is over. The request continues: it may be applied or not.
+/// The timeout is over. The request is not repeated any more, but it may still take effect.
 pub const RAFT_ERR_TIMEOUT: i32 = -25;
 /// The server is closed, and all its work was taken. There will be no more.
 pub const RAFT_ERR_END: i32 = -26;

@@ -54,7 +54,7 @@ pub struct raft_member {
     /// Set by raft_group_members at the leader: how old the first entry is that the member lacks, in milliseconds, to
     /// a tenth of a second; at most a minute. 0 if it lacks none.
     pub lag_ms: u64,
-    /// Set by raft_kv_members: 1 if the leader hears the member; else 0.
+    /// Only for a client of coordination: 1 if the leader hears the member; else 0.
     pub is_alive: u32,
     /// Zero.
     pub reserved0: u32,

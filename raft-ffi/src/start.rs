@@ -68,8 +68,8 @@ pub struct raft_group_options {
     /// How many settings there are.
     pub setting_count: usize,
     /// With RAFT_START_JOIN, the addresses of some members, as "host:port". Not all of them need to run, and this
-    /// server's own address may be among them: so all servers can have one list. Without any, the server waits until a
-    /// member connects to it. Else NULL.
+    /// server's own address may be among them: so all servers can have one list. At least one is needed.
+    /// With another mode, NULL.
     pub contacts: *const *const c_char,
     /// How many addresses there are.
     pub contact_count: usize,
@@ -159,7 +159,7 @@ pub(crate) unsafe fn run(
     let live = live::server(server)?;
     refuse_in_callback("raft_server_start_group")?;
     if start.group == 0 || start.reserved0 != 0 {
-        return Err(argument("`group` of raft_group_options must not be 0, and `reserved0` must be"));
+        return Err(argument("`group` of raft_group_options must not be 0, and `reserved0` must be 0"));
     }
     // SAFETY: the caller vouches for the members.
     let mode = unsafe { mode(start) }?;

@@ -15,7 +15,7 @@ If a server does not start, run this on its machine:
 
   raftctl verify DIRECTORY
 
-Exit codes: 0 all is well; 1 the command failed, or something needs attention; 2 the arguments are wrong; 3 (status, health) a \
+Exit codes: 0 all is well; 1 the command failed, or something needs attention; 2 the arguments are wrong; 3 a \
 group cannot serve, or no server answers; 4 a change may have been made or not.";
 
 /// Looks after servers that embed libraft: finds what is wrong, and says what to do

@@ -49,6 +49,18 @@ fn commands(task: &PendingTask) -> usize {
 }
 
 #[test]
+fn a_query_whose_time_ends_in_the_queue_is_not_asked() {
+    let (_cluster, server, group) = start();
+    submit(&group, 1..2);
+    let first = next_task(&server);
+    let timeout = Duration::from_millis(20);
+    group.query_submit([QueryRequest::new(2, Bytes::new(), Consistency::Stale)], timeout).unwrap();
+    group.read_barrier(Consistency::Stale, timeout).unwrap_err();
+    first.complete(TaskResult::Done);
+    assert_eq!(next_completion(&server), (2, Outcome::Unknown(Unknown::TimedOut), Bytes::new()));
+}
+
+#[test]
 fn the_server_goes_on_while_the_program_has_a_task() {
     let (_cluster, server, group) = start();
     submit(&group, 1..2);

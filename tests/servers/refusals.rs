@@ -57,11 +57,11 @@ fn a_batch_that_is_too_large_is_refused_as_a_whole() {
     let refused = group.propose_submit(vec![proposal(1000), proposal(1001)], Duration::MAX);
     assert_eq!(refused, Err(Refused::TooLarge { position: 1, bytes: 1001, limit_bytes: 1000 }));
     let refused = group.propose_submit((0..10).map(|_| proposal(1000)), Duration::MAX);
-    assert!(matches!(refused, Err(Refused::TooLarge { position: 9, limit_bytes: 10000, .. })), "{refused:?}");
+    assert!(matches!(refused, Err(Refused::BatchTooLarge { limit_bytes: 10000, .. })), "{refused:?}");
     assert_eq!(group.propose_submit([], Duration::MAX), Ok(()));
     assert_eq!(group.query_submit([], Duration::MAX), Ok(()));
     let query = |bytes| QueryRequest::new(1, vec![0; bytes].into(), Consistency::Stale);
     let refused = group.query_submit([query(1), query(10_000)], Duration::MAX);
-    assert!(matches!(refused, Err(Refused::TooLarge { position: 0, limit_bytes: 10000, .. })), "{refused:?}");
+    assert!(matches!(refused, Err(Refused::BatchTooLarge { limit_bytes: 10000, .. })), "{refused:?}");
     assert!(cluster.nodes[0].seen.state.lock().unwrap().completions.is_empty());
 }

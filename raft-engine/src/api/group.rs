@@ -181,7 +181,8 @@ impl Group {
     /// write to the disk serves many proposals, whether one call submitted them or many.
     ///
     /// # Errors
-    /// [`Refused::TooLarge`] and [`Refused::SessionKey`] name the proposal that is wrong.
+    /// [`Refused::TooLarge`] and [`Refused::SessionKey`] name the proposal that is wrong. [`Refused::BatchTooLarge`]:
+    /// they are too many for one call.
     pub fn propose_submit<'a, P>(&self, proposals: P, timeout: Duration) -> Result<(), Refused>
     where
         P: IntoIterator<Item = Proposal<'a>, IntoIter: Clone>,
@@ -224,7 +225,7 @@ impl Group {
         }
         let limit_bytes = self.shared.inbox.limit_bytes();
         if cost_bytes > limit_bytes {
-            return Err(Refused::TooLarge { position: count - 1, bytes: cost_bytes, limit_bytes });
+            return Err(Refused::BatchTooLarge { bytes: cost_bytes, limit_bytes });
         }
         let charge = matches!(way, Way::InSession(..))
             .then(|| self.shared.charge_sessions(&self.cell, cost_bytes))
@@ -461,9 +462,16 @@ impl Group {
         }
         let cost_bytes = reads.iter().map(|(_, _, kind)| kind.cost_bytes()).sum();
         let charge = self.shared.charge(cost_bytes)?;
+        // A read without any time still has its one attempt.
+        let deadline = if timeout.is_zero() { Time::NEVER } else { self.deadline(timeout) };
         let open = |(tag, consistency, kind)| {
-            let open =
-                OpenRequest { group: self.id(), responder: Responder::Stream(tag), kind, _charge: charge.clone() };
+            let open = OpenRequest {
+                group: self.id(),
+                responder: Responder::Stream(tag),
+                kind,
+                deadline,
+                _charge: charge.clone(),
+            };
             (open, Request::Read { consistency })
         };
         self.shared.submit(Input::Requests(reads.into_iter().map(open).collect(), self.deadline(timeout)), cost_bytes)
@@ -519,7 +527,8 @@ impl Group {
         deadline: Time,
     ) -> Result<(), Refused> {
         let cost_bytes = kind.cost_bytes();
-        let open = OpenRequest { group: self.id(), responder, kind, _charge: self.shared.charge(cost_bytes)? };
+        let open =
+            OpenRequest { group: self.id(), responder, kind, deadline, _charge: self.shared.charge(cost_bytes)? };
         self.shared.submit(Input::Request { open, request, deadline }, cost_bytes)
     }
 }

@@ -28,6 +28,7 @@ use crate::runtime::input::{Input, Way};
 /// An outcome is unknown only if the time ends, the server is closed, or the group has ended the session: after
 /// [`session_expiry`](crate::GroupSettings::session_expiry) without contact, for
 /// [`max_sessions`](crate::GroupSettings::max_sessions) newer ones, or by a recovery. New commands then use the next session.
+/// Without the setting `forwarding`, it is also unknown if this server stops leading: see [`Group::open_session`].
 ///
 /// For a client that goes from server to server, there is [`Group::open_session`].
 pub struct Session {

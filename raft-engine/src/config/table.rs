@@ -104,7 +104,11 @@ impl Field<'_> {
 
 fn positive(value: &str) -> Result<u64, &'static str> {
     // Far from the largest number, so that a sum of two settings never overflows.
-    value.parse().ok().filter(|number| (1..=u64::MAX / 4).contains(number)).ok_or("a whole number above 0")
+    value
+        .parse()
+        .ok()
+        .filter(|number| (1..=u64::MAX / 4).contains(number))
+        .ok_or("a whole number above 0, and below 2^62")
 }
 
 fn milliseconds(value: &str) -> Result<Duration, &'static str> {

@@ -17,11 +17,6 @@ pub(crate) enum Responder {
 }
 
 impl Responder {
-    /// Whether a thread waited for the answer, and has stopped waiting.
-    pub(crate) fn is_abandoned(&self) -> bool {
-        matches!(self, Self::Waiter(waiter) if Arc::strong_count(waiter) == 1)
-    }
-
     /// The state machine gets the request next.
     pub(crate) fn leave_endpoint(&self) {
         if let Self::Waiter(waiter) = self {

@@ -39,6 +39,8 @@ pub(crate) struct OpenRequest {
     pub(crate) group: GroupId,
     pub(crate) responder: Responder,
     pub(crate) kind: RequestKind,
+    /// After this time, the state machine is not asked any more.
+    pub(crate) deadline: Time,
     /// Its share of the budget. Dropped with the request, when that is answered.
     pub(crate) _charge: Arc<Charge>,
 }

@@ -133,9 +133,12 @@ impl Machine {
                 }
                 apply::Task::Apply => self.current = Some(Current::Apply { part: 0..0 }),
                 apply::Task::Read { request_id, at, .. } => match self.outlet.requests.get(&request_id) {
-                    Some(Open::Request(OpenRequest { kind: RequestKind::Query(request), responder, .. }))
-                        if !responder.is_abandoned() =>
+                    Some(Open::Request(OpenRequest { kind: RequestKind::Query(_), deadline, .. }))
+                        if *deadline < shared.clock.now() =>
                     {
+                        self.finish(apply::TaskResult::ReadTimedOut, shared);
+                    }
+                    Some(Open::Request(OpenRequest { kind: RequestKind::Query(request), .. })) => {
                         self.current = Some(Current::Query { request: Bytes::clone(request), at });
                     }
                     _ => self.finish(apply::TaskResult::Read(Ok(Bytes::new())), shared),

@@ -166,7 +166,7 @@ impl Shared {
     fn check_length(&self, cost_bytes: usize) -> Result<(), Refused> {
         let limit_bytes = self.inbox.limit_bytes();
         match cost_bytes > limit_bytes {
-            true => Err(Refused::TooLarge { position: 0, bytes: cost_bytes, limit_bytes }),
+            true => Err(Refused::BatchTooLarge { bytes: cost_bytes, limit_bytes }),
             false => Ok(()),
         }
     }

@@ -31,8 +31,6 @@
  *
  *   Waiting, as raft_group_propose:
  *   - It blocks until the request ends.
- *   - With the setting `forwarding` = off, it does not wait for a leader or for its disk, but returns
- *     RAFT_ERR_NOT_LEADER or RAFT_ERR_DISK_FULL at once.
  *   - It must not be called in a callback: there it returns RAFT_ERR_IN_CALLBACK.
  *   - With the setting `dispatch` = host, another thread must call raft_server_dispatch meanwhile. With
  *     raft_server_start_polled_group, another thread must take the work.
@@ -46,13 +44,17 @@
  *   `timeout_ms` means the same for both:
  *   - The request ends after so many milliseconds at the latest. If it may still take effect then, it ends with
  *     RAFT_ERR_TIMEOUT. -1 is no limit. With 0, it ends as soon as its first attempt has begun.
- *   - Completions wait while your state machine works, and so does a submitted request that it is about to get.
+ *   - A submitted request can end later, if a state machine is slow. Completions wait while any state machine of the
+ *     server works. A command that is committed in time ends when it is applied. A query that waits for its turn ends
+ *     then, without a call if its time is over.
  *
  *   Repeating:
  *   - You need not repeat a request yourself. Within its time, the library repeats a proposal, a read or a request
  *     about a session while the group is being bootstrapped, has no leader, transfers leadership or is overloaded, and
  *     while the leader's disk is full. It does so as soon as there is a leader. If the time ends meanwhile, the error
- *     is the last refusal.
+ *     is the last refusal. If `forward_bytes` wait already, a request ends at once with RAFT_ERR_OVERLOADED.
+ *   - With the setting `forwarding` = off, a request does not wait for a leader or for its disk, but ends at once with
+ *     RAFT_ERR_NOT_LEADER or RAFT_ERR_DISK_FULL.
  *   - After an attempt with an unknown outcome, it repeats only reads and commands of a session. Another command could
  *     be applied twice.
  *   - The outcome is that of all attempts together.

@@ -114,7 +114,9 @@ pub unsafe extern "C" fn raft_server_start_coordination(
         // SAFETY: the pointers are as the header asks.
         let (start, settings) = unsafe { (sized(start)?, read_settings(settings, setting_count, Settings::set)?) };
         if start.group == 0 || start.reserved0 != 0 || start.applied != 0 {
-            return Err(argument("`group` of raft_group_options must not be 0, and `applied` and `reserved0` must be"));
+            return Err(argument(
+                "`group` of raft_group_options must not be 0, and `applied` and `reserved0` must be 0",
+            ));
         }
         let id = GroupId(start.group);
         // SAFETY: as above.

@@ -113,7 +113,7 @@ impl From<Refused> for Failure {
     fn from(error: Refused) -> Self {
         let code = match &error {
             Refused::Full { .. } => RAFT_ERR_OVERLOADED,
-            Refused::TooLarge { .. } => RAFT_ERR_TOO_LARGE,
+            Refused::TooLarge { .. } | Refused::BatchTooLarge { .. } => RAFT_ERR_TOO_LARGE,
             Refused::SessionKey { .. } => RAFT_ERR_SEQUENCE,
             Refused::Closed => RAFT_ERR_CLOSED,
             Refused::Stopped => RAFT_ERR_STOPPED,

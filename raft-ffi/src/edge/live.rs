@@ -32,7 +32,8 @@ pub struct raft_group {}
 ///
 /// A command has an unknown outcome only if its time ends, the server is closed, or the group has ended the
 /// session: after `session_expiry_ms` without contact, for `max_sessions` newer ones, or by a recovery.
-/// New commands then use the next session.
+/// New commands then use the next session. With the setting `forwarding` = off, it is also unknown if this server stops
+/// leading: only a client that numbers its commands itself can repeat them elsewhere (raft_group_open_session).
 ///
 /// The handle ends with raft_session_free or raft_server_free. Like a server's, it is a number, not an address.
 pub struct raft_session {}

@@ -198,7 +198,7 @@ pub unsafe extern "C" fn raft_work_read(
 /// Writes the next bytes of a snapshot. Any thread may do so after the answer to RAFT_WORK_SNAPSHOT, also while more
 /// commands are applied.
 ///
-/// Blocks until the library has taken the bytes before these.
+/// Blocks until the library has taken the bytes before these. It takes none before that answer.
 /// Errors: RAFT_ERR_CLOSED (the snapshot is not needed any more: end it).
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_snapshot_writer_write(

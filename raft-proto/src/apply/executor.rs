@@ -11,7 +11,7 @@ use super::{
 };
 use crate::types::{
     Entry, FileName, GroupClock, HostDigest, Index, NotApplied, Reached, ReadPoint, RequestId, Revision, ServerId,
-    SessionId, SnapshotMeta, SnapshotSection, StateDigest,
+    SessionId, SnapshotMeta, SnapshotSection, StateDigest, Unknown,
 };
 
 /// What the endpoint has for a state machine. It is done in order.
@@ -63,6 +63,8 @@ pub enum TaskResult {
     Apply(Option<Failure>),
     /// The answer.
     Read(Result<Bytes, String>),
+    /// The time of the read was over before its turn, so the state machine was not asked.
+    ReadTimedOut,
     /// The snapshot has begun.
     BeginSnapshot(Result<(), String>),
     /// The sessions that were in the snapshot. After a failure, the group stops.
@@ -223,6 +225,9 @@ impl Executor {
                     Err(message) => Completion::not_applied(NotApplied::Failed(message)),
                 };
                 recipient.read_ended(request_id, completion);
+            }
+            (Some(Running::Read(request_id)), TaskResult::ReadTimedOut) => {
+                recipient.read_ended(request_id, Completion::unknown(Unknown::TimedOut));
             }
             (Some(Running::BeginSnapshot), TaskResult::BeginSnapshot(begun)) => {
                 begun.unwrap_or_else(|message| recipient.report(Report::SnapshotFailed { message }));

@@ -185,7 +185,7 @@ impl GroupSettings {
     /// # Errors
     /// There is no such setting, or the value is no such number. The message repeats neither: it may be a secret.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
-        let not_a_number = |_| format!("the value of `{key}` is not valid: expected a whole number");
+        let not_a_number = |_| format!("the value of `{key}` is not valid: expected a whole number in its range");
         match key {
             "lease_ms" => self.lease = Duration::from_millis(value.parse().map_err(not_a_number)?),
             "session_expiry_ms" => self.session_expiry = Duration::from_millis(value.parse().map_err(not_a_number)?),
@@ -201,7 +201,11 @@ impl GroupSettings {
     pub(crate) fn check(&self) -> Result<(), String> {
         let shortest = Self::SHORTEST_SESSION_EXPIRY;
         if self.session_expiry < shortest {
-            return Err(format!("a session_expiry of {:?} is shorter than {shortest:?}", self.session_expiry));
+            return Err(format!(
+                "session_expiry_ms is {}, and must be at least {}",
+                self.session_expiry.as_millis(),
+                shortest.as_millis()
+            ));
         }
         if self.max_sessions == 0 {
             return Err("max_sessions is 0, and must be at least 1: otherwise no session could be opened".into());

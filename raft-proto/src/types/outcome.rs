@@ -156,7 +156,9 @@ impl fmt::Display for NotApplied {
             Self::NotLeader { leader: Some(leader) } => return write!(f, "server {leader} leads, not this one"),
             Self::NotLeader { leader: None } => "this server does not lead, and knows no leader",
             Self::Removed => "this server was removed from the group",
-            Self::Overloaded => "too many bytes are not committed yet",
+            Self::Overloaded => {
+                "too much is not committed yet (uncommitted_bytes), or waits for a leader (forward_bytes)"
+            }
             Self::TooLarge => "longer than the leader allows (max_entry_bytes)",
             Self::DiskFull => "the log cannot grow: the disk is full, or a warning names another cause",
             Self::DiskStalled => "the disk of this server does not answer: ask another server, or try again later",

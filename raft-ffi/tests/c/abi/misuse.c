@@ -56,6 +56,10 @@ static void configurations(void) {
     FAILS(RAFT_ERR_SETTING, raft_config_set(config, "max_entry_bytes", "99999999999999999999", &error));
     FAILS(RAFT_ERR_ARGUMENT, raft_config_set(config, NULL, "1", &error));
     FAILS(RAFT_ERR_ARGUMENT, raft_config_set(config, "dispatch", NULL, &error));
+    raft_error *empty = NULL;
+    CHECK(raft_config_set(config, "heartbeat_ms", "", &empty) == RAFT_ERR_SETTING);
+    CHECK(strstr(raft_error_message(empty), "heartbeat_ms") != NULL);
+    raft_error_free(empty);
     FAILS(RAFT_ERR_HANDLE, raft_config_set(NULL, "dispatch", "host", &error));
     raft_config_free(config);
     raft_config_free(NULL);

@@ -111,7 +111,7 @@ impl Endpoint {
                 self.begin_named_bootstrap(now, id, GroupSettings::default())
             }
             (None, None, _) => {
-                Err(format!("group {id} is not in the data directory: give the members that bootstrap it, or join it"))
+                Err("it is not in the data directory: give the members that bootstrap it, or join it".into())
             }
         }
     }
@@ -132,7 +132,7 @@ impl Endpoint {
     fn begin_named_bootstrap(&mut self, now: Time, id: GroupId, group: GroupSettings) -> Result<(), String> {
         let (cluster, settings) = (&self.shared.server.me.cluster, &self.shared.settings);
         let Some(name) = settings.name.filter(|_| !settings.initial_members.is_empty()) else {
-            return Err(format!("group {id} is not in the data directory: set `initial_members`, or join it"));
+            return Err("it is not in the data directory: set `initial_members`, or join it".into());
         };
         settings.check_new_group(&group)?;
         let named = NamedBootstrap::new((cluster, id), name, settings.initial_members.clone(), group)

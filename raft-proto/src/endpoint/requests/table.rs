@@ -373,14 +373,13 @@ impl Requests {
         while let Some(&(_, request_id)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
             let ahead = self.refusal();
             let Some(request) = self.remove(request_id, None) else { break };
-            let outcome =
-                match (request.stage, request.refusal) {
-                    (Stage::Refused, Some(refusal)) if !request.may_be_applied => Outcome::NotApplied(refusal),
-                    (Stage::WaitsForKeys, _) => Outcome::NotApplied(ahead.unwrap_or_else(|| {
-                        NotApplied::DeadlineExceeded("the session had no place for it in time".into())
-                    })),
-                    _ => Outcome::Unknown(Unknown::TimedOut),
-                };
+            let outcome = match (request.stage, request.refusal) {
+                (Stage::Refused, Some(refusal)) if !request.may_be_applied => Outcome::NotApplied(refusal),
+                (Stage::WaitsForKeys, _) => Outcome::NotApplied(ahead.unwrap_or_else(|| {
+                    NotApplied::DeadlineExceeded("its session was not open in time, or had too many commands".into())
+                })),
+                _ => Outcome::Unknown(Unknown::TimedOut),
+            };
             if request.stage == Stage::Attempt {
                 self.late.insert(request_id);
             }
