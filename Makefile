@@ -16,7 +16,7 @@ ifeq ($(findstring $(ROOT)/.tools/bin:,$(PATH)),)
 export PATH := $(ROOT)/.tools/bin:$(PATH)
 endif
 
-# Hosts get the release profile. Tests and the simulator use the profile `checked`: optimised, with every debug assertion. Its
+# Hosts get the release profile. Tests use the profile `checked`: optimised, with every debug assertion. Its
 # builds always name the whole workspace, because cargo builds the engine again for every other set of features.
 PROFILE ?= release
 CHECKED := --workspace --all-features --profile checked
@@ -62,8 +62,7 @@ build: ## Builds all programs and tests with the profile that the tests use
 	$(CARGO) build $(CHECKED)
 
 sim: ## Runs SEEDS=10000 seeds of the simulator; FLAGS go to raft-sim
-	$(CARGO) build --quiet $(CHECKED)
-	$(TARGET)/checked/raft-sim --seeds $(SEEDS) --threads $(shell nproc) $(FLAGS)
+	$(CARGO) run --quiet --profile sim -p libraft-sim -- --seeds $(SEEDS) --threads $(shell nproc) $(FLAGS)
 
 exhaustive: ## Visits every state of some small worlds, or STATES=n of each (docs/exhaustive.md)
 	RAFT_EXHAUSTIVE=$(or $(STATES),all) $(CARGO) test --quiet $(CHECKED) --lib exhaustive -- \

@@ -103,7 +103,7 @@ STEPS = [
     Step("wheel", "the Python package installs from a wheel", make("wheel"), ("build", "venv"), queue=BACK, extra=True),
     # The last ones at the back, because they can use all processors when the others have ended.
     Step("sim", f"{SEEDS} seeds of the simulator", [PROGRAMS / "raft-sim", "--seeds", SEEDS, "--threads", CORES], ("build",), queue=BACK),
-    Step("more-seeds", f"the seeds up to {ALL_SEEDS}", [PROGRAMS / "raft-sim", "--from", SEEDS, "--seeds", ALL_SEEDS - SEEDS, "--threads", CORES], ("build",), queue=BACK, extra=True),
+    Step("more-seeds", f"the seeds up to {ALL_SEEDS}", make("sim", f"SEEDS={ALL_SEEDS - SEEDS}", f"FLAGS=--from {SEEDS}"), ("build",), queue=BACK, extra=True),
     Step("venv", "the programs for the tests in Python are installed", make("venv"), ("deny",), queue=SIDE),
     Step("pytests", "the Python package builds, and its tests and those of its example pass", make("pytests", "PROFILE=checked"), ("build",), queue=SIDE),
     Step("fragments", "the code in the documents compiles", make("fragments", "PROFILE=checked"), ("build", "venv")),
