@@ -72,7 +72,8 @@ fn wall_time_stays_within_a_quarter_of_a_second() {
 
 #[test]
 fn one_wrong_clock_does_not_move_the_wall_time() {
-    for (wrong, error) in (1..=3).flat_map(|id| [(id, YEAR), (id, -YEAR), (id, 230 * YEAR)]) {
+    // The limit of a jump would hide the errors of years.
+    for (wrong, error) in (1..=3).flat_map(|id| [DAY, -DAY, YEAR, -YEAR, 230 * YEAR].map(|error| (id, error))) {
         let mut cluster = Cluster::on_time(3);
         cluster.set_clock(wrong, error);
         cluster.pass(1_000);
@@ -234,19 +235,21 @@ fn a_leader_that_was_paused_for_hours_reads_the_clocks() {
     assert_eq!(cluster.error_at(1), 0);
 }
 
-/// The member leaves an entry with the greatest reading and a late log time, and votes with the greatest clock.
+/// The member leaves an entry with a wrong reading and a late log time, and votes with the greatest clock.
 #[test]
 fn a_confused_member_moves_the_wall_time_by_hours_at_most() {
-    let mut cluster = Cluster::on_time(3);
-    let (now, previous, log_time) = (cluster.now, cluster.raft(2).last(), cluster.raft(2).last_log_time());
-    let next = Position { term: previous.term + 1, index: previous.index + 1 };
-    let payload = Reading { earliest: WallTime::LAST, latest: WallTime::LAST }.payload();
-    let entries = vec![Entry::new(next, log_time + crate::raft::MAX_PAUSE, EntryKind::NoOp, payload)];
-    let forged = Message::Append { term: next.term, number: 1, previous, commit: 0, entries };
-    cluster.deliver(3, 2, forged);
-    cluster.raft(3).set_wall_clock(now, WallTime(u64::MAX));
-    cluster.isolate(1);
-    cluster.elect(2);
-    assert_eq!(cluster.raft(2).term_at(next.index), Some(next.term), "the entry is committed");
-    assert_eq!(cluster.error_at(2), 2 * HOUR);
+    for time in [WallTime((BEGIN + 30 * DAY) as u64 * 1_000_000), WallTime::LAST] {
+        let mut cluster = Cluster::on_time(3);
+        let (now, previous, log_time) = (cluster.now, cluster.raft(2).last(), cluster.raft(2).last_log_time());
+        let next = Position { term: previous.term + 1, index: previous.index + 1 };
+        let payload = Reading { earliest: time, latest: time }.payload();
+        let entries = vec![Entry::new(next, log_time + crate::raft::MAX_PAUSE, EntryKind::NoOp, payload)];
+        let forged = Message::Append { term: next.term, number: 1, previous, commit: 0, entries };
+        cluster.deliver(3, 2, forged);
+        cluster.raft(3).set_wall_clock(now, WallTime(u64::MAX));
+        cluster.isolate(1);
+        cluster.elect(2);
+        assert_eq!(cluster.raft(2).term_at(next.index), Some(next.term), "the entry is committed");
+        assert_eq!(cluster.error_at(2), 2 * HOUR);
+    }
 }

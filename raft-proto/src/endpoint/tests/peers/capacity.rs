@@ -125,10 +125,9 @@ fn groups_that_read_from_disk_let_others_send() {
     // From now on, an entry needs server 2.
     cluster.kill(3);
     let tag = cluster.propose_in(led[4], 1, &[b"short"])[0];
-    let commit =
-        |cluster: &Cluster, id: u64| cluster.servers[&id].endpoint.observe(led[0]).expect("bootstrapped").commit;
     while cluster.end_of(1, tag).is_none() {
-        assert!(commit(&cluster, 2) < commit(&cluster, 1), "it waited until the others had caught up");
+        let last = |id: u64, group| cluster.servers[&id].endpoint.group_status(group).expect("it is started").last;
+        assert!(led[..4].iter().all(|&group| last(2, group) < last(1, group)), "it waited until another had caught up");
         cluster.pass(5);
     }
 }
