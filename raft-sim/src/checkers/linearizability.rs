@@ -284,7 +284,7 @@ mod tests {
     }
 
     /// Tries every order.
-    fn search(left: &[Operation<Cell>], state: Option<u64>) -> bool {
+    fn has_order(left: &[Operation<Cell>], state: Option<u64>) -> bool {
         if left.iter().all(|operation| operation.returned == NEVER) {
             return true;
         }
@@ -292,7 +292,7 @@ mod tests {
         (0..left.len()).filter(|&at| left[at].invoked < first_return).any(|at| {
             let mut rest = left.to_vec();
             let operation = rest.remove(at);
-            operation.action.step(state).is_some_and(|state| search(&rest, state))
+            operation.action.step(state).is_some_and(|state| has_order(&rest, state))
         })
     }
 
@@ -333,7 +333,7 @@ mod tests {
                     Operation { invoked, returned, expected: rng.u64(..10), action }
                 })
                 .collect();
-            let is_linearizable = search(&operations, None);
+            let is_linearizable = has_order(&operations, None);
             results[usize::from(is_linearizable)] += 1;
             let result = check(&operations, None, 100_000);
             assert_eq!(result == SearchResult::Linearizable, is_linearizable, "{operations:?}: {result:?}");
