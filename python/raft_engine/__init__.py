@@ -28,7 +28,7 @@ Where to read on, with `help(raft_engine.Replicated)` and so on:
     operator                             asks running servers over the network
 """
 
-# Names are exported by `as` or `*`.
+# Names are exported by `as` or `*`, and there is no `__all__`. So `help(raft_engine)` shows only the text above.
 import importlib as _importlib
 import typing as _typing
 
@@ -66,13 +66,16 @@ if _typing.TYPE_CHECKING:
     from . import testing as testing
     from .replicated import open as open
 
+# Only `__getattr__` gives out these modules, so that `import *` does not replace, say, the module `types` of Python.
+_IMPORTED = ("aio", "config", "group", "machine", "replicated", "server", "session", "types")
+for _name in _IMPORTED:
+    del globals()[_name]
+
 
 def __getattr__(name: str) -> _typing.Any:
     """Import a module when it is first used: few programs need these."""
     if name == "open":  # It is given out only here, so that `import *` does not replace the `open` of Python.
         return _importlib.import_module(".replicated", __name__).open
-    if name == "__all__":  # Without the modules: `types` would replace that of Python.
-        return [name for name, it in globals().items() if name[0] != "_" and not isinstance(it, type(errors))]
-    if name in ("coordination", "operator", "recover", "testing"):
+    if name in ("coordination", "operator", "recover", "testing", *_IMPORTED):
         return _importlib.import_module(f".{name}", __name__)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
