@@ -53,6 +53,7 @@ fn a_query_whose_time_ends_in_the_queue_is_not_asked() {
     let (_cluster, server, group) = start();
     submit(&group, 1..2);
     let first = next_task(&server);
+    assert_eq!(commands(&first), 1);
     let timeout = Duration::from_millis(20);
     group.query_submit([QueryRequest::new(2, Bytes::new(), Consistency::Stale)], timeout).unwrap();
     group.read_barrier(Consistency::Stale, timeout).unwrap_err();
