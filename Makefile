@@ -48,14 +48,16 @@ test-all: ## Also runs the lints, the longer samples, and what needs other progr
 check: ## Runs the checks for a change of the engine: format, lints, unit tests, 300 seeds (under three minutes)
 	@$(PYTHON) tests/run.py --quick
 
-# A person waits for the demo. So it is not optimised, needs no Python package, and builds most languages while it runs.
+# A person waits for the demo. So it is not optimised, installs only what it imports, and builds most languages while it runs.
 demo: ## Runs one group with servers in several languages, and kills the leader: nothing is lost
 	@echo "--- the library and the Python package, without optimisation; the first build takes about two minutes"
 	@$(CARGO) build --quiet --profile demo -p raft-ffi -p raft-python -p raftctl -p raft-tests --lib --bin raftctl --bin bindings-driver
 	@raft-ffi/install/library.sh "$(TARGET)/demo"
 	@cp -r python/raft_engine "$(TARGET)/demo" && cp "$(TARGET)/demo/lib_native.so" "$(TARGET)/demo/raft_engine/_native.abi3.so"
 	@$(MAKE) --silent --no-print-directory -C bindings BUILT="$(TARGET)/demo" $(ROOT)/build/bindings/driver-c
-	@PROFILE=demo PYTHONPATH="$(TARGET)/demo" $(PYTHON) examples/demo.py
+	@$(PYTHON) -m venv build/demo
+	@build/demo/bin/python -m pip install --quiet --disable-pip-version-check -c tests/requirements.txt msgspec typing_extensions
+	@PROFILE=demo PYTHONPATH="$(TARGET)/demo" build/demo/bin/python examples/demo.py
 
 build: ## Builds all programs and tests with the profile that the tests use
 	$(CARGO) test $(CHECKED) --no-run
