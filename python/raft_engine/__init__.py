@@ -73,7 +73,7 @@ for _name in _IMPORTED:
 
 
 def __getattr__(name: str) -> _typing.Any:
-    """Import a module when it is first used: few programs need these."""
+    """Give out what `import *` must not. A module that few programs need is imported when it is first used."""
     if name == "open":  # It is given out only here, so that `import *` does not replace the `open` of Python.
         return _importlib.import_module(".replicated", __name__).open
     if name in ("coordination", "operator", "recover", "testing", *_IMPORTED):
