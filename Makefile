@@ -45,7 +45,7 @@ test: ## Tests the engine, the simulator, the C ABI, C++, Python and raftctl; ST
 test-all: ## Also runs the lints, the longer samples, and what needs other programs: Go, Java, Node.js, Valkey, Patroni, Chromium
 	@$(PYTHON) tests/run.py $(or $(STEPS),--all)
 
-check: ## Runs the checks for a change of the engine: format, lints, unit tests, 300 seeds (under three minutes)
+check: ## Runs the checks for a change of the engine: format, lints, unit tests, 100 seeds (under three minutes)
 	@$(PYTHON) tests/run.py --quick
 
 # A person waits for the demo. So it is not optimised, installs only what it imports, and builds most languages while it runs.
@@ -228,7 +228,7 @@ venv: $(VENV)/ready
 $(VENV)/ready: tests/requirements.txt
 	@echo "--- a virtual environment with maturin, pytest, redis-py and cargo-deny, in .venv"
 	@$(PYTHON) -m venv $(VENV)
-	@$(VENV_PYTHON) -m pip install --quiet --disable-pip-version-check -r tests/requirements.txt
+	@$(VENV_PYTHON) -m pip install --quiet --disable-pip-version-check --no-compile -r tests/requirements.txt
 	@touch $@
 
 tools: ## Installs the programs that only tests need, if they are missing

@@ -31,7 +31,7 @@ LOGS = ROOT / "build" / "test"
 PROGRAMS = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "checked"
 CARGO = os.environ.get("CARGO", "cargo")
 CORES = str(os.cpu_count())
-SEEDS = 300
+SEEDS = 100
 ALL_SEEDS = 5000
 STATES = 100_000
 ALL_STATES = 1_500_000
@@ -74,14 +74,15 @@ STEPS = [
     Step("mutants", "every mutant fits the sources", [sys.executable, "tests/mutants/run.py", "--check"], queue=BACK),
     Step("wasm", "the engine builds for WebAssembly", make("wasm"), ("tools",), queue=BACK, extra=True),
     Step("build", "everything builds", make("build")),
+    Step("examples", "the examples in C build", make("examples", "PROFILE=checked"), ("build",)),
     Step(
         "unit",
         "unit tests, recovery, real servers in one process, raftctl",
         cargo("test", *CHECKED, "--no-fail-fast", "--lib", "--bins", *tests_in("raft-engine/tests"), "--test", "servers", "--test", "groups", *tests_in("raftctl/tests"), *tests_in("tests/tests")),
         ("build",),
     ),
-    Step("doc", "the examples in the Rust documentation run", cargo("test", *CHECKED, "--doc"), ("build",)),
-    Step("simulator", "the simulator finds what it should", cargo("test", *CHECKED, *tests_in("raft-sim/tests")), ("build",), queue=BACK),
+    # The steps `sim` and `more-seeds` run the seeds of `seeds_pass`.
+    Step("simulator", "the simulator finds what it should", cargo("test", *CHECKED, *tests_in("raft-sim/tests"), "--", "--skip", "seeds_pass"), ("build",), queue=BACK),
     Step("exhaustive", f"the first {STATES} states of small worlds", make("exhaustive", f"STATES={STATES}"), ("build",), queue=BACK),
     Step("more-states", f"the first {ALL_STATES} of them", make("exhaustive", f"STATES={ALL_STATES}"), ("build",), queue=BACK, extra=True),
     Step("five-mutants", "five broken rules are noticed", [sys.executable, "tests/mutants/run.py", "--five"], ("mutants",), queue=BACK, extra=True),
@@ -94,10 +95,7 @@ STEPS = [
         cargo("test", *CHECKED, "--no-fail-fast", *tests_in("raft-ffi/tests")),
         ("tools", "build"),
     ),
-    Step("examples", "the examples in C build", make("examples", "PROFILE=checked"), ("build",)),
     Step("bench", "the programs of the benchmark build", make("-C", "bench", "PROFILE=checked"), ("examples",), extra=True),
-    Step("kv-c", "the parts of the key-value server that need no library", make("-C", "examples/kv-c", "test"), ("examples",)),
-    Step("small-examples", "the smaller examples in C lose nothing when they are killed", make("-C", "examples", "test", f"LIBRARY={PROGRAMS}/libraft.a"), ("examples", "venv")),
     Step("valkey", "Valkey with the module loses nothing when leaders are killed", make("-C", "examples/valkey", "test", f"LIBRARY={PROGRAMS}/libraft.a"), ("tools", "examples"), extra=True),
     Step("kubernetes", "servers that lose pods and volumes come back by themselves", make("kubernetes", "PROFILE=checked"), ("tools", "examples"), extra=True),
     Step("wheel", "the Python package installs from a wheel", make("wheel"), ("build", "venv"), queue=BACK, extra=True),
@@ -106,7 +104,10 @@ STEPS = [
     Step("more-seeds", f"the seeds up to {ALL_SEEDS}", make("sim", f"SEEDS={ALL_SEEDS - SEEDS}", f"FLAGS=--from {SEEDS}"), ("build",), queue=BACK, extra=True),
     Step("venv", "the programs for the tests in Python are installed", make("venv"), ("deny",), queue=SIDE),
     Step("pytests", "the Python package builds, and its tests and those of its example pass", make("pytests", "PROFILE=checked"), ("build",), queue=SIDE),
-    Step("fragments", "the code in the documents compiles", make("fragments", "PROFILE=checked"), ("build", "venv")),
+    Step("small-examples", "the smaller examples in C lose nothing when they are killed", make("-C", "examples", "test", f"LIBRARY={PROGRAMS}/libraft.a"), ("examples", "venv"), queue=SIDE),
+    Step("kv-c", "the parts of the key-value server that need no library", make("-C", "examples/kv-c", "test"), ("examples",), queue=SIDE),
+    Step("fragments", "the code in the documents compiles", make("fragments", "PROFILE=checked"), ("examples", "venv"), queue=SIDE),
+    Step("doc", "the examples in the Rust documentation run", cargo("test", *CHECKED, "--doc"), ("build",), queue=SIDE),
     Step("patroni", "Patroni and PostgreSQL run on the library", make("patroni", "PROFILE=checked"), ("pytests",), extra=True),
     Step("bindings", "the bindings for Go, Java and Node.js, and the same program in seven languages", make("bindings", "PROFILE=checked"), ("tools", "examples", "pytests"), extra=True),
     Step("browser", "the pages, in headless Chromium", make("browser", "PROFILE=checked"), ("tools", "build", "wasm"), extra=True),
