@@ -20,8 +20,10 @@ endif
 # builds always name the whole workspace, because cargo builds the engine again for every other set of features.
 PROFILE ?= release
 CHECKED := --workspace --all-features --profile checked
-BUILD_LIBRARY := $(if $(filter checked,$(PROFILE)),$(CHECKED),--profile $(PROFILE) -p raft-ffi -p raftctl)
-BUILD_DRIVER := $(if $(filter checked,$(PROFILE)),$(CHECKED),--profile $(PROFILE) -p raft-tests --bin bindings-driver)
+# With the examples, it takes the features of the tests' dependencies, too.
+BUILD_CHECKED := $(CHECKED) --lib --bins --examples
+BUILD_LIBRARY := $(if $(filter checked,$(PROFILE)),$(BUILD_CHECKED),--profile $(PROFILE) -p raft-ffi -p raftctl)
+BUILD_DRIVER := $(if $(filter checked,$(PROFILE)),$(BUILD_CHECKED),--profile $(PROFILE) -p raft-tests --bin bindings-driver)
 BUILT := $(TARGET)/$(if $(filter dev,$(PROFILE)),debug,$(PROFILE))
 SEEDS ?= 10000
 KILLS ?= 200
@@ -33,7 +35,7 @@ DECODERS ?= $(notdir $(wildcard fuzz/corpus/*))
 
 .DEFAULT_GOAL := help
 .PHONY: help test test-all check demo build sim exhaustive torture bench bench-languages kills locks losses kubernetes large-state fuzz hostile mutants fmt lint header library install uninstall abi \
-    deny kv-c examples python wheel wheels pytests fragments patroni patroni-behaviours patroni-failovers bindings \
+    deny kv-c examples python wheel wheels mypy pytests fragments patroni patroni-behaviours patroni-failovers bindings \
     lab wasm picture browser lab-budgets runtimes venv tools clean
 
 help: ## Lists the targets
@@ -60,8 +62,7 @@ demo: ## Runs one group with servers in several languages, and kills the leader:
 	@PROFILE=demo PYTHONPATH="$(TARGET)/demo" build/demo/bin/python examples/demo.py
 
 build: ## Builds all programs and tests with the profile that the tests use
-	$(CARGO) test $(CHECKED) --no-run
-	$(CARGO) build $(CHECKED)
+	$(CARGO) build $(CHECKED) --all-targets
 
 sim: ## Runs SEEDS=10000 seeds of the simulator; FLAGS go to raft-sim
 	$(CARGO) run --quiet --profile sim -p libraft-sim -- --seeds $(SEEDS) --threads $(shell nproc) $(FLAGS)
@@ -147,7 +148,7 @@ examples: kv-c ## Builds the examples in C
 python: $(VENV)/ready ## Builds the Python package into .venv
 	@echo "--- the Python package, into .venv"
 ifeq ($(PROFILE),checked)
-	@$(CARGO) build --quiet $(CHECKED)
+	@$(CARGO) build --quiet $(BUILD_CHECKED)
 	@cp $(TARGET)/checked/lib_native.so python/raft_engine/_native.abi3.so
 	@echo $(ROOT)/python > $$($(VENV_PYTHON) -c 'import site; print(site.getsitepackages()[0])')/raft_engine.pth
 else
@@ -165,12 +166,14 @@ wheel: $(VENV)/ready ## Builds a wheel of the Python package without optimisatio
 wheels: wheel ## Installs the wheel into every CPython that is here, and tests it there
 	@python/wheels.sh build/wheel
 
-pytests: python ## Tests the Python package and its example
+mypy: $(VENV)/ready ## Checks the types of the Python package
 	@cd python && $(VENV_PYTHON) -m mypy raft_engine tests/typed.py
+
+pytests: python ## Tests the Python package and its example
 	@$(PYTEST) python/tests examples/test_tickets.py
 
 fragments: library $(VENV)/ready ## Compiles or runs the code in the documents; `make bindings` does so for its languages
-	@$(CARGO) build --quiet $(if $(filter checked,$(PROFILE)),$(CHECKED),--profile $(PROFILE) -p libraft-engine)
+	@$(CARGO) build --quiet $(if $(filter checked,$(PROFILE)),$(BUILD_CHECKED),--profile $(PROFILE) -p libraft-engine)
 	@BUILT="$(BUILT)" $(PYTEST) tests/fragments -k "not (test_go_ or test_java_ or test_js_)"
 
 PATRONI_TESTS := python/patroni_libraft/tests
@@ -207,7 +210,7 @@ picture: wasm ## Takes the picture of the README, docs/lab.png
 
 browser: library wasm ## Tests the pages in headless Chromium; PICTURES=folder keeps pictures of them
 	@$(CARGO) build --quiet $(BUILD_DRIVER)
-	@$(CARGO) build --quiet $(if $(filter checked,$(PROFILE)),$(CHECKED),--profile $(PROFILE) -p libraft-sim)
+	@$(CARGO) build --quiet $(if $(filter checked,$(PROFILE)),$(BUILD_CHECKED),--profile $(PROFILE) -p libraft-sim)
 	@BUILT="$(BUILT)" lab/tests/run.sh
 
 lab-budgets: wasm ## Measures the size and the speed of that page; it needs idle processors

@@ -31,7 +31,7 @@ FENCE = re.compile(r"^( *)```(\w*).*\n((?s:.*?))^\1```$", re.M)
 # Blocks that another test runs: by page and language, the file of that test.
 ELSEWHERE = {
     ("README.md", "rust"): "raft-engine/src/lib.rs",
-    ("docs/embedding.md", "cmake"): "raft-ffi/tests/install.rs",
+    ("docs/embedding.md", "cmake"): "raft-ffi/tests/library/install.rs",
     ("python/patroni_libraft/README.md", "yaml"): "python/patroni_libraft/tests/test_dcs.py",
 }
 

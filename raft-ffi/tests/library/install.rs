@@ -3,8 +3,6 @@
 
 #![allow(clippy::disallowed_methods, reason = "the examples live in real time")]
 
-mod support;
-
 use std::ffi::OsStr;
 use std::fs;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -12,6 +10,8 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
+
+use crate::support;
 
 /// More than any wait takes on a slow machine.
 const BOUND: Duration = Duration::from_secs(60);
@@ -91,8 +91,11 @@ fn uninstall_removes_what_install_installed_and_no_more() {
     let manual = Command::new(root.join("usr/bin/raftctl")).arg("manual").output().unwrap();
     let page = fs::read_to_string(root.join("usr/share/man/man1/raftctl.1")).unwrap();
     assert_eq!(support::expect_success("raftctl manual", &manual), page);
-    let size = |path: &Path| fs::metadata(path).unwrap().len();
-    assert!(size(&root.join("usr").join(real)) < size(&support::library_directory().join("libraft.so")) / 2);
+    let has_symbols = |path: PathBuf| {
+        let sections = Command::new("readelf").arg("--sections").arg(path).output().unwrap();
+        support::expect_success("readelf", &sections).contains(".symtab")
+    };
+    assert!(has_symbols(support::library_directory().join("libraft.so")) && !has_symbols(root.join("usr").join(real)));
     support::expect_success("make uninstall", &make("uninstall", &variables));
     assert_eq!(files(&root), others);
     assert!(!root.join("usr/lib/cmake/libraft").exists() && !root.join("usr/lib/.debug").exists());

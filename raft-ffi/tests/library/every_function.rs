@@ -1,10 +1,10 @@
 //! Calls every function of the header with bad handles, in callbacks, in a forked child and after close, from C and from
 //! C++. A new function is called without a change here.
 
-mod support;
-
 use std::collections::BTreeMap;
 use std::fmt::Write;
+
+use crate::support;
 
 /// A function of the header: what it returns, its name, and the types of its parameters.
 struct Function {

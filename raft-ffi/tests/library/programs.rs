@@ -1,6 +1,6 @@
 //! Runs the test programs in tests/c and tests/cpp, which use the library through its headers.
 
-mod support;
+use crate::support;
 
 #[test]
 fn misuse_returns_an_error() {

@@ -1,12 +1,10 @@
 //! Checks the header and the libraries against docs/abi.md.
 
-mod support;
-
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use support::read;
+use crate::support::{self, read};
 
 fn header() -> String {
     read("include/raft/raft.h")

@@ -1,7 +1,5 @@
 //! Compiles programs in C and C++ against the headers and the library of this build, and runs them.
 
-#![allow(dead_code, reason = "each test file includes this one, and uses a part of it")]
-
 use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};

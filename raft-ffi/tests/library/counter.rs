@@ -1,8 +1,6 @@
 //! The program that new users copy: from README.md, and from the opening of the header. Built as the README says, and
 //! run as three servers.
 
-mod support;
-
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,6 +8,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use raft_tests::processes::Cluster;
+
+use crate::support;
 
 /// The blocks of a page in Markdown that are in this language.
 fn blocks(page: &str, language: &str) -> Vec<String> {
