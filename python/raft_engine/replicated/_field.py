@@ -39,7 +39,7 @@ class Field(OfOneProcess, Generic[_Seen]):
         self._transactions = transactions
         self._lock = transactions.lock
         self._decoder = decoder_of(list[item], name)
-        self._watches: weakref.WeakSet[Watch[_Seen]] = weakref.WeakSet()
+        self._watches: set[weakref.ref[Watch[_Seen]]] = set()  # Unlike a `WeakSet`, it needs no lock.
 
     def watch(self) -> Watch[_Seen]:
         """Return an iterator over what changes from now on, for `async for` or `for`.
@@ -49,10 +49,7 @@ class Field(OfOneProcess, Generic[_Seen]):
         If several commands change the same thing before the loop gets to it, the loop sees them as one change. So a
         slow loop always sees the latest state, and never has a queue.
         """
-        watch = Watch(self)
-        with self._lock:
-            self._watches.add(watch)
-        return watch
+        return Watch(self)
 
     # ---- For the transaction, which holds the lock ----
 
@@ -69,8 +66,9 @@ class Field(OfOneProcess, Generic[_Seen]):
 
     def _tell(self, before: Mapping[Any, Any]) -> None:
         if self._watches:
-            for watch in tuple(self._watches):
-                watch.add(before)
+            for reference in self._watches.copy():
+                if (watch := reference()) is not None:
+                    watch.add(before)
 
     def _seen(self, before: Mapping[Any, Any]) -> Iterable[_Seen]:
         """Return what a watch shows after a change. `before` is what `_tell` got."""
@@ -207,23 +205,29 @@ class Watch(Generic[_Seen]):
         self._before: dict[Any, Any] = {}  # What has changed since the last look, and what was there before.
         self._ready: deque[_Seen] = deque()
         self._wake: Optional[Callable[[], None]] = None
+        field._watches.add(weakref.ref(self, field._watches.discard))
 
     def add(self, before: Mapping[Any, Any]) -> None:
-        """Note a change. Needs the field's lock."""
+        """Note a change, if there is one, and wake the loop. Needs the field's lock."""
         for key, value in before.items():
             self._before.setdefault(key, value)
-        self.notify()
-
-    def notify(self) -> None:
-        """Wake the loop: there is a change, or the end. Needs the field's lock."""
         wake, self._wake = self._wake, None
         if wake is not None:
             wake()
 
+    def _has_changed(self, wake: Callable[[], None]) -> bool:
+        """Return whether there is a change, or the end. If not, `wake` will be called. It does not wait for the state."""
+        self._wake = wake  # First, so that no change is missed.
+        return bool(self._before or self._ready) or self._field._transactions.has_ended
+
     def _take(self, wake: Callable[[], None]) -> bool:
         """Return whether there is something to show, or the end. If not, `wake` will be called."""
+        if self._ready:
+            return True
+        if not self._has_changed(wake):
+            return False
         with self._field._lock:
-            if self._before and not self._ready:
+            if self._before:
                 self._ready.extend(self._field._seen(self._before))
                 self._before = {}
             if self._ready or self._field._transactions.has_ended:
@@ -268,6 +272,12 @@ class Watch(Generic[_Seen]):
         if not self._ready:
             raise StopAsyncIteration
         return self._ready.popleft()
+
+
+class Alarm(Watch[Any]):
+    """A watch that only waits for the first change. It shows nothing, so it never waits for a command that runs."""
+
+    _take = Watch._has_changed
 
 
 def _waker(loop: asyncio.AbstractEventLoop, future: asyncio.Future[None]) -> Callable[[], None]:

@@ -22,7 +22,7 @@ import msgspec
 from .._edge.deadline import Deadline
 from .._edge.requests import running_loop
 from ..errors import LockLostError, LockTimeoutError, RaftError, Rejected
-from ._field import Field, Transactions
+from ._field import Alarm, Field, Transactions
 
 if TYPE_CHECKING:
     from ._command import BoundCommand
@@ -197,18 +197,27 @@ class Election(_Lease):
 
 
 class Hold:
-    """Takes a lock at the beginning of a `with` or `async with` block, renews it, and releases it at the end."""
+    """Takes a lock at the beginning of a `with` or `async with` block, renews it, and releases it at the end.
+
+    It serves one block. A second one gets a `RuntimeError`: it would have the same token.
+    """
 
     def __init__(self, lease: _Lease, ttl: float, name: str, timeout: Optional[float]) -> None:
         if not 0 < ttl <= threading.TIMEOUT_MAX:
-            raise ValueError(f"ttl must be a positive and finite number of seconds, not {ttl}")
+            raise ValueError(f"ttl must be more than 0 and at most {threading.TIMEOUT_MAX:.0f} seconds, not {ttl}")
         self._lease = lease
         self._ttl = ttl
         self._name = name
         self._timeout = timeout
         self._owner = secrets.randbits(63)
+        self._used = threading.Lock()  # The first block takes it for ever.
         self._held_until = 0.0  # By `time.monotonic`. It counts from before the last request that succeeded.
         self._stop: Callable[[], object] = lambda: None
+
+    def _begin(self) -> Deadline:
+        if not self._used.acquire(blocking=False):
+            raise RuntimeError(f"this holding of {self._lease.name} is used already: call `hold` or `lead` for each block")
+        return Deadline(self._timeout)
 
     def _left(self, deadline: Deadline, attempt: Attempt) -> float:
         """Return how long to wait for the other holder, or raise an exception if the time is over."""
@@ -216,14 +225,17 @@ class Hold:
             raise LockTimeoutError(f"{self._lease.name} is held by another: it has {attempt.left:.1f} s left")
         return deadline.at_most(attempt.left)
 
-    @contextlib.contextmanager
-    def _taking(self, deadline: Deadline) -> Iterator[Optional[float]]:
-        """Around an attempt to take the lock. Gives its timeout: without a majority, it would last for ever."""
+    def _attempt_timeout(self, deadline: Deadline) -> Optional[float]:
+        """Begin an attempt to take the lock. Return its timeout: without a majority, it would last for ever."""
         left, self._held_until = deadline.left(), time.monotonic() + self._ttl
+        return None if left is None else max(left, self._ttl)
+
+    @contextlib.contextmanager
+    def _released_on_error(self) -> Iterator[None]:
+        """Around a step after whose failure the lock may be held, with no block that would release it."""
         try:
-            yield None if left is None else max(left, self._ttl)
+            yield
         except BaseException:
-            # The attempt may still succeed, and no block would release the lock.
             with contextlib.suppress(RaftError):
                 self._lease.release._submit(self._owner)
             raise
@@ -233,14 +245,15 @@ class Hold:
             raise LockLostError(f"{self._lease.name} was lost before the block ended: another may have held it")
 
     def __enter__(self) -> int:
-        deadline = Deadline(self._timeout)
+        deadline = self._begin()
         while True:
-            watch = self._lease.watch()
-            with self._taking(deadline) as timeout:
+            alarm = Alarm(self._lease)
+            timeout = self._attempt_timeout(deadline)
+            with self._released_on_error():
                 attempt = self._lease.take(self._owner, self._ttl, self._name, timeout=timeout)
             if attempt.token:
                 break
-            watch.wait(self._left(deadline, attempt))
+            alarm.wait(self._left(deadline, attempt))
         stopped = threading.Event()
         renewals = threading.Thread(target=self._renew, args=(stopped,), name="raft-lock", daemon=True)
         renewals.start()
@@ -262,23 +275,24 @@ class Hold:
 
     def __exit__(self, kind: object, error: Optional[BaseException], trace: object) -> None:
         was_held = time.monotonic() < self._held_until
-        self._stop()
-        with contextlib.suppress(RaftError):  # Then the lock ends by itself.
+        with self._released_on_error(), contextlib.suppress(RaftError):  # Then the lock ends by itself.
+            self._stop()
             was_held = self._lease.release(self._owner, timeout=self._ttl)
         self._check(was_held, error)
 
     async def __aenter__(self) -> int:
         running_loop()
-        deadline = Deadline(self._timeout)
+        deadline = self._begin()
         while True:
-            watch = self._lease.watch()
-            with self._taking(deadline) as timeout:
+            alarm = Alarm(self._lease)
+            timeout = self._attempt_timeout(deadline)
+            with self._released_on_error():
                 attempt = await self._lease.take.aio(self._owner, self._ttl, self._name, timeout=timeout)
             if attempt.token:
                 break
             left = self._left(deadline, attempt)
             with contextlib.suppress(asyncio.TimeoutError):
-                await asyncio.wait_for(watch._wait_async(), left)
+                await asyncio.wait_for(alarm._wait_async(), left)
         self._stop = asyncio.create_task(self._renew_async()).cancel
         return attempt.token
 
@@ -293,7 +307,7 @@ class Hold:
 
     async def __aexit__(self, kind: object, error: Optional[BaseException], trace: object) -> None:
         was_held = time.monotonic() < self._held_until
-        self._stop()
-        with contextlib.suppress(RaftError):  # Then the lock ends by itself.
+        with self._released_on_error(), contextlib.suppress(RaftError):  # Then the lock ends by itself.
+            self._stop()
             was_held = await self._lease.release.aio(self._owner, timeout=self._ttl)
         self._check(was_held, error)

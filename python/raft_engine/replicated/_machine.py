@@ -241,14 +241,14 @@ class Core:
         with self.transactions.lock:
             self.transactions.has_ended = True
             for field in (self.versions, *self.fields.values()):
-                for watch in tuple(field._watches):
-                    watch.notify()
+                field._tell({})
 
     @classmethod
     def forget_locks(cls) -> None:
         """In a forked child: refuse access to the objects that the parent has opened."""
         for core in cls._connected:
             core.transactions.lock = lock = _ForkedLock()
+            core.transactions.has_ended = True  # So a watch does not wait, but meets that lock.
             for field in (core.versions, *core.fields.values()):
                 field._lock = lock
 
@@ -349,13 +349,10 @@ class Core:
     async def _choose_in_turn(self, name: str, args: Any, kwargs: Any) -> tuple[Version, bytes]:
         """Wait until a command can be proposed. Later tasks of the event loop wait behind it, to keep their order."""
         turn = self._turns.setdefault(asyncio.get_running_loop(), asyncio.Lock())
-        watch: Optional[Watch[None]] = None
+        watch = self.versions.watch()
 
         async def next_versions() -> None:
-            nonlocal watch
-            if watch is None:
-                watch = self.versions.watch()  # Only now, because it waits for the state. The caller looks once more.
-            elif await _next(watch, self) is self:
+            if await _next(watch, self) is self:
                 raise self._ended()
 
         while True:

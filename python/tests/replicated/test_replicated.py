@@ -6,6 +6,7 @@ import asyncio
 import io
 import math
 import random
+import signal
 import threading
 from collections import deque
 from dataclasses import dataclass
@@ -363,6 +364,22 @@ def test_a_lock_that_another_holds_is_refused_in_time():
                 attempt()
 
 
+async def test_two_blocks_cannot_share_a_holding():
+    hold = Shop().nightly.hold()
+    with hold:
+        with pytest.raises(RuntimeError, match="for each block"):
+            hold.__enter__()
+        with pytest.raises(RuntimeError, match="for each block"):
+            await hold.__aenter__()
+
+
+def test_ctrl_c_at_the_end_of_a_block_releases_the_lock(monkeypatch):
+    shop = Shop()
+    with pytest.raises(KeyboardInterrupt), shop.nightly.hold():
+        monkeypatch.setattr(threading.Thread, "join", lambda thread: signal.raise_signal(signal.SIGINT))
+    assert shop.nightly.holder is None
+
+
 def test_a_watch_sees_the_latest_state():
     shop = Shop()
     stock, sold = shop.stock.watch(), shop.visits.watch()
@@ -556,6 +573,11 @@ async def test_a_busy_state_holds_up_no_timeout_and_no_event_loop(shop):
         shop.deliver("a", 1, timeout=0.05)
     with pytest.raises(raft_engine.NotAppliedError):
         await shop.deliver.aio("a", 1, timeout=0.05)
+    with pytest.raises(raft_engine.RequestError):
+        shop.nightly.hold(ttl=0.05, timeout=0).__enter__()
+    for wait in (shop.nightly.hold().__aenter__, shop.stock.watch().__anext__):
+        with pytest.raises(asyncio.TimeoutError):
+            await asyncio.wait_for(wait(), 0.05)
     waiting = asyncio.create_task(shop.deliver.aio("a", 1))
     await asyncio.sleep(0)
     may_thaw.set()
