@@ -534,6 +534,7 @@ impl Group {
 }
 
 /// Whether commands that go the second way may join an entry that goes the first, and so get its deadline.
+#[inline]
 fn can_join(first: Way, second: Way) -> bool {
     let is_close = |first: Time, second: Time| first <= second && second.since(first) <= CLOSE_DEADLINES;
     match (first, second) {

@@ -59,9 +59,11 @@ impl Group {
         if is_in_callback() { Err(Refused::InCallback) } else { Ok(()) }
     }
 
-    /// When a request ends that is submitted now.
+    /// When a request ends that is submitted now. Without a limit, the clock is not read.
+    #[inline]
     pub(crate) fn deadline(&self, after: Duration) -> Time {
-        self.shared().clock.now() + after
+        const CENTURY: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+        if after >= CENTURY { Time::NEVER } else { self.shared().clock.now() + after }
     }
 
     /// The time until a deadline.
