@@ -221,7 +221,7 @@ with raft_engine.open(Shop, config) as shop:
     if child == 0:
         signal.alarm(60)
         put, read, leader = lambda: shop.put("a", 2), lambda: shop.stock["a"], shop.node.wait_for_leader
-        for call in (put, read, leader, shop.stock.watch, shop.nightly.hold().__enter__, shop.read_barrier, shop.close):
+        for call in (put, read, leader, shop.stock.watch().wait, shop.nightly.hold().__enter__, shop.read_barrier, shop.close):
             try:
                 call()
             except raft_engine.ForkedError:

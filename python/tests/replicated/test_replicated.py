@@ -6,11 +6,11 @@ import asyncio
 import io
 import math
 import random
-import signal
 import threading
 from collections import deque
 from dataclasses import dataclass
 from typing import Optional, Union
+from unittest.mock import Mock
 
 import pytest
 import raft_engine
@@ -376,7 +376,7 @@ async def test_two_blocks_cannot_share_a_holding():
 def test_ctrl_c_at_the_end_of_a_block_releases_the_lock(monkeypatch):
     shop = Shop()
     with pytest.raises(KeyboardInterrupt), shop.nightly.hold():
-        monkeypatch.setattr(threading.Thread, "join", lambda thread: signal.raise_signal(signal.SIGINT))
+        monkeypatch.setattr(threading.Thread, "join", Mock(side_effect=KeyboardInterrupt))
     assert shop.nightly.holder is None
 
 
