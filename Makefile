@@ -47,7 +47,7 @@ test: ## Tests the engine, the simulator, the C ABI, C++, Python and raftctl; ST
 test-all: ## Also runs the lints, the longer samples, and what needs other programs: Go, Java, Node.js, Valkey, Patroni, Chromium
 	@$(PYTHON) tests/run.py $(or $(STEPS),--all)
 
-check: ## Runs the checks for a change of the engine: format, lints, unit tests, 100 seeds (under three minutes)
+check: ## Runs the checks for a change of the engine: format, lints, unit tests, 300 seeds (under three minutes)
 	@$(PYTHON) tests/run.py --quick
 
 # A person waits for the demo. So it is not optimised, installs only what it imports, and builds most languages while it runs.

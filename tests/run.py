@@ -32,6 +32,7 @@ PROGRAMS = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "checked"
 CARGO = os.environ.get("CARGO", "cargo")
 CORES = str(os.cpu_count())
 SEEDS = 100
+QUICK_SEEDS = 300
 ALL_SEEDS = 5000
 STATES = 100_000
 ALL_STATES = 1_500_000
@@ -126,7 +127,7 @@ QUICK = [
     FORMAT,
     LINT,
     Step("unit", "the engine's unit tests", cargo("test", "-p", "libraft-proto", "-p", "libraft-sim", "-p", "libraft-engine", "--lib")),
-    Step("sim", f"{SEEDS} seeds of the simulator", cargo("run", "--quiet", "--profile", "test", "-p", "libraft-sim", "--", "--seeds", SEEDS, "--threads", CORES)),
+    Step("sim", f"{QUICK_SEEDS} seeds of the simulator", cargo("run", "--quiet", "--profile", "test", "-p", "libraft-sim", "--", "--seeds", QUICK_SEEDS, "--threads", CORES)),
 ]
 
 CARGO_COUNT = re.compile(r"^test result: \w+\. (\d+) passed; (\d+) failed;", re.M)

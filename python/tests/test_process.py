@@ -217,11 +217,12 @@ with raft_engine.open(Shop, config) as shop:
     putting = threading.Thread(target=shop.put, args=("a", 1))
     putting.start()
     is_busy.wait(60)
+    watch = shop.stock.watch()
     child = os.fork()
     if child == 0:
         signal.alarm(60)
         put, read, leader = lambda: shop.put("a", 2), lambda: shop.stock["a"], shop.node.wait_for_leader
-        for call in (put, read, leader, shop.stock.watch().wait, shop.nightly.hold().__enter__, shop.read_barrier, shop.close):
+        for call in (put, read, leader, shop.stock.watch, watch.wait, shop.nightly.hold().__enter__, shop.read_barrier, shop.close):
             try:
                 call()
             except raft_engine.ForkedError:

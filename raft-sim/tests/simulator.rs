@@ -23,14 +23,15 @@ fn seeds_pass() {
 #[test]
 fn clocks_beyond_the_bound_give_stale_reads() {
     let rules = ["a read covers every commit", "what clients saw is linearizable"];
-    let failure = |seed| run(Options { seed, clocks_beyond_bound: true, ..Options::default() }).failure;
-    // The wall time relies on the rates, too.
-    let failures = (0..60).filter_map(failure).filter(|it| !it.what.contains("within a quarter of a second"));
-    let failures: Vec<_> = failures.take(3).collect();
-    assert!(!failures.is_empty(), "none of sixty seeds had a stale read");
-    for failure in &failures {
-        assert!(rules.iter().any(|rule| failure.what.contains(rule)), "{failure}");
+    let mut stale = 0;
+    for seed in 0..60 {
+        let failure = run(Options { seed, clocks_beyond_bound: true, ..Options::default() }).failure;
+        // The wall time relies on the rates, too.
+        let Some(failure) = failure.filter(|it| !it.what.contains("within a quarter of a second")) else { continue };
+        assert!(rules.iter().any(|rule| failure.what.contains(rule)), "seed {seed}: {}", failure.what);
+        stale += 1;
     }
+    assert!(stale > 0, "none of sixty seeds had a stale read");
 }
 
 /// In all other runs, a frame takes a slow link a third of an election timeout at most. Here it takes longer than the whole, and
@@ -39,7 +40,7 @@ fn clocks_beyond_the_bound_give_stale_reads() {
 fn links_beyond_the_bound_depose_leaders() {
     let rules = ["a long command on a slow link deposes no leader", "a long command is committed over a slow link"];
     let failure = |seed| run(Options { seed, links_beyond_bound: true, ..Options::default() }).failure;
-    let failures: Vec<_> = (0..60).filter_map(failure).take(3).collect();
+    let failures: Vec<_> = (0..60).filter_map(failure).collect();
     assert!(!failures.is_empty(), "no leader of sixty seeds was deposed");
     for failure in &failures {
         assert!(rules.iter().any(|rule| failure.what.contains(rule)), "{}", failure.what);

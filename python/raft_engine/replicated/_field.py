@@ -49,6 +49,9 @@ class Field(OfOneProcess, Generic[_Seen]):
         If several commands change the same thing before the loop gets to it, the loop sees them as one change. So a
         slow loop always sees the latest state, and never has a queue.
         """
+        if self._transactions.has_ended:
+            with self._lock:  # In a forked child, this raises `ForkedError`.
+                pass
         return Watch(self)
 
     # ---- For the transaction, which holds the lock ----
@@ -208,7 +211,9 @@ class Watch(Generic[_Seen]):
         field._watches.add(weakref.ref(self, field._watches.discard))
 
     def add(self, before: Mapping[Any, Any]) -> None:
-        """Note a change, if there is one, and wake the loop. Needs the field's lock."""
+        """Note a change, and wake the loop if there is one, or the end. Needs the field's lock."""
+        if not before and not self._field._transactions.has_ended:
+            return  # The loop may set `_wake` just now, and would find no reason to set it again.
         for key, value in before.items():
             self._before.setdefault(key, value)
         wake, self._wake = self._wake, None
