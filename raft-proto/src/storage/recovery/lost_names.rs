@@ -37,6 +37,17 @@ fn begun(files: &mut dyn ReadFiles, file: &FileName, directory: Identity) -> Res
     Ok(checkpoint.map(|checkpoint| Begun { id, bytes, checkpoint }))
 }
 
+/// The last segment of a whole manifest that did not get its name. A manifest is written only when all of its segments have theirs.
+fn last_in_new_manifest(
+    files: &mut dyn ReadFiles,
+    listed: &BTreeMap<FileName, u64>,
+    directory: Identity,
+) -> Result<Option<LiveSegment>, StorageError> {
+    let Some(&length) = listed.get(&new_manifest_name()) else { return Ok(None) };
+    let manifest = Manifest::decode(&files.read(&new_manifest_name(), 0, length as usize)?).ok();
+    Ok(manifest.filter(|manifest| manifest.identity == directory).and_then(|mut manifest| manifest.segments.pop()))
+}
+
 /// The segment that continues the log behind its last known one, which ends at `end`. `next_sequence` is the sequence number
 /// of the next batch.
 ///
@@ -54,7 +65,10 @@ pub(crate) fn next_segment(
     if !listed.contains_key(&file) {
         return Ok(None);
     }
-    let Some(Begun { id, bytes, checkpoint }) = begun(files, &file, directory)? else { return Ok(None) };
+    let Some(Begun { id, bytes, checkpoint }) = begun(files, &file, directory)? else {
+        // If a manifest has named it, it was whole. The replay repairs it, or names the damage.
+        return Ok(last_in_new_manifest(files, listed, directory)?.filter(|segment| segment.number == number));
+    };
     let BatchHead { sequence, synced_segment, synced_offset, .. } = checkpoint.head;
     if id.number != number || synced_segment != last.number || synced_offset < end {
         // An interrupted rotation, after which the log continued in the last segment.
@@ -88,12 +102,7 @@ pub(crate) fn check_nameless(
             return Err(misnamed(file, &segment_name(id.number)));
         }
     }
-    // A manifest is written only when all of its segments have their names.
-    let Some(&length) = listed.get(&new_manifest_name()) else { return Ok(()) };
-    let newer = Manifest::decode(&files.read(&new_manifest_name(), 0, length as usize)?).ok();
-    let newer =
-        newer.filter(|newer| newer.identity == manifest.identity).and_then(|newer| newer.segments.last().cloned());
-    match newer.filter(|segment| segment.number > last.number) {
+    match last_in_new_manifest(files, listed, manifest.identity)?.filter(|segment| segment.number > last.number) {
         Some(segment) => {
             Err(corrupt(&segment_name(segment.number), 0, "the log has continued here, and the file is missing"))
         }

@@ -4,7 +4,7 @@ use super::rules::{GROUP, file, last_of, ready, refused, write, write_while};
 use super::world::{Crash, World};
 use crate::memory_disk::Disk;
 use crate::storage::format::manifest::Manifest;
-use crate::types::{FileName, Index};
+use crate::types::{DiskStep, FileName, Index};
 
 /// The directory as it is after a power cut, if the manifest and the rest of the names are those of `before`.
 fn with_manifest_of(before: &Disk, mut now: Disk) -> Disk {
@@ -112,7 +112,32 @@ fn an_interrupted_rotation_that_the_log_left_behind_is_ignored() {
     let left = next.disk.content(&name).unwrap().to_vec();
     let last = world.storage.last_index(GROUP) + 1;
     (last..last + 5).for_each(|index| write(&mut world, index, index, 1, 100));
-    world.disk.step(&crate::types::DiskStep::Create { file: name, data: left.into() }).unwrap();
+    world.disk.step(&DiskStep::Create { file: name, data: left.into() }).unwrap();
     let found = World::open(world.disk, 3).unwrap();
     assert_eq!(last_of(&found), last + 4);
+}
+
+/// A kill left the new manifest without its name, and then the disk damaged the header of the new segment.
+#[test]
+fn a_new_manifest_names_a_segment_with_a_damaged_header() {
+    let mut world = ready(Disk::default(), 1);
+    let before = world.disk.clone();
+    let last = write_until(&mut world, 2);
+    let data = world.disk.content(&file("manifest")).unwrap().to_vec().into();
+    let mut disk = with_manifest_of(&before, world.disk);
+    disk.step(&DiskStep::Create { file: file("manifest.new"), data }).unwrap();
+    let segment = file("segment-0000000002");
+    let header = disk.content(&segment).unwrap()[..4096].to_vec();
+    disk.damage(&segment, |bytes| bytes[2331] ^= 1);
+    let mut found = World::open(disk.clone(), 2).unwrap();
+    assert_eq!(last_of(&found), last);
+    found.settle();
+    assert_eq!(found.disk.content(&segment).unwrap()[..4096], header);
+
+    disk.damage(&segment, |bytes| bytes[4096..].fill(0));
+    let error = World::open(disk.clone(), 2).err().unwrap().to_string();
+    assert!(error.contains("segment-0000000002 at offset 4096"), "{error}");
+    disk.remove(&segment);
+    let error = World::open(disk, 2).err().unwrap().to_string();
+    assert!(error.contains("the file is missing"), "{error}");
 }
