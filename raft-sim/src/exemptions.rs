@@ -99,7 +99,7 @@ exemptions! {
 
     /// A server with a fixed id takes no part after its directory was wiped. No majority is wiped.
     WipedFixedId: "operations.md", "**Do not use a fixed id again** for an empty directory";
-    /// A group does not bootstrap after one of its initial members was wiped.
+    /// A group does not bootstrap after one of its initial members was wiped, or only after the operator has emptied all directories.
     WipedWhileBootstrapping: "operations.md",
         "If that happens before all groups are bootstrapped, some may never bootstrap: start all their members with empty directories.";
     /// A removed server does not learn of its removal, and its requests stay open.

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use raft_proto::endpoint::{Observed, ObservedEntry, Role};
 use raft_proto::types::{Configuration, Entry, EntryKind, Identity, Index, LogTime, Member, Position, ServerId};
-use raft_sim::{Ended, EntryId, History, Invariants, Limits, Lost, Options, Request, Scale, Seen, Violation, run};
+use raft_sim::{
+    Ended, EntryId, Exemption, History, Invariants, Limits, Lost, Options, Request, Scale, Seen, Violation, run,
+};
 
 #[test]
 fn seeds_pass() {
@@ -452,5 +454,17 @@ fn seeds_with_long_links_pass() {
     for seed in 30..60 {
         let report = run(Options { seed, scale: Scale::LongLinks, ..Options::default() });
         assert!(report.failure.is_none(), "{}", report.failure.unwrap());
+    }
+}
+
+/// A seed can take another course when the engine changes. If it no longer needs its exemption, look for one that does.
+#[test]
+fn the_operator_helps_as_the_docs_say() {
+    // 16141: one of two servers lost its directory while only the other had the bootstrap entry.
+    // 16405: a full disk was enlarged, and the recovery of a group then needed that space.
+    for (seed, exemption) in [(16_141, Exemption::WipedWhileBootstrapping), (16_405, Exemption::ShortSegments)] {
+        let report = run(Options { seed, ..Options::default() });
+        assert!(report.failure.is_none(), "{}", report.failure.unwrap());
+        assert!(report.exemptions.contains(&exemption), "seed {seed}");
     }
 }

@@ -272,6 +272,9 @@ impl World {
             return Ok(Ok(()));
         }
         if !self.invariants[group].is_bootstrapped() {
+            if passed > remedies::WAIT {
+                self.bootstrap_again_if_stuck(group);
+            }
             // Wipes can leave two versions of the bootstrap entry, each with a minority. Then the group must not bootstrap. And a
             // server that was wiped after another group had bootstrapped with it is refused by all others, so its other
             // groups never bootstrap.

@@ -99,6 +99,8 @@ pub(crate) struct Server {
     pub(crate) epoch: u32,
     pub(crate) process: Option<Process>,
     pub(crate) disk: Disk,
+    /// By how many bytes the operator has enlarged the disk.
+    pub(crate) added_disk_bytes: u64,
     /// Work that the process submitted to the disk and that is not done.
     pub(crate) io_queues: IoQueues,
     pub(crate) slow_times: u32,

@@ -10,7 +10,7 @@ use raft_proto::types::{Revision, Time};
 
 use crate::checkers::violation::Violation;
 use crate::cluster::scheduled::Scheduled;
-use crate::cluster::{Checked, Phase, World};
+use crate::cluster::{Checked, Phase, Server, World};
 use crate::exemptions::Exemption;
 use crate::run::profile::SAFE_SEGMENT_BYTES;
 use crate::run::trace::Kind;
@@ -38,8 +38,9 @@ pub(crate) struct FullVoter {
 impl World {
     /// Gives a disk the size and the file system that it has in this run, without other files.
     pub(crate) fn mount(&mut self, server: usize) {
-        let disk = &mut self.servers[server].disk;
-        disk.capacity_bytes = self.profile.attacks.small_disks.map(|_| self.profile.planned_disk_bytes());
+        let Server { disk, added_disk_bytes, .. } = &mut self.servers[server];
+        let bytes = self.profile.planned_disk_bytes() + *added_disk_bytes;
+        disk.capacity_bytes = self.profile.attacks.small_disks.map(|_| bytes);
         disk.copies_on_write = self.profile.attacks.small_disks.is_some_and(|disks| disks.copy_on_write);
     }
 
@@ -76,9 +77,10 @@ impl World {
         if passed < OPERATOR_AFTER || segment_bytes >= SAFE_SEGMENT_BYTES {
             return;
         }
-        for disk in self.servers.iter_mut().map(|server| &mut server.disk) {
-            let is_exhausted = disk.capacity().is_some_and(|capacity| capacity < segment_bytes);
-            if self.exemptions.grant(Exemption::ShortSegments, is_exhausted) {
+        for Server { disk, added_disk_bytes, .. } in &mut self.servers {
+            let Some(free_bytes) = disk.capacity() else { continue };
+            if self.exemptions.grant(Exemption::ShortSegments, free_bytes < segment_bytes) {
+                *added_disk_bytes += 2 * segment_bytes - free_bytes;
                 disk.set_capacity(Some(2 * segment_bytes));
             }
         }

@@ -61,6 +61,22 @@ impl World {
         Ok(())
     }
 
+    /// A server has a bootstrap entry, and the directories that are left of those that it names are no quorum. It cannot tell that
+    /// from a later loss of its quorum. If no group is bootstrapped, the operator starts all members with empty directories.
+    pub(crate) fn bootstrap_again_if_stuck(&mut self, group: usize) {
+        if self.volumes.is_some() || self.invariants.iter().any(Invariants::is_bootstrapped) {
+            return;
+        }
+        let is_left = |member: &Member| self.servers[server_at(member.id)].identity == Some(member.identity);
+        let endpoints = (0..self.profile.initial).filter_map(|server| self.endpoint(server));
+        let mut named = endpoints.filter_map(|endpoint| endpoint.observe_configurations(group_id(group)).first());
+        let is_stuck = named.any(|(_, members)| !is_quorum(members, |id| members.member(id).is_some_and(is_left)));
+        if self.exemptions.grant(Exemption::WipedWhileBootstrapping, is_stuck) {
+            (0..self.profile.initial).for_each(|server| self.lose_directory(server));
+            self.expect_convergence();
+        }
+    }
+
     /// `raftctl add NEW --replace OLD` for a member that does not start, while the world has a server left. Returns whether
     /// there is such a member.
     pub(crate) fn replace_refused(&mut self, leader: usize, group: usize, members: &Configuration) -> Checked<bool> {
