@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import math
 import statistics
 from collections.abc import Iterator
 
@@ -29,7 +30,18 @@ class Measure:
         in another round: so it is the median of the rounds' ratios, and not the ratio of the medians."""
         if not self.floor:
             return statistics.median(self.ours)
-        return statistics.median(ours / floor for ours, floor in zip(self.ours, self.floor, strict=True))
+        return statistics.median(self.ratios)
+
+    @property
+    def ratios(self) -> list[float]:
+        return sorted(ours / floor for ours, floor in zip(self.ours, self.floor, strict=True)) if self.floor else []
+
+    @property
+    def interval(self) -> tuple[float, float] | None:
+        """Where the true ratio lies, with a confidence of 95 per cent (sign test). None if there are too few rounds."""
+        ratios, count = self.ratios, len(self.floor)
+        outside = [k for k in range(count) if sum(math.comb(count, below) for below in range(k + 1)) / 2**count <= 0.025]
+        return (ratios[outside[-1]], ratios[-1 - outside[-1]]) if outside else None
 
     @property
     def met(self) -> bool | None:
@@ -43,6 +55,7 @@ class Measure:
             "ours": statistics.median(self.ours),
             "floor": floor,
             "ratio": self.result if floor is not None else None,
+            "interval": self.interval,
             "unit": self.unit,
             "rounds": len(self.ours),
             "target": self.target,
@@ -122,13 +135,14 @@ def figure(value: float) -> str:
 
 
 def table(rows: list[Measure]) -> str:
-    lines = [f"{'measure':<42} {'ours':>12} {'floor':>12} {'ratio':>6} {'target':>9}  unit"]
+    lines = [f"{'measure':<42} {'ours':>12} {'floor':>12} {'ratio':>6} {'95 %':>10} {'target':>9}  unit"]
     for row in rows:
         floor = figure(statistics.median(row.floor)) if row.floor else ""
         ratio = f"{row.result:.2f}" if row.floor else ""
+        interval = "{:.2f}-{:.2f}".format(*row.interval) if row.interval else ""
         sign = ">=" if row.higher_is_better else "<="
         target = "" if row.target is None else f"{sign} {row.target:g}"
         missed = "   MISSED" if row.met is False else ""
         ours = figure(statistics.median(row.ours))
-        lines.append(f"{row.title:<42} {ours:>12} {floor:>12} {ratio:>6} {target:>9}  {row.unit}{missed}")
+        lines.append(f"{row.title:<42} {ours:>12} {floor:>12} {ratio:>6} {interval:>10} {target:>9}  {row.unit}{missed}")
     return "\n".join(lines)
