@@ -393,6 +393,16 @@ def test_a_watch_sees_the_latest_state():
     assert list(stock) == []
 
 
+def test_only_a_change_uses_up_the_wake_of_a_watch():
+    shop, wake = Shop(), Mock()
+    watch = shop.stock.watch()
+    assert not watch._has_changed(wake)
+    watch.add({})
+    wake.assert_not_called()
+    shop.deliver("a", 1)
+    wake.assert_called_once()
+
+
 def test_snapshots_hold_the_whole_state():
     shop = Shop()
     shop.deliver("a", 10)
