@@ -325,6 +325,12 @@ pub(crate) fn header(bytes: &[u8], segment: SegmentId) -> Result<Header, Fault> 
     })
 }
 
+/// The same for a batch of any segment.
+pub(crate) fn any_header(bytes: &[u8]) -> Option<Header> {
+    let nonce = *bytes.get(40..)?.first_chunk()?;
+    header(bytes, SegmentId { number: u32_at(bytes, 28), nonce }).ok()
+}
+
 /// A batch with an intact header, rows and control area. The displaced bytes are back in their places.
 #[derive(Debug)]
 pub(crate) struct Batch {

@@ -50,6 +50,11 @@ pub(crate) fn encode_header(id: SegmentId, directory: Identity, length: u64) -> 
     bytes
 }
 
+/// Whether a block is an intact header, of any segment, directory and version.
+pub(crate) fn is_header(bytes: &[u8]) -> bool {
+    bytes.starts_with(&MAGIC) && is_sealed(bytes)
+}
+
 /// The segment whose header is the first block of a file, and the length of its file. `None` if the block is no intact
 /// header, or that of another directory.
 pub(crate) fn read_header(bytes: &[u8], directory: Identity) -> Option<(SegmentId, u64)> {
@@ -73,7 +78,7 @@ pub(crate) fn check_header(
     if bytes == expected {
         return Ok(None);
     }
-    if !bytes.starts_with(&MAGIC) || !is_sealed(bytes) {
+    if !is_header(bytes) {
         return Ok(Some(expected));
     }
     match u32_at(bytes, 8) {

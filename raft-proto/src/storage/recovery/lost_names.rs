@@ -11,30 +11,53 @@ use std::collections::BTreeMap;
 use super::salvage::find_copy;
 use crate::storage::StorageError;
 use crate::storage::error::{corrupt, misnamed};
-use crate::storage::format::batch::{self, BatchHead, Header};
+use crate::storage::format::batch::{self, BatchHead, BatchKind};
 use crate::storage::format::manifest::{LiveSegment, Manifest};
 use crate::storage::format::names::{is_segment, is_spare, new_manifest_name, segment_name};
-use crate::storage::format::segment::{BLOCK_BYTES, SegmentId, read_header};
+use crate::storage::format::segment::{BLOCK_BYTES, PIECE_BYTES, SegmentId, is_header, read_header};
 use crate::types::{FileName, Identity, ReadFiles};
 
-/// A file that was made into a segment: its header is intact, and that of its checkpoint or the copy of it.
-struct Begun {
-    id: SegmentId,
-    bytes: u64,
-    checkpoint: Header,
+/// The segment that a file of this length was made into, and its length. If the header is damaged, the checkpoint tells.
+fn segment_in(
+    files: &mut dyn ReadFiles,
+    (file, length): (&FileName, u64),
+    directory: Identity,
+) -> Result<Option<(SegmentId, u64)>, StorageError> {
+    let blocks = files.read(file, 0, BLOCK_BYTES as usize + batch::HEADER_BYTES)?;
+    let (header, checkpoint) = blocks.split_at(blocks.len().min(BLOCK_BYTES as usize));
+    Ok(match is_header(header) {
+        true => read_header(header, directory).filter(|(id, _)| *id != SegmentId::NONE),
+        false => batch::any_header(checkpoint).map(|it| (it.head.segment, length - length % BLOCK_BYTES)),
+    })
 }
 
-fn begun(files: &mut dyn ReadFiles, file: &FileName, directory: Identity) -> Result<Option<Begun>, StorageError> {
-    let blocks = files.read(file, 0, 2 * BLOCK_BYTES as usize)?;
-    let (header, checkpoint) = blocks.split_at(blocks.len().min(BLOCK_BYTES as usize));
-    let Some((id, bytes)) = read_header(header, directory).filter(|(id, _)| *id != SegmentId::NONE) else {
-        return Ok(None);
-    };
-    let checkpoint = match batch::header(checkpoint, id) {
-        Ok(checkpoint) => Some(checkpoint),
+/// The head of a segment's checkpoint, or of the copy of it.
+fn checkpoint_of(
+    files: &mut dyn ReadFiles,
+    file: &FileName,
+    (id, bytes): (SegmentId, u64),
+) -> Result<Option<BatchHead>, StorageError> {
+    let header = match batch::header(&files.read(file, BLOCK_BYTES, batch::HEADER_BYTES)?, id) {
+        Ok(header) => Some(header),
         Err(_) => find_copy(files, file, id, BLOCK_BYTES..bytes)?,
     };
-    Ok(checkpoint.map(|checkpoint| Begun { id, bytes, checkpoint }))
+    Ok(header.map(|header| header.head).filter(|head| head.kind == BatchKind::Checkpoint))
+}
+
+/// The first of the wanted segments of which a file has a batch of records.
+fn find_records(
+    files: &mut dyn ReadFiles,
+    (file, length): (&FileName, u64),
+    is_wanted: impl Fn(SegmentId) -> bool,
+) -> Result<Option<SegmentId>, StorageError> {
+    for at in (0..length).step_by(PIECE_BYTES) {
+        let piece = files.read(file, at, PIECE_BYTES)?;
+        let mut heads = piece.chunks(BLOCK_BYTES as usize).filter_map(batch::any_header).map(|header| header.head);
+        if let Some(head) = heads.find(|head| head.kind == BatchKind::Records && is_wanted(head.segment)) {
+            return Ok(Some(head.segment));
+        }
+    }
+    Ok(None)
 }
 
 /// The last segment of a whole manifest that did not get its name. A manifest is written only when all of its segments have theirs.
@@ -62,14 +85,13 @@ pub(crate) fn next_segment(
 ) -> Result<Option<LiveSegment>, StorageError> {
     let number = last.number.saturating_add(1);
     let file = segment_name(number);
-    if !listed.contains_key(&file) {
-        return Ok(None);
-    }
-    let Some(Begun { id, bytes, checkpoint }) = begun(files, &file, directory)? else {
+    let Some(&length) = listed.get(&file) else { return Ok(None) };
+    let segment = segment_in(files, (&file, length), directory)?;
+    let checkpoint = segment.map(|segment| checkpoint_of(files, &file, segment)).transpose()?.flatten();
+    let Some(((id, bytes), BatchHead { sequence, synced_segment, synced_offset, .. })) = segment.zip(checkpoint) else {
         // If a manifest has named it, it was whole. The replay repairs it, or names the damage.
         return Ok(last_in_new_manifest(files, listed, directory)?.filter(|segment| segment.number == number));
     };
-    let BatchHead { sequence, synced_segment, synced_offset, .. } = checkpoint.head;
     if id.number != number || synced_segment != last.number || synced_offset < end {
         // An interrupted rotation, after which the log continued in the last segment.
         return Ok(None);
@@ -92,15 +114,23 @@ pub(crate) fn check_nameless(
 ) -> Result<(), StorageError> {
     let (Some(first), Some(last)) = (manifest.segments.first(), manifest.segments.last()) else { return Ok(()) };
     let known = segment_name(first.number)..=segment_name(last.number);
-    for file in listed.keys().filter(|file| (is_spare(file) || is_segment(file)) && !known.contains(file)) {
-        let Some(Begun { id, checkpoint, .. }) = begun(files, file, manifest.identity)? else { continue };
-        if id.number <= last.number {
-            continue;
+    for (file, &length) in
+        listed.iter().filter(|(file, _)| (is_spare(file) || is_segment(file)) && !known.contains(file))
+    {
+        let records = match segment_in(files, (file, length), manifest.identity)? {
+            Some((id, _)) if id.number > last.number => find_records(files, (file, length), |found| found == id)?,
+            None if is_segment(file) && file > known.end() => {
+                find_records(files, (file, length), |found| segment_name(found.number) == *file)?
+            }
+            _ => None,
+        };
+        let Some(name) = records.map(|id| segment_name(id.number)) else { continue };
+        if name != *file {
+            return Err(misnamed(file, &name));
         }
-        let behind = files.read(file, BLOCK_BYTES + checkpoint.total_bytes, batch::HEADER_BYTES)?;
-        if batch::header(&behind, id).is_ok() {
-            return Err(misnamed(file, &segment_name(id.number)));
-        }
+        let what =
+            format!("{} has later entries of the log, and this segment is missing or its start is damaged", name.0);
+        return Err(corrupt(&segment_name(last.number.saturating_add(1)), 0, what));
     }
     match last_in_new_manifest(files, listed, manifest.identity)?.filter(|segment| segment.number > last.number) {
         Some(segment) => {

@@ -89,16 +89,6 @@ fn a_segment_that_lost_its_name_is_never_dropped() {
 }
 
 #[test]
-fn an_unnamed_segment_is_found_by_the_copy_of_its_checkpoint() {
-    let mut world = ready(Disk::default(), 1);
-    let before = world.disk.clone();
-    let last = write_until(&mut world, 2);
-    let mut disk = with_manifest_of(&before, world.disk);
-    disk.damage(&file("segment-0000000002"), |bytes| bytes[4096..8192].fill(0));
-    assert_eq!(last_of(&World::open(disk, 2).unwrap()), last);
-}
-
-#[test]
 fn an_interrupted_rotation_that_the_log_left_behind_is_ignored() {
     let mut world = ready(Disk::default(), 1);
     write_until(&mut world, 2);
@@ -117,27 +107,61 @@ fn an_interrupted_rotation_that_the_log_left_behind_is_ignored() {
     assert_eq!(last_of(&found), last + 4);
 }
 
-/// A kill left the new manifest without its name, and then the disk damaged the header of the new segment.
-#[test]
-fn a_new_manifest_names_a_segment_with_a_damaged_header() {
+/// The second segment has batches, and only the first one is in the manifest. Also returns the last index, and the new manifest.
+fn with_unnamed_segment() -> (Disk, Index, DiskStep) {
     let mut world = ready(Disk::default(), 1);
     let before = world.disk.clone();
     let last = write_until(&mut world, 2);
+    write(&mut world, last + 1, last + 1, 1, 100);
     let data = world.disk.content(&file("manifest")).unwrap().to_vec().into();
-    let mut disk = with_manifest_of(&before, world.disk);
-    disk.step(&DiskStep::Create { file: file("manifest.new"), data }).unwrap();
-    let segment = file("segment-0000000002");
-    let header = disk.content(&segment).unwrap()[..4096].to_vec();
-    disk.damage(&segment, |bytes| bytes[2331] ^= 1);
-    let mut found = World::open(disk.clone(), 2).unwrap();
-    assert_eq!(last_of(&found), last);
-    found.settle();
-    assert_eq!(found.disk.content(&segment).unwrap()[..4096], header);
+    (with_manifest_of(&before, world.disk), last + 1, DiskStep::Create { file: file("manifest.new"), data })
+}
 
-    disk.damage(&segment, |bytes| bytes[4096..].fill(0));
-    let error = World::open(disk.clone(), 2).err().unwrap().to_string();
-    assert!(error.contains("segment-0000000002 at offset 4096"), "{error}");
-    disk.remove(&segment);
-    let error = World::open(disk, 2).err().unwrap().to_string();
-    assert!(error.contains("the file is missing"), "{error}");
+#[test]
+fn damage_never_drops_an_unnamed_segment() {
+    let (whole, last, new_manifest) = with_unnamed_segment();
+    let segment = file("segment-0000000002");
+    // The header has the first block. The checkpoint has the next two, and the second of these is its copy.
+    for (blocks, has_new_manifest, refused_at) in [
+        (0..1, false, None),
+        (0..1, true, None),
+        (1..2, false, None),
+        (0..2, false, Some(0)),
+        (0..2, true, None),
+        (1..3, false, Some(0)),
+        (1..3, true, Some(4096)),
+        (0..4, false, Some(0)),
+    ] {
+        let mut disk = whole.clone();
+        disk.damage(&segment, |bytes| bytes[blocks.start * 4096..blocks.end * 4096].fill(0));
+        if has_new_manifest {
+            disk.step(&new_manifest).unwrap();
+        }
+        if let Some(offset) = refused_at {
+            assert_eq!(refused(&disk), (segment.clone(), offset), "{blocks:?}");
+            continue;
+        }
+        let mut found = World::open(disk, 2).unwrap();
+        assert_eq!(last_of(&found), last, "{blocks:?}");
+        found.settle();
+        assert_eq!(found.disk.content(&segment).unwrap()[..4096], whole.content(&segment).unwrap()[..4096]);
+    }
+}
+
+#[test]
+fn a_segment_without_name_and_header_is_never_dropped() {
+    let (mut disk, ..) = with_unnamed_segment();
+    disk.damage(&file("segment-0000000002"), |bytes| bytes[2331] ^= 1);
+    disk.rename(&file("segment-0000000002"), &file("spare-77"));
+    assert_eq!(refused(&disk), (file("spare-77"), 0));
+}
+
+#[test]
+fn a_gap_before_an_unnamed_segment_is_named() {
+    let mut world = ready(Disk::default(), 1);
+    let before = world.disk.clone();
+    write_until(&mut world, 3);
+    let mut disk = with_manifest_of(&before, world.disk);
+    disk.remove(&file("segment-0000000002"));
+    assert_eq!(refused(&disk), (file("segment-0000000002"), 0));
 }
