@@ -207,82 +207,97 @@ class Watch(Generic[_Seen]):
         self._field = field
         self._before: dict[Any, Any] = {}  # What has changed since the last look, and what was there before.
         self._ready: deque[_Seen] = deque()
-        self._wake: Optional[Callable[[], None]] = None
+        self._wakes: set[Callable[[], None]] = set()  # One for each thread or coroutine that waits.
         field._watches.add(weakref.ref(self, field._watches.discard))
 
     def add(self, before: Mapping[Any, Any]) -> None:
-        """Note a change, and wake the loop if there is one, or the end. Needs the field's lock."""
-        if not before and not self._field._transactions.has_ended:
-            return  # The loop may set `_wake` just now, and would find no reason to set it again.
+        """Note a change, and wake the loops if there is one, or the end. Needs the field's lock."""
         for key, value in before.items():
             self._before.setdefault(key, value)
-        wake, self._wake = self._wake, None
-        if wake is not None:
-            wake()
+        if self._wakes and self._has_changed():
+            for wake in self._wakes.copy():
+                self._wakes.discard(wake)
+                wake()
 
-    def _has_changed(self, wake: Callable[[], None]) -> bool:
-        """Return whether there is a change, or the end. If not, `wake` will be called. It does not wait for the state."""
-        self._wake = wake  # First, so that no change is missed.
+    @contextlib.contextmanager
+    def _woken_by(self, wake: Callable[[], None]) -> Iterator[None]:
+        """Call `wake` at the next change in this block. Look for earlier ones inside it, so that none is missed."""
+        try:
+            self._wakes.add(wake)
+            yield
+        finally:
+            self._wakes.discard(wake)
+
+    def _has_changed(self) -> bool:
+        """Return whether there is a change, or the end. It does not wait for the state."""
         return bool(self._before or self._ready) or self._field._transactions.has_ended
 
-    def _take(self, wake: Callable[[], None]) -> bool:
-        """Return whether there is something to show, or the end. If not, `wake` will be called."""
-        if self._ready:
-            return True
-        if not self._has_changed(wake):
-            return False
-        with self._field._lock:
-            if self._before:
-                self._ready.extend(self._field._seen(self._before))
-                self._before = {}
-            if self._ready or self._field._transactions.has_ended:
-                return True
-            self._wake = wake
-            return False
+    def _take(self) -> bool:
+        """Return whether there is something to show, or the end."""
+        if not self._ready and self._has_changed():
+            with self._field._lock:
+                if self._before:
+                    self._ready.extend(self._field._seen(self._before))
+                    self._before = {}
+        return bool(self._ready) or self._is_over()
+
+    def _is_over(self) -> bool:
+        return self._field._transactions.has_ended and not (self._before or self._ready)
 
     def wait(self, timeout: Optional[float] = None) -> bool:
         """Wait in this thread until there is a change. Return False after a timeout."""
         deadline = Deadline(timeout)
         while True:
             changed = threading.Event()
-            if self._take(changed.set):
-                return True
-            # There may be nothing to show, if the change has left everything as it was.
-            if not changed.wait(deadline.at_most(threading.TIMEOUT_MAX)):
-                return False
-
-    async def _wait_async(self) -> None:
-        """Wait in this coroutine until there is a change."""
-        loop = running_loop()
-        while True:
-            changed: asyncio.Future[None] = loop.create_future()
-            if self._take(_waker(loop, changed)):
-                return
-            await changed
+            with self._woken_by(changed.set):
+                if self._take():
+                    return True
+                # There may be nothing to show, if the change has left everything as it was.
+                if not changed.wait(deadline.at_most(threading.TIMEOUT_MAX)):
+                    return False
 
     def __iter__(self) -> Watch[_Seen]:
         return self
 
     def __next__(self) -> _Seen:
-        self.wait()
-        if not self._ready:
-            raise StopIteration
-        return self._ready.popleft()
+        while self.wait() and not self._is_over():
+            with contextlib.suppress(IndexError):  # Another loop has taken the change.
+                return self._ready.popleft()
+        raise StopIteration
 
     def __aiter__(self) -> Watch[_Seen]:
         return self
 
     async def __anext__(self) -> _Seen:
-        await self._wait_async()
-        if not self._ready:
-            raise StopAsyncIteration
-        return self._ready.popleft()
+        loop = running_loop()
+        while True:
+            changed: asyncio.Future[None] = loop.create_future()
+            with self._woken_by(_waker(loop, changed)):
+                if not self._take():
+                    await changed
+            if self._is_over():
+                raise StopAsyncIteration
+            with contextlib.suppress(IndexError):
+                return self._ready.popleft()
 
 
 class Alarm(Watch[Any]):
     """A watch that only waits for the first change. It shows nothing, so it never waits for a command that runs."""
 
     _take = Watch._has_changed
+
+    async def wait_async(self, timeout: float) -> None:
+        """As `wait`, in a coroutine. Before Python 3.12, `asyncio.wait_for` would lose a cancellation that comes with the change."""
+        loop = running_loop()
+        changed: asyncio.Future[None] = loop.create_future()
+        wake = _waker(loop, changed)
+        timer = loop.call_later(timeout, wake)
+        try:
+            with self._woken_by(wake):
+                if not self._take():
+                    await changed
+        finally:
+            timer.cancel()
 
 
 def _waker(loop: asyncio.AbstractEventLoop, future: asyncio.Future[None]) -> Callable[[], None]:

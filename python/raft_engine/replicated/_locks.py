@@ -11,10 +11,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import queue
 import secrets
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple, Optional
 
 import msgspec
@@ -212,6 +213,7 @@ class Hold:
         self._owner = secrets.randbits(63)
         self._used = threading.Lock()  # The first block takes it for ever.
         self._held_until = 0.0  # By `time.monotonic`. It counts from before the last request that succeeded.
+        self._ended: queue.SimpleQueue[None] = queue.SimpleQueue()  # Unlike that of an Event, its code cannot be interrupted.
         self._stop: Callable[[], object] = lambda: None
 
     def _begin(self) -> Deadline:
@@ -230,15 +232,12 @@ class Hold:
         left, self._held_until = deadline.left(), time.monotonic() + self._ttl
         return None if left is None else max(left, self._ttl)
 
-    @contextlib.contextmanager
-    def _released_on_error(self) -> Iterator[None]:
-        """Around a step after whose failure the lock may be held, with no block that would release it."""
-        try:
-            yield
-        except BaseException:
+    def _abandon(self, error: BaseException) -> None:
+        """After an error, also Ctrl-C at any point: the lock may be held, with no block that would release it."""
+        self._ended.put(None)
+        if not isinstance(error, LockTimeoutError):
             with contextlib.suppress(RaftError):
                 self._lease.release._submit(self._owner)
-            raise
 
     def _check(self, was_held: bool, error: Optional[BaseException]) -> None:
         if not was_held and error is None:
@@ -246,27 +245,25 @@ class Hold:
 
     def __enter__(self) -> int:
         deadline = self._begin()
+        try:
+            while True:
+                alarm = Alarm(self._lease)
+                attempt = self._lease.take(self._owner, self._ttl, self._name, timeout=self._attempt_timeout(deadline))
+                if attempt.token:
+                    break
+                alarm.wait(self._left(deadline, attempt))
+            renewals = threading.Thread(target=self._renew, name="raft-lock", daemon=True)
+            renewals.start()
+            self._stop = renewals.join
+            return attempt.token
+        except BaseException as error:
+            self._abandon(error)
+            raise
+
+    def _renew(self) -> None:
         while True:
-            alarm = Alarm(self._lease)
-            timeout = self._attempt_timeout(deadline)
-            with self._released_on_error():
-                attempt = self._lease.take(self._owner, self._ttl, self._name, timeout=timeout)
-            if attempt.token:
-                break
-            alarm.wait(self._left(deadline, attempt))
-        stopped = threading.Event()
-        renewals = threading.Thread(target=self._renew, args=(stopped,), name="raft-lock", daemon=True)
-        renewals.start()
-
-        def stop() -> None:
-            stopped.set()
-            renewals.join()
-
-        self._stop = stop
-        return attempt.token
-
-    def _renew(self, stopped: threading.Event) -> None:
-        while not stopped.wait(self._ttl / RENEWALS):
+            with contextlib.suppress(queue.Empty):
+                return self._ended.get(timeout=self._ttl / RENEWALS)
             until = time.monotonic() + self._ttl
             with contextlib.suppress(RaftError):
                 if not self._lease.renew(self._owner, self._ttl, timeout=self._ttl):
@@ -274,25 +271,30 @@ class Hold:
                 self._held_until = until
 
     def __exit__(self, kind: object, error: Optional[BaseException], trace: object) -> None:
-        was_held = time.monotonic() < self._held_until
-        with self._released_on_error(), contextlib.suppress(RaftError):  # Then the lock ends by itself.
+        try:
+            self._ended.put(None)
+            was_held = time.monotonic() < self._held_until
             self._stop()
-            was_held = self._lease.release(self._owner, timeout=self._ttl)
+            with contextlib.suppress(RaftError):  # Then the lock ends by itself.
+                was_held = self._lease.release(self._owner, timeout=self._ttl)
+        except BaseException as interruption:
+            self._abandon(interruption)
+            raise
         self._check(was_held, error)
 
     async def __aenter__(self) -> int:
         running_loop()
         deadline = self._begin()
-        while True:
-            alarm = Alarm(self._lease)
-            timeout = self._attempt_timeout(deadline)
-            with self._released_on_error():
-                attempt = await self._lease.take.aio(self._owner, self._ttl, self._name, timeout=timeout)
-            if attempt.token:
-                break
-            left = self._left(deadline, attempt)
-            with contextlib.suppress(asyncio.TimeoutError):
-                await asyncio.wait_for(alarm._wait_async(), left)
+        try:
+            while True:
+                alarm = Alarm(self._lease)
+                attempt = await self._lease.take.aio(self._owner, self._ttl, self._name, timeout=self._attempt_timeout(deadline))
+                if attempt.token:
+                    break
+                await alarm.wait_async(self._left(deadline, attempt))
+        except BaseException as error:
+            self._abandon(error)
+            raise
         self._stop = asyncio.create_task(self._renew_async()).cancel
         return attempt.token
 
@@ -307,7 +309,11 @@ class Hold:
 
     async def __aexit__(self, kind: object, error: Optional[BaseException], trace: object) -> None:
         was_held = time.monotonic() < self._held_until
-        with self._released_on_error(), contextlib.suppress(RaftError):  # Then the lock ends by itself.
+        try:
             self._stop()
-            was_held = await self._lease.release.aio(self._owner, timeout=self._ttl)
+            with contextlib.suppress(RaftError):  # Then the lock ends by itself.
+                was_held = await self._lease.release.aio(self._owner, timeout=self._ttl)
+        except BaseException as interruption:
+            self._abandon(interruption)
+            raise
         self._check(was_held, error)

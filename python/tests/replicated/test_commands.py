@@ -135,7 +135,7 @@ def test_a_watch_waits_through_any_number_of_commands_that_change_nothing():
     watch = race.free.watch()
     waiting = started(lambda: next(watch))
     for _ in range(100):
-        until(lambda: watch._wake, "the thread to wait again")
+        until(lambda: watch._wakes, "the thread to wait again")
         race.fill(frozenset({"a"}), ())
     depths = [len(traceback.extract_stack(frame)) for frame in sys._current_frames().values()]
     assert max(depths) < 100, "no call for each command"

@@ -375,8 +375,45 @@ async def test_two_blocks_cannot_share_a_holding():
 
 def test_ctrl_c_at_the_end_of_a_block_releases_the_lock(monkeypatch):
     shop = Shop()
+    monkeypatch.setattr(threading.Thread, "join", Mock(side_effect=KeyboardInterrupt))
     with pytest.raises(KeyboardInterrupt), shop.nightly.hold():
-        monkeypatch.setattr(threading.Thread, "join", Mock(side_effect=KeyboardInterrupt))
+        pass
+    assert shop.nightly.holder is None
+
+
+def test_ctrl_c_at_the_start_of_a_block_releases_the_lock(monkeypatch):
+    shop, start, threads = Shop(), threading.Thread.start, []
+
+    def interrupted(thread):
+        threads.append(thread)
+        start(thread)
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(threading.Thread, "start", interrupted)
+    with pytest.raises(KeyboardInterrupt), shop.nightly.hold():
+        pass
+    assert shop.nightly.holder is None
+    threads[0].join(SECONDS)
+    assert not threads[0].is_alive()
+
+
+@pytest.mark.parametrize("iterations", range(6))
+async def test_a_waiter_can_be_cancelled_as_the_lock_is_freed(iterations):
+    shop = Shop()
+
+    async def hold():
+        async with shop.nightly.hold():
+            await asyncio.Event().wait()
+
+    with shop.nightly.hold():
+        waiter = asyncio.create_task(hold())
+        while not any(reference()._wakes for reference in shop.nightly._watches):
+            await asyncio.sleep(0)
+    for _ in range(iterations):
+        await asyncio.sleep(0)
+    waiter.cancel()
+    await asyncio.wait([waiter], timeout=SECONDS)
+    assert waiter.cancelled()
     assert shop.nightly.holder is None
 
 
@@ -393,14 +430,18 @@ def test_a_watch_sees_the_latest_state():
     assert list(stock) == []
 
 
-def test_only_a_change_uses_up_the_wake_of_a_watch():
-    shop, wake = Shop(), Mock()
+async def test_two_loops_share_the_changes_of_a_watch():
+    shop = Shop()
     watch = shop.stock.watch()
-    assert not watch._has_changed(wake)
-    watch.add({})
-    wake.assert_not_called()
+
+    async def keys():
+        return [change.key async for change in watch]
+
+    loops = asyncio.gather(keys(), keys())
+    await asyncio.sleep(0)  # Both wait.
     shop.deliver("a", 1)
-    wake.assert_called_once()
+    shop.close()
+    assert sorted(await asyncio.wait_for(loops, SECONDS)) == [[], ["a"]]
 
 
 def test_snapshots_hold_the_whole_state():
