@@ -245,6 +245,19 @@ func TestAnErrorWithoutATextFailsOnlyItsQuery(t *testing.T) {
 	expect(t, err, raft.ErrCallback, raft.ErrNotApplied)
 }
 
+// brokenLog is the output of a logger that panics.
+type brokenLog struct{}
+
+func (brokenLog) Write([]byte) (int, error) { panic("on request") }
+
+func TestALoggerThatPanicsEndsNothing(t *testing.T) {
+	given := config(t.TempDir(), 1, addresses(t, 1))
+	given.Logger = slog.New(slog.NewTextHandler(brokenLog{}, nil))
+	if _, err := open(t, given, &journal{}).Propose(limit(t), []byte("a")); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // scribe is a journal whose snapshots are written by the functions of the test, in their order.
 type scribe struct {
 	journal

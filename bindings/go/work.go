@@ -72,6 +72,12 @@ func (w *worker) run(server *C.raft_server, ended chan<- struct{}) {
 	}
 }
 
+// log calls the logger, which is code of the program. Its panic cannot be logged, and is dropped.
+func (w *worker) log(level slog.Level, message string, attributes ...any) {
+	defer func() { _ = recover() }()
+	w.logger.Log(context.Background(), level, message, attributes...)
+}
+
 // answer is that to a piece of work.
 type answer struct {
 	results []C.raft_work_result
@@ -115,7 +121,7 @@ func (w *worker) done(work *C.raft_work, answer answer) bool {
 		C.size_t(len(answer.data)), message, &failure)
 	if status != C.RAFT_OK {
 		err := take(failure)
-		w.logger.Error("the state machine gave a wrong answer", "error", err)
+		w.log(slog.LevelError, "the state machine gave a wrong answer", "error", err)
 		w.done(work, answerOf(err))
 	}
 	return status == C.RAFT_OK && answer.err == nil
@@ -144,7 +150,7 @@ func (w *worker) do(work *C.raft_work) {
 func (w *worker) ask(work *C.raft_work) (answer answer) {
 	defer func() {
 		if panicked := recover(); panicked != nil {
-			w.logger.Error("the state machine panicked", "panic", panicked, "stack", string(debug.Stack()))
+			w.log(slog.LevelError, "the state machine panicked", "panic", panicked, "stack", string(debug.Stack()))
 			answer.err = fmt.Errorf("panic: %v", panicked)
 		}
 	}()
@@ -272,11 +278,11 @@ func (w *worker) event(work *C.raft_work) {
 		level = slog.LevelWarn
 	}
 	if level >= w.least {
-		w.logger.Log(context.Background(), level, event.Message, "kind", event.Kind.String())
+		w.log(level, event.Message, "kind", event.Kind.String())
 	}
 	defer func() {
 		if panicked := recover(); panicked != nil {
-			w.logger.Error("Event panicked", "panic", panicked, "stack", string(debug.Stack()))
+			w.log(slog.LevelError, "Event panicked", "panic", panicked, "stack", string(debug.Stack()))
 		}
 	}()
 	if observer, ok := w.machine.(Observer); ok {

@@ -38,6 +38,15 @@ class Command {
   }
 }
 
+/** The text of what the program has thrown, or of a property of it. That can be any value, also one without a text. */
+function textOf(error, property) {
+  try {
+    return String(error?.[property] ?? error);
+  } catch {
+    return 'a value without a text';
+  }
+}
+
 /** Returns a function of the program that may fail: the library's work goes on, and the exception is on the terminal. */
 const guarded = (name, method) => (...given) => {
   try {
@@ -270,8 +279,8 @@ class Node {
     try {
       this._carryOut(work, answer);
     } catch (error) {
-      this._log('error', `the state machine failed: ${error?.stack ?? error}`);
-      answer.failure = String(error);
+      this._log('error', `the state machine failed: ${textOf(error, 'stack')}`);
+      answer.failure = textOf(error);
     }
     this._done(work, answer);
   }
@@ -389,7 +398,7 @@ class Node {
         throw new TypeError('snapshot must return a string, a Buffer, or an iterable of these');
       }
     } catch (error) {
-      answer.failure = String(error);
+      answer.failure = textOf(error);
       return call('endSnapshot', writer, answer.failure);
     }
     const write = async () => {
@@ -398,7 +407,7 @@ class Node {
     };
     write().then(
       () => call('endSnapshot', writer, undefined),
-      (error) => call('endSnapshot', writer, String(error)),
+      (error) => call('endSnapshot', writer, textOf(error)),
     );
   }
 }

@@ -181,7 +181,7 @@ test('a snapshot can follow one that failed', { timeout: SECONDS }, async (t) =>
   const members = await addresses(1);
   const machine = new Journal();
   const node = await opener(t)(1, members, machine);
-  for (const reason of ['', 'x'.repeat(1 << 20), undefined]) {
+  for (const reason of ['', 'x'.repeat(1 << 20), undefined, Object.create(null)]) {
     await node.propose('a');
     machine.snapshot = function* () {
       throw reason;

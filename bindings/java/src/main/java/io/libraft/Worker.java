@@ -109,7 +109,7 @@ final class Worker {
                     return;
                 }
             }
-        } catch (RuntimeException | Error thrown) {
+        } catch (Throwable thrown) {
             failure = logged("a piece of work failed", thrown);
         }
         Native.done(fields[0], null, 0, null, 0, Native.text(failure));
@@ -223,7 +223,7 @@ final class Worker {
         try {
             LOGGER.log(System.Logger.Level.ERROR, what, thrown);
             return thrown.toString();
-        } catch (RuntimeException | Error again) {
+        } catch (Throwable again) {
             return thrown.getClass().getName();
         }
     }
@@ -231,7 +231,7 @@ final class Worker {
     private void tell(Event event) {
         try {
             machine.event(event);
-        } catch (RuntimeException | Error failure) {
+        } catch (Throwable failure) {
             logged("the method event failed", failure);
         }
     }
@@ -242,7 +242,7 @@ final class Worker {
             Native.done(piece.handle(), answer.results.array(), answer.count, answer.data, answer.length, Native.text(failure));
             return failure == null;
         } catch (RaftException wrong) {
-            LOGGER.log(System.Logger.Level.ERROR, "the state machine gave a wrong answer", wrong);
+            logged("the state machine gave a wrong answer", wrong);
             Native.done(piece.handle(), null, 0, null, 0, Native.text(wrong.getMessage()));
             return false;
         }

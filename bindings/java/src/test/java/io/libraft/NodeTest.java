@@ -66,8 +66,14 @@ class NodeTest {
         public void event(Event event) {
             threads.add(Thread.currentThread());
             if (event.kind() == EventKind.SNAPSHOT) {
-                throw new IllegalStateException("on request");
+                throwUndeclared(new IOException("on request"));
             }
+        }
+
+        /** Throws a checked exception without a declaration, as Kotlin does. */
+        @SuppressWarnings("unchecked")
+        private static <T extends Throwable> void throwUndeclared(Throwable thrown) throws T {
+            throw (T) thrown;
         }
 
         @Override
