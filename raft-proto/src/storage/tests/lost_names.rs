@@ -157,6 +157,14 @@ fn a_segment_without_name_and_header_is_never_dropped() {
 }
 
 #[test]
+fn a_missing_segment_of_a_new_manifest_is_refused() {
+    let (mut disk, _, new_manifest) = with_unnamed_segment();
+    disk.step(&new_manifest).unwrap();
+    disk.remove(&file("segment-0000000002"));
+    assert_eq!(refused(&disk), (file("segment-0000000002"), 0));
+}
+
+#[test]
 fn a_gap_before_an_unnamed_segment_is_named() {
     let mut world = ready(Disk::default(), 1);
     let before = world.disk.clone();
