@@ -35,7 +35,7 @@ DECODERS ?= $(notdir $(wildcard fuzz/corpus/*))
 
 .DEFAULT_GOAL := help
 .PHONY: help test test-all check demo build sim exhaustive torture bench bench-languages kills locks losses kubernetes large-state fuzz hostile mutants fmt lint header library install uninstall abi \
-    deny kv-c examples python wheel wheels mypy pytests fragments patroni patroni-behaviours patroni-failovers bindings \
+    deny kv-c examples python wheel wheels mypy pytests gunicorn fragments patroni patroni-behaviours patroni-failovers bindings \
     lab wasm picture browser lab-budgets runtimes venv tools clean
 
 help: ## Lists the targets
@@ -171,6 +171,9 @@ mypy: $(VENV)/ready ## Checks the types of the Python package
 
 pytests: python ## Tests the Python package and its example
 	@$(PYTEST) python/tests examples/test_tickets.py
+
+gunicorn: python ## Kills workers, members and machines of a web application, 50 times
+	@$(PYTEST) examples/test_gunicorn.py
 
 fragments: library $(VENV)/ready ## Compiles or runs the code in the documents; `make bindings` does so for its languages
 	@$(CARGO) build --quiet $(if $(filter checked,$(PROFILE)),$(BUILD_CHECKED),--profile $(PROFILE) -p libraft-engine)

@@ -11,6 +11,7 @@ import http.client
 import itertools
 import json
 import random
+import shutil
 import subprocess
 import sys
 import threading
@@ -146,14 +147,14 @@ def ask(port, method, path, name=None):
 
 
 def sell_tickets(cluster):
-    """Four customers want every seat, while a server is killed. Return what each got, and the seats at each server."""
-    addresses = cluster.addresses(3).values()
+    """Four customers want every seat, while a member is killed. Return what each got, and the seats at each web server."""
+    members, for_clients = ",".join(cluster.addresses(3).values()), cluster.addresses(3)
     servers, ports, sold = {}, {}, threading.Semaphore(0)
+    program = shutil.copy(ROOT / "examples" / "tickets.py", cluster.folder)
 
     def start(id):
-        command = [sys.executable, ROOT / "examples" / "tickets.py", id, 0, *addresses]
-        servers[id] = Process(cluster, f"tickets-{id}", *command, talks=True)
-        ports[id] = int(servers[id].line().split(":")[-1].split("/")[0])
+        command = ["serve", "tickets:Theatre", "--id", id, "--members", members, "--client-listen", for_clients[id]]
+        servers[id] = Process(cluster, f"theatre-{id}", sys.executable, "-m", "raft_engine", *command)
 
     def buy(name):
         mine = set()
@@ -171,6 +172,8 @@ def sell_tickets(cluster):
 
     for id in (1, 2, 3):
         start(id)
+        web = Process(cluster, f"tickets-{id}", sys.executable, program, 0, *for_clients.values(), talks=True)
+        ports[id] = int(web.line().split(":")[-1].split("/")[0])
     names = ["Ada", "Ben", "Cleo", "Dan"]
     with concurrent.futures.ThreadPoolExecutor() as pool:
         customers = {name: pool.submit(buy, name) for name in names}
@@ -178,6 +181,7 @@ def sell_tickets(cluster):
             for _ in range(len(SEATS) // 4):
                 sold.acquire(timeout=SECONDS)
             servers[id].kill()
+            servers[id].wait()
             start(id)
         bought = {name: customer.result() for name, customer in customers.items()}
     return bought, [ask(port, "GET", "/seats")[1] for port in ports.values()]

@@ -1,23 +1,30 @@
 """Sells the seats of a theatre, on three servers that are one. No seat is sold twice, and no sold seat is lost.
 
-Start it three times, with the number of the server, its port for customers, and the addresses of all three:
+Start three members. Each gets its id, its address for clients, and the addresses of all three:
 
-    python tickets.py 1 8001 127.0.0.1:7201 127.0.0.1:7202 127.0.0.1:7203
+    python -m raft_engine serve tickets:Theatre --id 1 --client-listen 127.0.0.1:7201 \\
+        --members 127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103
 
-Any server takes any request. So a customer who gets no answer repeats it at another one:
+The web application is a client of them. So it can have any number of processes, under any server for WSGI:
 
-    curl -X PUT -d Ada localhost:8001/seats/A1       A1 is sold to Ada, also if she asks again
-    curl -X PUT -d Bob localhost:8002/seats/A1       409: A1 is taken
-    curl -X DELETE -d Ada localhost:8003/seats/A1    Ada gives A1 back
-    curl localhost:8001/seats                        who has which seat
+    gunicorn --workers 4 'tickets:application("127.0.0.1:7201", "127.0.0.1:7202")'
+    python tickets.py 8000 127.0.0.1:7201 127.0.0.1:7202
+
+A customer who gets no answer repeats the request:
+
+    curl -X PUT -d Ada localhost:8000/seats/A1       A1 is sold to Ada, also if she asks again
+    curl -X PUT -d Bob localhost:8000/seats/A1       409: A1 is taken
+    curl -X DELETE -d Ada localhost:8000/seats/A1    Ada gives A1 back
+    curl localhost:8000/seats                        who has which seat
 """
 
 import json
 import sys
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from socketserver import ThreadingMixIn
+from wsgiref.simple_server import WSGIServer, make_server
 
 import raft_engine
-from raft_engine import Dict, Rejected, Replicated, command
+from raft_engine import Dict, Rejected, Replicated, command, query
 
 SECONDS = 5
 
@@ -39,55 +46,42 @@ class Theatre(Replicated):
             raise Rejected(f"{name} does not have {seat}")
         del self.seats[seat]
 
+    @query
+    def sold(self) -> dict[str, str]:
+        return dict(self.seats)
 
-class Requests(BaseHTTPRequestHandler):
+
+def application(*addresses):
+    """Return the web application. On several machines, add settings={"credentials_file": "web.pem"}."""
+    theatre = raft_engine.connect(Theatre, addresses)
+
+    def carry_out(request):
+        change = {"PUT": theatre.buy, "DELETE": theatre.give_back}.get(request["REQUEST_METHOD"])
+        if change is None:
+            return theatre.sold(timeout=SECONDS)
+        name = request["wsgi.input"].read(int(request.get("CONTENT_LENGTH") or 0)).decode(errors="replace")
+        return change(request["PATH_INFO"].rpartition("/")[2], name, timeout=SECONDS)
+
+    def respond(request, start_response):
+        try:
+            status, answer = "200 OK", carry_out(request)
+        except Rejected as rejected:
+            status, answer = "409 Conflict", rejected.reason
+        except raft_engine.RequestError as error:  # There may be no majority. The customer can ask again.
+            status, answer = "503 Service Unavailable", str(error)
+        start_response(status, [("Content-Type", "application/json")])
+        return [json.dumps(answer).encode() + b"\n"]
+
+    return respond
+
+
+class Server(ThreadingMixIn, WSGIServer):
     """Each request has a thread, which waits for its command."""
 
-    theatre: Theatre
-
-    def do_GET(self):
-        def read():
-            self.theatre.read_barrier(SECONDS)  # to see what other servers have sold
-            return dict(self.theatre.seats)
-
-        self.answer(read)
-
-    def do_PUT(self):
-        self.answer(lambda: self.theatre.buy(*self.seat_and_name(), timeout=SECONDS))
-
-    def do_DELETE(self):
-        self.answer(lambda: self.theatre.give_back(*self.seat_and_name(), timeout=SECONDS))
-
-    def seat_and_name(self):
-        name = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
-        return self.path.rpartition("/")[2], name
-
-    def answer(self, work):
-        try:
-            status, answer = 200, work()
-        except Rejected as rejected:
-            status, answer = 409, rejected.reason
-        except raft_engine.RequestError as error:  # There may be no majority. The customer can ask again.
-            status, answer = 503, str(error)
-        body = json.dumps(answer).encode() + b"\n"
-        self.send_response(status)
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, *_):
-        pass
-
-
-def main():
-    id, port, *addresses = sys.argv[1:]
-    # On several machines, add settings={"secret_file": "cluster.secret"}.
-    config = raft_engine.Config("tickets", int(id), f"tickets-{id}", dict(enumerate(addresses, 1)))
-    with raft_engine.open(Theatre, config) as Requests.theatre:
-        with ThreadingHTTPServer(("127.0.0.1", int(port)), Requests) as server:
-            print(f"server {id} sells at http://localhost:{server.server_port}/seats", flush=True)
-            server.serve_forever()
+    daemon_threads = True
 
 
 if __name__ == "__main__":
-    main()
+    with make_server("127.0.0.1", int(sys.argv[1]), application(*sys.argv[2:]), Server) as server:
+        print(f"sells at http://localhost:{server.server_port}/seats", flush=True)
+        server.serve_forever()

@@ -25,7 +25,7 @@ done
 for standard in c++11 c++14 c++17 c++20; do
     compile "${CXX:-c++}" "$standard" "$folder/alone.cpp"
 done
-sed 's/raft\.h"/coordination.hpp"/' "$folder/alone.cpp" >"$folder/alone-hpp.cpp"
+sed -e '1s/raft\.h"/coordination.hpp"/' -e '2s/raft\.h"/client.hpp"/' "$folder/alone.cpp" >"$folder/alone-hpp.cpp"
 for standard in c++17 c++20 c++2b; do
     compile "${CXX:-c++}" "$standard" "$folder/alone-hpp.cpp"
     compile "${CXX:-c++} -fno-exceptions -fno-rtti" "$standard" "$folder/alone-hpp.cpp"

@@ -1,155 +1,91 @@
 package raft
 
 /*
-#include <stdlib.h>
 #include <raft/raft.h>
 */
 import "C"
 
 import (
 	"context"
-	"errors"
-	"maps"
 	"strings"
 	"sync"
-	"sync/atomic"
-	"time"
 	"unsafe"
 )
 
-// Client has the keys, watches, leases and locks of a group that runs the library's own state machine: coordination for
-// programs that copy their data themselves. Any goroutine may use it. Reads and writes are linearizable.
+// Client uses the state machine of a group from a program that is no member. Any goroutine may use it, and a call that
+// waits takes no thread.
 //
-// Every request can fail with [ErrUnavailable]: there was no majority in time, and nothing is applied. A write can fail
-// with [ErrUnknown]: it may be applied, now or later. Give it a condition, and it is safe to repeat.
+// It finds the leader, and leaves a member that fails. Calls are tried again until the deadline of their context: then they
+// fail with [ErrUnavailable], or as [ErrUnknown] if a command was sent. Each command is applied at most once, and never
+// after one that the client proposed later. If the members do not accept the credentials, calls fail with [ErrAuth].
 type Client struct {
-	handle *C.raft_kv
-	server *C.raft_server // nil if the client is no member
+	requests
+	handle *C.raft_client
+	ended  chan struct{} // closed when all completions were taken
 	close  sync.Once
 }
 
-// OpenClient opens a server that is a member of the group. The first start needs all members; until then, requests wait.
-//
-// Besides those of the engine, the settings may have "state_bytes", "max_ttl_ms", and those that begin with "client_":
-// "client_listen" opens an address for programs that are no members. The Logger is not used: `raftctl status` shows what is wrong.
-func OpenClient(config Config) (*Client, error) {
-	own := config.Settings
-	config.Settings = maps.Clone(config.Settings)
-	maps.DeleteFunc(config.Settings, func(key, _ string) bool { return isOfClient(key) })
-	server, err := config.open()
-	if err != nil {
-		return nil, err
-	}
-	var frees []unsafe.Pointer
-	defer func() { free(frees) }()
-	var handle *C.raft_kv
-	var failure *C.raft_error
-	settings, count := chosen(&frees, own, isOfClient)
-	if C.raft_server_start_coordination(server, config.start(&frees), settings, count, &handle, &failure) == C.RAFT_OK {
-		return &Client{handle: handle, server: server}, nil
-	}
-	C.raft_server_free(server, nil)
-	return nil, take(failure)
-}
-
-// Connect returns a client that is no member. The addresses are the "client_listen" of one or more members, and the
-// settings have the credentials, such as "client_secret_file". It dials with its first request, and goes to another member
-// if one fails. If the members do not accept the credentials, requests fail with [ErrAuth].
+// Connect returns a client, which begins to connect. The addresses are the "client_listen" of one member or more: it learns
+// the others. The settings are those of raft_client_connect in raft.h, such as "credentials_file".
 func Connect(cluster string, addresses []string, settings map[string]string) (*Client, error) {
 	var frees []unsafe.Pointer
 	defer func() { free(frees) }()
-	var handle *C.raft_kv
+	var handle *C.raft_client
 	var failure *C.raft_error
 	given, count := chosen(&frees, settings, func(string) bool { return true })
-	if C.raft_kv_connect(text(&frees, cluster), text(&frees, strings.Join(addresses, ",")), given, count,
+	if C.raft_client_connect(text(&frees, cluster), text(&frees, strings.Join(addresses, ",")), given, count,
 		&handle, &failure) != C.RAFT_OK {
 		return nil, take(failure)
 	}
-	return &Client{handle: handle}, nil
+	c := &Client{handle: handle, ended: make(chan struct{})}
+	c.calls = map[uint64]*call{}
+	c.cancel = func(tag C.uint64_t) { C.raft_client_cancel(handle, tag) }
+	c.packed = func(_ *C.raft_session, tag C.uint64_t, b *batch, failure **C.raft_error) C.int32_t {
+		return C.raft_client_propose_packed(handle, tag, pointer(b.data), &b.ends[0], C.size_t(len(b.ends)), b.of[0].limit, failure)
+	}
+	go c.poll()
+	return c, nil
 }
 
-func isOfClient(key string) bool {
-	return strings.HasPrefix(key, "client_") || key == "state_bytes" || key == "max_ttl_ms"
+func (c *Client) poll() {
+	defer close(c.ended)
+	var work *C.raft_work
+	for C.raft_client_poll(c.handle, C.sizeof_raft_work_item, -1, &work, nil) == C.RAFT_OK {
+		if work != nil {
+			c.takeCompletions(work)
+		}
+	}
 }
 
-// Close closes the client, and its server if it is a member. Calls that wait fail with [ErrClosed]. It releases no lease:
-// each ends with its TTL.
-func (c *Client) Close() (err error) {
+// Propose proposes a command until it is applied. If the context is cancelled, the client continues until its deadline.
+func (c *Client) Propose(ctx context.Context, data []byte) (Applied, error) {
+	return one(c.proposeMany(ctx, nil, [][]byte{data}))
+}
+
+// ProposeMany is as [Group.ProposeMany].
+func (c *Client) ProposeMany(ctx context.Context, commands ...[]byte) ([]Result, error) {
+	return c.proposeMany(ctx, nil, commands)
+}
+
+// Query returns the answer of a member's [Querier]. With [Consistency.Waiting], that may leave it open until the context
+// ends. If the member fails meanwhile, the query continues at another one.
+func (c *Client) Query(ctx context.Context, request []byte, consistency Consistency) ([]byte, error) {
+	end, err := c.read(ctx, consistency, request, func(read *C.raft_read, failure **C.raft_error) C.int32_t {
+		return C.raft_client_query_submit(c.handle, read, 1, C.sizeof_raft_read, limit(ctx), failure)
+	})
+	return end.Result, err
+}
+
+// Lineage returns a number that changes when the group is recovered or bootstrapped anew; 0 until a member has answered.
+// What the program has from before, such as a revision, means nothing then.
+func (c *Client) Lineage() uint64 { return uint64(C.raft_client_lineage(c.handle)) }
+
+// Close ends the open calls with [ErrClosed]; commands that were sent, as [ErrUnknown]. It returns nil.
+func (c *Client) Close() error {
 	c.close.Do(func() {
-		C.raft_kv_free(c.handle)
-		var failure *C.raft_error
-		if C.raft_server_free(c.server, &failure) != C.RAFT_OK {
-			err = take(failure)
-		}
+		C.raft_client_close(c.handle)
+		<-c.ended
+		c.free(func() { C.raft_client_free(c.handle) })
 	})
-	return err
-}
-
-// Members returns the members, with ID, Address, Role and IsAlive.
-func (c *Client) Members(ctx context.Context) ([]Member, error) {
-	return await(ctx, nil, func() ([]Member, error) {
-		var members *C.raft_members
-		var failure *C.raft_error
-		if C.raft_kv_members(c.handle, limit(ctx), &members, &failure) != C.RAFT_OK {
-			return nil, takeOfClient(failure)
-		}
-		return takeMembers(members), nil
-	})
-}
-
-// Metrics returns the numbers of the keys, leases and clients, in the text format that Prometheus reads.
-func (c *Client) Metrics(ctx context.Context) (string, error) {
-	return await(ctx, nil, func() (string, error) {
-		var answer *C.raft_answer
-		var failure *C.raft_error
-		if C.raft_kv_metrics(c.handle, limit(ctx), &answer, &failure) != C.RAFT_OK {
-			return "", takeOfClient(failure)
-		}
-		return string(takeAnswer(answer).Items[0].Value), nil
-	})
-}
-
-// takeOfClient is as take. The handle of a client is invalid only after Close.
-func takeOfClient(failure *C.raft_error) error {
-	err := take(failure)
-	if errors.Is(err, ErrHandle) {
-		return &Error{Status: ErrClosed, Outcome: ErrNotApplied, Message: "the client is closed"}
-	}
-	return err
-}
-
-// await makes a call that blocks, on a goroutine of its own. If the context ends first, the call continues; if it then
-// succeeds, undo gets its result.
-func await[T any](ctx context.Context, undo func(T), call func() (T, error)) (T, error) {
-	var nothing, result T
-	if ctx.Err() != nil {
-		return nothing, &Error{Status: ErrTimeout, Outcome: ErrNotApplied, Message: ctx.Err().Error(), cause: ctx.Err()}
-	}
-	made := newRequest(1)
-	go func() {
-		result, made.ends[0].Err = call()
-		close(made.done)
-	}()
-	ends, err := made.wait(ctx, new(atomic.Bool))
-	if err == nil {
-		return result, ends[0].Err
-	}
-	if undo != nil {
-		go func() {
-			if <-made.done; made.ends[0].Err == nil {
-				undo(result)
-			}
-		}()
-	}
-	return nothing, err
-}
-
-// longestSlice bounds one call of a long wait. So a wait whose context was cancelled gives its thread back.
-const longestSlice = 10 * time.Second
-
-// slice returns for how many milliseconds the next call of a long wait may block.
-func slice(ctx context.Context) C.int64_t {
-	sliced, cancel := context.WithTimeout(ctx, longestSlice)
-	defer cancel()
-	return limit(sliced)
+	return nil
 }

@@ -3,150 +3,108 @@ package raft_test
 import (
 	"context"
 	"errors"
-	"reflect"
+	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	raft "libraft"
 )
 
-var long = raft.LeaseOptions{TTL: 5 * time.Minute}
-
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
+// board is a journal for clients. A query waits for the command that it names.
+type board struct {
+	journal
+	waits chan string // gets the client of each query that begins to wait
 }
 
-func expect(t *testing.T, err error, targets ...error) {
-	t.Helper()
-	for _, target := range targets {
-		if !errors.Is(err, target) {
-			t.Fatalf("expected %v, got %v", target, err)
+func (b *board) Apply(command raft.Command) ([]byte, error) {
+	command.Wake(string(command.Data))
+	result, err := b.journal.Apply(command)
+	return append(result, command.Client...), err
+}
+
+func (b *board) Check(client string, data []byte) error {
+	switch string(data) {
+	case "fail":
+		return raft.Reject("%s may not", client)
+	case "panic":
+		panic("panic on request")
+	}
+	return nil
+}
+
+func (b *board) Query(query raft.Query) ([]byte, error) {
+	for position, data := range b.all() {
+		if data == string(query.Data) {
+			return []byte(strconv.Itoa(position)), nil
 		}
 	}
+	if query.MayWait {
+		b.waits <- query.Client
+	}
+	return nil, raft.Wait(query.Data)
 }
 
-// coordination returns the only member of a group, and a client that is no member.
-func coordination(t *testing.T) (member, other *raft.Client) {
-	free, secret := addresses(t, 2), must(raft.GenerateSecret())
+func connected(t *testing.T, machine raft.StateMachine) (*raft.Node, *raft.Client) {
+	free := addresses(t, 2)
 	given := config(t.TempDir(), 1, map[uint64]string{1: free[1]})
-	given.Settings["client_listen"], given.Settings["client_secret"] = free[2], secret
-	member = must(raft.OpenClient(given))
-	t.Cleanup(func() { member.Close() })
-	other = must(raft.Connect("test", []string{free[2]}, map[string]string{"client_secret": secret}))
-	t.Cleanup(func() { other.Close() })
-	return member, other
+	given.Settings["client_listen"] = free[2]
+	node := must(raft.Open(given, machine))
+	t.Cleanup(func() { node.Close() })
+	client := must(raft.Connect("test", []string{free[2]}, map[string]string{"name": "shop"}))
+	t.Cleanup(func() { client.Close() })
+	return node, client
 }
 
-func TestATransactionHasAllEffectsOrNone(t *testing.T) {
-	member, client := coordination(t)
-	ctx := limit(t)
-	lease := must(client.Grant(ctx, long))
-	created := must(client.Put(ctx, "a/ключ", nil, raft.IfRevision("a/ключ", 0)))
-	changed := must(client.Txn(ctx, raft.PutWithLease("a/ключ", []byte{0, 255}, lease.Token()), raft.Put("b", []byte("x")))).Revision
-	expected := raft.Item{Key: "a/ключ", Value: []byte{0, 255}, Revision: changed, Created: created, Lease: lease.Token()}
-	if found := must(member.Get(ctx, "a/ключ")); !reflect.DeepEqual(*found, expected) {
-		t.Fatal(found)
+func TestAClientNeedsNoCheck(t *testing.T) {
+	_, client := connected(t, &journal{})
+	must(client.Propose(limit(t), []byte("a")))
+	if count := must(client.Query(limit(t), nil, raft.Linearizable)); string(count) != "1" || client.Lineage() == 0 {
+		t.Fatal(count)
 	}
-	_, err := client.Delete(ctx, "b", raft.IfExists("b"), raft.IfValue("b", []byte("y")))
-	expect(t, err, raft.ErrCondition, raft.ErrNotApplied)
-	if op := err.(*raft.Error).Op; op != 1 {
-		t.Fatal(op)
-	}
-	answer := must(client.Txn(ctx, raft.IfLease(lease.Token()), raft.List(""), raft.DeletePrefix("a/"), raft.Delete("b")))
-	if len(answer.Items) != 2 || len(must(client.List(ctx, "")).Items) != 0 || must(client.Get(ctx, "b")) != nil {
-		t.Fatal(answer)
-	}
-	if members := must(client.Members(ctx)); len(members) != 1 || !members[0].IsAlive || members[0].Role != raft.Voter {
-		t.Fatal(members)
-	}
-	if metrics := must(member.Metrics(ctx)); !strings.Contains(metrics, "raft_") {
-		t.Fatal(metrics)
-	}
-	_, err = client.Put(ctx, "cut\x00here", nil)
-	expect(t, err, raft.ErrArgument)
 }
 
-func TestAWatchContinuesAfterItsContextEnded(t *testing.T) {
-	member, client := coordination(t)
-	watch := client.Watch("jobs/", must(member.Put(limit(t), "jobs/old", nil)))
-	short, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
-	defer cancel()
-	_, err := watch.Next(short)
-	expect(t, err, context.DeadlineExceeded)
-	must(member.Txn(limit(t), raft.Put("jobs/1", nil), raft.Put("other", nil), raft.Put("jobs/2", nil)))
-	must(member.Delete(limit(t), "jobs/1"))
-	for i, key := range []string{"jobs/1", "jobs/2", "jobs/1"} {
-		if change := must(watch.Next(limit(t))); change.Key != key || change.IsDeleted != (i == 2) {
-			t.Fatal(i, change)
+func TestACheckKeepsCommandsOutOfTheLog(t *testing.T) {
+	_, client := connected(t, &board{})
+	ends := must(client.ProposeMany(limit(t), []byte("a"), []byte("fail"), []byte("panic"), []byte("reject"), []byte("b")))
+	expect(t, ends[1].Err, raft.ErrNotApplied)
+	expect(t, ends[2].Err, raft.ErrNotApplied, raft.ErrCallback)
+	if ends[1].Err.Error() != "shop may not" || errors.Is(ends[3].Err, raft.ErrNotApplied) || string(ends[4].Result) != "2shop" {
+		t.Fatal(ends)
+	}
+}
+
+func TestAQueryWaitsUntilACommandWakesIt(t *testing.T) {
+	machine := &board{waits: make(chan string, 8)}
+	node, client := connected(t, machine)
+	ends := make(chan error)
+	wait := func(ctx context.Context, data string) {
+		go func() { _, err := client.Query(ctx, []byte(data), raft.Linearizable.Waiting()); ends <- err }()
+		if name := <-machine.waits; name != "shop" {
+			t.Fatal(name)
 		}
 	}
-}
+	_, err := client.Query(limit(t), []byte("a"), raft.Linearizable)
+	expect(t, err, raft.ErrDeadlineExceeded)
 
-func TestALockPassesOnWithAHigherToken(t *testing.T) {
-	member, client := coordination(t)
-	ctx := limit(t)
-	first := must(member.Acquire(ctx, "primary", []byte("a"), long))
-	if holder := must(client.Get(ctx, "primary")); !first.IsHeld() || !holder.IsLock || holder.Lease != first.Token() {
-		t.Fatal(holder)
+	wait(limit(t), "a")
+	must(node.Propose(limit(t), []byte("a")))
+	expect(t, <-ends, nil)
+
+	abandoned, cancel := context.WithCancel(context.Background())
+	wait(abandoned, "b")
+	cancel()
+	expect(t, <-ends, context.Canceled)
+	// The member has forgotten that query: this command does not ask it again.
+	must(client.Propose(limit(t), []byte("b-")))
+	must(client.Query(limit(t), []byte("b-"), raft.Linearizable))
+	if len(machine.waits) != 0 {
+		t.Fatal("the query still waits")
 	}
-	_, err := client.TryAcquire(ctx, "primary", nil, long)
-	expect(t, err, raft.ErrHeld)
-	abandoned, cancel := context.WithCancel(ctx)
-	time.AfterFunc(20*time.Millisecond, cancel)
-	_, err = client.Acquire(abandoned, "primary", nil, long)
-	expect(t, err, context.Canceled)
 
-	expect(t, first.Release(ctx), nil)
-	<-first.Lost()
-	// The abandoned attempt has time to win, and must give the lock back.
-	short, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
-	defer cancel()
-	client.Watch("primary", must(client.List(ctx, "")).Revision).Next(short)
-	if second := must(client.Acquire(ctx, "primary", nil, long)); second.Token() <= first.Token() || first.IsHeld() {
-		t.Fatal(first, second)
-	}
-}
-
-func TestAManualLeaseEndsWithoutRenewals(t *testing.T) {
-	_, client := coordination(t)
-	lease := must(client.Grant(limit(t), raft.LeaseOptions{TTL: time.Second, IsManual: true}))
-	select {
-	case <-lease.Lost():
-	case <-limit(t).Done():
-		t.Fatal("the lease did not end")
-	}
-	expect(t, lease.Renew(limit(t)), raft.ErrLeaseEnded)
-}
-
-func TestCloseEndsAllWaitsOfAClient(t *testing.T) {
-	member, client := coordination(t)
-	ctx := limit(t)
-	lock := must(client.Acquire(ctx, "primary", nil, long))
-	expect(t, lock.Renew(ctx), nil)
-	lost, failed := lock.Lost(), make(chan error)
-	go func() { _, err := client.Watch("other", lock.Token()).Next(ctx); failed <- err }()
-	go func() { _, err := client.Acquire(ctx, "primary", nil, long); failed <- err }()
-	must(client.Get(ctx, "primary"))
+	wait(limit(t), "c")
 	expect(t, client.Close(), nil)
-	expect(t, <-failed, raft.ErrClosed)
-	expect(t, <-failed, raft.ErrClosed)
-	<-lost
-	_, err := client.Get(ctx, "primary")
-	expect(t, err, raft.ErrClosed)
-	if lock.IsHeld() || must(member.Get(ctx, "primary")) == nil {
-		t.Fatal("the holder must know of the end, and the group must wait for the TTL")
+	expect(t, <-ends, raft.ErrClosed)
+	if _, err := client.Propose(limit(t), nil); !strings.Contains(err.Error(), "closed") {
+		t.Fatal(err)
 	}
-}
-
-func TestAWrongSettingLeavesTheDirectoryFree(t *testing.T) {
-	given := config(t.TempDir(), 1, addresses(t, 1))
-	given.Settings["client_lisen"] = "127.0.0.1:0"
-	_, err := raft.OpenClient(given)
-	expect(t, err, raft.ErrSetting)
-	delete(given.Settings, "client_lisen")
-	expect(t, must(raft.OpenClient(given)).Close(), nil)
 }

@@ -38,6 +38,12 @@ func (e *Error) IsRetriable() bool { return bool(C.raft_status_retriable(C.int32
 type Rejected struct {
 	Reason        string
 	RejectionCode int32
+	isNotApplied  bool
+}
+
+// Is reports whether the target is [ErrNotApplied], and a [Checker] has kept the command out of the log.
+func (r *Rejected) Is(target error) bool {
+	return r != nil && r.isNotApplied && target == ErrNotApplied
 }
 
 func (r *Rejected) Error() string { return r.Reason }

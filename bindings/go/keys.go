@@ -13,12 +13,12 @@ import (
 	"unsafe"
 )
 
-// Op is a condition, a read or a write of [Client.Txn]. Conditions and reads see the state before the writes of
+// Op is a condition, a read or a write of [KV.Txn]. Conditions and reads see the state before the writes of
 // the same transaction. A key is a text of 1 to 1,024 bytes in UTF-8, without a zero. Values are copied.
 type Op struct {
-	kind            C.uint32_t
-	key, value      string
-	revision, lease uint64
+	kind                   C.uint32_t
+	key, value, startAfter string
+	revision, lease, limit uint64
 }
 
 // Get reads a key.
@@ -27,12 +27,23 @@ func Get(key string) Op { return Op{kind: C.RAFT_OP_GET, key: key} }
 // List reads all keys that begin with a prefix, in ascending order.
 func List(prefix string) Op { return Op{kind: C.RAFT_OP_LIST, key: prefix} }
 
+// ListPage is as [List], for the keys behind startAfter, such as the last one of the page before. It reads at most limit
+// keys, unless that is 0.
+func ListPage(prefix, startAfter string, limit uint64) Op {
+	return Op{kind: C.RAFT_OP_LIST, key: prefix, startAfter: startAfter, limit: limit}
+}
+
 // Put sets a key, which stays until it is deleted.
 func Put(key string, value []byte) Op { return PutWithLease(key, value, 0) }
 
 // PutWithLease sets a key that ends when the lease with this id ends.
 func PutWithLease(key string, value []byte, lease uint64) Op {
 	return Op{kind: C.RAFT_OP_PUT, key: key, value: string(value), lease: lease}
+}
+
+// PutKeepingLease sets a key, which keeps its lease. It is also the condition that the key exists.
+func PutKeepingLease(key string, value []byte) Op {
+	return Op{kind: C.RAFT_OP_PUT_KEEPING_LEASE, key: key, value: string(value)}
 }
 
 // Delete deletes a key, if it exists.
@@ -85,31 +96,34 @@ func checkKey(key string) error {
 
 // Txn carries out up to 128 ops as one: all of them, or none. If a condition does not hold, it fails with
 // [ErrCondition], and [Error.Op] says which.
-func (c *Client) Txn(ctx context.Context, ops ...Op) (Answer, error) {
+func (c *KV) Txn(ctx context.Context, ops ...Op) (Answer, error) {
 	ops = append([]Op(nil), ops...) // The call can outlast its context.
 	return await(ctx, nil, func() (Answer, error) {
 		var frees []unsafe.Pointer
 		defer func() { free(frees) }()
 		given := make([]C.raft_op, len(ops))
 		for i, op := range ops {
-			if err := checkKey(op.key); err != nil {
+			if err := checkKey(op.key + op.startAfter); err != nil {
 				return Answer{}, err
 			}
-			given[i] = C.raft_op{kind: op.kind, key: text(&frees, op.key)}
+			given[i] = C.raft_op{kind: op.kind, key: text(&frees, op.key), limit: C.uint64_t(op.limit)}
+			if op.startAfter != "" {
+				given[i].start_after = text(&frees, op.startAfter)
+			}
 			given[i].value, given[i].value_length = (*C.uint8_t)(unsafe.Pointer(text(&frees, op.value))), C.size_t(len(op.value))
 			given[i].revision, given[i].lease = C.uint64_t(op.revision), C.uint64_t(op.lease)
 		}
 		var answer *C.raft_answer
 		var failure *C.raft_error
 		if C.raft_kv_txn(c.handle, unsafe.SliceData(given), C.size_t(len(given)), C.sizeof_raft_op, limit(ctx), &answer, &failure) != C.RAFT_OK {
-			return Answer{}, takeOfClient(failure)
+			return Answer{}, takeOfKV(failure)
 		}
 		return takeAnswer(answer), nil
 	})
 }
 
 // Get returns a key, or nil if it does not exist. For a lock, it shows the holder.
-func (c *Client) Get(ctx context.Context, key string) (*Item, error) {
+func (c *KV) Get(ctx context.Context, key string) (*Item, error) {
 	answer, err := c.Txn(ctx, Get(key))
 	if len(answer.Items) == 0 {
 		return nil, err
@@ -118,21 +132,21 @@ func (c *Client) Get(ctx context.Context, key string) (*Item, error) {
 }
 
 // List returns all keys that begin with a prefix, in ascending order, and the revision to watch from.
-func (c *Client) List(ctx context.Context, prefix string) (Answer, error) {
+func (c *KV) List(ctx context.Context, prefix string) (Answer, error) {
 	return c.Txn(ctx, List(prefix))
 }
 
 // Put sets a key if all conditions hold, and returns its new revision.
-func (c *Client) Put(ctx context.Context, key string, value []byte, conditions ...Op) (uint64, error) {
+func (c *KV) Put(ctx context.Context, key string, value []byte, conditions ...Op) (uint64, error) {
 	return c.write(ctx, Put(key, value), conditions)
 }
 
 // Delete deletes a key if all conditions hold, and returns the revision of this request.
-func (c *Client) Delete(ctx context.Context, key string, conditions ...Op) (uint64, error) {
+func (c *KV) Delete(ctx context.Context, key string, conditions ...Op) (uint64, error) {
 	return c.write(ctx, Delete(key), conditions)
 }
 
-func (c *Client) write(ctx context.Context, op Op, conditions []Op) (uint64, error) {
+func (c *KV) write(ctx context.Context, op Op, conditions []Op) (uint64, error) {
 	answer, err := c.Txn(ctx, append(conditions[:len(conditions):len(conditions)], op)...)
 	return answer.Revision, err
 }
@@ -142,13 +156,16 @@ func (c *Client) write(ctx context.Context, op Op, conditions []Op) (uint64, err
 //
 // The changes of one transaction have one revision. If you stop between them, continue after that revision minus 1.
 type Watch struct {
-	client *Client
+	// RequireLeader lets Next fail with [ErrUnavailable] within three seconds, if no member that it reaches has a leader.
+	RequireLeader bool
+
+	client *KV
 	prefix string
 	taken  Answer // changes that Next has not returned yet, and the revision after which it asks for more
 }
 
-// Watch returns the changes after a revision, such as that of [Client.List].
-func (c *Client) Watch(prefix string, after uint64) *Watch {
+// Watch returns the changes after a revision, such as that of [KV.List].
+func (c *KV) Watch(prefix string, after uint64) *Watch {
 	return &Watch{client: c, prefix: prefix, taken: Answer{Revision: after}}
 }
 
@@ -159,10 +176,10 @@ func (w *Watch) Next(ctx context.Context) (Item, error) {
 		return Item{}, err
 	}
 	for len(w.taken.Items) == 0 {
-		answer, err := w.client.watch(ctx, w.prefix, w.taken.Revision)
+		answer, err := w.client.watch(ctx, w.prefix, w.taken.Revision, w.RequireLeader)
 		if err == nil {
 			w.taken = answer
-		} else if !errors.Is(err, ErrUnavailable) {
+		} else if w.RequireLeader || !errors.Is(err, ErrUnavailable) {
 			return Item{}, err
 		}
 	}
@@ -171,14 +188,18 @@ func (w *Watch) Next(ctx context.Context) (Item, error) {
 	return change, nil
 }
 
-func (c *Client) watch(ctx context.Context, prefix string, after uint64) (Answer, error) {
+func (c *KV) watch(ctx context.Context, prefix string, after uint64, requireLeader bool) (Answer, error) {
+	var flags C.uint32_t
+	if requireLeader {
+		flags = C.RAFT_WATCH_REQUIRE_LEADER
+	}
 	return await(ctx, nil, func() (Answer, error) {
 		given := C.CString(prefix)
 		defer C.free(unsafe.Pointer(given))
 		var answer *C.raft_answer
 		var failure *C.raft_error
-		if C.raft_kv_watch(c.handle, given, C.uint64_t(after), slice(ctx), &answer, &failure) != C.RAFT_OK {
-			return Answer{}, takeOfClient(failure)
+		if C.raft_kv_watch(c.handle, given, C.uint64_t(after), flags, slice(ctx), &answer, &failure) != C.RAFT_OK {
+			return Answer{}, takeOfKV(failure)
 		}
 		return takeAnswer(answer), nil
 	})

@@ -26,11 +26,38 @@ type StateMachine interface {
 	Restore(r io.Reader) error
 }
 
-// Querier is a [StateMachine] that answers questions about the state, for [Group.Query].
+// Querier is a [StateMachine] that answers questions about the state, for [Group.Query] and [Client.Query].
 type Querier interface {
 	// Query returns the answer. An error goes to the caller, as an [Error] with the status [ErrCallback]: return an answer
 	// instead for what is normal, such as a key that does not exist.
-	Query(request []byte) ([]byte, error)
+	Query(query Query) ([]byte, error)
+}
+
+// Query is a question about the state.
+type Query struct {
+	// Data is what the caller sent. You may keep it.
+	Data []byte
+	// Client is the name of the client that asks; empty if this member's program does.
+	Client string
+	// MayWait says whether [Wait] can leave the query open. When its time is over, a query is asked once more, without it.
+	MayWait bool
+	// WaitedThrough is 0, unless the query has waited at this server: then no command through this revision woke it.
+	WaitedThrough uint64
+}
+
+// Wait is the error by which [Querier.Query] leaves a query open: return nil, raft.Wait("jobs/"). The query is asked again
+// after a command has woken a key with this prefix, by [Command.Wake]. If it may not wait, it fails with
+// [ErrDeadlineExceeded].
+type Wait string
+
+func (w Wait) Error() string { return "the query waits for " + string(w) }
+
+// Checker is a [StateMachine] that checks the commands of clients before they are appended.
+type Checker interface {
+	// Check returns a [*Rejected] to keep a command out of the log: if Apply cannot bear its bytes, or if this client may not
+	// make it. It runs at one member, perhaps more than once, and must not change the state. That may be older than the
+	// one to which the command is applied. Any other error goes to the client, with the status [ErrCallback].
+	Check(client string, data []byte) error
 }
 
 // Digester is a [StateMachine] whose replicas can be compared, by [Group.CheckConsistency].
@@ -57,4 +84,15 @@ type Command struct {
 	WallTime int64
 	// Data is what was proposed. You may keep it.
 	Data []byte
+	// Client is the name of the client that proposed it; empty if a member did.
+	Client string
+
+	woken *[]string // nil if no query waits
+}
+
+// Wake says that the command has changed a key: the queries that [Wait] for a prefix of it are asked again. Only in Apply.
+func (c Command) Wake(key string) {
+	if c.woken != nil {
+		*c.woken = append(*c.woken, key)
+	}
 }

@@ -30,7 +30,7 @@ func Open(config Config, machine StateMachine) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	group := &Group{calls: map[uint64]*call{}}
+	group := newGroup()
 	node := &Node{Group: group, server: server, ended: make(chan struct{})}
 	info := C.raft_server_info{size: C.sizeof_raft_server_info} // config.ID is 0 for a named server.
 	C.raft_server_status(server, &info, nil)
@@ -54,7 +54,7 @@ func (n *Node) Close() error {
 			return
 		}
 		<-n.ended
-		n.free(n.server)
+		n.free(func() { C.raft_server_free(n.server, nil) })
 	})
 	return n.failed
 }

@@ -33,7 +33,9 @@
 // will be, and errors.Is(err, raft.ErrUnknown) that it may be, now or later. errors.Is also knows each reason, such as
 // [ErrNotLeader].
 //
-// A program that copies its data itself needs no state machine: [Client] has elections, locks and keys for it.
+// A program that is no member uses the state machine through a [Client].
+//
+// A program that copies its data itself needs no state machine: [KV] has elections, locks and keys for it.
 //
 // The library calls no Go function from its own threads. A goroutine polls it for the work of the state machine.
 package raft

@@ -50,7 +50,8 @@ func (j *journal) Apply(command raft.Command) ([]byte, error) {
 	return []byte(strconv.Itoa(len(j.applied))), nil
 }
 
-func (j *journal) Query(request []byte) ([]byte, error) {
+func (j *journal) Query(query raft.Query) ([]byte, error) {
+	request := query.Data
 	if string(request) == "fail" {
 		return nil, errors.New("failure on request")
 	}

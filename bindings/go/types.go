@@ -33,7 +33,7 @@ const (
 	ErrInCallback Status = C.RAFT_ERR_IN_CALLBACK
 	// The setting `dispatch` or the state machine does not allow this call.
 	ErrMode Status = C.RAFT_ERR_MODE
-	// The server is closed.
+	// The server or the client is closed.
 	ErrClosed Status = C.RAFT_ERR_CLOSED
 	// The operating system refused a file, a directory or a thread.
 	ErrIO Status = C.RAFT_ERR_IO
@@ -77,7 +77,7 @@ const (
 	ErrOutcomeUnknown Status = C.RAFT_ERR_OUTCOME_UNKNOWN
 	// The timeout is over. The request is not repeated any more, but it may still take effect.
 	ErrTimeout Status = C.RAFT_ERR_TIMEOUT
-	// The server is closed, and all its work was taken. There will be no more.
+	// The server or the client is closed, and all its work was taken. There will be no more.
 	ErrEnd Status = C.RAFT_ERR_END
 	// The library caught a defect of its own. The message says where. Please report it.
 	ErrInternal Status = C.RAFT_ERR_INTERNAL
@@ -102,7 +102,8 @@ const (
 	// `lowest_outstanding`. To have it applied, propose it with a new sequence. If the client did so too long ago, the
 	// outcome is unknown: the command may have been applied before.
 	ErrAbandoned Status = C.RAFT_ERR_ABANDONED
-	// The state machine rejected the command. The message is its reason.
+	// The state machine rejected the command. The message is its reason. If its `check` did so, the command is not
+	// applied.
 	ErrRejected Status = C.RAFT_ERR_REJECTED
 	// This server was removed from the group, so it cannot serve the request. Ask another server.
 	ErrRemoved Status = C.RAFT_ERR_REMOVED
@@ -126,7 +127,8 @@ const (
 	ErrQuota Status = C.RAFT_ERR_QUOTA
 	// No member could serve the request of a client in time. It was not applied. The message has the last reason.
 	ErrUnavailable Status = C.RAFT_ERR_UNAVAILABLE
-	// The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong.
+	// The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong. Or
+	// its credentials are read-only.
 	ErrAuth Status = C.RAFT_ERR_AUTH
 )
 

@@ -6,8 +6,9 @@ package raft
 
 // Go may not pass memory that points to other memory of Go. So the parts of an answer are arguments.
 static int32_t raft_go_done(const raft_work *work, const raft_work_result *results, size_t count, const uint8_t *data,
-                            size_t length, const char *failure, raft_error **error) {
-    raft_work_answer answer = {sizeof answer, results, count, sizeof *results, data, length, failure};
+                            size_t length, const char *failure, const raft_work_result *keys, size_t key_count,
+                            raft_error **error) {
+    raft_work_answer answer = {sizeof answer, results, count, sizeof *results, data, length, failure, keys, key_count};
     return raft_work_done(work, &answer, error);
 }
 */
@@ -61,7 +62,7 @@ func (w *worker) run(server *C.raft_server, ended chan<- struct{}) {
 		}
 		switch work.kind {
 		case C.RAFT_WORK_COMPLETIONS:
-			w.complete(work)
+			w.group.takeCompletions(work)
 		case C.RAFT_WORK_EVENT:
 			w.event(work)
 		case C.RAFT_WORK_END:
@@ -81,8 +82,45 @@ func (w *worker) log(level slog.Level, message string, attributes ...any) {
 // answer is that to a piece of work.
 type answer struct {
 	results []C.raft_work_result
+	keys    []C.raft_work_result
 	data    []byte
 	err     error
+}
+
+func (a *answer) addKey(key string) {
+	a.keys = append(a.keys, C.raft_work_result{offset: C.uint64_t(len(a.data)), length: C.uint64_t(len(key))})
+	a.data = append(a.data, key...)
+}
+
+// addEach adds what a method returns for each command of a piece of work, until it fails.
+func (a *answer) addEach(work *C.raft_work, method func(Command) ([]byte, error)) {
+	data := unsafe.Slice((*byte)(work.data), int(work.length))
+	a.results = make([]C.raft_work_result, 0, int(work.item_count))
+	var command Command
+	if work.may_wait != 0 {
+		command.woken = &[]string{}
+	}
+	for _, item := range unsafe.Slice(work.items, int(work.item_count)) {
+		if client := data[item.offset-C.uint64_t(item.client_length) : item.offset]; string(client) != command.Client {
+			command.Client = string(client)
+		}
+		// A copy for each command: one that is kept must not hold the memory of all.
+		command.Data = append([]byte{}, data[item.offset:item.offset+item.length]...)
+		command.Revision, command.Term = uint64(item.revision), uint64(item.term)
+		command.LogTime, command.WallTime = uint64(item.log_time), int64(item.wall_time)
+		result, err := method(command)
+		var rejected *Rejected
+		if err != nil && !errors.As(err, &rejected) {
+			a.err = err
+			return
+		}
+		a.add(result, rejected)
+	}
+	if command.woken != nil {
+		for _, key := range *command.woken {
+			a.addKey(key)
+		}
+	}
 }
 
 func (a *answer) add(result []byte, rejected *Rejected) {
@@ -104,7 +142,7 @@ func (a *answer) end(position int, item *C.raft_work_item) (uint64, Result) {
 	after := one.offset + one.length
 	result := a.data[one.offset:after:after]
 	if one.is_rejected != 0 {
-		return uint64(item.tag), Result{Err: &Rejected{string(result), int32(one.rejection_code)}}
+		return uint64(item.tag), Result{Err: &Rejected{Reason: string(result), RejectionCode: int32(one.rejection_code)}}
 	}
 	return uint64(item.tag), Result{Applied: Applied{result, uint64(item.revision), uint64(item.term)}}
 }
@@ -118,7 +156,7 @@ func (w *worker) done(work *C.raft_work, answer answer) bool {
 	}
 	var failure *C.raft_error
 	status := C.raft_go_done(work, unsafe.SliceData(answer.results), C.size_t(len(answer.results)), pointer(answer.data),
-		C.size_t(len(answer.data)), message, &failure)
+		C.size_t(len(answer.data)), message, unsafe.SliceData(answer.keys), C.size_t(len(answer.keys)), &failure)
 	if status != C.RAFT_OK {
 		err := take(failure)
 		w.log(slog.LevelError, "the state machine gave a wrong answer", "error", err)
@@ -154,25 +192,21 @@ func (w *worker) ask(work *C.raft_work) (answer answer) {
 			answer.err = fmt.Errorf("panic: %v", panicked)
 		}
 	}()
-	data := unsafe.Slice((*byte)(work.data), int(work.length))
 	switch work.kind {
 	case C.RAFT_WORK_APPLY:
-		answer.results = make([]C.raft_work_result, 0, int(work.item_count))
-		for _, item := range unsafe.Slice(work.items, int(work.item_count)) {
-			// A copy for each command: one that is kept must not hold the memory of all.
-			own := append([]byte{}, data[item.offset:item.offset+item.length]...)
-			command := Command{uint64(item.revision), uint64(item.term), uint64(item.log_time), int64(item.wall_time), own}
-			result, err := w.machine.Apply(command)
-			var rejected *Rejected
-			if err != nil && !errors.As(err, &rejected) {
-				answer.err = err
-				return
-			}
-			answer.add(result, rejected)
+		answer.addEach(work, w.machine.Apply)
+	case C.RAFT_WORK_CHECK:
+		if checker, ok := w.machine.(Checker); ok {
+			answer.addEach(work, func(command Command) ([]byte, error) { return nil, checker.Check(command.Client, command.Data) })
 		}
 	case C.RAFT_WORK_QUERY:
 		if querier, ok := w.machine.(Querier); ok {
-			answer.data, answer.err = querier.Query(append([]byte{}, data...))
+			data := C.GoBytes(unsafe.Pointer(work.data), C.int(work.length))
+			answer.data, answer.err = querier.Query(Query{data, C.GoString(work.client), work.may_wait != 0, uint64(work.waited_through)})
+			if prefix, isWait := answer.err.(Wait); isWait {
+				answer.data, answer.err = nil, nil
+				answer.addKey(string(prefix))
+			}
 		} else {
 			answer.err = errors.New("the state machine has no method Query")
 		}
@@ -243,12 +277,12 @@ func writeSnapshot(handle *C.raft_snapshot_writer, write func(io.Writer) error) 
 	}
 }
 
-// complete passes completions on.
-func (w *worker) complete(work *C.raft_work) {
+// takeCompletions passes completions on, and gives their work back.
+func (g *requests) takeCompletions(work *C.raft_work) {
 	data := C.GoBytes(unsafe.Pointer(work.data), C.int(work.length))
 	items := append([]C.raft_work_item(nil), unsafe.Slice(work.items, int(work.item_count))...)
-	w.done(work, answer{})
-	w.group.complete(len(items), func(i int) (uint64, Result) { return end(&items[i], data) })
+	C.raft_work_done(work, nil, nil)
+	g.complete(len(items), func(i int) (uint64, Result) { return end(&items[i], data) })
 }
 
 // end returns the tag of a request that has ended, and its result.
@@ -260,7 +294,7 @@ func end(item *C.raft_work_item, data []byte) (uint64, Result) {
 		// A change of the members has a place in the log, and no revision.
 		return uint64(item.tag), Result{Applied: Applied{result, uint64(item.revision + item.index), uint64(item.term)}}
 	case C.RAFT_ERR_REJECTED:
-		return uint64(item.tag), Result{Err: &Rejected{string(result), int32(item.rejection_code)}}
+		return uint64(item.tag), Result{Err: &Rejected{string(result), int32(item.rejection_code), item.outcome == C.RAFT_OUTCOME_NOT_APPLIED}}
 	}
 	failure := &Error{Status: Status(item.status), Outcome: Outcome(item.outcome), Leader: uint64(item.leader), Message: string(result)}
 	return uint64(item.tag), Result{Err: failure}

@@ -3,7 +3,7 @@
 
 import type { CheckResult, GroupStatus, Member, Event, Outcome, Status } from './types';
 
-export * from './client';
+export * from './kv';
 export * from './types';
 
 /**
@@ -27,6 +27,30 @@ export interface Command {
   wallTime: bigint;
   /** What was proposed. */
   data: Buffer;
+  /** The name of the client that proposed it. It is empty if a member did. */
+  client: string;
+  /** Says that the command has changed a key. The queries that wait for a prefix of it are asked again. */
+  wake(key: Bytes): void;
+}
+
+/** What a state machine knows about a query, besides its bytes. */
+export interface Query {
+  /** The name of the client that asks. It is empty if a member does. */
+  client: string;
+  /** Whether the caller allows the query to stay open. */
+  mayWait: boolean;
+  /** If the query has waited, no command up to this revision has woken it. Else 0. */
+  waitedThrough: number;
+  /**
+   * Return this instead of an answer: the query is asked again after a command has woken a key with this prefix. Without `mayWait`,
+   * it fails with `deadline-exceeded`.
+   */
+  wait(prefix: Bytes): Wait;
+}
+
+/** See `Query.wait`. */
+export interface Wait {
+  readonly prefix: Buffer;
 }
 
 /**
@@ -51,8 +75,14 @@ export interface StateMachine {
   snapshot(): Bytes | Iterable<Bytes> | AsyncIterable<Bytes>;
   /** Replaces the whole state by a snapshot. */
   restore(pieces: Iterable<Buffer>): void;
-  /** Answers a question about the state, for `Node.query`. */
-  query?(request: Buffer): Bytes;
+  /** Answers a question about the state, for `Node.query` and `Client.query`. */
+  query?(request: Buffer, query: Query): Bytes | Wait;
+  /**
+   * Looks at the command of a client before it is appended. Throw `Rejected` to keep it out of the log. Any other exception does
+   * that, too, and stops nothing. The state may be older than the one to which the command is applied: decide by the name and the
+   * bytes.
+   */
+  check?(client: string, data: Buffer): void;
   /** Returns a hash of the state, at most 32 bytes, for `Node.checkConsistency`. */
   digest?(): Bytes;
   /** Takes an event: the role, the members or the health of the group changed. */
@@ -111,6 +141,11 @@ export interface ReadOptions extends Limits {
   atLeast?: number;
 }
 
+export interface QueryOptions extends ReadOptions {
+  /** The state machine may leave the query open until its state has the answer: see `Query.wait`. */
+  wait?: boolean;
+}
+
 /** One part of a membership change. */
 export type MemberChange =
   | { add: number; address: string; learner?: boolean; priority?: number; metadata?: Bytes }
@@ -134,7 +169,8 @@ export class RaftError extends Error {
 
 /**
  * The state machine rejected a command. `StateMachine.apply` throws it, and the proposer gets it. The outcome is `applied`: every
- * server has decided it in the same way, and to repeat the command would decide it again.
+ * server has decided it in the same way, and to repeat the command would decide it again. If `StateMachine.check` throws it, the
+ * outcome is `not-applied`.
  */
 export class Rejected extends RaftError {
   constructor(reason: string, rejectionCode?: number);
@@ -164,7 +200,7 @@ export class Node {
   /** Returns a session, which applies each command exactly once. */
   session(): Session;
   /** Returns the answer of this server's `StateMachine.query`. */
-  query(request?: Bytes, options?: ReadOptions): Promise<Buffer>;
+  query(request?: Bytes, options?: QueryOptions): Promise<Buffer>;
   /** Waits until the state on this server is fresh enough, and returns the revision of the last command in it. */
   readBarrier(options?: ReadOptions): Promise<number>;
   /** Takes a snapshot on this server, and returns the revision of the last command that it covers. */
@@ -192,6 +228,35 @@ export class Node {
   /** Returns the numbers of the server, in the text format that Prometheus reads. */
   metrics(): string;
   /** Closes the server, after which the process can end. Nothing that was acknowledged is lost, with or without it. */
+  close(): Promise<void>;
+}
+
+/**
+ * Uses the state machine of a group from a program that is no member. It keeps the process alive only while a call is open.
+ *
+ * It finds the leader, and leaves a member that fails. Calls are tried again until their `timeoutMs`: then they fail with
+ * `unavailable`, or as `unknown` if a command was sent. If the members do not accept the credentials, calls fail with `auth`.
+ */
+export class Client {
+  private constructor();
+  /**
+   * Returns a client, which begins to connect. The addresses are the `client_listen` of one member or more: it learns the others.
+   * The settings are those of raft_client_connect in raft.h, such as `credentials_file`. It blocks while it reads their files.
+   */
+  static connect(cluster: string, addresses: string[], settings?: Record<string, string | number>): Client;
+  /** Proposes one command. It is applied at most once, and never after one that the client proposed later. */
+  propose(data: Bytes, options?: Limits): Promise<Applied>;
+  /**
+   * Returns the answer of a member's `StateMachine.query`. If the member fails while the query waits, it continues at another one.
+   * The signal also ends it at the member.
+   */
+  query(request?: Bytes, options?: QueryOptions): Promise<Buffer>;
+  /**
+   * Changes when the group is recovered or bootstrapped anew; 0 until a member has answered. What the program has from before, such
+   * as a revision, means nothing then.
+   */
+  readonly lineage: bigint;
+  /** Ends the open calls with `closed`; commands that were sent, as `unknown`. */
   close(): Promise<void>;
 }
 

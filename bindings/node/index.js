@@ -2,28 +2,26 @@
 'use strict';
 
 const { Client } = require('./client');
-const { NOTHING, RaftError, Rejected, bytes, call, copyOf, errorOf, limitOf, native, openServer, startGroup, translated } = require('./native');
+const { Kv } = require('./kv');
+const { RaftError, Rejected, bytes, call, copyOf, errorOf, native, openServer, startGroup, translated } = require('./native');
+const { Gathering, Requests, read64, wordsOf } = require('./requests');
 const types = require('./types');
 
-const { ERR, OUTCOME, READ, CHANGE, MEMBER, WORK, WORK_ITEM, WORK_RESULT } = types;
+const { ERR, OUTCOME, CHANGE, MEMBER, WORK, WORK_ITEM, WORK_RESULT } = types;
 
 const SNAPSHOT_BYTES = 256 << 10;
 const TIMEOUT_MS = 60_000;
 // A request without a limit.
 const NEVER = -1;
 
-/** Reads a number of 64 bits. None that the library gives is as long as 2^53, except times. */
-const read64 = (words, at) => words[at] + words[at + 1] * 0x1_0000_0000;
-
-/** The 32-bit words of the items of a piece of work. */
-const wordsOf = (items) => new Uint32Array(items.buffer, items.byteOffset, items.length / 4);
-
 /** One committed command. */
 class Command {
-  constructor(words, at, data) {
+  constructor(words, at, data, client, woken) {
     this.revision = read64(words, at + WORK_ITEM.REVISION);
     this.term = read64(words, at + WORK_ITEM.TERM);
     this.data = data;
+    this.client = client;
+    this._woken = woken;
     const log = at + WORK_ITEM.LOG_TIME;
     const wall = at + WORK_ITEM.WALL_TIME;
     this._time = [words[log], words[log + 1], words[wall], words[wall + 1]];
@@ -35,6 +33,18 @@ class Command {
 
   get wallTime() {
     return BigInt(this._time[2]) + (BigInt(this._time[3]) << 32n);
+  }
+
+  wake(key) {
+    const copied = copyOf(key);
+    this._woken?.push(copied);
+  }
+}
+
+/** The answer of a query that stays open. */
+class Wait {
+  constructor(prefix) {
+    this.prefix = copyOf(prefix);
   }
 }
 
@@ -64,58 +74,17 @@ function ended(method, value) {
 
 const answerOf = (method, value) => copyOf(ended(method, value));
 
-/** Proposals that are made in one iteration of the event loop, and go to the library together. */
-class Gathering {
-  constructor(group, session) {
-    this.group = group;
-    this.session = session;
-    this.commands = [];
-  }
-
-  add(data, timeoutMs, settle) {
-    if (this.commands.length > 0 && this.timeoutMs !== timeoutMs) this.flush();
-    if (this.commands.length === 0) queueMicrotask(() => this.flush());
-    this.timeoutMs = timeoutMs;
-    this.commands.push({ data, settle });
-  }
-
-  flush() {
-    const { commands, timeoutMs } = this;
-    if (commands.length === 0) return;
-    this.commands = [];
-    const ends = Buffer.allocUnsafe(8 * commands.length);
-    let end = 0;
-    commands.forEach(({ data }, i) => ends.writeBigUInt64LE(BigInt((end += data.length)), 8 * i));
-    const first = this.group._register(commands.map(({ settle }) => settle));
-    try {
-      this.group._check();
-      const data = Buffer.concat(commands.map((command) => command.data), end);
-      call('propose', this.group._handle, this.session, first, data, ends, timeoutMs);
-    } catch (error) {
-      // One that is too long is refused with all others: each is on its own then.
-      const isBatch = commands.length > 1 && error.code === 'too-large';
-      commands.forEach(({ data, settle }, i) => {
-        this.group._pending.delete(first + i);
-        if (!isBatch) return settle(error);
-        this.add(data, timeoutMs, settle);
-        this.flush();
-      });
-    }
-  }
-}
-
 class Session {
-  constructor(group) {
-    this._gathering = new Gathering(group, call('newSession', group._handle));
+  constructor(node) {
+    this._gathering = new Gathering(node, 'propose', call('newSession', node._handle));
   }
 
-  async propose(data, { timeoutMs = Infinity, signal } = {}) {
-    const [copied, limit] = [copyOf(data), limitOf(timeoutMs)];
-    return await this._gathering.group._ask((settle) => this._gathering.add(copied, limit, settle), signal);
+  propose(data, options) {
+    return this._gathering.propose(data, options);
   }
 }
 
-class Node {
+class Node extends Requests {
   static async open(config, machine) {
     for (const method of ['apply', 'snapshot', 'restore']) {
       if (typeof machine[method] !== 'function') throw new TypeError(`the state machine has no method ${method}`);
@@ -125,7 +94,7 @@ class Node {
     node._machine = machine;
     node._log = guarded('log', config.log ?? ((level, message) => level !== 'info' && console.error(`libraft: ${message}`)));
     node._ended = new Promise((resolve) => {
-      node._poller = native.poll(node._server, (work) => (work ? node._take(work) : resolve()));
+      node._poller = native.poll(node._server, 0, (work) => (work ? node._take(work) : resolve()));
     });
     try {
       node._handle = startGroup(node._server, config);
@@ -137,56 +106,14 @@ class Node {
   }
 
   constructor() {
-    this._pending = new Map();
-    this._tag = 0;
-    this._isClosed = false;
-    this._isFreed = false;
-    this._gathering = new Gathering(this, undefined);
+    super('server');
+    this._gathering = new Gathering(this, 'propose');
   }
 
   // ---- Requests ----
 
-  _check() {
-    if (this._isFreed) throw new RaftError('the server is closed', ERR.CLOSED, OUTCOME.NOT_APPLIED);
-  }
-
-  /** Gives waiting requests consecutive tags, and returns the first of them. */
-  _register(settles) {
-    const first = this._tag + 1;
-    for (const settle of settles) this._pending.set(++this._tag, settle);
-    return first;
-  }
-
-  /** Makes a request, and returns its end. */
-  _ask(send, signal = undefined) {
-    return new Promise((resolve, reject) => {
-      signal?.throwIfAborted();
-      const onAbort = () => reject(signal.reason);
-      signal?.addEventListener('abort', onAbort, { once: true });
-      send((error, end) => {
-        signal?.removeEventListener('abort', onAbort);
-        if (error) reject(error);
-        else resolve(end);
-      });
-    });
-  }
-
-  _call(method, ...given) {
-    return (settle) => {
-      const tag = this._register([settle]);
-      try {
-        this._check();
-        call(method, this._handle, tag, ...given);
-      } catch (error) {
-        this._pending.delete(tag);
-        settle(error);
-      }
-    };
-  }
-
-  async propose(data, { timeoutMs = Infinity, signal } = {}) {
-    const [copied, limit] = [copyOf(data), limitOf(timeoutMs)];
-    return await this._ask((settle) => this._gathering.add(copied, limit, settle), signal);
+  propose(data, options) {
+    return this._gathering.propose(data, options);
   }
 
   session() {
@@ -195,15 +122,11 @@ class Node {
   }
 
   async query(request, options) {
-    return (await this._read(copyOf(request), options)).result;
+    return (await this._read('read', copyOf(request), options)).result;
   }
 
   async readBarrier(options) {
-    return (await this._read(undefined, options)).revision;
-  }
-
-  _read(request, { consistency = 'linearizable', atLeast = 0, timeoutMs = Infinity, signal } = {}) {
-    return this._ask(this._call('read', consistencyOf(consistency, atLeast), atLeast, request, limitOf(timeoutMs)), signal);
+    return (await this._read('read', undefined, options)).revision;
   }
 
   async snapshot() {
@@ -275,7 +198,7 @@ class Node {
       if (work.kind === WORK.EVENT) this._event(work);
       return;
     }
-    const answer = { results: [], data: [], owns: [], failure: undefined };
+    const answer = { results: [], keys: [], data: [], owns: [], failure: undefined };
     try {
       this._carryOut(work, answer);
     } catch (error) {
@@ -285,10 +208,10 @@ class Node {
     this._done(work, answer);
   }
 
-  _done(work, { results, data, owns, failure }) {
-    const words = new Uint32Array(WORK_RESULT.WORDS * results.length);
+  _done(work, { results, keys, data, owns, failure }) {
+    const words = new Uint32Array(WORK_RESULT.WORDS * (results.length + keys.length));
     let offset = 0;
-    results.forEach(({ length, rejected }, i) => {
+    [...results, ...keys].forEach(({ length, rejected }, i) => {
       const at = WORK_RESULT.WORDS * i;
       words[at + WORK_RESULT.OFFSET] = offset;
       words[at + WORK_RESULT.LENGTH] = length;
@@ -297,9 +220,9 @@ class Node {
       offset += length;
     });
     const table = Buffer.from(words.buffer);
-    const all = Buffer.concat(data);
+    const all = Buffer.concat([...data, ...keys]);
     try {
-      call('done', work.handle, table, results.length, all, failure);
+      call('done', work.handle, table, results.length, all, failure, keys.length);
       if (failure === undefined) owns.forEach((own) => this._answer(own, words, all));
     } catch (error) {
       this._log('error', `the state machine gave a wrong answer: ${error.message}`);
@@ -318,26 +241,6 @@ class Node {
     else settle?.(errorOf(result.toString(), ERR.REJECTED, OUTCOME.APPLIED, 0, words[at + WORK_RESULT.REJECTION_CODE] | 0));
   }
 
-  _complete({ count, items, data }) {
-    const words = wordsOf(items);
-    for (let i = 0, at = 0; i < count; i++, at += WORK_ITEM.WORDS) {
-      const tag = read64(words, at + WORK_ITEM.TAG);
-      const settle = this._pending.get(tag);
-      if (settle === undefined) continue;
-      this._pending.delete(tag);
-      const [from, length] = [read64(words, at + WORK_ITEM.OFFSET), read64(words, at + WORK_ITEM.LENGTH)];
-      const [status, code] = [words[at + WORK_ITEM.STATUS] | 0, words[at + WORK_ITEM.REJECTION_CODE] | 0];
-      const result = length === 0 ? NOTHING : data.subarray(from, from + length);
-      if (status === 0) {
-        const [revision, term] = [read64(words, at + WORK_ITEM.REVISION), read64(words, at + WORK_ITEM.TERM)];
-        settle(undefined, { result, revision, term });
-      } else {
-        const leader = read64(words, at + WORK_ITEM.LEADER);
-        settle(errorOf(result.toString(), status, words[at + WORK_ITEM.OUTCOME], leader, code));
-      }
-    }
-  }
-
   _event({ event, message }) {
     const given = types.readEvent(event, message);
     const isError = ['group-stopped', 'server-stopped', 'diverged'].includes(given.kind);
@@ -350,31 +253,20 @@ class Node {
     const machine = this._machine;
     switch (work.kind) {
       case WORK.APPLY:
-        for (let i = 0, at = 0, words = wordsOf(work.items); i < work.count; i++, at += WORK_ITEM.WORDS) {
-          const from = read64(words, at + WORK_ITEM.OFFSET);
-          // A copy for each command: one that is kept must not hold the memory of all.
-          const data = Buffer.from(work.data.subarray(from, from + read64(words, at + WORK_ITEM.LENGTH)));
-          const command = new Command(words, at, data);
-          let result;
-          let rejected;
-          try {
-            result = answerOf('apply', machine.apply(command));
-          } catch (error) {
-            if (!(error instanceof Rejected)) throw error;
-            [rejected, result] = [error, Buffer.from(error.message)];
-          }
-          answer.results.push({ length: result.length, rejected });
-          answer.data.push(result);
-          if (words[at + WORK_ITEM.OUTCOME] === OUTCOME.APPLIED) {
-            const [tag, position] = [read64(words, at + WORK_ITEM.TAG), answer.results.length - 1];
-            answer.owns.push({ tag, position, revision: command.revision, term: command.term });
-          }
-        }
+        answerEach(work, answer, 'apply', (command) => machine.apply(command));
         break;
-      case WORK.QUERY:
+      case WORK.CHECK:
+        if (machine.check === undefined) break;
+        answerEach(work, answer, 'check', ({ client, data }) => void ended('check', machine.check(client, data)));
+        break;
+      case WORK.QUERY: {
         if (machine.query === undefined) throw new Error('the state machine has no method query');
-        answer.data.push(answerOf('query', machine.query(work.data)));
+        const { client, mayWait, waitedThrough } = work;
+        const given = machine.query(work.data, { client, mayWait, waitedThrough, wait: (prefix) => new Wait(prefix) });
+        if (given instanceof Wait) answer.keys.push(given.prefix);
+        else answer.data.push(answerOf('query', given));
         break;
+      }
       case WORK.DIGEST:
         answer.data.push(answerOf('digest', machine.digest?.()));
         break;
@@ -412,18 +304,36 @@ class Node {
   }
 }
 
+/** Adds to an answer what a method returns for each command of a piece of work. */
+function answerEach(work, answer, name, method) {
+  for (let i = 0, at = 0, words = wordsOf(work.items); i < work.count; i++, at += WORK_ITEM.WORDS) {
+    const [from, clientLength] = [read64(words, at + WORK_ITEM.OFFSET), words[at + WORK_ITEM.CLIENT_LENGTH]];
+    const client = clientLength === 0 ? '' : work.data.toString('utf8', from - clientLength, from);
+    // A copy for each command: one that is kept must not hold the memory of all.
+    const data = Buffer.from(work.data.subarray(from, from + read64(words, at + WORK_ITEM.LENGTH)));
+    const command = new Command(words, at, data, client, work.mayWait ? answer.keys : undefined);
+    let result;
+    let rejected;
+    try {
+      result = answerOf(name, method(command));
+    } catch (error) {
+      if (!(error instanceof Rejected)) throw error;
+      [rejected, result] = [error, Buffer.from(error.message)];
+    }
+    answer.results.push({ length: result.length, rejected });
+    answer.data.push(result);
+    if (words[at + WORK_ITEM.OUTCOME] === OUTCOME.APPLIED) {
+      const [tag, position] = [read64(words, at + WORK_ITEM.TAG), answer.results.length - 1];
+      answer.owns.push({ tag, position, revision: command.revision, term: command.term });
+    }
+  }
+}
+
 /** The pieces of the snapshot to restore. */
 function* pieces(work) {
   for (let piece = call('readSnapshot', work, SNAPSHOT_BYTES); piece.length > 0; piece = call('readSnapshot', work, SNAPSHOT_BYTES)) {
     yield piece;
   }
-}
-
-function consistencyOf(name, atLeast) {
-  if (atLeast > 0) return READ.AT_LEAST;
-  const found = { linearizable: READ.LINEARIZABLE, lease: READ.LEASE, stale: READ.STALE }[name];
-  if (found === undefined) throw new TypeError(`consistency is linearizable, lease or stale, and not ${name}`);
-  return found;
 }
 
 function changeRow({ add, remove, set, address, metadata, learner, priority }) {
@@ -441,4 +351,4 @@ const generateSecret = () => call('secret');
 const version = native.version();
 
 // `import { Node } from 'libraft'` finds only names that are written like this.
-module.exports = { Client, Node, RaftError, Rejected, generateSecret, version };
+module.exports = { Client, Kv, Node, RaftError, Rejected, generateSecret, version };

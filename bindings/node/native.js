@@ -27,7 +27,7 @@ class Rejected extends RaftError {
 }
 
 function errorOf(message, status, outcome, leader, rejection) {
-  if (status === ERR.REJECTED) return new Rejected(message, rejection);
+  if (status === ERR.REJECTED) return Object.assign(new Rejected(message, rejection), { outcome: nameOf(OUTCOME, outcome) });
   const error = new RaftError(message, status, outcome, leader);
   if (status === ERR.CONDITION) error.op = rejection;
   return error;
@@ -88,7 +88,7 @@ async function openServer(config, isChosen = () => true) {
   }
 }
 
-/** Returns the handle of the group; or, with settings for coordination, that of its client. */
+/** Returns the handle of the group; or, with settings for coordination, that of its keys and leases. */
 function startGroup(server, config, coordination = undefined) {
   const members = Object.entries(config.members ?? {});
   const bootstraps = members.length > 0 || config.settings?.initial_members !== undefined;

@@ -21,7 +21,7 @@ export type Status =
   | 'in-callback'
   /** The setting `dispatch` or the state machine does not allow this call. */
   | 'mode'
-  /** The server is closed. */
+  /** The server or the client is closed. */
   | 'closed'
   /** The operating system refused a file, a directory or a thread. */
   | 'io'
@@ -80,7 +80,7 @@ export type Status =
   | 'outcome-unknown'
   /** The timeout is over. The request is not repeated any more, but it may still take effect. */
   | 'timeout'
-  /** The server is closed, and all its work was taken. There will be no more. */
+  /** The server or the client is closed, and all its work was taken. There will be no more. */
   | 'end'
   /** The library caught a defect of its own. The message says where. Please report it. */
   | 'internal'
@@ -113,7 +113,10 @@ export type Status =
    * outcome is unknown: the command may have been applied before.
    */
   | 'abandoned'
-  /** The state machine rejected the command. The message is its reason. */
+  /**
+   * The state machine rejected the command. The message is its reason. If its `check` did so, the command is not
+   * applied.
+   */
   | 'rejected'
   /** This server was removed from the group, so it cannot serve the request. Ask another server. */
   | 'removed'
@@ -145,7 +148,10 @@ export type Status =
   | 'quota'
   /** No member could serve the request of a client in time. It was not applied. The message has the last reason. */
   | 'unavailable'
-  /** The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong. */
+  /**
+   * The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong. Or its
+   * credentials are read-only.
+   */
   | 'auth';
 
 /** What became of a request. */

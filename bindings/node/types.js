@@ -123,6 +123,7 @@ const READ = Object.freeze({
   AT_LEAST: 2,
   STALE: 3,
   LEASE: 4,
+  WAIT: 256,
 });
 exports.READ = READ;
 
@@ -154,6 +155,7 @@ const WORK = Object.freeze({
   COMPLETIONS: 6,
   EVENT: 7,
   END: 8,
+  CHECK: 9,
 });
 exports.WORK = WORK;
 
@@ -167,6 +169,7 @@ const OP = Object.freeze({
   IF_EXISTS: 7,
   IF_VALUE: 8,
   IF_LEASE: 9,
+  PUT_KEEPING_LEASE: 10,
 });
 exports.OP = OP;
 
@@ -176,6 +179,11 @@ const LEASE = Object.freeze({
   NO_WAIT: 4,
 });
 exports.LEASE = LEASE;
+
+const WATCH = Object.freeze({
+  REQUIRE_LEADER: 1,
+});
+exports.WATCH = WATCH;
 
 // Where fields are, in words of 32 bits.
 
@@ -191,7 +199,7 @@ exports.WORK_ITEM = Object.freeze({
   STATUS: 16,
   OUTCOME: 17,
   REJECTION_CODE: 18,
-  RESERVED0: 19,
+  CLIENT_LENGTH: 19,
   WALL_TIME: 20,
   WORDS: 22,
 });

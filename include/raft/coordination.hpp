@@ -4,10 +4,10 @@
  * SPDX-License-Identifier: Apache-2.0 OR MIT
  *
  *   auto server = raft::server::open({"example", id, directory, address});
- *   auto client = raft::client::bootstrap(server, 1, members);
+ *   auto kv = raft::kv::bootstrap(server, 1, members);
  *   for (;;) {
- *       const std::uint64_t token = client.acquire("primary", address, {10s});
- *       while (!client.wait_lost(token, 1s)) work(token);
+ *       const std::uint64_t token = kv.acquire("primary", address, {10s});
+ *       while (!kv.wait_lost(token, 1s)) work(token);
  *   }
  *
  * Each function does what raft_kv_..., raft_lease_... or raft_lock_... of the same name does in raft.h, which is the
@@ -46,9 +46,19 @@ struct listing {
 class op {
 public:
     static op get(std::string key) { return {RAFT_OP_GET, std::move(key)}; }
-    static op list(std::string prefix) { return {RAFT_OP_LIST, std::move(prefix)}; }
+    /// The keys with a prefix: those behind `start_after`, and at most `limit`, unless that is 0.
+    static op list(std::string prefix, std::string start_after = {}, std::uint64_t limit = 0) {
+        op list(RAFT_OP_LIST, std::move(prefix));
+        list.start_after_ = std::move(start_after);
+        list.limit_ = limit;
+        return list;
+    }
     static op put(std::string key, bytes_view value, std::uint64_t of_lease = 0) {
         return {RAFT_OP_PUT, std::move(key), value, 0, of_lease};
+    }
+    /// Also the condition that the key exists.
+    static op put_keeping_lease(std::string key, bytes_view value) {
+        return {RAFT_OP_PUT_KEEPING_LEASE, std::move(key), value};
     }
     static op erase(std::string key) { return {RAFT_OP_DELETE, std::move(key)}; }
     static op erase_prefix(std::string prefix) { return {RAFT_OP_DELETE_PREFIX, std::move(prefix)}; }
@@ -61,7 +71,7 @@ public:
     static op if_lease(std::uint64_t id) { return {RAFT_OP_IF_LEASE, {}, {}, 0, id}; }
 
 private:
-    friend class client;
+    friend class kv;
     op(std::uint32_t kind, std::string key, bytes_view value = {}, std::uint64_t revision = 0, std::uint64_t id = 0)
         : kind_(kind), key_(std::move(key)), value_(std::string_view(value)), revision_(revision), lease_(id) {}
 
@@ -70,6 +80,8 @@ private:
     bytes value_;
     std::uint64_t revision_;
     std::uint64_t lease_;
+    std::string start_after_;
+    std::uint64_t limit_ = 0;
 };
 
 /// How long a lease lasts, and how it is renewed.
@@ -83,12 +95,12 @@ struct lease_options {
 
 /// Keys, watches, leases, elections and locks of one group. Several threads may use it. Its destructor releases no
 /// lease: they last until their time is over.
-class client {
+class kv {
 public:
-    client() = default;
+    kv() = default;
 
     /// Makes this server a member of a new group; or continues the group, if the directory holds it.
-    static returned<client> bootstrap(server &on, std::uint64_t id, const std::vector<member> &members,
+    static returned<kv> bootstrap(server &on, std::uint64_t id, const std::vector<member> &members,
                                       const setting_list &given = {}) {
         const std::vector<raft_member> native = detail::native(members);
         const raft_group_options wanted = detail::bootstrapping(id, native);
@@ -96,25 +108,23 @@ public:
     }
 
     /// Continues a group that the directory holds.
-    static returned<client> restart(server &on, std::uint64_t id, const setting_list &given = {}) {
+    static returned<kv> restart(server &on, std::uint64_t id, const setting_list &given = {}) {
         const raft_group_options wanted = detail::restarting(id);
         return open(given, raft_server_start_coordination, on.get(), &wanted);
     }
 
     /// Joins a group that runs elsewhere, when its leader adds this server.
-    static returned<client> join(server &on, std::uint64_t id, const std::vector<std::string> &contacts,
+    static returned<kv> join(server &on, std::uint64_t id, const std::vector<std::string> &contacts,
                                  const setting_list &given = {}) {
         const std::vector<const char *> native = detail::native(contacts);
         const raft_group_options wanted = detail::joining(id, native);
         return open(given, raft_server_start_coordination, on.get(), &wanted);
     }
 
-    /// Makes a client that is no member. `addresses` are the `client_listen` of some members.
-    static returned<client> connect(const std::string &cluster, const std::vector<std::string> &addresses,
+    /// Makes a client that is no member. `addresses` are the `client_listen` of one member or more.
+    static returned<kv> connect(const std::string &cluster, const std::vector<std::string> &addresses,
                                     const setting_list &given = {}) {
-        std::string all;
-        for (const std::string &address : addresses) all += (all.empty() ? "" : ",") + address;
-        return open(given, raft_kv_connect, cluster.c_str(), all.c_str());
+        return open(given, raft_kv_connect, cluster.c_str(), detail::joined(addresses).c_str());
     }
 
     /// The group of a member: for its status and its membership changes.
@@ -126,16 +136,20 @@ public:
     returned<listing> txn(const std::vector<op> &ops, milliseconds timeout = forever) const {
         std::vector<raft_op> native;
         for (const op &each : ops) {
-            native.push_back({each.kind_, 0, whole(each.key_), bytes_view(each.value_).data(), each.value_.size(),
-                              each.revision_, each.lease_});
+            const char *after = whole(each.start_after_);
+            native.push_back({each.kind_, 0, after ? whole(each.key_) : nullptr, bytes_view(each.value_).data(),
+                              each.value_.size(), each.revision_, each.lease_, after && *after ? after : nullptr,
+                              each.limit_});
         }
         return detail::fetch<raft_answer *>(take, raft_kv_txn, get(), native.data(), native.size(), sizeof(raft_op),
                                             detail::limit(timeout));
     }
 
     /// Waits for changes after a revision; none if the time is over. Ask next for those after the answer's `revision`.
-    returned<listing> watch(const std::string &prefix, std::uint64_t after, milliseconds timeout = forever) const {
-        return detail::fetch<raft_answer *>(take, raft_kv_watch, get(), whole(prefix), after, detail::limit(timeout));
+    /// `with` is 0, or RAFT_WATCH_REQUIRE_LEADER.
+    returned<listing> watch(const std::string &prefix, std::uint64_t after, milliseconds timeout = forever,
+                            std::uint32_t with = 0) const {
+        return detail::fetch<raft_answer *>(take, raft_kv_watch, get(), whole(prefix), after, with, detail::limit(timeout));
     }
 
     /// Asks for a lease, and returns its id.
@@ -198,10 +212,10 @@ private:
     }
 
     template <class Function, class... Arguments>
-    static returned<client> open(const setting_list &given, Function function, Arguments... arguments) {
+    static returned<kv> open(const setting_list &given, Function function, Arguments... arguments) {
         const detail::native_settings native(given);
         const auto of = [](raft_kv *handle) {
-            client opened;
+            kv opened;
             opened.handle_.reset(handle);
             return opened;
         };

@@ -22,7 +22,7 @@
  *   raft_server_free           ends every open request and closes the server
  *
  *   A program that needs only a leader, locks or a small configuration writes no state machine: it calls
- *   raft_server_start_coordination.
+ *   raft_server_start_coordination. A program that is no member uses a group through raft_client_connect.
  *
  * REQUESTS: WAITING AND SUBMITTING
  *
@@ -114,7 +114,7 @@
  *   The library does not exit, install signal handlers or write to the terminal. But if the memory runs out, the
  *   process may abort. After fork(2), the server stays with the parent: calls in the child return RAFT_ERR_FORKED, and
  *   the child holds no lock, port or connection of the server. The child cannot open a server either: fork first, and
- *   then open a server in each process.
+ *   then open a server in each process. But clients work in the child: they connect anew.
  *
  *   The process may change its working directory at any time: relative names of files are resolved when they are given
  *   to a configuration. Change its user before raft_server_open, because an open server continues to open files.
@@ -240,7 +240,7 @@ enum {
     RAFT_ERR_IN_CALLBACK = -7,
     /** The setting `dispatch` or the state machine does not allow this call. */
     RAFT_ERR_MODE = -8,
-    /** The server is closed. */
+    /** The server or the client is closed. */
     RAFT_ERR_CLOSED = -9,
     /** The operating system refused a file, a directory or a thread. */
     RAFT_ERR_IO = -10,
@@ -300,7 +300,7 @@ enum {
     RAFT_ERR_OUTCOME_UNKNOWN = -24,
     /** The timeout is over. The request is not repeated any more, but it may still take effect. */
     RAFT_ERR_TIMEOUT = -25,
-    /** The server is closed, and all its work was taken. There will be no more. */
+    /** The server or the client is closed, and all its work was taken. There will be no more. */
     RAFT_ERR_END = -26,
     /** The library caught a defect of its own. The message says where. Please report it. */
     RAFT_ERR_INTERNAL = -27,
@@ -333,7 +333,10 @@ enum {
      * outcome is unknown: the command may have been applied before.
      */
     RAFT_ERR_ABANDONED = -35,
-    /** The state machine rejected the command. The message is its reason. */
+    /**
+     * The state machine rejected the command. The message is its reason. If its `check` did so, the command is not
+     * applied.
+     */
     RAFT_ERR_REJECTED = -36,
     /** This server was removed from the group, so it cannot serve the request. Ask another server. */
     RAFT_ERR_REMOVED = -37,
@@ -367,7 +370,10 @@ enum {
     RAFT_ERR_QUOTA = -44,
     /** No member could serve the request of a client in time. It was not applied. The message has the last reason. */
     RAFT_ERR_UNAVAILABLE = -45,
-    /** The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong. */
+    /**
+     * The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong. Or
+     * its credentials are read-only.
+     */
     RAFT_ERR_AUTH = -46,
 };
 
@@ -535,6 +541,13 @@ int32_t raft_config_new(const char *cluster,
  * | tls_identity              | see below  | the URI in each certificate: raft://{cluster}/{id}                      |
  * | plaintext                 | loopback   | without a secret or certificates: "anywhere" allows other machines, too |
  * | peer.ID                   |            | "host:port": connect to server ID here, not at its own address          |
+ * | client_listen             |            | "host:port": opens the port for clients that are no members             |
+ * | client_address            |            | the address that clients are told, if it is another one                 |
+ * | client_connections        | 16384      | the most connections of clients                                         |
+ * | client_bytes              | 67108864   | what the calls and answers of all clients may hold                      |
+ * | client_secret[_file]      |            | as secret and secret_file, for that port. Never the same secret         |
+ * | client_tls_...            |            | as tls_ca, tls_certificate, tls_key and tls_identity, for that port     |
+ * | client_plaintext          | loopback   | as plaintext, for that port                                             |
  *
  * With a secret or certificates, everything between servers is encrypted, and each side proves which server it is. If
  * several are set, the server shows the first one that was set, and trusts all. `plaintext` = "migrate" also accepts
@@ -813,7 +826,7 @@ enum {
 /** Where `query` stores its answer, and `save` the state. Lives until the callback returns. */
 typedef struct raft_reply raft_reply;
 
-/** Where `apply` stores its results. Lives until `apply` returns. */
+/** Where `apply` stores its results, and `check` its rejections. Lives until the callback returns. */
 typedef struct raft_results raft_results;
 
 /** Where `snapshot_files` names the files of a snapshot. Lives until the callback returns. */
@@ -860,6 +873,11 @@ typedef struct raft_command {
      * it runs at half speed until the clocks have caught up.
      */
     uint64_t wall_time;
+    /**
+     * The name of the client that proposed it; NULL if a member did. It is the same on every server, and lives until
+     * `apply` returns.
+     */
+    const char *client;
 } raft_command;
 
 /** What a client asks the state machine. Lives until `query` returns. */
@@ -882,6 +900,17 @@ typedef struct raft_query {
      * has expired for one read has expired for all later ones, on every server.
      */
     uint64_t wall_time;
+    /** The name of the client that asks; NULL if this member's program does. */
+    const char *client;
+    /** If the query has waited at this server: no command through this revision woke it. Else 0. */
+    uint64_t waited_through;
+    /**
+     * 1 if raft_reply_wait can leave the query open; else 0. When its time is over, a query that has waited is asked
+     * once more, without this.
+     */
+    uint32_t may_wait;
+    /** Zero. */
+    uint32_t reserved0;
 } raft_query;
 
 /** How one request ended. */
@@ -1000,8 +1029,8 @@ typedef struct raft_state_machine {
                     raft_results *results);
     /**
      * Answers a query from the state, between two batches of commands, and must not change the state. Stores the
-     * answer with raft_reply_set. Returns 0, or another number to report a failure. If it is NULL, queries fail
-     * with RAFT_ERR_ARGUMENT.
+     * answer with raft_reply_set, or calls raft_reply_wait. Returns 0, or another number to report a failure. If it is
+     * NULL, queries fail with RAFT_ERR_ARGUMENT.
      */
     int32_t (*query)(void *user, const raft_query *query, raft_reply *reply);
     /**
@@ -1063,6 +1092,19 @@ typedef struct raft_state_machine {
      * `restore` gets the files from raft_snapshot_reader_folder. May be NULL.
      */
     int32_t (*snapshot_files)(void *user, void *snapshot, raft_snapshot_files *files);
+    /**
+     * Checks commands of clients before they are appended, and rejects with raft_results_reject those that must not
+     * reach the log: bytes that `apply` cannot bear, or a command that this client may not make. Of each command, only
+     * `client`, `data` and `length` are set. If it is NULL, all are accepted.
+     *
+     * It runs only at the member that the client uses, and must not change the state. The state may be older than the
+     * one to which the command is applied. A command may be checked more than once. After raft_fail, the command that
+     * caused the failure is refused with RAFT_ERR_CALLBACK.
+     */
+    void (*check)(void *user,
+                  const raft_command *commands,
+                  size_t count,
+                  raft_results *results);
 } raft_state_machine;
 
 /**
@@ -1093,13 +1135,26 @@ int32_t raft_results_set(raft_results *results,
  * - `reason`: a text of yours, in UTF-8. No text is refused: NULL is an empty one, bytes that are not UTF-8 are
  *   replaced, and what is beyond 1 MiB is cut off.
  *
- * Only in `apply`, on its thread.
+ * In `check`, it keeps the command out of the log, and the reason has at most 4 KiB.
+ *
+ * Only in `apply` and `check`, on their thread.
  * Errors: RAFT_ERR_ARGUMENT (there is no such position).
  */
 int32_t raft_results_reject(raft_results *results,
                             size_t position,
                             int32_t code,
                             const char *reason);
+
+/**
+ * Says that a command has changed `key`: the queries that wait for a prefix of it (raft_reply_wait) are asked again
+ * after this batch. Keys are any bytes that you choose. It changes no replicated state, and costs little if no query
+ * waits.
+ *
+ * Only in `apply`, on its thread.
+ */
+int32_t raft_results_wake(raft_results *results,
+                          const uint8_t *key,
+                          size_t length);
 
 /**
  * Stores the reason why a callback is about to report a failure, and returns 1: `return raft_fail("no memory");`, or in
@@ -1120,6 +1175,17 @@ int32_t raft_fail(const char *reason);
 int32_t raft_reply_set(raft_reply *reply,
                        const uint8_t *data,
                        size_t length);
+
+/**
+ * Leaves a query open, because the state has no answer yet. It is asked again after `apply` has named a key that
+ * begins with `prefix` (raft_results_wake), and after `restore`; perhaps also without a reason. Only the first 256
+ * bytes count. Keep nothing about the query. If it may not wait, it ends with RAFT_ERR_DEADLINE_EXCEEDED.
+ *
+ * Only in `query`, on its thread.
+ */
+int32_t raft_reply_wait(raft_reply *reply,
+                        const uint8_t *prefix,
+                        size_t length);
 
 /**
  * Reads the next bytes of a snapshot.
@@ -1524,6 +1590,12 @@ enum {
      * within a tenth of each other, and no machine may be suspended or migrated live.
      */
     RAFT_READ_LEASE = 4,
+    /**
+     * Add this to one of the others, for a query: `query` may then leave it open until the state has an answer
+     * (raft_reply_wait). When `timeout_ms` is over, it is asked for the last time, which may take a second more. The
+     * consistency holds for the first look at the state.
+     */
+    RAFT_READ_WAIT = 256,
 };
 
 /** A read to submit. Zero it before you fill it in. */
@@ -1551,7 +1623,8 @@ typedef struct raft_read {
  * - `out`: receives the answer, and the revision of the last command in the state that answered. Release it with
  *   raft_result_free.
  *
- * Errors: RAFT_ERR_CALLBACK (`query` failed), RAFT_ERR_TOO_LARGE (the request is).
+ * Errors: RAFT_ERR_CALLBACK (`query` failed), RAFT_ERR_TOO_LARGE (the request is), RAFT_ERR_DEADLINE_EXCEEDED
+ * (the state had no answer in the end).
  */
 int32_t raft_group_query(raft_group *group,
                          uint32_t consistency,
@@ -1601,6 +1674,160 @@ int32_t raft_group_read_barrier_submit(raft_group *group,
                                        size_t stride,
                                        int64_t timeout_ms,
                                        raft_error **error);
+
+/* ---- Clients ----------------------------------------------------------------------------------------------------- */
+
+/**
+ * A client of a group: a program that is no member, and uses the group's state machine over the network. The members
+ * need the setting `client_listen`. Several threads may use it.
+ *
+ * It has one connection with many calls in flight, and one thread. It finds the leader, and leaves a member that fails
+ * or makes no progress. Calls are tried again until their time is over. Each command is applied at most once, and
+ * never after one that the client proposed later: it keeps a session for that.
+ *
+ * Any call may fail with RAFT_ERR_UNAVAILABLE or the last refusal of a member, or with RAFT_ERR_AUTH. The completions
+ * of submitted calls come from raft_client_dispatch. After fork(2), the child's first call connects anew, with a new
+ * session. The calls of the parent do not end there.
+ *
+ * The handle ends with raft_client_free. Like a server's, it is a number, not an address.
+ */
+typedef struct raft_client raft_client;
+
+/**
+ * Makes a client, which begins to connect. docs/clients.md has a guide.
+ *
+ * - `cluster`: the name of the members' cluster.
+ * - `addresses`: the `client_listen` of one member or more, as "host:port", separated by commas. The client learns the
+ *   others.
+ * - `settings`: from the table below. NULL if there are none.
+ * - `out`: receives the client. Release it with raft_client_free.
+ *
+ * | name             | default   | meaning                                                                    |
+ * |------------------|-----------|----------------------------------------------------------------------------|
+ * | credentials_file |           | a file from `raftctl credentials`                                          |
+ * | tls_...          |           | or certificates: tls_ca, tls_certificate, tls_key and tls_identity         |
+ * | plaintext        | loopback  | without either: "anywhere" allows members on other machines, too           |
+ * | name             | anonymous | without either: the name that the state machine sees. Nothing proves it    |
+ * | group            | 1         | the group                                                                  |
+ * | queue_bytes      | 16777216  | what the open commands may hold, and what the open queries may             |
+ *
+ * Blocks while it reads the files of the credentials.
+ * Errors: RAFT_ERR_SETTING, RAFT_ERR_IO.
+ */
+int32_t raft_client_connect(const char *cluster,
+                            const char *addresses,
+                            const raft_setting *settings,
+                            size_t setting_count,
+                            raft_client **out,
+                            raft_error **error);
+
+/**
+ * Waiting. Proposes one command, and returns its result.
+ *
+ * - `data`, `length`, `out`: as in raft_group_propose.
+ *
+ * Errors: RAFT_ERR_TOO_LARGE, RAFT_ERR_REJECTED (by `apply`; or by `check`, and then it is not applied),
+ * RAFT_ERR_SESSION_EXPIRED, RAFT_ERR_REPLY_FORGOTTEN, RAFT_ERR_RESULT_TOO_LARGE.
+ */
+int32_t raft_client_propose(raft_client *client,
+                            const uint8_t *data,
+                            size_t length,
+                            int64_t timeout_ms,
+                            raft_result **out,
+                            raft_error **error);
+
+/**
+ * Submitting. Proposes many commands, in this order. The library accepts all of them or none.
+ *
+ * - `proposals`, `count`, `stride`: as in raft_group_propose_submit. Their `session` is 0.
+ *
+ * Errors: RAFT_ERR_TOO_LARGE, RAFT_ERR_OVERLOADED (the open calls hold all of `queue_bytes`).
+ */
+int32_t raft_client_propose_submit(raft_client *client,
+                                   const raft_proposal *proposals,
+                                   size_t count,
+                                   size_t stride,
+                                   int64_t timeout_ms,
+                                   raft_error **error);
+
+/**
+ * Waiting. Asks the state machine, as raft_group_query does. If a member fails while the query waits, it continues at
+ * another one.
+ *
+ * Errors: RAFT_ERR_CALLBACK (`query` failed), RAFT_ERR_TOO_LARGE, RAFT_ERR_DEADLINE_EXCEEDED.
+ */
+int32_t raft_client_query(raft_client *client,
+                          uint32_t consistency,
+                          uint64_t revision,
+                          const uint8_t *request,
+                          size_t length,
+                          int64_t timeout_ms,
+                          raft_result **out,
+                          raft_error **error);
+
+/** Submitting. Asks many queries, as raft_group_query_submit does. */
+int32_t raft_client_query_submit(raft_client *client,
+                                 const raft_read *reads,
+                                 size_t count,
+                                 size_t stride,
+                                 int64_t timeout_ms,
+                                 raft_error **error);
+
+/**
+ * Ends the submitted calls with this tag now, with RAFT_ERR_CANCELLED. A command that was sent ends as unknown. Does
+ * nothing if they have ended, or if the handle is invalid.
+ */
+void raft_client_cancel(raft_client *client,
+                        uint64_t tag);
+
+/**
+ * Takes the completions of submitted calls, and passes them to `completed`, on this thread. If there is none, it waits
+ * for one until `timeout_ms` is over, and then returns RAFT_OK without a call. Several threads may call it.
+ *
+ * - `completed`: as that of a state machine, but it may make any call.
+ * - `stride`: sizeof(raft_completion).
+ *
+ * Blocks for `timeout_ms`.
+ * Errors: RAFT_ERR_END (the client is closed, and no completion is left).
+ */
+int32_t raft_client_dispatch(raft_client *client,
+                             void (*completed)(void *user,
+                                               const raft_completion *completions,
+                                               size_t count),
+                             void *user,
+                             size_t stride,
+                             int64_t timeout_ms,
+                             raft_error **error);
+
+/**
+ * A descriptor for your event loop. It is readable while raft_client_dispatch has completions, and after the client is
+ * closed. Only wait on it: do not read, write or close it. It stays the same when the client changes to another
+ * member. A forked child has another one.
+ *
+ * - `out`: receives it.
+ */
+int32_t raft_client_descriptor(raft_client *client,
+                               int *out,
+                               raft_error **error);
+
+/**
+ * A number that stands for the lineage of the group; 0 until a member has answered, and for an invalid handle. It
+ * changes when the group is recovered or bootstrapped anew. What the client has from before, such as a revision, means
+ * nothing then.
+ */
+uint64_t raft_client_lineage(raft_client *client);
+
+/**
+ * Closes a client. Its open calls end with RAFT_ERR_CLOSED; commands that were sent, as unknown. raft_client_dispatch
+ * still has their completions. Does nothing if the handle is invalid. Blocks until the client's thread has ended.
+ */
+void raft_client_close(raft_client *client);
+
+/**
+ * Closes and releases a client, with the completions that were not taken. NULL is allowed. Blocks as
+ * raft_client_close does.
+ */
+void raft_client_free(raft_client *client);
 
 /* ---- Snapshots --------------------------------------------------------------------------------------------------- */
 
@@ -1717,7 +1944,7 @@ typedef struct raft_member_change {
  * | lease_ms            | 0       | a follower promises so long not to vote for another leader: see RAFT_READ_LEASE. |
  * |                     |         | 0: no leases. At most election_timeout_ms                                        |
  * | session_expiry_ms   | 3600000 | a session expires that is not used for so much of the group's time; at least 100 |
- * | max_sessions        | 4096    | opening one more ends the session that was used least recently; at least 1       |
+ * | max_sessions        | 4096    | one more ends the least recently used of the name with the most; at least 1      |
  * | session_reply_bytes | 65536   | results that one session keeps for retries                                       |
  *
  * - `out`: receives the present value, as text without a NUL. Release it with raft_result_free.
@@ -2004,8 +2231,8 @@ typedef struct raft_server_info {
     uint32_t stopped;
     /** 1 if the server is closed; else 0. */
     uint32_t closed;
-    /** Zero. */
-    uint32_t reserved0;
+    /** The port for clients; 0 without the setting `client_listen`. */
+    uint32_t client_port;
     /** The bytes of requests that wait for the library's loop. */
     uint64_t queued_bytes;
     /** How many peers are connected. */
@@ -2220,8 +2447,8 @@ typedef struct raft_answer raft_answer;
  * Keys, watches, leases, elections and locks of one group. Members and other programs use the same calls.
  * Several threads may use it.
  *
- * Its waiting functions try again, also at other members, as long as that is safe. In place of the errors of other
- * requests, they may fail with RAFT_ERR_UNAVAILABLE, RAFT_ERR_AUTH or RAFT_ERR_CLOSED, and those that write with
+ * Its waiting functions try again until their time is over, and each is applied at most once. In place of the errors of
+ * other requests, they may fail with RAFT_ERR_UNAVAILABLE, RAFT_ERR_AUTH or RAFT_ERR_CLOSED, and those that write with
  * RAFT_ERR_OUTCOME_UNKNOWN, also if their time is over. None of them has a submitting form.
  *
  * The handle ends with raft_kv_free. Like a server's, it is a number, not an address.
@@ -2260,17 +2487,11 @@ typedef struct raft_item {
  * |--------------------|----------|-----------------------------------------------------------------------------|
  * | state_bytes        | 16777216 | keys and leases may take so much memory; 64 KiB to 256 MiB                  |
  * | max_ttl_ms         | 300000   | the longest ttl, and the time without leases after a recovery; up to a day  |
- * | client_listen      |          | "host:port": opens the channel for clients that are no members              |
- * | client_connections | 256      | the most connections of the channel; up to 2048                             |
- * | client_bytes       | 67108864 | long requests and answers that the channel holds at a time; at least 8 MiB  |
- * | client_secret      |          | the secret of the channel. Never give it the secret of the servers          |
- * | client_secret_file |          | a file with such secrets                                                    |
- * | client_tls_...     |          | or certificates: as tls_ca, tls_certificate, tls_key and tls_identity       |
- * | client_plaintext   | loopback | without a secret or certificates: "anywhere" allows other machines, too     |
  *
+ * With the setting `client_listen` of the server, it also serves clients that are no members.
  * The member serves until its server is closed, which also closes the client. Blocks for some milliseconds. Not in a
  * callback.
- * Errors: RAFT_ERR_STRUCT_SIZE, RAFT_ERR_SETTING, RAFT_ERR_ADDRESS, RAFT_ERR_GROUP_START.
+ * Errors: RAFT_ERR_STRUCT_SIZE, RAFT_ERR_SETTING, RAFT_ERR_GROUP_START.
  */
 int32_t raft_server_start_coordination(raft_server *server,
                                        const raft_group_options *start,
@@ -2280,15 +2501,13 @@ int32_t raft_server_start_coordination(raft_server *server,
                                        raft_error **error);
 
 /**
- * Makes a client that is no member. It connects when it is used, and goes on to the next address when a member fails.
+ * Makes a client that is no member. The arguments are those of raft_client_connect, and it finds the members in the
+ * same way. After fork(2), it connects anew in the child, and has no leases there.
  *
- * - `cluster`: the name of the members' cluster.
- * - `addresses`: the `client_listen` of some members of one group, as "host:port", separated by commas.
- * - `settings`: the credentials of the channel, as for raft_server_start_coordination.
  * - `out`: receives the client. Release it with raft_kv_free.
  *
- * For fork(2), such a client counts as an open server. Blocks while it reads the files of the credentials.
- * Errors: RAFT_ERR_SETTING.
+ * Blocks while it reads the files of the credentials.
+ * Errors: RAFT_ERR_SETTING, RAFT_ERR_GROUP_START.
  */
 int32_t raft_kv_connect(const char *cluster,
                         const char *addresses,
@@ -2330,11 +2549,11 @@ int32_t raft_kv_metrics(raft_kv *client,
                         raft_error **error);
 
 /**
- * Closes and releases a client. NULL is allowed. Calls in progress on other threads end with RAFT_ERR_CLOSED, or with
- * the outcome of a command that is on its way. The client's leases count as lost, and the group keeps them until
+ * Closes and releases a client. NULL is allowed. Calls in progress on other threads end with RAFT_ERR_CLOSED, or as
+ * unknown if their commands are on their way. The client's leases count as lost, and the group keeps them until
  * their time is over: release them before, if you may.
  *
- * Blocks while a renewal is on its way.
+ * Blocks while a renewal is on its way, and for up to a second while its waiters leave their queues.
  */
 void raft_kv_free(raft_kv *client);
 
@@ -2359,7 +2578,10 @@ void raft_answer_free(raft_answer *answer);
 enum {
     /** Reads `key`. If it does not exist, the answer has no item for it. */
     RAFT_OP_GET = 1,
-    /** Reads all keys that begin with `key`, in the order of their bytes. */
+    /**
+     * Reads all keys that begin with `key`, in the order of their bytes: those behind `start_after`, and at most
+     * `limit`.
+     */
     RAFT_OP_LIST = 2,
     /** Sets `key` to `value`. From now on it belongs to `lease`, and ends with it; with 0, to no lease. */
     RAFT_OP_PUT = 3,
@@ -2375,6 +2597,16 @@ enum {
     RAFT_OP_IF_VALUE = 8,
     /** A condition: `lease` has not ended. With the token of a lock, this fences the transaction. */
     RAFT_OP_IF_LEASE = 9,
+    /** Sets `key` to `value`, and it keeps its lease. It is also the condition that `key` exists. */
+    RAFT_OP_PUT_KEEPING_LEASE = 10,
+};
+
+enum {
+    /**
+     * raft_kv_watch fails with RAFT_ERR_UNAVAILABLE within three seconds if the client reaches no member that has a
+     * leader. Without this flag, it waits for one until its time is over.
+     */
+    RAFT_WATCH_REQUIRE_LEADER = 1,
 };
 
 /** One op of a transaction: a read, a write or a condition. Fields that its kind does not name must be 0. */
@@ -2393,6 +2625,10 @@ typedef struct raft_op {
     uint64_t revision;
     /** The lease. */
     uint64_t lease;
+    /** For a list: the key behind which it begins, such as the last one of the page before; NULL for none. */
+    const char *start_after;
+    /** For a list: the most keys; 0 is no limit. */
+    uint64_t limit;
 } raft_op;
 
 /**
@@ -2417,16 +2653,18 @@ int32_t raft_kv_txn(raft_kv *client,
 /**
  * Waiting. Watches the keys that begin with `prefix`: waits for changes with a higher revision than `after`.
  *
+ * - `flags`: 0, or RAFT_WATCH_REQUIRE_LEADER.
  * - `out`: receives the changes in order. If none came in time, the call succeeds, and the answer has no items.
  *
  * Ask next for those after raft_answer_revision: then no change is missed, and none comes twice. To begin, list the
  * keys, and take the revision of that answer. Only a member that is up to date answers without items. If the client
- * reaches none, the call fails with RAFT_ERR_UNAVAILABLE. It may take a second longer than `timeout_ms`.
+ * reaches none, the call fails with RAFT_ERR_UNAVAILABLE. It may take two seconds longer than `timeout_ms`.
  * Errors: RAFT_ERR_COMPACTED.
  */
 int32_t raft_kv_watch(raft_kv *client,
                       const char *prefix,
                       uint64_t after,
+                      uint32_t flags,
                       int64_t timeout_ms,
                       raft_answer **out,
                       raft_error **error);
@@ -2474,9 +2712,9 @@ int32_t raft_lease_grant(raft_kv *client,
  * - `ttl_ms`, `flags`: of the lock's lease, as for raft_lease_grant.
  * - `token`: receives the fencing token. It is higher than all earlier ones, and is also the id of the lease.
  *
- * Waiting clients have no order. A second call of the holder waits, too. The call may take a second longer than
- * `timeout_ms`, or five if a member stops answering. After RAFT_ERR_OUTCOME_UNKNOWN the client does not hold the
- * lock, which may stay taken for `ttl_ms`.
+ * Calls get the lock in the order in which they have asked. A second call of the holder waits, too. The call may take
+ * two seconds longer than `timeout_ms`, or five if a member stops answering. After RAFT_ERR_OUTCOME_UNKNOWN the client
+ * does not hold the lock. If the group has granted it, the client releases it as soon as the group answers again.
  * Errors: RAFT_ERR_HELD (the time is over), RAFT_ERR_QUOTA, RAFT_ERR_TOO_LARGE.
  */
 int32_t raft_lock_acquire(raft_kv *client,
@@ -2490,6 +2728,28 @@ int32_t raft_lock_acquire(raft_kv *client,
                           raft_error **error);
 
 /**
+ * Waiting. As raft_lock_acquire, for a program that waits in short steps: after a failure, the call keeps its place in
+ * the queue. With RAFT_LEASE_NO_WAIT, it takes none.
+ *
+ * - `waiter`: points to 0 at first, and to the name of that place afterwards. Call again with it at once, or give it to
+ *   raft_lock_withdraw. Otherwise it keeps others from the lock for up to five seconds.
+ */
+int32_t raft_lock_wait(raft_kv *client,
+                       const char *name,
+                       const uint8_t *value,
+                       size_t value_length,
+                       int64_t ttl_ms,
+                       uint32_t flags,
+                       int64_t timeout_ms,
+                       uint64_t *waiter,
+                       uint64_t *token,
+                       raft_error **error);
+
+/** Gives up a place of raft_lock_wait. Does nothing if that has got its lock, or if the handle is invalid. */
+void raft_lock_withdraw(raft_kv *client,
+                        uint64_t waiter);
+
+/**
  * Waiting. Renews a lease of this client now.
  *
  * Errors: RAFT_ERR_LEASE_ENDED (it is lost for good). After others, it lasts as long as raft_lease_remaining_ms says.
@@ -2501,7 +2761,8 @@ int32_t raft_lease_renew(raft_kv *client,
 
 /**
  * Waiting. Ends a lease of this client, deletes its keys, and frees its lock. Stop relying on it before. It counts
- * as lost from now on, even if the call fails. If it has ended already, the call does nothing.
+ * as lost from now on, even if the call fails. The client then repeats the release by itself, until the group answers
+ * or the client is released. If the lease has ended already, the call does nothing.
  */
 int32_t raft_lease_release(raft_kv *client,
                            uint64_t lease,
@@ -2746,9 +3007,12 @@ void raft_simulation_report_free(raft_simulation_report *report);
 /* ---- Poll mode --------------------------------------------------------------------------------------------------- */
 
 enum {
-    /** Apply the commands in `items`. Answer with a result for each. */
+    /** Apply the commands in `items`. Answer with a result for each, and with the keys that have changed. */
     RAFT_WORK_APPLY = 1,
-    /** Answer the query in `data`. `revision`, `log_time` and `wall_time` are as in raft_query. */
+    /**
+     * Answer the query in `data`. `revision`, `log_time`, `wall_time`, `client`, `waited_through` and `may_wait` are as
+     * in raft_query.
+     */
     RAFT_WORK_QUERY = 2,
     /**
      * Begin a snapshot: copy what later commands may change, and answer. Then write the snapshot with
@@ -2771,6 +3035,11 @@ enum {
      * answer.
      */
     RAFT_WORK_END = 8,
+    /**
+     * Check the commands of clients in `items`, as `check` of raft_state_machine does. Answer with a result for each,
+     * which rejects it or is empty. An answer with a `result_count` of 0 says that the state machine has no check.
+     */
+    RAFT_WORK_CHECK = 9,
 };
 
 /** Where a snapshot goes. Release it with raft_snapshot_writer_end. */
@@ -2807,8 +3076,11 @@ typedef struct raft_work_item {
     uint32_t outcome;
     /** As raft_completion.rejection_code; 0 for a command. */
     int32_t rejection_code;
-    /** Zero. */
-    uint32_t reserved0;
+    /**
+     * The length of the name of the client that proposed a command; else 0. The name is in `data`, directly before
+     * `offset`.
+     */
+    uint32_t client_length;
     /** As raft_command.wall_time; 0 for a completion. */
     uint64_t wall_time;
 } raft_work_item;
@@ -2819,8 +3091,8 @@ typedef struct raft_work {
     size_t size;
     /** RAFT_WORK_... */
     uint32_t kind;
-    /** Zero. */
-    uint32_t reserved0;
+    /** See RAFT_WORK_QUERY. With RAFT_WORK_APPLY: 1 if queries wait, so that the answer needs its `keys`; else 0. */
+    uint32_t may_wait;
     /** The group's id. */
     uint64_t group;
     /** Commands or completions; else NULL. */
@@ -2841,6 +3113,10 @@ typedef struct raft_work {
     raft_snapshot_writer *writer;
     /** See RAFT_WORK_... */
     uint64_t wall_time;
+    /** See RAFT_WORK_QUERY. */
+    const char *client;
+    /** See RAFT_WORK_QUERY. */
+    uint64_t waited_through;
 } raft_work;
 
 /** What became of one command. */
@@ -2882,6 +3158,13 @@ typedef struct raft_work_answer {
      * to restore that fails stops the group.
      */
     const char *failure;
+    /**
+     * With RAFT_WORK_APPLY, the keys of raft_results_wake. With RAFT_WORK_QUERY, none; or one, which is the prefix of
+     * raft_reply_wait. Each is an `offset` and a `length` in `data`. They have the stride `result_stride`.
+     */
+    const raft_work_result *keys;
+    /** How many keys there are. */
+    size_t key_count;
 } raft_work_answer;
 
 /**
@@ -2915,6 +3198,17 @@ int32_t raft_server_start_polled_group(raft_server *server,
  * Errors: RAFT_ERR_END (the server is closed, and all work was taken).
  */
 int32_t raft_server_poll(raft_server *server,
+                         size_t item_stride,
+                         int64_t timeout_ms,
+                         const raft_work **out,
+                         raft_error **error);
+
+/**
+ * As raft_server_poll, for the completions of a client: all work is RAFT_WORK_COMPLETIONS, of the group 0.
+ *
+ * Errors: RAFT_ERR_END (the client is closed, and no completion is left).
+ */
+int32_t raft_client_poll(raft_client *client,
                          size_t item_stride,
                          int64_t timeout_ms,
                          const raft_work **out,
@@ -2988,6 +3282,15 @@ int32_t raft_group_propose_packed(raft_group *group,
                                   size_t count,
                                   int64_t timeout_ms,
                                   raft_error **error);
+
+/** Submitting. As raft_group_propose_packed, for a client. */
+int32_t raft_client_propose_packed(raft_client *client,
+                                   uint64_t first_tag,
+                                   const uint8_t *data,
+                                   const uint64_t *ends,
+                                   size_t count,
+                                   int64_t timeout_ms,
+                                   raft_error **error);
 
 #ifdef __cplusplus
 }

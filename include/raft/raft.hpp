@@ -39,7 +39,8 @@
  *   server          this process's endpoint: a data directory, a listen address, and the groups on it
  *   group           one log and the state machine that it drives: propose, query, change members
  *   session         proposes commands, and has each applied exactly once, also if servers fail meanwhile
- *   client          in coordination.hpp: keys, leases, elections and locks, without a state machine of your own
+ *   client          in client.hpp: uses a group from a program that is no member
+ *   kv              in coordination.hpp: keys, leases, elections and locks, without a state machine of your own
  *
  *   Each function here does what the function of the same name in raft.h does. Two names differ: `new_session` is
  *   raft_session_new, and `open_session` is raft_group_open_session. That header is the manual for outcomes,
@@ -204,19 +205,21 @@ private:
     std::uint64_t leader_;
 };
 
-/// The present state does not allow a command. Thrown in `apply`, and then by the call that proposed the command.
+/// The present state does not allow a command. Thrown in `apply` or `check`, and then by the call that proposed the
+/// command. After `check`, its outcome is not_applied.
 class rejected : public error {
 public:
     /// `code` and `reason` are yours. They must be the same on every server.
     rejected(std::int32_t code, const std::string &reason)
         : error(errc::rejected, reason, raft::outcome::applied, 0, code) {}
+    explicit rejected(const error &why) : error(why) {}
 };
 
 namespace detail {
 
 [[noreturn]] inline void raise(const error &why) {
 #ifdef __cpp_exceptions
-    if (why.code() == errc::rejected) throw rejected(why.rejection_code(), why.what());
+    if (why.code() == errc::rejected) throw rejected(why);
     throw why;
 #else
     (void)why;
@@ -346,6 +349,13 @@ struct command {
     /// This program proposed it with group::async_propose, and the callback or future is still open. That holds at most
     /// once, on one server, so the state and the result must not depend on it.
     bool is_proposed_here = false;
+    /// The name of the client that proposed it; empty if a member did.
+    std::string_view client = {};
+    /// For `wake`.
+    raft_results *results = nullptr;
+
+    /// Says that this command has changed `key`: the queries that wait for a prefix of it are asked again.
+    void wake(bytes_view key) const { raft_results_wake(results, key.data(), key.size()); }
 };
 
 /// What a client asks the state machine.
@@ -358,6 +368,21 @@ struct query {
     raft::wall_time wall_time{};
     /// The bytes that the client sent. They live until `query` returns.
     std::string_view data;
+    /// The name of the client that asks; empty if this member's program does.
+    std::string_view client = {};
+    /// Whether `wait` can leave the query open. When its time is over, a query is asked once more, without this.
+    bool may_wait = false;
+    /// If the query has waited at this server: no command through this revision woke it. Else 0.
+    std::uint64_t waited_through = 0;
+    /// The prefix that `wait` has got.
+    mutable std::optional<bytes> awaited = {};
+
+    /// `return query.wait(prefix);` leaves the query open until a command wakes a key that begins with `prefix`. If it
+    /// may not wait, it ends with errc::deadline_exceeded.
+    bytes wait(bytes_view prefix) const {
+        awaited = std::string_view(prefix);
+        return {};
+    }
 };
 
 namespace detail {
@@ -506,7 +531,9 @@ public:
                 std::chrono::nanoseconds(given.log_time),
                 wall_time(std::chrono::nanoseconds(given.wall_time)),
                 {reinterpret_cast<const char *>(given.data), given.length},
-                (given.flags & RAFT_COMMAND_PROPOSED_HERE) != 0};
+                (given.flags & RAFT_COMMAND_PROPOSED_HERE) != 0,
+                given.client == nullptr ? "" : given.client,
+                results_};
     }
 
     /// Stores the result of a command. Answer the commands in their order.
@@ -562,6 +589,11 @@ public:
     virtual returned<bytes> query(const raft::query &) const {
         return detail::fail<bytes>(error(errc::callback, "the state machine answers no queries"));
     }
+
+    /// Checks the command of a client before it is appended. Throw raft::rejected to keep it out of the log: if `apply`
+    /// cannot bear its bytes, or if this client may not make it. Only `client` and `data` are set. It runs at one member,
+    /// perhaps more than once, and the state may be older than the one to which the command is applied.
+    virtual returned<void> check(const command &) const { return returned<void>(); }
 
     /// A digest of the state, for group::check_consistency. Equal states must have equal digests. By default there is no
     /// digest, and this replica is not compared. If the empty state has none, the library never asks for one.
@@ -717,6 +749,8 @@ inline constexpr consistency lease{RAFT_READ_LEASE};
 inline constexpr consistency stale{RAFT_READ_STALE};
 /// The state covers the command with this revision, such as your last write.
 constexpr consistency at_least(std::uint64_t revision) { return {RAFT_READ_AT_LEAST, revision}; }
+/// For a query that the state machine may leave open until it has an answer: see query::wait.
+constexpr consistency waiting(consistency first = linearizable) { return {first.kind | RAFT_READ_WAIT, first.revision}; }
 
 /// The place of a command in a session whose client numbers its commands itself. raft_proposal in raft.h explains it.
 struct client_sequence {
@@ -855,9 +889,8 @@ public:
 #else
         if (!ended) {
             const error &why = ended.error();
-            promise_.set_exception(why.code() == errc::rejected
-                                       ? std::make_exception_ptr(rejected(why.rejection_code(), why.what()))
-                                       : std::make_exception_ptr(why));
+            promise_.set_exception(why.code() == errc::rejected ? std::make_exception_ptr(rejected(why))
+                                                                : std::make_exception_ptr(why));
         } else if constexpr (std::is_void_v<T>) {
             promise_.set_value();
         } else {
@@ -931,6 +964,14 @@ inline constexpr auto as_session = [](const raft_completion &completion) {
 inline constexpr auto as_index = [](const raft_completion &completion) { return completion.index; };
 inline constexpr auto as_nothing = [](const raft_completion &) {};
 
+/// Ends the requests that `submit` has made.
+inline void complete(void *, const raft_completion *completions, std::size_t count) noexcept {
+    for (std::size_t i = 0; i < count; i++) {
+        const auto tag = static_cast<std::uintptr_t>(completions[i].tag);
+        std::unique_ptr<operation>(reinterpret_cast<operation *>(tag))->complete(completions[i]);
+    }
+}
+
 /// An open server.
 struct open_server {
     raft_server *handle = nullptr;
@@ -968,6 +1009,13 @@ inline std::vector<const char *> native(const std::vector<std::string> &texts) {
     std::vector<const char *> native;
     for (const std::string &each : texts) native.push_back(each.c_str());
     return native;
+}
+
+/// Addresses for C: separated by commas.
+inline std::string joined(const std::vector<std::string> &addresses) {
+    std::string all;
+    for (const std::string &address : addresses) all += (all.empty() ? "" : ",") + address;
+    return all;
 }
 
 // The options that start a group. They point into the vectors.
@@ -1031,7 +1079,8 @@ struct callbacks {
         table.snapshot_files = snapshot_files;
         table.snapshot_release = snapshot_release;
         table.restore = restore;
-        table.completed = completed;
+        table.check = check;
+        table.completed = complete;
         table.event = event;
         const auto digested = attempt<std::optional<raft::digest>>([&] { return machine->digest(); });
         if (!digested || digested->has_value()) table.digest = digest;
@@ -1056,8 +1105,21 @@ struct callbacks {
     static std::int32_t query(void *user, const raft_query *given, raft_reply *reply) noexcept {
         const raft::query query{given->revision, std::chrono::nanoseconds(given->log_time),
                                 wall_time(std::chrono::nanoseconds(given->wall_time)),
-                                text(given->data, given->length)};
-        return answer(reply, attempt<bytes>([&] { return machine(user).query(query); }));
+                                text(given->data, given->length), given->client == nullptr ? "" : given->client,
+                                given->may_wait != 0, given->waited_through};
+        const result<bytes> answered = attempt<bytes>([&] { return machine(user).query(query); });
+        if (!answered || !query.awaited) return answer(reply, answered);
+        return raft_reply_wait(reply, bytes_view(*query.awaited).data(), query.awaited->size());
+    }
+
+    static void check(void *user, const raft_command *commands, std::size_t count, raft_results *results) noexcept {
+        batch batch(commands, count, results);
+        for (std::size_t i = 0; i < count; i++) {
+            const result<void> checked = attempt<void>([&] { return machine(user).check(batch[i]); });
+            if (checked) continue;
+            if (checked.error().code() != errc::rejected) return void(raft_fail(checked.error().what()));
+            batch.reject(i, checked.error());
+        }
     }
 
     /// Stores an answer, or the reason why there is none.
@@ -1097,13 +1159,6 @@ struct callbacks {
         snapshot_reader wrapped(reader);
         const result<void> restored = attempt<void>([&] { return machine(user).restore(wrapped); });
         return restored ? 0 : raft_fail(restored.error().what());
-    }
-
-    static void completed(void *, const raft_completion *completions, std::size_t count) noexcept {
-        for (std::size_t i = 0; i < count; i++) {
-            const auto tag = static_cast<std::uintptr_t>(completions[i].tag);
-            std::unique_ptr<operation>(reinterpret_cast<operation *>(tag))->complete(completions[i]);
-        }
     }
 
     static void event(void *user, const raft_event *given) noexcept {
@@ -1354,7 +1409,7 @@ public:
 
 private:
     friend class server;
-    friend class client;
+    friend class kv;
     explicit group(raft_group *handle) : handle_(handle) {}
     static group of(raft_group *handle) { return group(handle); }
     raft_group *get() const { return handle_.get(); }
@@ -1463,7 +1518,7 @@ public:
     returned<void> close() { return detail::call<void>(raft_server_close, get()); }
 
 private:
-    friend class client;
+    friend class kv;
     raft_server *get() const { return opened_ ? opened_->handle : nullptr; }
 
     returned<group> start(raft_group_options wanted, std::unique_ptr<state_machine> machine) {

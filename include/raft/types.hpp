@@ -36,7 +36,7 @@ enum class errc : std::int32_t {
     in_callback = RAFT_ERR_IN_CALLBACK,
     /// The setting `dispatch` or the state machine does not allow this call.
     mode = RAFT_ERR_MODE,
-    /// The server is closed.
+    /// The server or the client is closed.
     closed = RAFT_ERR_CLOSED,
     /// The operating system refused a file, a directory or a thread.
     io = RAFT_ERR_IO,
@@ -80,7 +80,7 @@ enum class errc : std::int32_t {
     outcome_unknown = RAFT_ERR_OUTCOME_UNKNOWN,
     /// The timeout is over. The request is not repeated any more, but it may still take effect.
     timeout = RAFT_ERR_TIMEOUT,
-    /// The server is closed, and all its work was taken. There will be no more.
+    /// The server or the client is closed, and all its work was taken. There will be no more.
     end = RAFT_ERR_END,
     /// The library caught a defect of its own. The message says where. Please report it.
     internal = RAFT_ERR_INTERNAL,
@@ -105,7 +105,8 @@ enum class errc : std::int32_t {
     /// `lowest_outstanding`. To have it applied, propose it with a new sequence. If the client did so too long ago, the
     /// outcome is unknown: the command may have been applied before.
     abandoned = RAFT_ERR_ABANDONED,
-    /// The state machine rejected the command. The message is its reason.
+    /// The state machine rejected the command. The message is its reason. If its `check` did so, the command is not
+    /// applied.
     rejected = RAFT_ERR_REJECTED,
     /// This server was removed from the group, so it cannot serve the request. Ask another server.
     removed = RAFT_ERR_REMOVED,
@@ -130,7 +131,8 @@ enum class errc : std::int32_t {
     quota = RAFT_ERR_QUOTA,
     /// No member could serve the request of a client in time. It was not applied. The message has the last reason.
     unavailable = RAFT_ERR_UNAVAILABLE,
-    /// The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong.
+    /// The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong. Or
+    /// its credentials are read-only.
     auth = RAFT_ERR_AUTH,
 };
 
@@ -375,6 +377,8 @@ struct server_status {
     bool stopped = false;
     /// Whether the server is closed.
     bool closed = false;
+    /// The port for clients; 0 without the setting `client_listen`.
+    std::uint32_t client_port = 0;
     /// The bytes of requests that wait for the library's loop.
     std::uint64_t queued_bytes = 0;
     /// How many peers are connected.
@@ -397,6 +401,7 @@ inline server_status from_c(const raft_server_info &from) {
     to.ready = from.ready != 0;
     to.stopped = from.stopped != 0;
     to.closed = from.closed != 0;
+    to.client_port = from.client_port;
     to.queued_bytes = from.queued_bytes;
     to.connected_peers = from.connected_peers;
     to.log_writes = from.log_writes;

@@ -17,8 +17,9 @@
 
 Where to read on, with `help(raft_engine.Replicated)` and so on:
 
-    Replicated, command, open            a class with dicts, lists, queues, locks and commands
-    StateMachine, Node                   a state machine of your own, in bytes
+    Replicated, command, query, open     a class with dicts, lists, queues, locks and commands
+    connect                              the same class in a program that is no member, such as a web worker
+    StateMachine, Node, Client           a state machine of your own, in bytes
     Config                               members, directories, settings
     Group                                requests: propose, query, read, change members, take snapshots
     Server                               several groups on one server
@@ -35,12 +36,17 @@ import typing as _typing
 from . import errors as errors
 from ._native import __version__ as __version__
 from .aio import AsyncGroup as AsyncGroup
+from .client import AsyncClient as AsyncClient
+from .client import Client as Client
+from .client import issue_credentials as issue_credentials
 from .config import Config as Config
 from .errors import *
 from .group import Group as Group
 from .machine import Command as Command
+from .machine import Request as Request
 from .machine import SnapshotReader as SnapshotReader
 from .machine import StateMachine as StateMachine
+from .machine import Wait as Wait
 from .replicated import Changed as Changed
 from .replicated import Counter as Counter
 from .replicated import Dict as Dict
@@ -52,6 +58,8 @@ from .replicated import Queue as Queue
 from .replicated import Replicated as Replicated
 from .replicated import Set as Set
 from .replicated import command as command
+from .replicated import connect as connect
+from .replicated import query as query
 from .server import Node as Node
 from .server import Server as Server
 from .server import generate_secret as generate_secret
@@ -67,7 +75,7 @@ if _typing.TYPE_CHECKING:
     from .replicated import open as open
 
 # Only `__getattr__` gives out these modules, so that `import *` does not replace, say, the module `types` of Python.
-_IMPORTED = ("aio", "config", "group", "machine", "replicated", "server", "session", "types")
+_IMPORTED = ("aio", "client", "config", "group", "machine", "replicated", "server", "session", "types")
 for _name in _IMPORTED:
     del globals()[_name]
 

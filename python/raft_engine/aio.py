@@ -70,6 +70,12 @@ class AsyncGroup(OfOneProcess):
         """As `Group.query`."""
         return await self._requester.wait_async(self._calls.query(request, consistency), timeout)
 
+    async def wait(
+        self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None
+    ) -> bytes:
+        """As `Group.wait`."""
+        return await self._requester.wait_async(self._calls.query(request, consistency, waits=True), timeout)
+
     async def read_barrier(self, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None) -> int:
         """As `Group.read_barrier`."""
         return await self._requester.wait_async(self._calls.read_barrier(consistency), timeout)

@@ -37,7 +37,7 @@ class Config:
             `election_timeout_ms` (300): how soon a lost leader is replaced, at least three times `heartbeat_ms` (100).
             `max_entry_bytes` (8 MiB): the longest command. `snapshot_log_bytes` (256 MiB): how long the log of the
             group grows before the next snapshot. `segment_bytes` (64 MiB): the length of one file of the log; a
-            directory has at least one of them.
+            directory has at least one of them. `client_listen`: an address for programs that are no members.
         group_settings: The settings of a new group, the same on all members.
         group: The group's id in the cluster.
     """

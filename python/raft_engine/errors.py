@@ -219,7 +219,7 @@ class DiskStalledError(NotAppliedError):
 
 
 class ClosedError(NotAppliedError):
-    """The server is closed."""
+    """The server or the client is closed."""
 
 
 class StoppedError(ClosedError):
@@ -267,7 +267,7 @@ class AbandonedError(NotAppliedError):
 
 
 class DeadlineExceededError(NotAppliedError):
-    """An operation could not finish in time, and was aborted. The message says what it waited for."""
+    """An operation could not finish in time, or the state had no answer to a query. The message says what it waited for."""
 
     retriable = True
 
@@ -277,7 +277,7 @@ class RequestCancelledError(NotAppliedError):
 
 
 class StateMachineError(NotAppliedError):
-    """`StateMachine.query` or `StateMachine.snapshot` raised an exception. The message describes it."""
+    """`StateMachine.query`, `check` or `snapshot` raised an exception. The message describes it."""
 
 
 class ConditionError(NotAppliedError):
@@ -310,13 +310,13 @@ class QuotaError(NotAppliedError):
 
 
 class UnavailableError(NotAppliedError):
-    """A coordination client reached no majority in time. The message says what was in the way."""
+    """A client reached no majority in time. The message says what was in the way."""
 
     retriable = True
 
 
 class AuthError(NotAppliedError):
-    """The members do not accept the cluster's name or the credentials of a coordination client."""
+    """The members do not accept the cluster's name or the credentials of a client, or these are read-only."""
 
 
 class UnknownOutcomeError(RequestError):
@@ -359,7 +359,11 @@ class Rejected(RequestError):
 
     Raise it in `StateMachine.apply_command`, before you change the state. The caller who proposed the command gets it
     with the same `reason` and `rejection_code`. Like a result, both must be the same on every server.
+
+    The caller's exception has `is_applied`: False if `StateMachine.check` has kept the command out of the log.
     """
+
+    is_applied = True
 
     def __init__(self, reason: str, rejection_code: int = 0) -> None:
         if not isinstance(reason, str) or not isinstance(rejection_code, int) or not -(1 << 31) <= rejection_code < 1 << 31:

@@ -48,7 +48,7 @@ class Group(OfOneProcess):
         self.group_id: int = id
 
     def __repr__(self) -> str:
-        return f"<{type(self).__name__} {self.group_id} on server {self._requester.server.status().id}>"
+        return f"<{type(self).__name__} {self.group_id} on server {self._requester.status().id}>"
 
     @property
     def aio(self) -> AsyncGroup:
@@ -149,6 +149,21 @@ class Group(OfOneProcess):
     ) -> Future[bytes]:
         """As `query`, but return a future at once."""
         return self._requester.submit(self._calls.query(request, consistency), timeout)
+
+    def wait(self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None) -> bytes:
+        """As `query`, but the state machine may leave the query open until its state has the answer (`Wait`).
+
+        When the timeout is over, it is asked for the last time, which may take a second more. `DeadlineExceededError`
+        says that it had no answer then. `consistency` holds for the first look at the state. The query stays open if you
+        stop waiting for it, so give a timeout.
+        """
+        return self._requester.wait(self._calls.query(request, consistency, waits=True), timeout)
+
+    def wait_submit(
+        self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None
+    ) -> Future[bytes]:
+        """As `wait`, but return a future at once."""
+        return self._requester.submit(self._calls.query(request, consistency, waits=True), timeout)
 
     def read_barrier(self, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None) -> int:
         """Wait until the state on this server is as fresh as `consistency` says. Then read your state machine directly.

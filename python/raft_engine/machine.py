@@ -3,15 +3,48 @@
 from __future__ import annotations
 
 import io
+import threading
 from collections.abc import Iterable, Sequence
-from typing import Optional, Union
+from typing import NamedTuple, Optional, Union
 
 from ._native import Command
 from ._native import SnapshotReader as _NativeReader
 from .errors import Rejected
 from .types import Event
 
-__all__ = ["Command", "SnapshotReader", "StateMachine"]
+__all__ = ["Command", "Request", "SnapshotReader", "StateMachine", "Wait"]
+
+
+class Request(bytes):
+    """The bytes of a query, and where they come from.
+
+    Attributes:
+        client: The name of the client that asks. None if this member's program does.
+        may_wait: Whether `Wait` can leave it open. When its time is over, it is asked once more, without this.
+        waited_through: If it has waited at this server: no command through this revision woke it. Else 0.
+    """
+
+    client: Optional[str] = None
+    may_wait = False
+    waited_through = 0
+
+
+class Wait(NamedTuple):
+    """What `StateMachine.query` returns if the state has no answer yet.
+
+    The query is asked again after `StateMachine.wake` has named a key that begins with `prefix`, and after `restore`.
+    If it may not wait, its caller gets a `DeadlineExceededError`.
+    """
+
+    prefix: bytes = b""
+
+
+class _Applying(threading.local):
+    keys: Optional[list[bytes]] = None
+    """What the batch of this thread has woken. None if no query waits."""
+
+
+applying = _Applying()
 
 
 class SnapshotReader(io.BufferedReader):
@@ -89,8 +122,28 @@ class StateMachine:
                 result = rejected
             yield result
 
-    def query(self, request: bytes) -> bytes:
-        """Return the answer to a question about the state, without changing the state.
+    def wake(self, key: bytes) -> None:
+        """In `apply`: say that `key` has changed. The queries that wait for a prefix of it are asked again.
+
+        Keys are any bytes that you choose. This is no replicated state, and costs little if no query waits.
+        """
+        if not isinstance(key, bytes):
+            raise TypeError(f"expected bytes, got {type(key).__qualname__}")
+        if applying.keys is not None:
+            applying.keys.append(key)
+
+    def check(self, client: str, data: bytes) -> None:
+        """Check the command of a client before it is appended. Raise `Rejected` to keep it out of the log.
+
+        Reject bytes that `apply` cannot bear, and commands that this client may not make. Any other exception refuses
+        only this command. The default accepts all.
+
+        It runs only at the member that the client uses, and must not change the state. The state may be older than the
+        one to which the command is applied.
+        """
+
+    def query(self, request: Request) -> Union[bytes, Wait]:
+        """Return the answer to a question about the state, without changing the state. Or return `Wait`.
 
         If this method raises an exception, the caller gets a `StateMachineError` with its text. There is no other effect.
         Raise `Rejected` for answers such as "not found": then the text is only your reason.

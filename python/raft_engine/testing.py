@@ -33,7 +33,7 @@ from . import _native, recover
 from ._edge.bridge import Bridge, refuse_in_callback
 from .config import Config
 from .errors import ClosedError, Rejected
-from .machine import Command, SnapshotReader, StateMachine
+from .machine import Command, Request, SnapshotReader, StateMachine, Wait
 from .replicated import Replicated
 from .replicated._command import Version
 from .replicated._machine import Core
@@ -136,8 +136,8 @@ class _Simulated(Bridge):
         super().__init__(machine)
         self._interrupts = interrupts
 
-    def apply(self, commands: list[Command]) -> Any:
-        done = super().apply(commands)
+    def apply(self, commands: list[Command], has_waits: bool) -> Any:
+        done = super().apply(commands, has_waits)
         if self.failure is not None and not isinstance(self.failure, Exception):
             self._interrupts.append(self.failure)
         return done
@@ -230,7 +230,7 @@ class _Checked(StateMachine):
             else:
                 yield (result or b"") + b" (state %s)" % digest.hex()[:8].encode()
 
-    def query(self, request: bytes) -> bytes:
+    def query(self, request: Request) -> Union[bytes, Wait]:
         return self._subject.machine.query(request)
 
     def snapshot(self) -> Union[bytes, Iterable[bytes]]:

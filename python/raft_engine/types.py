@@ -86,7 +86,7 @@ class GroupSettings:
             rely on it. At most the leader's election timeout. 0: there are no leases.
         session_expiry: A session expires when it was not used for so many seconds of the group's own time. At least 0.1.
         max_sessions: How many sessions the group keeps, at least 1. To open one more ends the session that was used least
-            recently.
+            recently, of the client name that has the most.
         session_reply_bytes: How many bytes of results one session keeps for retries.
     """
 
@@ -359,6 +359,7 @@ class ServerStatus(EngineStatus):
 
     Attributes:
         listen: The address on which it listens. If the server was opened with port 0, this has the real port.
+        client_listen: Likewise the address for clients. None without that setting.
         closed: The server is closed.
         log_mode: How it writes the log: `direct`, or `buffered` where the file system has no direct writes.
         accept_error: Why it cannot accept connections at the moment. It keeps trying. None if it can.
@@ -366,6 +367,7 @@ class ServerStatus(EngineStatus):
     """
 
     listen: str
+    client_listen: Optional[str]
     closed: bool
     log_mode: str
     accept_error: Optional[str]

@@ -20,21 +20,24 @@ pub(crate) struct Command {
     wall_time: u64,
     /// The proposed bytes.
     data: Py<PyBytes>,
+    /// The name of the client that proposed it; None if a member did.
+    client: Option<String>,
 }
 
 #[pymethods]
 impl Command {
     #[new]
-    #[pyo3(signature = (revision, term, log_time, data, wall_time = 0))]
-    fn new(revision: u64, term: u64, log_time: u64, data: Py<PyBytes>, wall_time: u64) -> Self {
-        Self { revision, term, log_time, wall_time, data }
+    #[pyo3(signature = (revision, term, log_time, data, wall_time = 0, client = None))]
+    fn new(revision: u64, term: u64, log_time: u64, data: Py<PyBytes>, wall_time: u64, client: Option<String>) -> Self {
+        Self { revision, term, log_time, wall_time, data, client }
     }
 
     fn __repr__(&self, py: Python<'_>) -> PyResult<String> {
-        let Self { revision, term, log_time, wall_time, data } = self;
+        let Self { revision, term, log_time, wall_time, data, client } = self;
         let data = data.bind(py).repr()?;
+        let client = client.as_ref().map_or(String::new(), |name| format!(", client='{name}'"));
         Ok(format!(
-            "Command(revision={revision}, term={term}, log_time={log_time}, data={data}, wall_time={wall_time})"
+            "Command(revision={revision}, term={term}, log_time={log_time}, data={data}, wall_time={wall_time}{client})"
         ))
     }
 }
@@ -44,7 +47,14 @@ impl Command {
     pub(crate) fn copy(py: Python<'_>, command: raft_engine::Command<'_>) -> Self {
         let data = PyBytes::new(py, command.data).unbind();
         let raft_engine::Command { revision, term, log_time, wall_time, .. } = command;
-        Self { revision, term, log_time: log_time.0, wall_time: wall_time.0, data }
+        Self {
+            revision,
+            term,
+            log_time: log_time.0,
+            wall_time: wall_time.0,
+            data,
+            client: command.client.map(str::to_owned),
+        }
     }
 }
 

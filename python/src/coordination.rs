@@ -1,6 +1,6 @@
 //! The client of `raft-coordination`. A call that waits detaches from the interpreter.
 
-use std::mem::ManuallyDrop;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use pyo3::exceptions::PyValueError;
@@ -12,7 +12,7 @@ use crate::change::{duration, seconds};
 use crate::error;
 use crate::process::Process;
 
-/// An op's kind, key, value, and its revision or lease.
+/// An op's kind, key, value, and its revision, lease or limit. The value of a list is the key behind which it begins.
 type OpRow<'py> = (String, String, Bound<'py, PyBytes>, u64);
 
 /// The options of a lease: its ttl in seconds, whether it is manual, and whether it may end early.
@@ -23,28 +23,49 @@ type AnswerRow<'py> = (u64, Vec<(String, Bound<'py, PyBytes>, u64, u64, u64, boo
 
 /// A member, or a connection to the members.
 #[pyclass(frozen, module = "raft_engine._native")]
-pub(crate) struct Client {
-    client: ManuallyDrop<Engine>,
-    process: Process,
+pub(crate) struct Kv {
+    client: Engine,
+    /// That of a member.
+    process: Option<Process>,
 }
 
-impl Client {
-    pub(crate) fn new(client: Engine) -> Self {
-        Self { client: ManuallyDrop::new(client), process: Process::current() }
+/// A place in the queue of a lock. To drop it gives the place up.
+#[pyclass(frozen, module = "raft_engine._native")]
+pub(crate) struct Waiter {
+    client: Engine,
+    number: AtomicU64,
+}
+
+#[pymethods]
+impl Waiter {
+    fn withdraw(&self) {
+        self.client.withdraw(self.number.swap(0, Ordering::AcqRel));
+    }
+}
+
+impl Drop for Waiter {
+    fn drop(&mut self) {
+        self.withdraw();
+    }
+}
+
+impl Kv {
+    pub(crate) fn new(client: Engine, process: Option<Process>) -> Self {
+        Self { client, process }
     }
 
     fn ask<R: Send>(&self, py: Python<'_>, request: impl FnOnce(&Engine) -> Result<R, Error> + Send) -> PyResult<R> {
-        self.process.check()?;
+        self.process.map(Process::check).transpose()?;
         py.detach(|| request(&self.client)).map_err(error::coordination)
     }
 }
 
 #[pymethods]
-impl Client {
+impl Kv {
     #[staticmethod]
     fn connect(py: Python<'_>, cluster: &str, addresses: Vec<String>, words: Vec<(String, String)>) -> PyResult<Self> {
-        let settings = settings(&words)?;
-        py.detach(|| Engine::connect(cluster, &addresses, &settings)).map(Self::new).map_err(error::coordination)
+        let config = crate::client::config(cluster, addresses, &words)?;
+        py.detach(|| Engine::connect(config)).map(|client| Self::new(client, None)).map_err(error::coordination)
     }
 
     fn txn<'py>(&self, py: Python<'py>, rows: Vec<OpRow<'py>>, timeout: Option<f64>) -> PyResult<AnswerRow<'py>> {
@@ -53,9 +74,19 @@ impl Client {
         Ok(answer(py, self.ask(py, |client| client.txn(&ops, timeout))?))
     }
 
-    fn watch_once<'py>(&self, py: Python<'py>, prefix: &str, after: u64, timeout: f64) -> PyResult<AnswerRow<'py>> {
+    fn watch_once<'py>(
+        &self,
+        py: Python<'py>,
+        prefix: &str,
+        after: u64,
+        requires_leader: bool,
+        timeout: f64,
+    ) -> PyResult<AnswerRow<'py>> {
         let timeout = seconds(timeout)?;
-        Ok(answer(py, self.ask(py, |client| client.watch_once(prefix, after, timeout))?))
+        Ok(answer(
+            py,
+            self.ask(py, |client| client.watch(prefix, after).require_leader(requires_leader).next_answer(timeout))?,
+        ))
     }
 
     fn grant(&self, py: Python<'_>, row: OptionsRow, timeout: Option<f64>) -> PyResult<u64> {
@@ -63,19 +94,27 @@ impl Client {
         self.ask(py, |client| client.grant(options, timeout))
     }
 
+    fn waiter(&self) -> Waiter {
+        Waiter { client: self.client.clone(), number: AtomicU64::new(0) }
+    }
+
+    /// Without a waiter, it does not wait for another holder.
     fn acquire(
         &self,
         py: Python<'_>,
         name: &str,
         value: &[u8],
         row: OptionsRow,
-        waits: bool,
+        waiter: Option<&Waiter>,
         timeout: f64,
     ) -> PyResult<u64> {
         let (options, timeout) = (options(row)?, seconds(timeout)?);
-        self.ask(py, |client| match waits {
-            true => client.acquire(name, value, options, timeout),
-            false => client.try_acquire(name, value, options, timeout),
+        self.ask(py, |client| {
+            let Some(waiter) = waiter else { return client.try_acquire(name, value, options, timeout) };
+            let mut number = waiter.number.load(Ordering::Acquire);
+            let token = client.wait_for_lock(name, value, options, timeout, &mut number);
+            waiter.number.store(number, Ordering::Release);
+            token
         })
     }
 
@@ -91,7 +130,7 @@ impl Client {
 
     /// Does not detach: the answer would grow old while the thread waits to attach again.
     fn remaining(&self, lease: u64) -> PyResult<f64> {
-        self.process.check()?;
+        self.process.map(Process::check).transpose()?;
         Ok(self.client.remaining(lease).as_secs_f64())
     }
 
@@ -111,21 +150,8 @@ impl Client {
         self.ask(py, |client| client.metrics(timeout))
     }
 
-    fn listen_address(&self) -> Option<String> {
-        self.client.listen_address().map(|address| address.to_string())
-    }
-
     fn close(&self, py: Python<'_>) {
         py.detach(|| self.client.close());
-    }
-}
-
-impl Drop for Client {
-    fn drop(&mut self) {
-        if !self.process.is_forked() {
-            // SAFETY: the client is dropped once, here, and is not used afterwards.
-            unsafe { ManuallyDrop::drop(&mut self.client) };
-        }
     }
 }
 
@@ -145,7 +171,8 @@ fn op((kind, key, value, number): OpRow<'_>) -> PyResult<Op> {
     let value = Bytes::copy_from_slice(value.as_bytes());
     Ok(match kind.as_str() {
         "get" => Op::Get { key },
-        "list" => Op::List { prefix: key },
+        "list" => Op::List { prefix: key, start_after: String::from_utf8_lossy(&value).into(), limit: number },
+        "put-keeping-lease" => Op::PutKeepingLease { key, value },
         "put" => Op::Put { key, value, lease: number },
         "delete" => Op::Delete { key },
         "delete-prefix" => Op::DeletePrefix { prefix: key },

@@ -99,7 +99,6 @@ pub(crate) fn coordination(error: raft_coordination::Error) -> PyErr {
         Error::Unavailable(_) => class::UnavailableError::new_err(message),
         Error::OutcomeUnknown(_) => class::UnknownOutcomeError::new_err(message),
         Error::Auth(_) => class::AuthError::new_err(message),
-        Error::Listen(_) => class::OpenError::new_err(message),
         Error::Start(_) => class::StartError::new_err(message),
         Error::InCallback => class::InCallbackError::new_err(message),
         Error::Forked => class::ForkedError::new_err(message),

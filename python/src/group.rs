@@ -50,15 +50,10 @@ impl Group {
         &self,
         tag: u64,
         request: Bound<'_, PyAny>,
-        freshness: &str,
-        revision: u64,
+        how: (String, u64, bool),
         timeout: Option<f64>,
     ) -> PyResult<()> {
-        let request = Bytes::copy_from_slice(bytes_of(request)?.as_bytes());
-        let consistency = consistency(freshness, revision)?;
-        self.group
-            .query_submit([QueryRequest::new(tag, request, consistency)], duration(timeout)?)
-            .map_err(error::refused)
+        self.group.query_submit([query_request(tag, request, how)?], duration(timeout)?).map_err(error::refused)
     }
 
     fn read_barrier(&self, tag: u64, freshness: &str, revision: u64, timeout: Option<f64>) -> PyResult<()> {
@@ -129,6 +124,17 @@ type KeyRow = (u64, u64, u64);
 
 fn session_key((session, sequence, lowest_outstanding): KeyRow) -> SessionKey {
     SessionKey { session: SessionId(session), sequence, lowest_outstanding }
+}
+
+/// The last argument has the consistency, its revision, and whether the query may wait.
+pub(crate) fn query_request(
+    tag: u64,
+    request: Bound<'_, PyAny>,
+    (freshness, revision, waits): (String, u64, bool),
+) -> PyResult<QueryRequest> {
+    let request = Bytes::copy_from_slice(bytes_of(request)?.as_bytes());
+    let query = QueryRequest::new(tag, request, consistency(&freshness, revision)?);
+    Ok(if waits { query.waiting() } else { query })
 }
 
 fn consistency(freshness: &str, revision: u64) -> PyResult<Consistency> {

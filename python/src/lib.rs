@@ -12,6 +12,7 @@
 //! A callback attaches to the interpreter once for a whole batch.
 
 mod change;
+mod client;
 mod command;
 mod coordination;
 mod described;
@@ -37,9 +38,11 @@ mod _native {
     use pyo3::prelude::*;
 
     #[pymodule_export]
+    use crate::client::{Client, issue_credentials};
+    #[pymodule_export]
     use crate::command::Command;
     #[pymodule_export]
-    use crate::coordination::Client;
+    use crate::coordination::{Kv, Waiter};
     #[pymodule_export]
     use crate::directory::{directory_inspect, directory_recover, recovery_risk};
     #[pymodule_export]

@@ -3,8 +3,8 @@
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList};
 use raft_engine::{
-    ApplyBatch, ApplyFailure, Completion, Event, HostDigest, Query, Revision, SnapshotReader, SnapshotSource,
-    SnapshotStep, StateMachine,
+    ApplyBatch, ApplyFailure, CheckBatch, Completion, Event, HostDigest, Query, Revision, SnapshotReader,
+    SnapshotSource, SnapshotStep, StateMachine,
 };
 
 use crate::command::Command;
@@ -61,8 +61,11 @@ impl StateMachine for PythonMachine {
             let py = bridge.py();
             let commands: PyResult<Vec<_>> =
                 batch.commands().map(|command| Bound::new(py, Command::copy(py, command))).collect();
-            let returned = bridge.call_method1(pyo3::intern!(py, "apply"), (PyList::new(py, commands?)?,))?;
-            let (results, message): (Bound<'_, PyList>, Option<String>) = returned.extract()?;
+            let returned = bridge
+                .call_method1(pyo3::intern!(py, "apply"), (PyList::new(py, commands?)?, batch.has_waiting_queries()))?;
+            let (results, keys, message): (Bound<'_, PyList>, Vec<Bound<'_, PyBytes>>, Option<String>) =
+                returned.extract()?;
+            keys.iter().for_each(|key| batch.wake(key.as_bytes()));
             for (position, result) in results.iter().enumerate() {
                 if result.is_none() {
                     continue;
@@ -90,10 +93,30 @@ impl StateMachine for PythonMachine {
     fn query(&mut self, query: Query<'_>, reply: &mut Vec<u8>) -> Result<(), String> {
         self.bridge.with(|bridge| {
             let py = bridge.py();
-            let answer = bridge.call_method1(pyo3::intern!(py, "query"), (PyBytes::new(py, query.request),))?;
-            reply.extend_from_slice(answer.cast::<PyBytes>()?.as_bytes());
+            let Query { request, client, may_wait, waited_through, .. } = query;
+            let arguments = (PyBytes::new(py, request), client, may_wait, waited_through);
+            let (answer, waits): (Bound<'_, PyBytes>, bool) =
+                bridge.call_method1(pyo3::intern!(py, "query"), arguments)?.extract()?;
+            if waits {
+                query.wait(answer.as_bytes())
+            } else {
+                reply.extend_from_slice(answer.as_bytes())
+            }
             Ok(())
         })
+    }
+
+    fn check(&mut self, batch: &mut CheckBatch<'_>) -> Result<(), String> {
+        let rejections: Option<Vec<(usize, String, i32)>> = self.bridge.with(|bridge| {
+            let py = bridge.py();
+            let commands =
+                (0..batch.len()).map(|at| batch.command(at)).map(|(client, data)| (client, PyBytes::new(py, data)));
+            bridge.call_method1(pyo3::intern!(py, "check"), (PyList::new(py, commands)?,))?.extract()
+        })?;
+        if rejections.is_none() {
+            batch.accept_all();
+        }
+        rejections.into_iter().flatten().try_for_each(|(position, reason, code)| batch.reject(position, code, &reason))
     }
 
     fn snapshot(&mut self) -> Result<Box<dyn SnapshotSource>, String> {
@@ -123,16 +146,7 @@ impl StateMachine for PythonMachine {
     fn completed(&mut self, completions: &[Completion]) {
         let delivered = self.bridge.with(|bridge| {
             let py = bridge.py();
-            let details: PyResult<Vec<_>> =
-                completions.iter().map(|completion| outcome::detail(py, completion)).collect();
-            let columns = (
-                PyList::new(py, completions.iter().map(|completion| completion.tag))?,
-                PyList::new(py, completions.iter().map(|completion| outcome::code(&completion.outcome)))?,
-                PyList::new(py, details?)?,
-                PyList::new(py, completions.iter().map(|completion| completion.revision))?,
-                PyList::new(py, completions.iter().map(|completion| completion.term))?,
-            );
-            bridge.call_method1(pyo3::intern!(py, "completed"), columns)?;
+            bridge.call_method1(pyo3::intern!(py, "completed"), outcome::columns(py, completions)?)?;
             Ok(())
         });
         // The callers of these requests would wait for ever. The engine turns the panic into a stop of the group.

@@ -2,10 +2,23 @@
 
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
-use pyo3::types::PyBytes;
+use pyo3::types::{PyBytes, PyList, PyTuple};
 use raft_engine::{Completion, NotApplied, Outcome, Unknown};
 
 use crate::digest;
+
+/// The arguments of `Bridge.completed`.
+pub(crate) fn columns<'py>(py: Python<'py>, completions: &[Completion]) -> PyResult<Bound<'py, PyTuple>> {
+    let details: PyResult<Vec<_>> = completions.iter().map(|completion| detail(py, completion)).collect();
+    let columns = [
+        PyList::new(py, completions.iter().map(|completion| completion.tag))?,
+        PyList::new(py, completions.iter().map(|completion| code(&completion.outcome)))?,
+        PyList::new(py, details?)?,
+        PyList::new(py, completions.iter().map(|completion| completion.revision))?,
+        PyList::new(py, completions.iter().map(|completion| completion.term))?,
+    ];
+    PyTuple::new(py, columns)
+}
 
 /// The number of an outcome; 0 is success.
 #[deny(clippy::wildcard_enum_match_arm)]
@@ -37,6 +50,8 @@ pub(crate) fn code(outcome: &Outcome) -> u8 {
             NotApplied::Stopped => 23,
             NotApplied::DiskStalled => 25,
             NotApplied::Compacted => 27,
+            NotApplied::Unavailable(_) => 28,
+            NotApplied::Denied(_) => 29,
             _ => unreachable!("the lint finds a variant without an arm"),
         },
         Outcome::Unknown(reason) => match reason {
@@ -47,6 +62,7 @@ pub(crate) fn code(outcome: &Outcome) -> u8 {
             Unknown::SessionExpired => 17,
             Unknown::Abandoned => 20,
             Unknown::DiskStalled => 26,
+            Unknown::RetryRefused => 30,
             _ => unreachable!("the lint finds a variant without an arm"),
         },
         _ => unreachable!("the lint finds a variant without an arm"),
@@ -54,14 +70,15 @@ pub(crate) fn code(outcome: &Outcome) -> u8 {
 }
 
 /// What belongs to a completion: the result as bytes, the index of the entry that changed the members, the row of a
-/// consistency check, the reason and the code of a rejection, or what `reason` returns.
-pub(crate) fn detail<'py>(py: Python<'py>, completion: &Completion) -> PyResult<Bound<'py, PyAny>> {
+/// consistency check, the reason and the code of a rejection and whether it is in the log, or what `reason` returns.
+fn detail<'py>(py: Python<'py>, completion: &Completion) -> PyResult<Bound<'py, PyAny>> {
     match &completion.outcome {
         Outcome::Applied | Outcome::Answered | Outcome::SnapshotTaken => {
             Ok(PyBytes::new(py, &completion.result).into_any())
         }
         Outcome::Rejected { rejection_code } => {
-            (String::from_utf8_lossy(&completion.result), *rejection_code).into_bound_py_any(py)
+            (String::from_utf8_lossy(&completion.result), *rejection_code, completion.revision > 0)
+                .into_bound_py_any(py)
         }
         Outcome::Done => completion.index.into_bound_py_any(py),
         Outcome::ConsistencyChecked(check) => Ok(digest::row(py, check)?.into_any()),
@@ -74,7 +91,11 @@ pub(crate) fn reason<'py>(py: Python<'py>, outcome: &Outcome) -> PyResult<Bound<
     match outcome {
         Outcome::NotApplied(NotApplied::NotLeader { leader }) => leader.map(|leader| leader.0).into_bound_py_any(py),
         Outcome::NotApplied(
-            NotApplied::Failed(message) | NotApplied::Invalid(message) | NotApplied::DeadlineExceeded(message),
+            NotApplied::Failed(message)
+            | NotApplied::Invalid(message)
+            | NotApplied::DeadlineExceeded(message)
+            | NotApplied::Unavailable(message)
+            | NotApplied::Denied(message),
         ) => message.into_bound_py_any(py),
         _ => Ok(py.None().into_bound(py)),
     }

@@ -12,7 +12,7 @@ use raft_engine::{
 };
 
 use crate::change::{MemberRow, SettingsRow, settings};
-use crate::coordination::{self, Client};
+use crate::coordination::{self, Kv};
 use crate::group::Group;
 use crate::log::{Line, Lines};
 use crate::machine::PythonMachine;
@@ -76,10 +76,10 @@ impl Server {
         group: u64,
         start: StartRow,
         words: Vec<(String, String)>,
-    ) -> PyResult<Client> {
+    ) -> PyResult<Kv> {
         let (mode, settings) = (start_mode(start)?, coordination::settings(&words)?);
         let started = py.detach(|| raft_coordination::Client::start(&self.server, GroupId(group), mode, &settings));
-        started.map(Client::new).map_err(error::coordination)
+        started.map(|client| Kv::new(client, Some(self.process))).map_err(error::coordination)
     }
 
     /// Does the work that waits, and waits up to the timeout if there is none. False: the server is closed.

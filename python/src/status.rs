@@ -44,6 +44,7 @@ fn of_change<'py>(py: Python<'py>, change: &Change) -> PyResult<(Bound<'py, PyLi
 pub(crate) fn of_server<'py>(py: Python<'py>, status: &ServerStatus) -> PyResult<Bound<'py, PyDict>> {
     let fields = described::of_engine(py, &status.engine)?;
     fields.set_item("listen", status.listen.to_string())?;
+    fields.set_item("client_listen", status.client_listen.map(|address| address.to_string()))?;
     fields.set_item("closed", status.is_closed)?;
     fields.set_item("log_mode", status.log_mode)?;
     fields.set_item("accept_error", &status.accept_error)?;

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import os
+import signal
 import threading
+import traceback
+import warnings
 from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any, Optional
@@ -80,6 +84,23 @@ def started(call: Callable[[], Any]) -> Future[Any]:
 
     threading.Thread(target=run, daemon=True).start()
     return future
+
+
+def in_child(call: Callable[[], object]) -> None:
+    """Call a function in a forked child, and fail if it does."""
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", DeprecationWarning)  # From Python 3.12, for a fork with threads.
+        child = os.fork()
+    if child == 0:
+        try:
+            signal.alarm(SECONDS)
+            call()
+            os._exit(0)
+        except BaseException:
+            traceback.print_exc()
+        finally:
+            os._exit(1)
+    assert os.waitpid(child, 0)[1] == 0
 
 
 def find_leader(nodes: dict[int, raft_engine.Node]) -> int:

@@ -29,6 +29,7 @@ def calls(group: raft_engine.AsyncGroup) -> dict:
         "renew_session": lambda: group.renew_session(1),
         "close_session": lambda: group.close_session(1),
         "query": lambda: group.query(b"a"),
+        "wait": lambda: group.wait(b"a"),
         "read_barrier": lambda: group.read_barrier(),
         "snapshot": lambda: group.snapshot(),
         "change_members": lambda: group.change_members([raft_engine.SetPriority(1, 2)]),

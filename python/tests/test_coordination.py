@@ -26,8 +26,9 @@ from raft_engine.coordination import (
     Item,
     List,
     Put,
+    PutKeepingLease,
 )
-from support import SETTINGS, started
+from support import SETTINGS, in_child, started
 
 SECRET = {"client_secret": raft_engine.generate_secret()}
 LONG = 5 * SECONDS
@@ -46,7 +47,15 @@ def open_member(cluster, id=1, members=None, **settings) -> Client:
     return cluster.enter_context(Client.open(config))
 
 
-def connect(cluster, *members: Client, settings=SECRET) -> Client:
+def credentials(cluster, secret=SECRET["client_secret"]) -> str:
+    file = cluster.folder / f"{os.urandom(8).hex()}.pem"
+    file.touch(0o600)
+    file.write_text(raft_engine.issue_credentials("test", secret, "tester"))
+    return str(file)
+
+
+def connect(cluster, *members: Client, **arguments) -> Client:
+    settings = {"credentials_file": credentials(cluster, **arguments)}
     return cluster.enter_context(Client.connect("test", [member.listen_address for member in members], settings))
 
 
@@ -163,7 +172,8 @@ def test_a_manual_lease_ends_with_its_keys(cluster):
 
 
 def test_a_lease_keeps_its_client_open(cluster):
-    lock = Client.connect("test", [open_member(cluster).listen_address], SECRET).acquire("a", ttl=LONG)
+    settings = {"credentials_file": credentials(cluster)}
+    lock = Client.connect("test", [open_member(cluster).listen_address], settings).acquire("a", ttl=LONG)
     gc.collect()
     assert lock.is_held()
     lock.release()
@@ -181,6 +191,63 @@ def test_close_ends_all_waits_and_releases_nothing(cluster):
         assert isinstance(wait.exception(SECONDS), raft_engine.ClosedError)
     assert lost.result(SECONDS)
     assert member.get("primary").lease == lock.token
+
+
+def test_a_waiter_keeps_its_place_from_one_step_to_the_next(cluster):
+    member, order = open_member(cluster), []
+    lock = member.acquire("primary", ttl=LONG)
+
+    def take(client, name):
+        with client.acquire("primary", ttl=LONG):
+            order.append(name)
+
+    def has_waiters(count):
+        return f'raft_coordination_waiters{{group="1"}} {count}\n' in member.metrics()
+
+    with mock.patch("raft_engine.coordination._client.TIMEOUT", 0.01):
+        waits = [started(lambda: take(connect(cluster, member), "first"))]
+        until(lambda: has_waiters(1), "the first waiter")
+        waits.append(started(lambda: take(member, "second")))
+        until(lambda: has_waiters(2), "the second waiter")
+        with pytest.raises(raft_engine.HeldError):
+            member.acquire("primary", timeout=0.3)
+        until(lambda: has_waiters(2), "the third waiter has left")
+        lock.release()
+        assert [wait.result(SECONDS) for wait in waits] and order == ["first", "second"]
+
+
+def test_a_list_has_pages_and_a_put_keeps_its_lease(cluster):
+    client = connect(cluster, open_member(cluster))
+    lease = client.grant(LONG)
+    client.txn(*(Put(key, "", lease) for key in "abcd"))
+    client.txn(PutKeepingLease("b", "new"))
+    page = client.list(start_after="a", limit=2).items
+    assert [(item.key, item.value, item.lease) for item in page] == [("b", b"new", lease.id), ("c", b"", lease.id)]
+
+
+def test_a_watch_can_ask_to_fail_without_a_leader(cluster):
+    addresses = cluster.addresses(2)
+    first, second = (open_member(cluster, id, addresses) for id in addresses)
+    revision = first.put("a", "", timeout=SECONDS)
+    needy, patient = (started(lambda it=it: next(first.watch("a", revision, require_leader=it))) for it in (True, False))
+    second.close()
+    assert isinstance(needy.exception(SECONDS), raft_engine.UnavailableError)
+    open_member(cluster, 2, addresses).put("a", "2", timeout=SECONDS)
+    assert patient.result(SECONDS).value == b"2"
+
+
+def test_a_forked_client_connects_anew_and_has_no_leases(cluster):
+    client = connect(cluster, open_member(cluster))
+    lock = client.acquire("primary", ttl=LONG)
+
+    def child():
+        assert not lock.is_held() and client.acquire("other", ttl=LONG).is_held()
+        with pytest.raises(raft_engine.InvalidRequestError):
+            lock.release()
+        client.close()
+
+    in_child(child)
+    lock.renew()
 
 
 # ---- Mistakes ----
@@ -213,7 +280,7 @@ def test_a_wrong_setting_leaves_the_directory_free(cluster):
 
 
 def test_a_client_with_another_secret_is_refused(cluster):
-    client = connect(cluster, open_member(cluster), settings={"client_secret": raft_engine.generate_secret()})
+    client = connect(cluster, open_member(cluster), secret=raft_engine.generate_secret())
     with pytest.raises(raft_engine.AuthError):
         client.get("a")
 
@@ -230,7 +297,7 @@ INTERRUPTED = """
 import signal, sys, threading
 from raft_engine.coordination import Client
 
-client = Client.connect("test", [sys.argv[1]], {"client_secret": sys.argv[2]})
+client = Client.connect("test", [sys.argv[1]], {"credentials_file": sys.argv[2]})
 signal.signal(signal.SIGINT, signal.default_int_handler)  # A job in the background inherits that it is ignored.
 try:
     threading.Timer(0.3, signal.pthread_kill, (threading.get_ident(), signal.SIGINT)).start()
@@ -245,7 +312,7 @@ def test_an_interrupted_candidate_keeps_no_lock(cluster):
     member = open_member(cluster)
     lock = member.acquire("primary", ttl=LONG)
     command = [sys.executable, "-c", INTERRUPTED % "client.acquire('primary', ttl=300)", member.listen_address]
-    program = Process(cluster, "candidate", *command, SECRET["client_secret"], talks=True)
+    program = Process(cluster, "candidate", *command, credentials(cluster), talks=True)
     assert program.line() == "interrupted"
     lock.release()
     list(member.watch("primary", timeout=0.3))  # The abandoned attempt has time to win.
@@ -256,7 +323,7 @@ def test_an_interrupted_candidate_keeps_no_lock(cluster):
 @pytest.mark.parametrize("call", ["client.put('a', '', timeout=None)", "client.grant(1, timeout=None)"])
 def test_ctrl_c_ends_a_request_without_a_majority(cluster, call):
     alone = open_member(cluster, 1, cluster.addresses(2))
-    command = [sys.executable, "-c", INTERRUPTED % call, alone.listen_address, SECRET["client_secret"]]
+    command = [sys.executable, "-c", INTERRUPTED % call, alone.listen_address, credentials(cluster)]
     assert Process(cluster, "caller", *command, talks=True).line() == "interrupted"
 
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Optional
 
 import raft_engine
-from raft_engine import Changed, Dict, Lock, Queue, Rejected, Replicated, command
+from raft_engine import Changed, Dict, Lock, Queue, Rejected, Replicated, command, query
 from typing_extensions import assert_type
 
 
@@ -31,6 +31,10 @@ class Shop(Replicated):
         self.orders.put(Order(sku, count))
         self.sold += count
         return self.stock[sku]
+
+    @query
+    def left(self, sku: str) -> int:
+        return self.stock.get(sku, 0)
 
     @command(version=2)
     def next_order(self) -> Optional[Order]:
@@ -59,6 +63,14 @@ async def in_asyncio() -> None:
             assert_type(token, int)
     async with raft_engine.Node.open(Counter(), config) as node:
         assert_type((await node.aio.propose(b"5")).result, bytes)
+
+
+async def as_a_client() -> None:
+    with raft_engine.connect(Shop, ["127.0.0.1:7201"]) as shop:
+        assert_type(shop.reserve("a"), int)
+        assert_type(shop.left("a", timeout=5), int)
+        assert_type(await shop.left.aio("a"), int)
+        shop.left(1)  # type: ignore[call-overload]  # pyright: ignore
 
 
 def in_a_thread() -> None:

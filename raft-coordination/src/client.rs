@@ -1,111 +1,85 @@
 //! The handle that programs use. It is the same for members and for other programs.
 
-use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_engine::service::{Listener, is_in_callback, spawn};
-use raft_engine::{ConfigError, GroupId, OpenError, Refused, Server, StartError, StartMode};
+use raft_engine::service::{is_in_callback, spawn};
+use raft_engine::{ClientConfig, Consistency, GroupId, OpenError, Refused, Server, StartError, StartMode};
 
-use crate::channel::{Channel, Remote};
-use crate::clock::{Deadline, lock, now};
-use crate::command::{Grant, Outcome};
+use crate::clock::{Deadline, lock};
+use crate::command::{Command, Grant, MAX_LEASES, Outcome};
 use crate::error::Error;
-use crate::keys::{Answer, Item, Op};
+use crate::keys::{Answer, Item, Op, check_key, check_ops};
 use crate::lease_expirer::LeaseExpirer;
 use crate::lease_options::LeaseOptions;
 use crate::machine::{Machine, Shared};
 use crate::member::Member;
-use crate::request::{MemberState, Reply, Request};
-use crate::route::{Route, Way, unexpected};
+use crate::request::{LockState, MemberState, Request};
+use crate::route::{Remote, Route, Way, unexpected};
 use crate::settings::Settings;
-
-/// A request for a lock has at least this time, even at the end of the wait. With less, its outcome would often be unknown.
-const LEAST_ATTEMPT: Duration = Duration::from_secs(1);
-/// The time for withdrawing a request for a lock. It is enough to leave one silent member.
-const WITHDRAWAL: Duration = Duration::from_secs(4);
-/// While a recovered group gives no lease, a call that waits for a lock asks again after this time.
-const RECOVERY_PAUSE: Duration = Duration::from_millis(250);
+use crate::waiter::{LEAST_ATTEMPT, Waiter};
+use crate::watch::Watch;
 
 /// Keys, watches, leases and locks of one group. Any thread may use it. A clone is cheap and means the same client, which
 /// closes when the last clone is dropped.
 ///
-/// Calls with a `timeout` wait, and fail in a callback of a state machine. They try again, also at other members, as long as
-/// that is safe. Each of them may fail with [`Error::Unavailable`], [`Error::Auth`] or [`Error::Closed`], and each that
-/// writes with [`Error::OutcomeUnknown`]. The methods name the errors that they add.
+/// Calls with a `timeout` wait, and fail in a callback of a state machine. They try again until then, also at other members,
+/// and each is applied at most once. Each of them may fail with [`Error::Unavailable`], [`Error::Auth`] or [`Error::Closed`], and
+/// each that writes with [`Error::OutcomeUnknown`]. The methods name the errors that they add.
+///
+/// After a `fork`, a client that is no member connects anew in the child, and has no leases there. A member's own client fails
+/// there with [`Error::Forked`].
 #[derive(Clone)]
-pub struct Client(Arc<Handle>);
+pub struct Client(Arc<InProcess>);
 
-struct Handle {
+/// The client in one process, and in the next forked child that has used it. A child never touches the leases of its parent,
+/// whose locks may be held for ever.
+struct InProcess {
+    process_id: u32,
     route: Arc<Route>,
-    listen_address: Option<SocketAddr>,
-    /// A random number that tells this client from all others.
-    owner: u64,
-    grants: AtomicU64,
     /// The thread that renews leases, from the first one on.
     renewer: Mutex<Option<JoinHandle<()>>>,
-    process_id: u32,
+    child: OnceLock<Box<InProcess>>,
 }
 
 impl Client {
     /// Starts a group for coordination on a server, as [`Server::start_group`] does, and returns the member's own client.
     ///
-    /// The member serves its group and its channel until the server is closed, which also closes the client.
-    /// [`Server::group`] has the group, for its status and for membership changes.
+    /// The member serves its group until the server is closed, which also closes the client. If the server has the setting
+    /// `client_listen`, it also serves clients that are no members. [`Server::group`] has the group, for its status and for
+    /// membership changes.
     ///
     /// # Errors
-    /// [`Error::Setting`], [`Error::Listen`], [`Error::Start`].
+    /// [`Error::Start`].
     pub fn start(server: &Server, group: GroupId, mode: StartMode, settings: &Settings) -> Result<Self, Error> {
-        let bind = |address| Listener::bind(server, address, &settings.credentials).map_err(not_listening);
-        let listener = settings.listen.as_deref().map(bind).transpose()?;
-        let listen_address = listener.as_ref().map(Listener::address);
         let shared = Arc::new(Shared::default());
         let group = server.start_group(group, Box::new(Machine(shared.clone())), mode).map_err(not_started)?;
-        let (incarnation, state_bytes) = (server.status().engine.incarnation.number, settings.state_bytes);
-        let member = Arc::new(Member {
-            shared: shared.clone(),
-            group,
-            incarnation,
-            state_bytes,
-            max_ttl: settings.max_ttl,
-            has_begun: false.into(),
-            counts: Default::default(),
-        });
+        let member = Arc::new(Member::new(shared.clone(), group, server.status().engine.incarnation.number, *settings));
         shared.keep(LeaseExpirer::start(member.clone()).map_err(no_thread)?);
-        if let Some(listener) = listener {
-            shared.keep(Channel::start(listener, member.clone(), settings).map_err(no_thread)?);
-        }
-        Self::new(Route { way: Way::Member(member), holding: shared.holding.clone() }, listen_address)
+        Ok(Self(Arc::new(InProcess::of(Route::new(Way::Member(member))?))))
     }
 
-    /// Makes a client that is no member. `addresses` are the `client_listen` of some members of one group. It connects when
-    /// it is used, and goes on to the next address when a member fails.
+    /// Makes a client that is no member, as [`raft_engine::Client::connect`] does. It has one connection, and a second one once
+    /// it renews a lease.
     ///
     /// # Errors
-    /// [`Error::Invalid`], [`Error::Setting`].
-    pub fn connect(cluster: &str, addresses: &[String], settings: &Settings) -> Result<Self, Error> {
-        let way = Way::Remote(Box::new(Remote::new(cluster, addresses, settings)?));
-        Self::new(Route { way, holding: Arc::default() }, None)
+    /// [`Error::Setting`], [`Error::Start`].
+    pub fn connect(config: ClientConfig) -> Result<Self, Error> {
+        let client = raft_engine::Client::connect(config.clone()).map_err(|error| match error {
+            OpenError::Config(error) => Error::Setting(error.to_string()),
+            other => Error::Start(other.to_string()),
+        })?;
+        Ok(Self(Arc::new(InProcess::of(Route::new(Remote::way(config, client))?))))
     }
 
-    fn new(route: Route, listen_address: Option<SocketAddr>) -> Result<Self, Error> {
-        let owner = getrandom::u64().map_err(|error| Error::Start(format!("drawing a random number: {error}")))?;
-        let (route, process_id, (grants, renewer)) = (Arc::new(route), std::process::id(), Default::default());
-        Ok(Self(Arc::new(Handle { route, listen_address, owner, grants, renewer, process_id })))
-    }
-
-    /// The address of this member's channel, with the port that it got if `client_listen` says 0.
-    pub fn listen_address(&self) -> Option<SocketAddr> {
-        self.0.listen_address
-    }
-
-    /// Closes the client. Its calls end with [`Error::Closed`]; one whose command is on its way waits for the outcome first.
-    /// Its leases count as lost, and the group keeps them until their time is over: release them before, if you may.
+    /// Closes the client. Its calls end with [`Error::Closed`], or as unknown if their commands are on their way. Those that wait
+    /// for a lock leave the queue, which may take a second. Its leases count as lost, and the group keeps them until their time
+    /// is over: release them before, if you may.
     pub fn close(&self) {
-        self.0.close();
+        self.in_process().into_iter().for_each(InProcess::close);
     }
 
     // ---- keys ----
@@ -118,7 +92,15 @@ impl Client {
     /// [`Error::Invalid`]. After [`Error::OutcomeUnknown`], repeat a transaction only if a condition keeps it from being applied
     /// twice.
     pub fn txn(&self, ops: &[Op], timeout: Duration) -> Result<Answer, Error> {
-        self.ask(&Request::Txn(ops.to_vec()), Deadline::after(timeout))
+        let (route, deadline) = (self.route()?, Deadline::after(timeout));
+        check_ops(ops)?;
+        if !ops.iter().any(Op::writes) {
+            return route.query(&Request::Read(ops.to_vec()), Consistency::Linearizable, deadline);
+        }
+        match route.propose(&Command::Txn(ops.to_vec()), deadline)? {
+            Outcome::Answer(answer) => Ok(answer),
+            _ => Err(unexpected()),
+        }
     }
 
     /// Reads one key. For a lock, this tells the holder's value and token.
@@ -129,12 +111,12 @@ impl Client {
         Ok(self.txn(&[Op::Get { key: key.into() }], timeout)?.items.pop())
     }
 
-    /// Reads all keys with a prefix. A watch can continue after the revision of the answer.
+    /// Reads all keys with a prefix. A watch can continue after the revision of the answer. [`Op::List`] reads them page by page.
     ///
     /// # Errors
     /// As [`Client::txn`].
     pub fn list(&self, prefix: &str, timeout: Duration) -> Result<Answer, Error> {
-        self.txn(&[Op::List { prefix: prefix.into() }], timeout)
+        self.txn(&[Op::list(prefix)], timeout)
     }
 
     /// Sets a key without a condition and without a lease, and returns its revision.
@@ -154,28 +136,18 @@ impl Client {
         self.txn(&[Op::Delete { key: key.into() }], timeout).map(drop)
     }
 
-    /// Waits for changes of keys with this prefix that have a higher revision than `after`. If none comes in time, the answer
-    /// has no items. Ask next for those after the revision of the answer: then none is missed, and none comes twice.
-    ///
-    /// Only a member that is up to date answers without items. If the client reaches none, the call fails with
-    /// [`Error::Unavailable`]. It may take a second longer than `timeout`.
+    /// Waits for changes of keys with this prefix that have a higher revision than `after`, as [`Watch::next`] does. Ask next for
+    /// those after the revision of the answer: then none is missed, and none comes twice.
     ///
     /// # Errors
-    /// [`Error::Compacted`].
-    pub fn watch_once(&self, prefix: &str, mut after: u64, timeout: Duration) -> Result<Answer, Error> {
-        let deadline = Deadline::after(timeout);
-        loop {
-            let answer = self.ask(&Request::Changes { prefix: prefix.into(), after }, deadline)?;
-            if !answer.items.is_empty() || deadline.is_over() {
-                return Ok(answer);
-            }
-            after = answer.revision;
-        }
+    /// As there.
+    pub fn watch_once(&self, prefix: &str, after: u64, timeout: Duration) -> Result<Answer, Error> {
+        self.watch(prefix, after).next_answer(timeout)
     }
 
-    /// A watch that calls [`Client::watch_once`], and remembers how far it is.
+    /// A watch of the keys with this prefix, which remembers how far it is.
     pub fn watch(&self, prefix: &str, after: u64) -> Watch {
-        Watch { client: self.clone(), prefix: prefix.into(), after }
+        Watch::new(self.clone(), prefix.into(), after)
     }
 
     // ---- leases and locks ----
@@ -185,24 +157,49 @@ impl Client {
     /// # Errors
     /// [`Error::Invalid`], [`Error::Quota`]. [`Error::Held`]: the group was recovered less than `max_ttl_ms` ago.
     pub fn grant(&self, options: LeaseOptions, timeout: Duration) -> Result<u64, Error> {
-        self.lease(None, options, Deadline::after(timeout), false)
+        self.waiter(None, options, timeout, false, &mut 0)?.finish()
     }
 
     /// Waits until this client holds a lock, and returns the fencing token. It is higher than all earlier tokens of the
     /// group, and is also the id of the lock's lease. A lock also serves as an election.
     ///
-    /// The lock is a key with this name and value, which everyone can read and watch, and no transaction can change. Waiting
-    /// clients have no order. A second call of the holder waits, too. The call may take five seconds longer than `timeout`
-    /// if a member stops answering, and else one.
+    /// The lock is a key with this name and value, which everyone can read and watch, and no transaction can change. Calls get
+    /// it in the order in which they have asked. A second call of the holder waits, too. The call may take five seconds longer than
+    /// `timeout` if a member stops answering, and else two.
     ///
     /// # Errors
     /// [`Error::Held`]: the time is over. [`Error::Invalid`], [`Error::Quota`]. After [`Error::OutcomeUnknown`] the client does not
-    /// hold the lock, which may stay taken for `ttl`.
+    /// hold the lock. If the group has granted it, the client releases it as soon as the group answers again.
     pub fn acquire(&self, name: &str, value: &[u8], options: LeaseOptions, timeout: Duration) -> Result<u64, Error> {
-        self.lease(Some((name.into(), Bytes::copy_from_slice(value))), options, Deadline::after(timeout), true)
+        self.waiter(Some((name, value)), options, timeout, true, &mut 0)?.finish()
     }
 
-    /// As [`Client::acquire`], but does not wait for another holder.
+    /// As [`Client::acquire`], for a program that waits in short steps: after a failure, the call keeps its place in the queue.
+    ///
+    /// `waiter` is 0 at first, and names that place afterwards. Call again with it at once, or [withdraw](Client::withdraw) it.
+    /// Otherwise it keeps others from the lock for up to five seconds; after [`Error::OutcomeUnknown`], for `ttl`.
+    ///
+    /// # Errors
+    /// As [`Client::acquire`].
+    pub fn wait_for_lock(
+        &self,
+        name: &str,
+        value: &[u8],
+        options: LeaseOptions,
+        timeout: Duration,
+        waiter: &mut u64,
+    ) -> Result<u64, Error> {
+        self.waiter(Some((name, value)), options, timeout, true, waiter)?.ask()
+    }
+
+    /// Gives up a place of [`Client::wait_for_lock`]. Does nothing if that has got its lock. Never blocks.
+    pub fn withdraw(&self, waiter: u64) {
+        if let Some(route) = self.present().filter(|route| route.holding.end_call(waiter)) {
+            route.submit(&Command::Withdraw { owner: route.owner, calls: vec![waiter] });
+        }
+    }
+
+    /// As [`Client::acquire`], but does not wait for another holder, nor for calls that wait.
     ///
     /// # Errors
     /// As [`Client::acquire`].
@@ -213,7 +210,7 @@ impl Client {
         options: LeaseOptions,
         timeout: Duration,
     ) -> Result<u64, Error> {
-        self.lease(Some((name.into(), Bytes::copy_from_slice(value))), options, Deadline::after(timeout), false)
+        self.waiter(Some((name, value)), options, timeout, false, &mut 0)?.finish()
     }
 
     /// Renews a lease of this client now.
@@ -229,26 +226,48 @@ impl Client {
     }
 
     /// Ends a lease of this client, deletes its keys, and frees its lock. Stop relying on it before. It counts as lost from
-    /// now on, even if the call fails. If it has ended already, the call does nothing.
+    /// now on, even if the call fails. The client then repeats the release by itself, until the group answers or the client
+    /// is closed. If the lease has ended already, the call does nothing.
     ///
     /// # Errors
     /// [`Error::Invalid`]: it is the lease of another client.
     pub fn release(&self, lease: u64, timeout: Duration) -> Result<(), Error> {
         let route = self.route()?;
-        route.holding.change(|holder, _| holder.forget(lease));
-        route.call(&Request::Release { lease, owner: self.0.owner }, Deadline::after(timeout)).map(drop)
+        route.holding.forget([lease]);
+        route.insist(&Command::Release { owner: route.owner, lease }, Deadline::after(timeout))
     }
 
     /// For how long this client may still rely on its lease or lock; zero if it is lost, which is final. It sends no request,
     /// and does not wait. The thread may be paused right after it, so fence what must not happen late.
     pub fn remaining(&self, lease: u64) -> Duration {
-        if self.0.is_forked() { Duration::ZERO } else { self.0.route.holding.remaining(lease) }
+        self.present().map_or(Duration::ZERO, |route| route.holding.remaining(lease))
     }
 
     /// Waits until a lease is lost, and returns true; or false after `timeout`. In a callback it does not wait.
     pub fn wait_lost(&self, lease: u64, timeout: Duration) -> bool {
         let timeout = if is_in_callback() { Duration::ZERO } else { timeout };
-        self.0.is_forked() || self.0.route.holding.wait_lost(lease, Deadline::after(timeout))
+        self.present().is_none_or(|route| route.holding.wait_lost(lease, Deadline::after(timeout)))
+    }
+
+    // ---- for operators ----
+
+    /// The holder of a lock, and the calls that wait for it. It is linearizable.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`].
+    pub fn lock_state(&self, name: &str, timeout: Duration) -> Result<LockState, Error> {
+        check_key(name)?;
+        self.route()?.query(&Request::Lock(name.into()), Consistency::Linearizable, Deadline::after(timeout))
+    }
+
+    /// Ends the lease or the lock of another client, whose program hangs. The group refuses its renewals, so it ends at its
+    /// deadline, when the holder does not rely on it any more. With `at_once` it ends now, while the holder may still act:
+    /// **choose that only if everything that the lock protects refuses older fencing tokens.**
+    ///
+    /// # Errors
+    /// [`Error::LeaseEnded`]. [`Error::Auth`]: only a member may do this, or a client with the name `operator`.
+    pub fn revoke(&self, lease: u64, at_once: bool, timeout: Duration) -> Result<(), Error> {
+        self.route()?.propose(&Command::Revoke { lease, at_once }, Deadline::after(timeout)).map(drop)
     }
 
     // ---- the group ----
@@ -259,10 +278,7 @@ impl Client {
     /// # Errors
     /// Only those of all calls.
     pub fn members(&self, timeout: Duration) -> Result<Vec<MemberState>, Error> {
-        match self.route()?.call(&Request::Members, Deadline::after(timeout))? {
-            Reply::Members(members) => Ok(members),
-            _ => Err(unexpected()),
-        }
+        self.route()?.query(&Request::Members, Consistency::Linearizable, Deadline::after(timeout))
     }
 
     /// Numbers for monitoring, of the member that this client uses, in the text format of Prometheus. It needs no leader.
@@ -270,118 +286,72 @@ impl Client {
     /// # Errors
     /// Only those of all calls.
     pub fn metrics(&self, timeout: Duration) -> Result<String, Error> {
-        match self.route()?.call(&Request::Metrics, Deadline::after(timeout))? {
-            Reply::Metrics(text) => Ok(text),
-            _ => Err(unexpected()),
+        let route = self.route()?;
+        match &route.way {
+            // It has them also while its group is stopped, or not bootstrapped.
+            Way::Member(member) if !route.holding.is_closed() => Ok(member.shared.metrics()),
+            _ => route.query(&Request::Metrics, Consistency::Stale, Deadline::after(timeout)),
         }
     }
 
     /// The route, if this thread may wait.
-    fn route(&self) -> Result<&Route, Error> {
-        match () {
-            () if self.0.is_forked() => Err(Error::Forked),
-            () if is_in_callback() => Err(Error::InCallback),
-            () => Ok(&self.0.route),
-        }
+    pub(crate) fn route(&self) -> Result<&Route, Error> {
+        let in_process = self.in_process()?;
+        if is_in_callback() { Err(Error::InCallback) } else { Ok(&in_process.route) }
     }
 
-    fn ask(&self, request: &Request, deadline: Deadline) -> Result<Answer, Error> {
-        match self.route()?.call(request, deadline)? {
-            Reply::Outcome(Outcome::Answer(answer)) => Ok(answer),
-            _ => Err(unexpected()),
-        }
+    fn last(&self) -> &InProcess {
+        std::iter::successors(Some(&*self.0), |it| it.child.get().map(Box::as_ref)).last().unwrap_or(&self.0)
     }
 
-    /// Gets a lease. A failure that says *not applied* holds also for an attempt that a silent member may still propose.
-    fn lease(
+    /// The route of this process, if it has one.
+    fn present(&self) -> Option<&Route> {
+        Some(self.last()).filter(|last| !last.is_of_parent()).map(|last| &*last.route)
+    }
+
+    /// A forked child begins anew.
+    fn in_process(&self) -> Result<&InProcess, Error> {
+        let last = self.last();
+        if !last.is_of_parent() {
+            return Ok(last);
+        }
+        let Way::Remote(remote) = &last.route.way else { return Err(Error::Forked) };
+        let route = Route::new(Remote::way(remote.config.clone(), remote.client.clone()))?;
+        Ok(last.child.get_or_init(|| Box::new(InProcess::of(route))))
+    }
+
+    /// Begins a call for a lease, or continues the one with the number `call`.
+    fn waiter(
         &self,
-        lock: Option<(String, Bytes)>,
+        lock: Option<(&str, &[u8])>,
         options: LeaseOptions,
-        deadline: Deadline,
+        timeout: Duration,
         waits: bool,
-    ) -> Result<u64, Error> {
-        let route = self.route()?;
-        self.0.start_renewer()?;
-        let call = self.0.grants.fetch_add(1, Ordering::Relaxed);
-        let grant = Grant { owner: self.0.owner, call, ttl: options.ttl, lock };
-        let mut is_in_doubt = false;
-        match self.ask_for_lease(&grant, options, deadline, waits, &mut is_in_doubt) {
-            Err(error) if is_in_doubt && grant.lock.is_some() && !matches!(error, Error::OutcomeUnknown(_)) => {
-                let withdrawn = route.call(&Request::Withdraw(grant), Deadline::after(WITHDRAWAL));
-                let unknown =
-                    |why| Error::OutcomeUnknown(format!("{error}, and an attempt may still take the lock: {why}"));
-                withdrawn.map_err(unknown).and(Err(error))
-            }
-            result => result,
-        }
-    }
-
-    /// Asks for a lease until the client can rely on it.
-    fn ask_for_lease(
-        &self,
-        grant: &Grant,
-        options: LeaseOptions,
-        deadline: Deadline,
-        waits: bool,
-        is_in_doubt: &mut bool,
-    ) -> Result<u64, Error> {
-        let (route, name) = (&self.0.route, grant.lock.as_ref().map_or("", |(name, _)| name));
-        let request = Request::Grant { grant: grant.clone(), may_end_early: options.may_end_early };
-        loop {
-            let attempt = if waits { Deadline::after(deadline.left().max(LEAST_ATTEMPT)) } else { deadline };
-            let asked_at = now();
-            let reply = match route.call_noting(&request, attempt, is_in_doubt) {
-                Err(Error::Held(_)) if waits && !deadline.is_over() => {
-                    route.holding.pause(deadline.left().min(RECOVERY_PAUSE));
-                    continue;
-                }
-                reply => reply?,
-            };
-            let error = match reply {
-                // If the answer took long, too little may be left to renew the lease. Then the same request renews it.
-                Reply::Outcome(Outcome::Granted(lease)) if now() < asked_at + options.ttl / 2 => {
-                    route.holding.change(|holder, _| holder.granted(lease, options, asked_at));
-                    if route.has_ended(lease) {
-                        route.holding.change(|holder, _| holder.forget(lease));
-                    }
-                    return Ok(lease);
-                }
-                Reply::Outcome(Outcome::Granted(_)) => {
-                    Error::OutcomeUnknown("the lease was granted after half of its ttl: choose a longer one".into())
-                }
-                Reply::Outcome(Outcome::Held { token, revision }) => {
-                    let held = Error::Held(format!("{name:?} is held with token {token}"));
-                    if !waits || !self.wait_vacant(name, revision, deadline)? {
-                        return Err(held);
-                    }
-                    held
-                }
-                _ => return Err(unexpected()),
-            };
-            if deadline.is_over() {
-                return Err(error);
-            }
-        }
-    }
-
-    /// Waits until a lock that was held at a revision may be vacant. Returns false at the deadline.
-    fn wait_vacant(&self, name: &str, revision: u64, deadline: Deadline) -> Result<bool, Error> {
-        let mut watch = self.watch(name, revision);
-        while !deadline.is_over() {
-            match watch.next(deadline.left()) {
-                Ok(changes) if changes.iter().all(|change| change.key != name) => {}
-                Ok(_) | Err(Error::Compacted { .. }) => return Ok(true),
-                Err(Error::Unavailable(_)) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(false)
+        call: &mut u64,
+    ) -> Result<Waiter<'_>, Error> {
+        let (route, LeaseOptions { ttl, may_end_early, .. }) = (self.route()?, options);
+        let lock = lock.map(|(name, value)| (name.into(), Bytes::copy_from_slice(value)));
+        let mut grant = Grant { owner: route.owner, call: 0, ttl, lock, waits, process: None, may_end_early };
+        grant.check()?;
+        self.in_process()?.start_renewer()?;
+        grant.call = route.holding.begin_call(*call);
+        *call = grant.call;
+        Ok(Waiter::new(route, grant, options, Deadline::after(timeout)))
     }
 }
 
-impl Handle {
-    /// A forked child has none of the threads, and their locks may be held for ever.
-    fn is_forked(&self) -> bool {
+impl InProcess {
+    fn of(route: Route) -> Self {
+        Self {
+            process_id: std::process::id(),
+            route: Arc::new(route),
+            renewer: Mutex::default(),
+            child: OnceLock::new(),
+        }
+    }
+
+    /// A forked child has none of the threads.
+    fn is_of_parent(&self) -> bool {
         self.process_id != std::process::id()
     }
 
@@ -401,43 +371,28 @@ impl Handle {
     }
 
     fn close(&self) {
-        if self.is_forked() {
+        if self.is_of_parent() {
             return;
         }
-        self.route.close();
+        self.route.holding.close();
+        let calls: Vec<_> = self.route.holding.end_calls().into_iter().take(MAX_LEASES).collect();
+        let has_submitted = self.route.has_submitted.swap(false, Ordering::AcqRel);
+        let withdraw =
+            (has_submitted || !calls.is_empty()).then_some(Command::Withdraw { owner: self.route.owner, calls });
+        self.route.close(withdraw.map(|withdraw| (withdraw, LEAST_ATTEMPT)));
         let renewer = lock(&self.renewer).take();
         // Its renewal may wait for this callback.
         renewer.filter(|_| !is_in_callback()).map(JoinHandle::join);
     }
 }
 
-impl Drop for Handle {
+impl Drop for InProcess {
     fn drop(&mut self) {
+        if self.is_of_parent() {
+            // This process has neither that thread nor a right to close the parent's client.
+            std::mem::forget((self.route.clone(), std::mem::take(&mut self.renewer)));
+        }
         self.close();
-    }
-}
-
-/// The changes of the keys with one prefix, in order: [`Client::watch`].
-pub struct Watch {
-    client: Client,
-    prefix: String,
-    after: u64,
-}
-
-impl Watch {
-    /// Waits for the next changes; none if the time is over. After an error, the watch is where it was.
-    ///
-    /// # Errors
-    /// As [`Client::watch_once`].
-    pub fn next(&mut self, timeout: Duration) -> Result<Vec<Item>, Error> {
-        let Answer { revision, items } = self.client.watch_once(&self.prefix, self.after, timeout)?;
-        self.after = revision;
-        Ok(items)
-    }
-
-    /// The watch has returned all changes up to this revision.
-    pub fn revision(&self) -> u64 {
-        self.after
     }
 }
 
@@ -451,16 +406,5 @@ fn not_started(error: StartError) -> Error {
         StartError::Refused(Refused::InCallback) => Error::InCallback,
         StartError::Refused(Refused::Forked) => Error::Forked,
         other => Error::Start(other.to_string()),
-    }
-}
-
-fn not_listening(error: OpenError) -> Error {
-    match error {
-        OpenError::Config(ConfigError::Conflict { message }) => Error::Setting(format!(
-            "the client channel: {message}. It has credentials of its own: client_secret_file, or client_tls_ca, \
-             client_tls_certificate and client_tls_key, or client_plaintext=anywhere"
-        )),
-        OpenError::Config(error) => Error::Setting(format!("the client channel: {error}")),
-        other => Error::Listen(format!("client_listen: {other}")),
     }
 }

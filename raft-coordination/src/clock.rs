@@ -1,6 +1,7 @@
 //! The clock, and waiting.
 
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::task::Wake;
 use std::time::Duration;
 
 pub(crate) use raft_engine::service::boot_time as now;
@@ -38,5 +39,34 @@ pub(crate) fn wait<'a, T>(condvar: &Condvar, guard: MutexGuard<'a, T>, timeout: 
     match timeout {
         Some(timeout) => condvar.wait_timeout(guard, timeout.min(LONGEST)).unwrap_or_else(PoisonError::into_inner).0,
         None => condvar.wait(guard).unwrap_or_else(PoisonError::into_inner),
+    }
+}
+
+/// Wakes one thread. It remembers a ring until the thread waits.
+#[derive(Default)]
+pub(crate) struct Bell {
+    has_rung: Mutex<bool>,
+    rung: Condvar,
+}
+
+impl Bell {
+    pub(crate) fn ring(&self) {
+        *lock(&self.has_rung) = true;
+        self.rung.notify_one();
+    }
+
+    /// Waits for a ring, and at most for `timeout`. It may return earlier.
+    pub(crate) fn wait(&self, timeout: Option<Duration>) {
+        let mut has_rung = lock(&self.has_rung);
+        if !*has_rung {
+            has_rung = wait(&self.rung, has_rung, timeout);
+        }
+        *has_rung = false;
+    }
+}
+
+impl Wake for Bell {
+    fn wake(self: Arc<Self>) {
+        self.ring();
     }
 }

@@ -1,5 +1,6 @@
 //! Why a call failed.
 
+use raft_engine::{CallError, NotApplied, Refused};
 use serde::{Deserialize, Serialize};
 
 /// Why a call failed. Nothing was changed, except perhaps after [`Error::OutcomeUnknown`].
@@ -48,25 +49,57 @@ pub enum Error {
     #[error("{0}")]
     OutcomeUnknown(String),
     /// The members and this client do not accept each other: the credentials, the cluster or the port are wrong, or the
-    /// group's revisions have gone back since the client first used it. Or the group has removed these members.
+    /// group's revisions have gone back since the client first used it. Or the group has removed this member, or
+    /// the client lacks the right.
     #[error("{0}")]
     Auth(String),
     /// There is no such setting, its value is invalid, or settings contradict each other.
     #[error("{0}")]
     Setting(String),
-    /// The member cannot listen on `client_listen`.
-    #[error("{0}")]
-    Listen(String),
     /// The group or a thread cannot be started.
     #[error("{0}")]
     Start(String),
     /// The call was made in a callback of a state machine, and would wait for it.
     #[error("this call waits, and cannot be made in a callback")]
     InCallback,
-    /// The process was forked after the client was made.
-    #[error("the client was made before a fork: it lives in the parent process only")]
+    /// The process was forked after the member was started.
+    #[error("the member was started before a fork: it lives in the parent process only")]
     Forked,
     /// The client or its server is closed.
     #[error("the client or its server is closed")]
     Closed,
+}
+
+impl Error {
+    /// The error of a request that changes nothing.
+    pub(crate) fn of_read(error: CallError) -> Self {
+        match error.into() {
+            Self::OutcomeUnknown(_) => Self::Unavailable("the member did not catch up with its group in time".into()),
+            other => other,
+        }
+    }
+}
+
+impl From<CallError> for Error {
+    #[deny(clippy::wildcard_enum_match_arm)]
+    fn from(error: CallError) -> Self {
+        let message = error.to_string();
+        match error {
+            CallError::Refused(Refused::Closed) | CallError::NotApplied(NotApplied::Closed) => Self::Closed,
+            CallError::Refused(Refused::InCallback) => Self::InCallback,
+            CallError::Refused(Refused::Forked) => Self::Forked,
+            CallError::Refused(Refused::TooLarge { .. } | Refused::BatchTooLarge { .. })
+            | CallError::NotApplied(NotApplied::TooLarge) => Self::TooLarge(message),
+            // It never serves again, so no call may wait for it.
+            CallError::NotApplied(NotApplied::Removed | NotApplied::Denied(_)) => Self::Auth(message),
+            CallError::NotApplied(NotApplied::Failed(_) | NotApplied::Invalid(_)) => Self::Invalid(message),
+            CallError::Rejected { revision: 0, reason, .. } => Self::Unavailable(reason),
+            CallError::Refused(_) | CallError::NotApplied(_) => Self::Unavailable(message),
+            CallError::Unknown(_)
+            | CallError::Rejected { .. }
+            | CallError::ResultTooLarge
+            | CallError::ReplyForgotten => Self::OutcomeUnknown(message),
+            _ => unreachable!("the lint finds a variant without an arm"),
+        }
+    }
 }

@@ -53,10 +53,9 @@ impl Holder {
         true
     }
 
-    pub(crate) fn forget(&mut self, lease: u64) {
-        if let Some(held) = self.leases.remove(&lease) {
-            self.agenda.remove(&(held.look_at, lease));
-        }
+    /// Returns whether the client had the lease.
+    pub(crate) fn forget(&mut self, lease: u64) -> bool {
+        self.leases.remove(&lease).is_some_and(|held| self.agenda.remove(&(held.look_at, lease)))
     }
 
     /// For how long the client may still rely on a lease.
@@ -71,13 +70,16 @@ impl Holder {
 
     /// Forgets lost leases, and returns those to renew. They are due again soon, unless they are renewed.
     pub(crate) fn due(&mut self, now: Duration) -> Option<Renewal> {
+        self.next().filter(|at| *at <= now)?;
         let mut renewal = Renewal { leases: Vec::new(), timeout: Duration::MAX };
-        let due: Vec<_> = self.agenda.range(..=(now, u64::MAX)).take(MAX_LEASES).map(|(_, lease)| *lease).collect();
+        // Leases that are due a little later come along. So many leases soon share one command.
+        let is_due = |(at, lease): &&(Duration, u64)| *at <= now + self.leases[lease].options.ttl / 25;
+        let due: Vec<_> = self.agenda.iter().take_while(is_due).take(MAX_LEASES).map(|(_, lease)| *lease).collect();
         for lease in due {
             let held = self.leases[&lease];
             if now >= held.deadline {
                 self.forget(lease);
-            } else {
+            } else if !held.options.is_manual {
                 self.set(lease, Held { look_at: now + held.options.ttl / 20, ..held });
                 renewal.leases.push(lease);
             }

@@ -1,16 +1,22 @@
 //! The leases of a client, for several threads: those that check them, wait for their loss, or renew them.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex};
 use std::time::Duration;
 
 use crate::clock::{Deadline, lock, now, wait};
+use crate::error::Error;
 use crate::holder::{Holder, Renewal};
+use crate::lease_options::LeaseOptions;
 
 #[derive(Default)]
 pub(crate) struct Holding {
     holder: Mutex<Holder>,
     changed: Condvar,
+    /// The calls that ask for a lease, and have neither got it nor withdrawn.
+    calls: Mutex<BTreeSet<u64>>,
+    last_call: AtomicU64,
     is_closed: AtomicBool,
 }
 
@@ -21,6 +27,47 @@ impl Holding {
         let result = change(&mut holder, now());
         self.changed.notify_all();
         result
+    }
+
+    /// These leases are lost, if the client had them.
+    pub(crate) fn forget(&self, leases: impl IntoIterator<Item = u64>) {
+        let mut holder = lock(&self.holder);
+        if leases.into_iter().filter(|lease| holder.forget(*lease)).count() > 0 {
+            self.changed.notify_all();
+        }
+    }
+
+    /// Continues the call with this number, if it is open. Otherwise begins one. Returns its number.
+    pub(crate) fn begin_call(&self, earlier: u64) -> u64 {
+        let mut calls = lock(&self.calls);
+        let call = if calls.contains(&earlier) { earlier } else { self.last_call.fetch_add(1, Ordering::Relaxed) + 1 };
+        calls.insert(call);
+        call
+    }
+
+    /// Returns whether the call was open. Only the thread that gets true may withdraw it, or rely on its lease.
+    pub(crate) fn end_call(&self, call: u64) -> bool {
+        lock(&self.calls).remove(&call)
+    }
+
+    /// Ends all calls, and returns them.
+    pub(crate) fn end_calls(&self) -> BTreeSet<u64> {
+        std::mem::take(&mut lock(&self.calls))
+    }
+
+    /// A call has got its lease.
+    pub(crate) fn granted(
+        &self,
+        call: u64,
+        lease: u64,
+        options: LeaseOptions,
+        asked_at: Duration,
+    ) -> Result<(), Error> {
+        if !self.end_call(call) {
+            return Err(if self.is_closed() { Error::Closed } else { Error::LeaseEnded(lease) });
+        }
+        self.change(|holder, _| holder.granted(lease, options, asked_at));
+        Ok(())
     }
 
     pub(crate) fn remaining(&self, lease: u64) -> Duration {

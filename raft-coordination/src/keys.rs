@@ -15,8 +15,9 @@ use crate::error::Error;
 pub enum Op {
     /// Reads a key. If it does not exist, the answer has no item for it.
     Get { key: String },
-    /// Reads all keys that begin with the prefix, in the order of their bytes.
-    List { prefix: String },
+    /// Reads the keys that begin with the prefix, in the order of their bytes: those behind `start_after`, and at most `limit`
+    /// of them. An empty `start_after` is before all keys, and a `limit` of 0 is none. For the next page, start after the last key.
+    List { prefix: String, start_after: String, limit: u64 },
     /// Sets a key. From now on it belongs to `lease`, and ends with it; with 0, to no lease.
     Put { key: String, value: Bytes, lease: u64 },
     /// Deletes a key, if it exists.
@@ -31,6 +32,8 @@ pub enum Op {
     IfValue { key: String, value: Bytes },
     /// The lease must not have ended. With the token of a lock, this fences the transaction.
     IfLease { lease: u64 },
+    /// Sets the value of a key, which keeps its lease. It is also the condition that the key exists.
+    PutKeepingLease { key: String, value: Bytes },
 }
 
 impl Op {
@@ -41,8 +44,16 @@ impl Op {
     /// The most bytes of keys and values in the ops of a transaction. One that writes may also read only so many.
     pub const MAX_TRANSACTION_BYTES: usize = 1 << 20;
 
+    /// Reads all keys that begin with the prefix.
+    pub fn list(prefix: impl Into<String>) -> Self {
+        Self::List { prefix: prefix.into(), start_after: String::new(), limit: 0 }
+    }
+
     pub(crate) fn writes(&self) -> bool {
-        matches!(self, Self::Put { .. } | Self::Delete { .. } | Self::DeletePrefix { .. })
+        matches!(
+            self,
+            Self::Put { .. } | Self::PutKeepingLease { .. } | Self::Delete { .. } | Self::DeletePrefix { .. }
+        )
     }
 
     /// Checks the key or the prefix. Returns its length together with that of the value.
@@ -51,10 +62,13 @@ impl Op {
             Self::Get { key } | Self::Delete { key } | Self::IfRevision { key, .. } | Self::IfExists { key } => {
                 check_key(key).map(|()| key.len())
             }
-            Self::Put { key, value, .. } | Self::IfValue { key, value } => {
+            Self::Put { key, value, .. } | Self::PutKeepingLease { key, value } | Self::IfValue { key, value } => {
                 check_key(key).map(|()| key.len() + value.len())
             }
-            Self::List { prefix } | Self::DeletePrefix { prefix } => check_prefix(prefix).map(|()| prefix.len()),
+            Self::List { prefix, start_after, .. } => {
+                check_prefix(prefix).and(check_prefix(start_after)).map(|()| prefix.len() + start_after.len())
+            }
+            Self::DeletePrefix { prefix } => check_prefix(prefix).map(|()| prefix.len()),
             Self::IfLease { .. } => Ok(0),
         }
     }
@@ -138,7 +152,7 @@ pub(crate) fn check_ops(ops: &[Op]) -> Result<(), Error> {
     check_length(ops.iter().map(Op::check).sum::<Result<_, _>>()?)?;
     let mut put = BTreeSet::new();
     for op in ops {
-        if let Op::Put { key, .. } = op
+        if let Op::Put { key, .. } | Op::PutKeepingLease { key, .. } = op
             && !put.insert(key)
         {
             return Err(Error::Invalid(format!("a transaction puts {key:?} twice: leave out the first put")));

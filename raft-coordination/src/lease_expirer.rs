@@ -8,9 +8,8 @@ use std::time::Duration;
 use raft_engine::service::{encode, spawn};
 use raft_engine::{Proposal, Role};
 
-use crate::clock::{lock, now};
+use crate::clock::{Bell, lock, now};
 use crate::command::Begin;
-use crate::machine::Bell;
 use crate::member::Member;
 use crate::replica::View;
 
@@ -60,7 +59,7 @@ fn view(member: &Member) -> View {
         is_leader: configuration.is_some(),
         begin: begin.map(|(lineage, may_have_old_holders)| Begin {
             lineage,
-            max_ttl: member.max_ttl,
+            limits: member.settings,
             may_have_old_holders,
         }),
         unheard: others.clone().filter(|id| !peers.heard.contains(id)).map(|id| id.0).collect(),

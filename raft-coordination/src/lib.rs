@@ -6,7 +6,7 @@
 //! - **Keys** with revisions, conditions and transactions ([`Client::txn`]).
 //! - **Watches** that miss no change and repeat none ([`Client::watch`]).
 //! - **Leases**: keys that vanish when their client is silent ([`Client::grant`]).
-//! - **Locks**, which also serve as elections: one holder at a time, with a fencing token ([`Client::acquire`]).
+//! - **Locks**, which also serve as elections: one holder at a time, in turn, with a fencing token ([`Client::acquire`]).
 //! - **Members**, and whether they are alive ([`Client::members`]).
 //!
 //! A program is a member of the group ([`Client::start`]), or connects to members ([`Client::connect`]). Both get a
@@ -48,10 +48,11 @@ mod holder;
 mod keys;
 mod lease_options;
 mod replica;
+mod request;
+mod settings;
 mod state;
 
-// These have the threads, the sockets and the clock.
-mod channel;
+// These have the threads and the clock.
 mod client;
 mod clock;
 mod holding;
@@ -59,18 +60,19 @@ mod lease_expirer;
 mod machine;
 mod member;
 mod metrics;
-mod request;
 mod route;
-mod settings;
+mod waiter;
+mod watch;
 
 #[cfg(test)]
 mod simulation;
 #[cfg(test)]
 mod tests;
 
-pub use client::{Client, Watch};
+pub use client::Client;
 pub use error::Error;
 pub use keys::{Answer, Item, Op};
 pub use lease_options::LeaseOptions;
-pub use request::MemberState;
+pub use request::{LeaseState, LockState, MemberState};
 pub use settings::Settings;
+pub use watch::Watch;

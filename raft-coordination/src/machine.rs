@@ -1,32 +1,48 @@
 //! The state machine that the engine calls, and what it shares with the threads of its member.
 
+use std::collections::BTreeMap;
 use std::io::{Cursor, Read};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex};
-use std::task::Wake;
-use std::time::Duration;
+use std::sync::mpsc::SyncSender;
+use std::sync::{Arc, Mutex, OnceLock};
 
 use raft_engine::service::encode_into;
-use raft_engine::{ApplyBatch, ApplyFailure, Event, HostDigest, SnapshotReader, SnapshotSource, StateMachine};
+use raft_engine::{
+    ApplyBatch, ApplyFailure, CheckBatch, Completion, Event, Group, HostDigest, MemberRole, Query, SnapshotReader,
+    SnapshotSource, StateMachine,
+};
+use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-use crate::clock::{lock, now, wait};
-use crate::command::Outcome;
+use crate::clock::{Bell, lock, now};
+use crate::command::read;
+use crate::error::Error;
 use crate::holding::Holding;
+use crate::keys::{Answer, check_prefix};
+use crate::metrics;
 use crate::replica::Replica;
+use crate::request::{MemberState, Request};
+use crate::state::{Origin, State, Topic};
+
+/// Why a member does not serve yet.
+pub(crate) const NOT_BEGUN: &str = "the member is still catching up with its group";
 
 #[derive(Default)]
 pub(crate) struct Shared {
     pub(crate) replica: Mutex<Replica>,
-    /// Keys have changed, the lineage has begun, or a watch must end.
-    pub(crate) changed: Condvar,
+    /// Set as soon as the group is started.
+    pub(crate) group: OnceLock<Group>,
     /// The leases of the member's own client. It learns here that they have ended.
     pub(crate) holding: Arc<Holding>,
+    /// The queries for which threads of that client wait, by their tags.
+    pub(crate) waits: Mutex<BTreeMap<u64, SyncSender<Completion>>>,
     /// Rings when the member may have new duties.
     pub(crate) bell: Arc<Bell>,
+    /// The replica has begun the lineage of this server. That is final.
+    has_begun: AtomicBool,
     is_closed: AtomicBool,
-    /// What runs as long as the group does. To drop it ends its threads.
-    services: Mutex<Vec<Box<dyn Send>>>,
+    /// What runs as long as the group does. To drop it ends its thread.
+    service: Mutex<Option<Box<dyn Send>>>,
 }
 
 impl Shared {
@@ -36,65 +52,101 @@ impl Shared {
 
     /// Keeps a service until the engine drops the state machine.
     pub(crate) fn keep(&self, service: impl Send + 'static) {
-        let mut services = lock(&self.services);
+        let mut kept = lock(&self.service);
         if !self.is_closed() {
-            services.push(Box::new(service));
+            *kept = Some(Box::new(service));
         }
     }
 
-    /// Makes the watches that wait look whether they must end.
-    pub(crate) fn wake_watches(&self) {
-        let _replica = lock(&self.replica);
-        self.changed.notify_all();
-    }
-}
-
-/// Wakes one thread. It remembers a ring until the thread waits.
-#[derive(Default)]
-pub(crate) struct Bell {
-    has_rung: Mutex<bool>,
-    rung: Condvar,
-}
-
-impl Bell {
-    pub(crate) fn ring(&self) {
-        *lock(&self.has_rung) = true;
-        self.rung.notify_one();
-    }
-
-    /// Waits for a ring, and at most for `timeout`. It may return earlier.
-    pub(crate) fn wait(&self, timeout: Option<Duration>) {
-        let mut has_rung = lock(&self.has_rung);
-        if !*has_rung {
-            has_rung = wait(&self.rung, has_rung, timeout);
+    /// Whether the replica has left all earlier lineages behind. Until then, the member serves no client.
+    pub(crate) fn has_begun(&self) -> bool {
+        if !self.has_begun.load(Ordering::Acquire) {
+            let lineage = self.group.get().and_then(Group::status).and_then(|status| status.lineage);
+            let has_begun = lineage.is_some_and(|lineage| lock(&self.replica).state.has_begun(lineage));
+            self.has_begun.fetch_or(has_begun, Ordering::AcqRel);
         }
-        *has_rung = false;
+        self.has_begun.load(Ordering::Acquire)
     }
-}
 
-impl Wake for Bell {
-    fn wake(self: Arc<Self>) {
-        self.ring();
+    /// Closes the member's own client, and ends its waits.
+    pub(crate) fn close_client(&self) {
+        self.holding.close();
+        lock(&self.waits).clear();
+    }
+
+    pub(crate) fn metrics(&self) -> String {
+        self.group.get().map_or_else(String::new, |group| metrics::text(group.id(), &lock(&self.replica).state))
+    }
+
+    fn members(&self) -> Vec<MemberState> {
+        let configuration = self.group.get().and_then(Group::status).and_then(|status| status.configuration);
+        let silent = lock(&self.replica).state.silent.clone();
+        let members = configuration.iter().flat_map(|configuration| &configuration.members).map(|member| MemberState {
+            id: member.id.0,
+            address: member.address.clone(),
+            is_voter: member.role == MemberRole::Voter,
+            is_alive: !silent.contains(&member.id.0),
+        });
+        members.collect()
     }
 }
 
 pub(crate) struct Machine(pub(crate) Arc<Shared>);
 
 impl Machine {
-    /// Changes the replica, and then tells the threads that wait for it.
+    /// Changes the replica, and then tells the threads of the member.
     fn change<T>(&self, change: impl FnOnce(&mut Replica) -> T) -> T {
         let mut replica = lock(&self.0.replica);
-        let latest = |replica: &Replica| replica.state.history.latest().max(replica.state.beginning.revision);
-        let before = latest(&replica);
         let result = change(&mut replica);
         if !replica.ended.is_empty() {
-            self.0.holding.change(|holder, _| replica.ended.drain(..).for_each(|lease| holder.forget(lease)));
+            self.0.holding.forget(replica.ended.drain(..));
         }
-        if latest(&replica) != before {
-            self.0.changed.notify_all();
+        if std::mem::take(&mut replica.has_new_duties) {
+            self.0.bell.ring();
         }
         result
     }
+
+    fn answer(&self, query: Query<'_>, reply: &mut Vec<u8>) -> Result<(), Error> {
+        let replica = || lock(&self.0.replica);
+        match read(query.request)? {
+            Request::Metrics => succeed(self.0.metrics(), reply),
+            _ if !self.0.has_begun() => return Err(Error::Unavailable(NOT_BEGUN.into())),
+            Request::Read(ops) => succeed(replica().state.query(&ops)?, reply),
+            Request::Changes { prefix, after } => {
+                let answer = changes(&replica().state, &prefix, after, query.waited_through)?;
+                if answer.items.is_empty() && query.may_wait {
+                    query.wait(&Topic::key(&prefix));
+                }
+                succeed(answer, reply);
+            }
+            Request::Turn(ticket) => {
+                let is_turn = replica().state.is_turn_of(ticket);
+                if !is_turn && query.may_wait {
+                    query.wait(&Topic::ticket(ticket));
+                }
+                succeed(is_turn, reply);
+            }
+            Request::Lock(name) => succeed(replica().lock_state(&name, now()), reply),
+            Request::Members => succeed(self.0.members(), reply),
+        }
+        Ok(())
+    }
+}
+
+fn succeed(answer: impl Serialize, reply: &mut Vec<u8>) {
+    encode_into(&Ok::<_, Error>(answer), reply);
+}
+
+/// The answer to a watch, whose query is linearizable.
+fn changes(state: &State, prefix: &str, after: u64, waited_through: u64) -> Result<Answer, Error> {
+    check_prefix(prefix)?;
+    if after > state.revision {
+        // This lineage has not given that revision.
+        return Err(Error::Compacted { oldest: state.revision });
+    }
+    // Changes of other keys must not leave a watch behind.
+    state.watch_once(prefix, after.max(waited_through))
 }
 
 impl StateMachine for Machine {
@@ -104,10 +156,8 @@ impl StateMachine for Machine {
         self.change(|replica| {
             let mut result = Vec::new();
             for (position, command) in batch.commands().enumerate() {
-                let outcome = replica.apply(command.data, command.revision, command.log_time, now);
-                if matches!(outcome, Ok(Outcome::Granted(_))) {
-                    self.0.bell.ring();
-                }
+                let origin = Origin { client: command.client, revision: command.revision, time: command.log_time };
+                let outcome = replica.apply(command.data, origin, now, |topic| batch.wake(topic));
                 if batch.keeps_results() {
                     result.clear();
                     encode_into(&outcome, &mut result);
@@ -118,6 +168,20 @@ impl StateMachine for Machine {
         })
     }
 
+    fn query(&mut self, query: Query<'_>, reply: &mut Vec<u8>) -> Result<(), String> {
+        self.answer(query, reply).unwrap_or_else(|error| encode_into(&Err::<(), _>(error), reply));
+        Ok(())
+    }
+
+    /// `apply` bears all bytes, and checks the rights of clients. So this only keeps commands behind the one that begins the lineage.
+    fn check(&mut self, batch: &mut CheckBatch<'_>) -> Result<(), String> {
+        if self.0.has_begun() {
+            batch.accept_all();
+            return Ok(());
+        }
+        (0..batch.len()).try_for_each(|position| batch.reject(position, 0, NOT_BEGUN))
+    }
+
     fn snapshot(&mut self) -> Result<Box<dyn SnapshotSource>, String> {
         Ok(Box::new(Cursor::new(lock(&self.0.replica).snapshot())))
     }
@@ -125,14 +189,19 @@ impl StateMachine for Machine {
     fn restore(&mut self, snapshot: &mut SnapshotReader) -> Result<(), String> {
         let mut bytes = Vec::new();
         snapshot.read_to_end(&mut bytes).map_err(|error| error.to_string())?;
-        self.change(|replica| replica.restore(&bytes, now()))?;
-        self.0.bell.ring();
-        Ok(())
+        self.change(|replica| replica.restore(&bytes, now()))
     }
 
     fn digest(&mut self) -> Result<Option<HostDigest>, String> {
         let snapshot = lock(&self.0.replica).snapshot();
         Ok(HostDigest::new(&Sha256::digest(snapshot)))
+    }
+
+    fn completed(&mut self, completions: &[Completion]) {
+        let mut waits = lock(&self.0.waits);
+        for completion in completions {
+            waits.remove(&completion.tag).map(|thread| thread.try_send(completion.clone()));
+        }
     }
 
     fn event(&mut self, event: &Event) {
@@ -145,9 +214,8 @@ impl StateMachine for Machine {
 impl Drop for Machine {
     fn drop(&mut self) {
         self.0.is_closed.store(true, Ordering::Release);
-        self.0.holding.close();
-        self.0.wake_watches();
-        let services = std::mem::take(&mut *lock(&self.0.services));
-        drop(services);
+        self.0.close_client();
+        let service = lock(&self.0.service).take();
+        drop(service);
     }
 }

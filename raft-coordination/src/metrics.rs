@@ -1,43 +1,28 @@
 //! Numbers for monitoring, in the text format of Prometheus.
 
 use std::fmt::Write;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use raft_engine::GroupId;
 
 use crate::state::State;
 
-/// What the channel of one member counts.
-#[derive(Default)]
-pub(crate) struct ChannelCounts {
-    pub(crate) connections: AtomicU64,
-    pub(crate) requests: AtomicU64,
-    pub(crate) refusals: AtomicU64,
-}
-
-pub(crate) fn text(group: GroupId, state: &State, state_bytes: u64, channel: &ChannelCounts) -> String {
-    let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
+pub(crate) fn text(group: GroupId, state: &State) -> String {
     let wait_ms = state.recovery_wait().map_or(0, |left| (left.as_millis() as u64).max(1));
-    let leases = state.leases.len() as u64 - u64::from(wait_ms > 0);
+    let waiters = state.waiter_count() as u64;
+    let leases = state.leases.len() as u64 - waiters - u64::from(wait_ms > 0);
     let numbers = [
         ("revision", "The revision of the last command that this member applied.", state.revision),
         ("keys", "Keys, with those of locks.", state.key_count() as u64),
         ("leases", "Leases, with those of locks.", leases),
+        ("waiters", "Calls that stand in the queue of a lock.", waiters),
         ("state_bytes", "What keys and leases count against their limit.", state.bytes as u64),
-        ("state_limit_bytes", "The setting state_bytes of this member.", state_bytes),
+        ("state_limit_bytes", "The setting state_bytes of the leader.", state.beginning.limits.state_bytes),
         ("history_bytes", "The changes that are kept for watches.", state.history.bytes as u64),
         ("forgotten_revision", "A watch from an earlier revision is too far behind.", state.oldest_revision()),
         ("recovery_wait_ms", "After a recovery, the group gives no lease for at most this time.", wait_ms),
         ("silent_members", "Members that the leader does not hear.", state.silent.len() as u64),
         ("expired_leases_total", "Leases that ended because they were not renewed.", state.expired_leases),
         ("early_ends_total", "Leases that ended because their process seemed dead.", state.early_ends),
-        ("client_connections", "Connections of clients that are no members.", read(&channel.connections)),
-        ("client_requests_total", "Requests of such clients.", read(&channel.requests)),
-        (
-            "client_refusals_total",
-            "Connections and requests refused for credentials or limits.",
-            read(&channel.refusals),
-        ),
     ];
     let mut text = String::new();
     for (name, help, value) in numbers {

@@ -13,9 +13,10 @@ use std::time::Duration;
 use raft_engine::LogTime;
 use raft_engine::service::{decode, encode};
 
-use crate::command::{Begin, Command, MAX_LEASES, Outcome, Process};
+use crate::command::{Begin, Command, MAX_LEASES, Outcome, Process, read};
 use crate::error::Error;
-use crate::state::{Lease, State};
+use crate::request::LockState;
+use crate::state::{Lease, Origin, State};
 
 /// A command that has had no effect is proposed again after this time.
 const RETRY: Duration = Duration::from_millis(100);
@@ -43,7 +44,7 @@ pub(crate) struct View {
 #[derive(Debug, Default)]
 pub(crate) struct Duties {
     pub(crate) commands: Vec<Command>,
-    /// When to ask again at the latest. Also ask after a grant, and when the view changes.
+    /// When to ask again at the latest. Also ask when the view changes, and after [`Replica::has_new_duties`].
     pub(crate) next: Option<Duration>,
 }
 
@@ -72,18 +73,37 @@ pub(crate) struct Replica {
     pub(crate) ended: Vec<u64>,
     /// While it leads: when it last looked, and which members it missed then.
     look: Option<(Duration, Vec<u64>)>,
+    /// The process that last asked for its duties.
+    own: Option<Process>,
+    /// There may be a duty before the time that [`Duties::next`] has named. The host resets it.
+    pub(crate) has_new_duties: bool,
+    /// When it applied the last command.
+    applied_at: Duration,
 }
 
 impl Replica {
-    /// Applies a committed command. `now` must have been read after the command was committed.
-    pub(crate) fn apply(&mut self, data: &[u8], revision: u64, time: LogTime, now: Duration) -> Result<Outcome, Error> {
-        let command =
-            decode(data).map_err(|error| Error::Invalid(format!("this is no command of coordination: {error}")));
-        let outcome = self.state.apply(command?, revision, time);
+    /// Applies a committed command, and names the topics of the queries that it concerns. `now` must have been read after the
+    /// command was committed.
+    pub(crate) fn apply(
+        &mut self,
+        data: &[u8],
+        origin: Origin<'_>,
+        now: Duration,
+        mut wake: impl FnMut(&[u8]),
+    ) -> Result<Outcome, Error> {
+        self.applied_at = now;
+        let outcome = self.state.apply(read(data), origin);
         while let Some(lease) = self.state.touched.pop() {
             self.set_timer(lease, now);
         }
+        self.state.changed.drain(..).for_each(|topic| wake(&topic));
         outcome
+    }
+
+    /// Log time moves only with commands. So this adds the time since the last one.
+    pub(crate) fn lock_state(&self, name: &str, now: Duration) -> LockState {
+        let passed = now.saturating_sub(self.applied_at).as_nanos() as u64;
+        self.state.lock_state(name, LogTime(self.state.time.0.saturating_add(passed)))
     }
 
     pub(crate) fn snapshot(&self) -> Vec<u8> {
@@ -96,6 +116,7 @@ impl Replica {
         self.state = decode(state).map_err(|error| format!("the snapshot cannot be read: {error}"))?;
         let leases: BTreeSet<u64> = self.timers.keys().chain(self.state.leases.keys()).copied().collect();
         leases.into_iter().for_each(|lease| self.set_timer(lease, now));
+        (self.applied_at, self.has_new_duties) = (now, true);
         Ok(())
     }
 
@@ -116,6 +137,9 @@ impl Replica {
         self.timers.insert(id, Timer { renewed, ends, due, process });
         self.by_time.insert((due, id));
         self.by_process.extend(process.map(|process| (process, id)));
+        let is_orphan = |it: Process| self.own.is_none_or(|own| it.server == own.server && it < own);
+        self.has_new_duties |=
+            process.is_some_and(is_orphan) || self.look.as_ref().is_some_and(|(at, _)| due < *at + LOOK_EVERY);
     }
 
     /// The intervals double, so a run of any length records about half of its time or more. They grow to half of the ttl, so
@@ -126,12 +150,13 @@ impl Replica {
     }
 
     pub(crate) fn duties(&mut self, view: &View, now: Duration) -> Duties {
+        self.own = Some(view.own);
         let mut commands = Vec::new();
         let orphans = self.orphans(view);
         if !orphans.is_empty() {
             commands.push(Command::EndEarly(orphans));
         }
-        let is_news = |it: &Begin| !self.state.has_begun(it.lineage) || self.state.beginning.max_ttl != it.max_ttl;
+        let is_news = |it: &Begin| !self.state.has_begun(it.lineage) || self.state.beginning.limits != it.limits;
         commands.extend(view.begin.filter(|begin| view.is_leader && is_news(begin)).map(Command::Begin));
         let retry = (!commands.is_empty()).then_some(now + RETRY);
         if !view.is_leader {

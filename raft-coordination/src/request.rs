@@ -1,77 +1,27 @@
-//! What a client asks a member, and the replies. Variants and fields are on the wire in this order.
+//! The queries of a client, and their answers. Variants and fields are on the wire in this order.
 
+use std::time::Duration;
+
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::command::{Grant, MAX_LEASES, Outcome};
-use crate::error::Error;
-use crate::keys::{Item, Op, check_ops, check_prefix};
+use crate::keys::Op;
 
-/// Everything that a client can ask for. So this is all that the credentials of the channel allow.
+/// A query. Its answer is a `Result` of the type that is named here, or of an [`Error`](crate::Error).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
-    Txn(Vec<Op>),
-    /// Waits for changes until the timeout.
-    Changes {
-        prefix: String,
-        after: u64,
-    },
-    Grant {
-        grant: Grant,
-        may_end_early: bool,
-    },
-    Renew(Vec<u64>),
-    Release {
-        lease: u64,
-        owner: u64,
-    },
+    /// A transaction that only reads: an [`Answer`](crate::Answer).
+    Read(Vec<Op>),
+    /// Waits for changes: an [`Answer`](crate::Answer).
+    Changes { prefix: String, after: u64 },
+    /// Waits until the call with this ticket can take its lock, or the ticket has ended: a `bool`, whether that is so.
+    Turn(u64),
+    /// A [`LockState`].
+    Lock(String),
+    /// A `Vec` of [`MemberState`].
     Members,
+    /// A `String`.
     Metrics,
-    Withdraw(Grant),
-}
-
-impl Request {
-    pub(crate) fn check(&self) -> Result<(), Error> {
-        match self {
-            Self::Txn(ops) => check_ops(ops),
-            Self::Changes { prefix, .. } => check_prefix(prefix),
-            Self::Grant { grant, .. } | Self::Withdraw(grant) => grant.check(),
-            Self::Renew(leases) if leases.len() > MAX_LEASES => {
-                Err(Error::TooLarge(format!("one request renews at most {MAX_LEASES} leases")))
-            }
-            Self::Renew(_) | Self::Release { .. } | Self::Members | Self::Metrics => Ok(()),
-        }
-    }
-
-    /// Whether it may change the state.
-    pub(crate) fn writes(&self) -> bool {
-        match self {
-            Self::Txn(ops) => ops.iter().any(Op::writes),
-            Self::Grant { .. } | Self::Renew(_) | Self::Release { .. } | Self::Withdraw(_) => true,
-            Self::Changes { .. } | Self::Members | Self::Metrics => false,
-        }
-    }
-
-    /// Whether it does no harm if it is applied twice.
-    pub(crate) fn is_repeatable(&self) -> bool {
-        !(matches!(self, Self::Txn(_)) && self.writes())
-    }
-}
-
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) enum Reply {
-    Outcome(Outcome),
-    Members(Vec<MemberState>),
-    Metrics(String),
-}
-
-impl Reply {
-    /// What its items take in memory.
-    pub(crate) fn cost_bytes(&self) -> usize {
-        match self {
-            Self::Outcome(Outcome::Answer(answer)) => answer.items.iter().map(Item::cost_bytes).sum(),
-            _ => 0,
-        }
-    }
 }
 
 /// A member of the group.
@@ -86,4 +36,41 @@ pub struct MemberState {
     pub is_voter: bool,
     /// Whether the leader hears it. This is replicated, so all clients get the same answer.
     pub is_alive: bool,
+}
+
+/// The holder of a lock, and its queue.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LockState {
+    /// `None` if the lock is vacant.
+    pub holder: Option<LeaseState>,
+    /// The value of the holder.
+    pub value: Bytes,
+    /// The first [`LockState::MAX_WAITERS`] of the queue, in its order.
+    pub waiters: Vec<LeaseState>,
+    /// The length of the queue.
+    pub waiter_count: u64,
+    /// If the group was recovered, and gives no lock yet: for how long at most.
+    pub recovery_wait: Option<Duration>,
+}
+
+impl LockState {
+    /// The most waiters that are named.
+    pub const MAX_WAITERS: usize = 100;
+}
+
+/// The lease of a holder, or of a waiter.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LeaseState {
+    /// Its id. For a holder, this is the fencing token.
+    pub id: u64,
+    /// The name of its client; `None` if that is a member.
+    pub client: Option<String>,
+    /// The time since it was granted. The time in which the group had no leader may be missing.
+    pub age: Duration,
+    /// Its time to live.
+    pub ttl: Duration,
+    /// An operator has revoked it, and it ends at its deadline.
+    pub is_revoked: bool,
 }

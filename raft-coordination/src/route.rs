@@ -1,91 +1,190 @@
-//! How the requests of a client reach a member, and which of them are tried again.
+//! How the commands and queries of a client reach the group: through its own member, or through a client of the engine.
+//!
+//! Both apply each command once and in order, and try again by themselves. This file only repeats what a member has refused
+//! because it has not begun its lineage.
 
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use crate::channel::Remote;
+use bytes::Bytes;
+use raft_engine::service::{decode, encode};
+use raft_engine::{CallError, ClientConfig, Consistency, Proposal};
+use serde::de::DeserializeOwned;
+
 use crate::clock::{Deadline, lock, now};
-use crate::command::Outcome;
+use crate::command::{Command, Outcome, Process};
 use crate::error::Error;
 use crate::holding::Holding;
-use crate::member::{Caller, Member};
-use crate::request::{Reply, Request};
+use crate::member::Member;
+use crate::request::Request;
 
-/// The first attempt of a request that may be repeated ends after this time, so that a silent member does not take all of
-/// the caller's. If that is too short for all members, the next round has twice as much.
-const FIRST_ATTEMPT: Duration = Duration::from_secs(2);
-/// The pause after each round without success.
-const PAUSE: Duration = Duration::from_millis(20);
+/// The pause before a member that was not ready is asked again.
+const PAUSE: Duration = Duration::from_millis(10);
 
 pub(crate) enum Way {
     Member(Arc<Member>),
     Remote(Box<Remote>),
 }
 
+pub(crate) struct Remote {
+    pub(crate) config: ClientConfig,
+    pub(crate) client: raft_engine::Client,
+    /// Commands keep their order, so a renewal would wait behind a long transaction for which the member has no room. It gets a
+    /// connection of its own.
+    for_renewals: OnceLock<raft_engine::Client>,
+}
+
+impl Remote {
+    pub(crate) fn way(config: ClientConfig, client: raft_engine::Client) -> Way {
+        Way::Remote(Box::new(Self { config, client, for_renewals: OnceLock::new() }))
+    }
+
+    fn for_renewals(&self) -> &raft_engine::Client {
+        self.for_renewals.get_or_init(|| {
+            let mut config = self.config.clone();
+            config.addresses = self.client.addresses();
+            raft_engine::Client::connect(config).unwrap_or_else(|_| self.client.clone())
+        })
+    }
+}
+
 pub(crate) struct Route {
     pub(crate) way: Way,
     pub(crate) holding: Arc<Holding>,
+    /// A random number that tells this client from all others.
+    pub(crate) owner: u64,
+    /// A command may be on its way for which no thread waits.
+    pub(crate) has_submitted: AtomicBool,
 }
 
 impl Route {
-    /// Tries a request until it ends, or until the deadline. There is always one attempt.
-    pub(crate) fn call(&self, request: &Request, deadline: Deadline) -> Result<Reply, Error> {
-        self.call_noting(request, deadline, &mut false)
+    pub(crate) fn new(way: Way) -> Result<Self, Error> {
+        let owner = getrandom::u64().map_err(|error| Error::Start(format!("drawing a random number: {error}")))?;
+        let holding = if let Way::Member(member) = &way { member.shared.holding.clone() } else { Arc::default() };
+        Ok(Self { way, holding, owner: owner.max(1), has_submitted: false.into() })
     }
 
-    /// As [`Route::call`]. Sets `is_in_doubt` if an attempt had an unknown outcome: that one may be applied after the call.
-    pub(crate) fn call_noting(
-        &self,
-        request: &Request,
-        deadline: Deadline,
-        is_in_doubt: &mut bool,
-    ) -> Result<Reply, Error> {
-        request.check()?;
-        let members = if let Way::Remote(remote) = &self.way { remote.member_count() } else { 1 };
-        // Once an attempt had an unknown outcome, no later failure can say that nothing was applied.
-        let mut unknown = None;
-        let (mut failures, mut refusals, mut limit) = (0, 0, FIRST_ATTEMPT);
+    /// Makes attempts until one is not *unavailable*, or until the deadline. There is always one.
+    fn repeat<T>(&self, deadline: Deadline, attempt: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
         loop {
-            let attempt = if request.is_repeatable() { Deadline::after(deadline.left().min(limit)) } else { deadline };
-            let error = match self.attempt(request, attempt) {
-                Err(Error::OutcomeUnknown(reason)) if !request.writes() => Error::Unavailable(reason),
-                Err(error @ Error::OutcomeUnknown(_)) if request.is_repeatable() => unknown.insert(error).clone(),
-                Err(error @ (Error::Unavailable(_) | Error::Auth(_))) => error,
-                Err(Error::Closed) => return Err(unknown.unwrap_or(Error::Closed)),
-                ended => return ended,
-            };
-            *is_in_doubt |= unknown.is_some();
-            refusals = if matches!(error, Error::Auth(_)) { refusals + 1 } else { 0 };
-            failures += 1;
-            if failures % members == 0 {
-                self.holding.pause(PAUSE.min(deadline.left()));
-                if attempt.is_over() {
-                    limit = limit.saturating_mul(2);
+            match if self.holding.is_closed() { Err(Error::Closed) } else { attempt() } {
+                Err(error @ Error::Unavailable(_)) => {
+                    self.holding.pause(PAUSE.min(deadline.left()));
+                    if deadline.is_over() {
+                        return Err(error);
+                    }
                 }
-            }
-            if refusals == members || deadline.is_over() {
-                return Err(unknown.unwrap_or(error));
+                ended => return ended,
             }
         }
     }
 
-    fn attempt(&self, request: &Request, deadline: Deadline) -> Result<Reply, Error> {
+    /// Proposes a command, and waits for its outcome.
+    pub(crate) fn propose(&self, command: &Command, deadline: Deadline) -> Result<Outcome, Error> {
+        // Those that were submitted before it end before it.
+        let had_submitted = self.has_submitted.swap(false, Ordering::AcqRel);
+        let outcome = self.propose_by(|remote| &remote.client, command, deadline);
+        outcome.inspect_err(|_| _ = self.has_submitted.fetch_or(had_submitted, Ordering::AcqRel))
+    }
+
+    fn propose_by(
+        &self,
+        client_of: fn(&Remote) -> &raft_engine::Client,
+        command: &Command,
+        deadline: Deadline,
+    ) -> Result<Outcome, Error> {
+        let data = encode(command);
+        self.repeat(deadline, || {
+            let applied = match &self.way {
+                Way::Member(member) => member.check_begun().map(|()| member.session.propose(&data, deadline.left()))?,
+                Way::Remote(remote) => client_of(remote).propose(&data, deadline.left()),
+            };
+            decode(&applied?.result).map_err(|_| Error::OutcomeUnknown(OTHER_MACHINE.into()))?
+        })
+    }
+
+    /// Proposes a command that ends a lease. If it fails, it is repeated until the group answers or the client is closed.
+    pub(crate) fn insist(&self, command: &Command, deadline: Deadline) -> Result<(), Error> {
+        let result = self.propose(command, deadline);
+        if matches!(result, Err(Error::Unavailable(_) | Error::OutcomeUnknown(_))) {
+            self.submit(command);
+        }
+        result.map(drop)
+    }
+
+    /// Proposes a command without a deadline, and does not wait. If the engine's queue is full, the lease ends at its deadline.
+    pub(crate) fn submit(&self, command: &Command) {
+        let data = encode(command);
+        let proposal = [Proposal::new(0, &data)];
+        let _ = match &self.way {
+            Way::Member(member) => member.session.propose_submit(proposal, Duration::MAX),
+            Way::Remote(remote) => {
+                drop(remote.client.poll(Duration::ZERO));
+                remote.client.propose_submit(proposal, Duration::MAX)
+            }
+        };
+        self.has_submitted.store(true, Ordering::Release);
+    }
+
+    /// Asks a query.
+    pub(crate) fn query<T: DeserializeOwned>(
+        &self,
+        request: &Request,
+        consistency: Consistency,
+        deadline: Deadline,
+    ) -> Result<T, Error> {
+        self.ask(request, deadline, |request| match &self.way {
+            Way::Member(member) => Ok(member.group.query(request, consistency, deadline.left())?.result),
+            Way::Remote(remote) => Ok(remote.client.query(request, consistency, deadline.left())?.result),
+        })
+    }
+
+    /// Asks a query that the state machine leaves open until the deadline. It may take a second more.
+    pub(crate) fn wait<T: DeserializeOwned>(
+        &self,
+        request: &Request,
+        consistency: Consistency,
+        deadline: Deadline,
+    ) -> Result<T, Error> {
+        self.ask(request, deadline, |request| match &self.way {
+            Way::Member(member) => member.wait(request, consistency, deadline.left().max(Duration::from_millis(1))),
+            Way::Remote(remote) => Ok(remote.client.wait(request, consistency, deadline.left())?.result),
+        })
+    }
+
+    fn ask<T: DeserializeOwned>(
+        &self,
+        request: &Request,
+        deadline: Deadline,
+        attempt: impl Fn(Bytes) -> Result<Bytes, CallError>,
+    ) -> Result<T, Error> {
+        let request = Bytes::from(encode(request));
+        self.repeat(deadline, || {
+            let answer = attempt(request.clone()).map_err(Error::of_read)?;
+            decode(&answer).map_err(|_| Error::Invalid(OTHER_MACHINE.into()))?
+        })
+    }
+
+    /// Returns when the client may ask for a lease: with its process, if it is a member.
+    pub(crate) fn check_grant(&self, ttl: Duration, deadline: Deadline) -> Result<Option<Process>, Error> {
         match &self.way {
-            _ if self.holding.is_closed() => Err(Error::Closed),
-            Way::Member(member) => member.serve(request.clone(), Caller::Own, deadline, |_| Ok(())),
-            Way::Remote(remote) => remote.attempt(request, deadline),
+            Way::Member(member) => {
+                self.repeat(deadline, || member.check_grant(ttl, deadline)).map(|()| Some(member.process()))
+            }
+            // It leaves a member that applies nothing.
+            Way::Remote(_) => Ok(None),
         }
     }
 
     /// Renews leases, and returns those that are lost.
     pub(crate) fn renew(&self, mut leases: Vec<u64>, deadline: Deadline) -> Result<Vec<u64>, Error> {
-        let asked_at = now();
-        let reply = self.call(&Request::Renew(leases.clone()), deadline)?;
-        let Reply::Outcome(Outcome::Renewed { ended }) = reply else { return Err(unexpected()) };
-        self.holding.change(|holder, now| {
-            ended.iter().for_each(|&lease| holder.forget(lease));
-            leases.retain(|&lease| !holder.renewed(lease, asked_at, now));
-        });
+        let (asked_at, command) = (now(), Command::Renew { owner: self.owner, leases: leases.clone() });
+        let Outcome::Renewed { ended } = self.propose_by(Remote::for_renewals, &command, deadline)? else {
+            return Err(unexpected());
+        };
+        self.holding.forget(ended);
+        self.holding.change(|holder, now| leases.retain(|&lease| !holder.renewed(lease, asked_at, now)));
         Ok(leases)
     }
 
@@ -94,15 +193,24 @@ impl Route {
         matches!(&self.way, Way::Member(member) if !lock(&member.shared.replica).state.leases.contains_key(&lease))
     }
 
-    /// Ends the calls that wait for changes, for a lease or for the network.
-    pub(crate) fn close(&self) {
-        self.holding.close();
+    /// Ends the calls that wait for changes, for a lease or for the network. `last` is proposed before the connection ends.
+    pub(crate) fn close(&self, last: Option<(Command, Duration)>) {
+        let last = last.map(|(command, timeout)| (encode(&command), timeout));
         match &self.way {
-            Way::Member(member) => member.shared.wake_watches(),
-            Way::Remote(remote) => remote.close(),
+            Way::Member(member) => {
+                member.shared.close_client();
+                last.map(|(data, timeout)| member.session.propose(data, timeout));
+            }
+            Way::Remote(remote) => {
+                last.map(|(data, timeout)| remote.client.propose(data, timeout));
+                remote.client.close();
+                remote.for_renewals.get_or_init(|| remote.client.clone()).close();
+            }
         }
     }
 }
+
+const OTHER_MACHINE: &str = "the answer cannot be read: this group has another state machine than coordination";
 
 pub(crate) fn unexpected() -> Error {
     Error::OutcomeUnknown("the member answered another request: it has a defect".into())

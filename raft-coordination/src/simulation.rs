@@ -1,7 +1,7 @@
 //! Coordination as a workload of the engine's simulator: the real replicas and holders, on real endpoints, with crashes, power
 //! cuts, pauses, partitions and lost quorums. `RAFT_TEST_SEEDS=FIRST..END` chooses the seeds.
 //!
-//! Every process competes for two locks, and changes keys. The clocks of the processes differ by up to a tenth. Watches
+//! Every process competes for two locks, most of them in the queue, and changes keys. The clocks of the processes differ by up to a tenth. Watches
 //! wander from process to process, as those of clients that are no members do. The checks know the true time.
 
 use std::collections::BTreeMap;
@@ -19,11 +19,11 @@ use crate::holder::Holder;
 use crate::keys::{Item, Op};
 use crate::lease_options::LeaseOptions;
 use crate::replica::{Replica, View};
+use crate::settings::Settings;
 
 /// The first lock ends only at its deadline. The second one may end early.
 const LOCKS: [&str; 2] = ["lock/strict", "lock/early"];
 const PREFIXES: [&str; 3] = ["", "lock/", "key/1"];
-const STATE_BYTES: u64 = 1 << 20;
 
 /// A command, with the process that proposed it and the reading of its clock before that.
 type Proposed = (usize, Duration, Command);
@@ -46,12 +46,15 @@ struct Lock {
     /// The number of the call that waits for the lock, and when it tries next.
     call: u64,
     try_at: Duration,
+    ticket: Option<u64>,
 }
 
 /// How often the runs came to what they are for.
 #[derive(Default, Debug)]
 struct Counts {
     holders: u64,
+    turns: u64,
+    revocations: u64,
     lapses: u64,
     expiries: u64,
     early_ends: u64,
@@ -105,15 +108,19 @@ impl Program {
     }
 }
 
+fn owner_of(process: usize) -> u64 {
+    process as u64 + 1
+}
+
 fn keys(replica: &Replica) -> BTreeMap<String, Item> {
-    let all = replica.state.read(&[Op::List { prefix: String::new() }]);
+    let all = replica.state.query(&[Op::list("")]).unwrap();
     all.items.into_iter().map(|item| (item.key.clone(), item)).collect()
 }
 
 /// A write to what a lock protects.
 fn fenced_write(token: u64, which: usize) -> Command {
     let put = Op::Put { key: format!("resource/{which}"), value: Bytes::new(), lease: 0 };
-    Command::Txn { ops: vec![Op::IfLease { lease: token }, put], state_bytes: STATE_BYTES }
+    Command::Txn(vec![Op::IfLease { lease: token }, put])
 }
 
 impl Run<'_> {
@@ -125,7 +132,16 @@ impl Run<'_> {
     fn commit(&mut self, now: Duration, at: Committed, command: &Command) {
         let before = keys(&self.reference);
         let began = self.reference.state.beginning.revision;
-        let outcome = self.reference.apply(&encode(command), at.revision, at.log_time, now);
+        let queues = LOCKS.map(|name| self.reference.lock_state(name, now).waiters);
+        let outcome = self.reference.take(&encode(command), at.revision, at.log_time, now);
+        if let (Command::Grant(grant), true) = (command, outcome == Ok(Outcome::Granted(at.revision))) {
+            let first = queues[(grant.call % 2) as usize].first();
+            assert!(
+                first.is_none_or(|it| !self.reference.state.leases.contains_key(&it.id)),
+                "{grant:?} overtakes {first:?}"
+            );
+            self.counts.turns += u64::from(first.is_some());
+        }
         self.past.log.push((at, command.clone()));
         let after = keys(&self.reference);
         let put = after.values().filter(|item| before.get(&item.key) != Some(item));
@@ -133,7 +149,8 @@ impl Run<'_> {
         for gone in before.values().filter(|item| !after.contains_key(&item.key)) {
             self.changes.push((at.revision, gone.key.clone(), None));
             let relies = |it: &Program| !it.has_ended && !it.holder.remaining(gone.lease, it.clock(now)).is_zero();
-            let may_rely = gone.key == LOCKS[1] && matches!(command, Command::EndEarly(_));
+            let is_early = matches!(command, Command::EndEarly(_) | Command::Revoke { at_once: true, .. });
+            let may_rely = gone.key == LOCKS[1] && is_early;
             assert!(
                 !gone.is_lock || may_rely || self.past.is_replaying || !self.programs.iter().any(relies),
                 "{gone:?} ends under its holder"
@@ -146,7 +163,7 @@ impl Run<'_> {
         if outcome == Ok(Outcome::Granted(at.revision)) {
             self.check_grant(now, at.revision, after.get(LOCKS[0]).is_some_and(|it| it.lease == at.revision));
         }
-        if let Command::Txn { ops, .. } = command
+        if let Command::Txn(ops) = command
             && let [Op::IfLease { lease }, Op::Put { key, .. }] = &ops[..]
         {
             let accepted = &mut self.accepted[usize::from(key.ends_with('1'))];
@@ -171,17 +188,19 @@ impl Run<'_> {
     /// What a process does about one lock.
     fn compete(&mut self, now: Duration, process: usize, which: usize) -> Option<Command> {
         let (options, program) = (self.options(which), &mut self.programs[process]);
-        let (clock, owner) = (program.clock(now), process as u64);
+        let (clock, owner) = (program.clock(now), owner_of(process));
         let lock = &mut program.locks[which];
         let Some(token) = lock.token else {
-            if clock < lock.try_at {
+            let is_woken = lock.ticket.take_if(|ticket| program.replica.state.is_turn_of(*ticket)).is_some();
+            if clock < lock.try_at && !is_woken {
                 return None;
             }
             lock.try_at = clock + self.ttl / 4;
             let (call, name) = (2 * lock.call + which as u64, LOCKS[which].to_owned());
-            let grant = Grant { owner, call, ttl: self.ttl, lock: Some((name, Bytes::new())) };
-            let process = options.may_end_early.then_some(Process { server: program.server, incarnation: owner });
-            return Some(Command::Grant { grant, process, state_bytes: STATE_BYTES });
+            let (lock, waits, may_end_early) =
+                (Some((name, Bytes::new())), !process.is_multiple_of(3), options.may_end_early);
+            let process = Some(Process { server: program.server, incarnation: owner });
+            return Some(Command::Grant(Grant { owner, call, ttl: self.ttl, lock, waits, process, may_end_early }));
         };
         let is_lost = program.holder.remaining(token, clock).is_zero();
         if !is_lost {
@@ -213,6 +232,11 @@ impl Run<'_> {
                 self.watch(process, which);
             }
         }
+        // An operator ends the lock whose resource fences at once, and the other one at its deadline.
+        let which = self.rng.usize(..1000);
+        let holder = LOCKS.get(which).and_then(|name| self.programs[process].replica.lock_state(name, now).holder);
+        self.counts.revocations += u64::from(holder.is_some());
+        commands.extend(holder.map(|holder| Command::Revoke { lease: holder.id, at_once: which == 1 }));
         if self.past.void_token > 0 && self.rng.u8(..16) == 0 {
             commands.push(fenced_write(self.past.void_token, 0));
         }
@@ -226,7 +250,7 @@ impl Run<'_> {
             0 => vec![Op::DeletePrefix { prefix: format!("key/{first}") }],
             _ => (0..self.rng.u8(1..4)).map(|more| put(10 * first + more)).collect(),
         };
-        Command::Txn { ops, state_bytes: STATE_BYTES }
+        Command::Txn(ops)
     }
 
     /// A watch asks this process, which may be behind the one that it asked before.
@@ -270,12 +294,20 @@ impl Workload for Run<'_> {
         }
         let (options, program) = ([self.options(0), self.options(1)], &mut self.programs[process]);
         let clock = program.clock(now);
-        let outcome = program.replica.apply(&encode(&command), at.revision, at.log_time, clock);
+        let outcome = program.replica.take(&encode(&command), at.revision, at.log_time, clock);
         // A client that is no member does not see leases end. Half of the processes behave so.
-        program.replica.ended.drain(..).filter(|_| process.is_multiple_of(2)).for_each(|id| program.holder.forget(id));
+        program
+            .replica
+            .ended
+            .drain(..)
+            .filter(|_| process.is_multiple_of(2))
+            .for_each(|id| _ = program.holder.forget(id));
         match (command, outcome) {
             _ if proposer != process => {}
-            (Command::Grant { grant, .. }, Ok(Outcome::Granted(token))) => {
+            (Command::Grant(grant), Ok(Outcome::Queued { ticket, .. })) => {
+                program.locks[(grant.call % 2) as usize].ticket = Some(ticket)
+            }
+            (Command::Grant(grant), Ok(Outcome::Granted(token))) => {
                 let which = (grant.call % 2) as usize;
                 let lock = &mut program.locks[which];
                 if lock.token.is_none() && lock.call == grant.call / 2 {
@@ -284,8 +316,8 @@ impl Workload for Run<'_> {
                     self.counts.holders += 1;
                 }
             }
-            (Command::Renew(leases), Ok(Outcome::Renewed { ended })) => {
-                ended.iter().for_each(|&lease| program.holder.forget(lease));
+            (Command::Renew { leases, .. }, Ok(Outcome::Renewed { ended })) => {
+                ended.iter().for_each(|&lease| _ = program.holder.forget(lease));
                 for lease in leases.into_iter().filter(|&lease| program.holder.renewed(lease, asked_at, clock)) {
                     assert!(!self.lost.contains(&(process, lease)), "lease {lease} was lost, and is held again");
                     let locks = program.locks.iter_mut().filter(|lock| lock.token == Some(lease));
@@ -315,26 +347,30 @@ impl Workload for Run<'_> {
         self.changes.retain(|(revision, ..)| *revision <= through);
         self.reference = Replica::default();
         for (at, command) in &past.log {
-            let _ = self.reference.apply(&encode(command), at.revision, at.log_time, Duration::ZERO);
+            let _ = self.reference.take(&encode(command), at.revision, at.log_time, Duration::ZERO);
         }
         past.void_watches = self.watches.map(|after| after > 0);
         (past.void_token, past.is_replaying, past.first_process) = (past.highest_token, true, self.programs.len());
     }
 
     fn tick(&mut self, now: Duration, process: usize, seen: &Observation) -> Vec<Vec<u8>> {
-        let max_ttl = self.ttl;
-        let begin =
-            seen.lineage.map(|(lineage, may_have_old_holders)| Begin { lineage, max_ttl, may_have_old_holders });
+        let limits = Settings { max_ttl: self.ttl, ..Settings::default() };
+        let begin = seen.lineage.map(|(lineage, may_have_old_holders)| Begin { lineage, limits, may_have_old_holders });
         let has_begun = begin.is_some_and(|begin| self.programs[process].replica.state.has_begun(begin.lineage));
         let mut commands = if has_begun { self.serve(now, process) } else { Vec::new() };
         let program = &mut self.programs[process];
         let clock = program.clock(now);
-        commands.extend(program.holder.due(clock).map(|renewal| Command::Renew(renewal.leases)));
+        commands.extend(
+            program
+                .holder
+                .due(clock)
+                .map(|renewal| Command::Renew { owner: owner_of(process), leases: renewal.leases }),
+        );
         let others = (1..=3).filter(|id| *id != program.server);
         let unheard: Vec<_> = others.filter(|id| !seen.heard.contains(&ServerId(*id))).collect();
         // Now and then a firewall makes living processes seem dead.
         let dead = if self.rng.u8(..200) == 0 { vec![1, 2, 3] } else { seen.dead.iter().map(|id| id.0).collect() };
-        let own = Process { server: program.server, incarnation: process as u64 };
+        let own = Process { server: program.server, incarnation: owner_of(process) };
         commands.extend(
             program.replica.duties(&View { own, is_leader: seen.is_leader, begin, unheard, dead }, clock).commands,
         );
@@ -384,6 +420,8 @@ fn locks_and_watches_keep_their_promises_under_faults() {
     println!("pauses, partitions, kills: {faults:?}; {counts:?}");
     let Counts {
         holders,
+        turns,
+        revocations,
         lapses,
         expiries,
         early_ends,
@@ -394,7 +432,19 @@ fn locks_and_watches_keep_their_promises_under_faults() {
         void_watches,
         void_writes,
     } = counts;
-    let all =
-        [holders, lapses, expiries, early_ends, fenced_writes, restores, watched, behind, void_watches, void_writes];
+    let all = [
+        holders,
+        turns,
+        revocations,
+        lapses,
+        expiries,
+        early_ends,
+        fenced_writes,
+        restores,
+        watched,
+        behind,
+        void_watches,
+        void_writes,
+    ];
     assert!(first != "0" || end.len() < 2 || !all.contains(&0) && !faults.contains(&0), "the seeds miss something");
 }

@@ -5,11 +5,13 @@ use std::time::Duration;
 use raft_engine::LogTime;
 use raft_engine::service::encode;
 
-use crate::command::{Command, Grant, Process};
+use crate::command::{Command, Grant, Outcome, Process};
+use crate::error::Error;
 use crate::holder::Holder;
 use crate::keys::Op;
 use crate::lease_options::LeaseOptions;
 use crate::replica::{Replica, View};
+use crate::state::Origin;
 
 const TTL: Duration = Duration::from_secs(10);
 const OWN: Process = Process { server: 1, incarnation: 5 };
@@ -19,7 +21,19 @@ fn at(seconds: u64) -> Duration {
 }
 
 fn grant(process: Option<Process>) -> Command {
-    Command::Grant { grant: Grant { owner: 1, call: 1, ttl: TTL, lock: None }, process, state_bytes: 1 << 20 }
+    let call = process.map_or(0, |process| 100 * process.server + process.incarnation);
+    Command::Grant(Grant { owner: 1, call, ttl: TTL, lock: None, waits: false, process, may_end_early: true })
+}
+
+fn renew() -> Command {
+    Command::Renew { owner: 1, leases: vec![1] }
+}
+
+impl Replica {
+    /// Applies a command of a member.
+    pub(crate) fn take(&mut self, data: &[u8], revision: u64, time: LogTime, now: Duration) -> Result<Outcome, Error> {
+        self.apply(data, Origin { client: None, revision, time }, now, |_| {})
+    }
 }
 
 fn leader(unheard: &[u64], dead: &[u64]) -> View {
@@ -45,11 +59,31 @@ fn a_late_renewal_brings_no_lost_lease_back() {
 }
 
 #[test]
+fn leases_that_are_due_close_together_share_a_renewal() {
+    let mut holder = Holder::default();
+    (0..10).for_each(|lease| holder.granted(lease, LeaseOptions::new(TTL), Duration::from_millis(100 * lease)));
+    assert_eq!(holder.due(TTL / 3).unwrap().leases, [0, 1, 2, 3, 4]);
+}
+
+#[test]
+fn the_leader_wakes_for_a_lease_that_ends_before_its_next_look() {
+    let mut replica = Replica::default();
+    replica.duties(&leader(&[], &[]), at(0));
+    let Command::Grant(long) = grant(Some(OWN)) else { unreachable!() };
+    let short = Grant { call: 1, ttl: LeaseOptions::MIN_TTL, ..long.clone() };
+    let orphan = Grant { call: 2, process: Some(Process { incarnation: 4, ..OWN }), ..long.clone() };
+    for (revision, (grant, wakes)) in (1..).zip([(long, false), (short, true), (orphan, true)]) {
+        replica.take(&encode(&Command::Grant(grant)), revision, LogTime(0), at(0)).unwrap();
+        assert_eq!(std::mem::take(&mut replica.has_new_duties), wakes);
+    }
+}
+
+#[test]
 fn the_leader_counts_a_whole_lease_on_its_own_clock() {
     let (mut replica, view) = (Replica::default(), leader(&[], &[]));
-    replica.apply(&encode(&grant(None)), 1, LogTime(0), at(100)).unwrap();
+    replica.take(&encode(&grant(None)), 1, LogTime(0), at(100)).unwrap();
     // A new leader may know a much later log time.
-    replica.apply(&encode(&Command::Silent(vec![])), 2, LogTime(1 << 50), at(101)).unwrap();
+    replica.take(&encode(&Command::Silent(vec![])), 2, LogTime(1 << 50), at(101)).unwrap();
     let (nanosecond, just_before) = (Duration::from_nanos(1), replica.duties(&view, at(110) - Duration::from_nanos(1)));
     assert_eq!(
         (just_before.commands, just_before.next),
@@ -69,7 +103,7 @@ fn the_leader_counts_a_whole_lease_on_its_own_clock() {
 fn lead(replica: &mut Replica, now: Duration) -> Vec<Command> {
     let commands = replica.duties(&leader(&[], &[]), now).commands;
     for command in &commands {
-        replica.apply(&encode(command), replica.state.revision + 1, LogTime(1 << 50), now).unwrap();
+        replica.take(&encode(command), replica.state.revision + 1, LogTime(1 << 50), now).unwrap();
     }
     commands
 }
@@ -86,7 +120,7 @@ fn restarts_delay_the_end_of_a_lease_only_so_far() {
                 replica.restore(&before.snapshot(), at(origin)).unwrap();
             } else {
                 for (revision, command) in (1..).zip(&log) {
-                    replica.apply(&encode(command), revision, LogTime(0), at(origin)).unwrap();
+                    replica.take(&encode(command), revision, LogTime(0), at(origin)).unwrap();
                 }
             }
             for second in 1..=run_seconds {
@@ -102,8 +136,8 @@ fn restarts_delay_the_end_of_a_lease_only_so_far() {
 #[test]
 fn a_renewal_voids_the_time_that_was_recorded() {
     let (mut replica, record) = (Replica::default(), Command::Expire(vec![(1, 1, at(2))]));
-    for (revision, command) in (1..).zip([grant(None), record.clone(), Command::Renew(vec![1]), record]) {
-        replica.apply(&encode(&command), revision, LogTime(0), at(0)).unwrap();
+    for (revision, command) in (1..).zip([grant(None), record.clone(), renew(), record]) {
+        replica.take(&encode(&command), revision, LogTime(0), at(0)).unwrap();
     }
     assert_eq!(lead(&mut replica, at(9)), [Command::Expire(vec![(1, 3, at(1))])]);
 }
@@ -111,12 +145,12 @@ fn a_renewal_voids_the_time_that_was_recorded() {
 #[test]
 fn a_lease_that_is_renewed_in_time_soon_needs_no_record() {
     let mut replica = Replica::default();
-    replica.apply(&encode(&grant(None)), 1, LogTime(1 << 50), at(0)).unwrap();
+    replica.take(&encode(&grant(None)), 1, LogTime(1 << 50), at(0)).unwrap();
     for second in 1..60 {
         assert!(lead(&mut replica, at(second)).is_empty() || at(second) < TTL);
         if second % 4 == 0 {
-            let (renewal, revision) = (encode(&Command::Renew(vec![1])), replica.state.revision + 1);
-            replica.apply(&renewal, revision, LogTime(1 << 50), at(second)).unwrap();
+            let (renewal, revision) = (encode(&renew()), replica.state.revision + 1);
+            replica.take(&renewal, revision, LogTime(1 << 50), at(second)).unwrap();
         }
     }
 }
@@ -126,7 +160,7 @@ fn only_leases_of_dead_processes_end_early() {
     let mut replica = Replica::default();
     let processes = [(1, 4), (1, 5), (2, 1), (3, 1)].map(|(server, incarnation)| Some(Process { server, incarnation }));
     for (revision, process) in (1..).zip(processes.into_iter().chain([None])) {
-        replica.apply(&encode(&grant(process)), revision, LogTime(0), at(0)).unwrap();
+        replica.take(&encode(&grant(process)), revision, LogTime(0), at(0)).unwrap();
     }
     assert_eq!(replica.duties(&leader(&[3], &[2]), at(0)).commands, [Command::EndEarly(vec![3, 1])]);
     let follower = View { is_leader: false, ..leader(&[], &[2]) };
@@ -144,11 +178,22 @@ fn a_member_is_silent_when_two_looks_miss_it() {
 #[test]
 fn no_changed_command_harms_the_state() {
     let put = |key: &str, lease| Op::Put { key: key.into(), value: "v".into(), lease };
-    let ops = vec![put("a", 1), put("b", 0), Op::DeletePrefix { prefix: "c".into() }, Op::List { prefix: "".into() }];
+    let ops = vec![put("a", 1), put("b", 0), Op::DeletePrefix { prefix: "c".into() }, Op::list("")];
     let commands = [
         grant(Some(OWN)),
-        Command::Txn { ops, state_bytes: 1 << 16 },
-        Command::Renew(vec![1]),
+        Command::Txn(ops),
+        Command::Grant(Grant {
+            owner: 1,
+            call: 1,
+            ttl: TTL,
+            lock: Some(("b".into(), "v".into())),
+            waits: true,
+            process: None,
+            may_end_early: false,
+        }),
+        Command::Withdraw { owner: 1, calls: vec![1] },
+        Command::Revoke { lease: 2, at_once: true },
+        renew(),
         Command::Release { lease: 1, owner: 1 },
         Command::Expire(vec![(1, 1, Duration::ZERO)]),
         Command::EndEarly(vec![1]),
@@ -157,14 +202,14 @@ fn no_changed_command_harms_the_state() {
     let mut rng = fastrand::Rng::with_seed(1);
     for _ in 0..500 {
         let mut replica = Replica::default();
-        replica.apply(&commands[0], 1, LogTime(0), at(0)).unwrap();
+        replica.take(&commands[0], 1, LogTime(0), at(0)).unwrap();
         for revision in 2..30 {
             let mut bytes = commands[rng.usize(..commands.len())].clone();
             for _ in 0..rng.u8(..3) {
                 let place = rng.usize(..bytes.len());
                 bytes[place] = [0, 1, 0xff, rng.u8(..)][rng.usize(..4)];
             }
-            let _ = replica.apply(&bytes, revision, LogTime(revision * 1_000_000_000), at(revision));
+            let _ = replica.take(&bytes, revision, LogTime(revision * 1_000_000_000), at(revision));
             replica.duties(&leader(&[], &[1]), at(revision));
         }
         let mut copy = Replica::default();

@@ -107,13 +107,14 @@
 //! | propose, read, take a snapshot | [`Group`], [`Proposal`], [`Consistency`] |
 //! | handle what went wrong | [`CallError`], [`NotApplied`], [`Unknown`] |
 //! | retry safely | [`Group::session`], [`Session`] |
+//! | use the state machine from a program that is no member | [`Client`], [`ClientConfig`], [`StateMachine::check`] |
+//! | wait until the state has an answer | [`Group::wait`], [`Query::wait`], [`ApplyBatch::wake`] |
 //! | change members and leader | [`Group::change_members`], [`Group::transfer_leadership`] |
 //! | find a replica whose state differs | [`Group::check_consistency`], [`StateMachine::digest`] |
 //! | call the state machines in your own event loop | [`Dispatch::Host`], [`Server::dispatch`], [`Server::descriptor`] |
 //! | watch a server | [`Config::log`], [`Group::events`], [`Server::metrics`] |
 //! | test a state machine in simulated clusters | [`simulate()`] |
 //! | ask a running server, and change its groups, from another program | [`operator`] |
-//! | give programs that are no members a port of their own | [`service`] |
 //! | recover from the loss of a majority | [`offline`] |
 //!
 //! The repository's `docs/` has more: `operations.md` for operators, `architecture.md` for those who read the source.
@@ -200,6 +201,14 @@ pub use raft_proto::{
 };
 pub use requests::proposal::Proposal;
 
+// Programs that are no members.
+pub use client::config::ClientConfig;
+pub use client::handle::Client;
+pub use machine::check::CheckBatch;
+pub use net::tls::issue_credentials;
+#[doc(inline)]
+pub use raft_proto::types::{Certificates, ClientCounts};
+
 // Members.
 #[doc(inline)]
 pub use raft_proto::types::{Change, Configuration, Member, MemberChange, MemberRole};
@@ -235,16 +244,12 @@ pub mod operator {
     pub use raft_proto::types::{Election, EventKind, EventReport, GroupSummary, PeerLink, ServerHealth};
 }
 
-/// Parts for a *service*: a state machine that also serves programs which are no members, on a port of its own.
-///
-/// A [`Listener`](service::Listener) and a [`Dialler`](service::Dialler) make streams of bytes, encrypted as those between servers, and with credentials of
-/// their own. The certificate of a client has the word `client` in the place of a server's id, for example
-/// `raft://shop/client`. The port of the servers refuses such a certificate. What the bytes mean is up to the service.
-///
-/// The parts keep the engine's promises to its host: they raise no signal, and a forked child keeps none of their sockets.
+/// What a library needs that builds on this one and keeps the same promises to its host, as `raft-coordination` does.
 pub mod service {
     #[doc(inline)]
-    pub use crate::client::service::*;
+    pub use crate::callback::is_in_callback;
+    #[doc(inline)]
+    pub use crate::os::sys::{boot_time, spawn};
     #[doc(inline)]
     pub use raft_proto::codec::{CodecError, decode_own as decode, encode, encode_into};
 }

@@ -93,6 +93,7 @@ for page in "$root"/*.md "$root"/LICENSE-* "$root"/docs/*.md; do
 done
 place 644 "$header" "$INCLUDEDIR/raft/raft.h"
 place 644 "${header}pp" "$INCLUDEDIR/raft/raft.hpp"
+place 644 "${header%/*}/client.hpp" "$INCLUDEDIR/raft/client.hpp"
 place 644 "${header%/*}/coordination.hpp" "$INCLUDEDIR/raft/coordination.hpp"
 place 644 "${header%/*}/types.hpp" "$INCLUDEDIR/raft/types.hpp"
 for kind in "" -simulator; do

@@ -73,7 +73,7 @@ unsafe impl Growing for raft_member_change {
 /// | lease_ms            | 0       | a follower promises so long not to vote for another leader: see RAFT_READ_LEASE. |
 /// |                     |         | 0: no leases. At most election_timeout_ms                                        |
 /// | session_expiry_ms   | 3600000 | a session expires that is not used for so much of the group's time; at least 100 |
-/// | max_sessions        | 4096    | opening one more ends the session that was used least recently; at least 1       |
+/// | max_sessions        | 4096    | one more ends the least recently used of the name with the most; at least 1      |
 /// | session_reply_bytes | 65536   | results that one session keeps for retries                                       |
 ///
 /// - `out`: receives the present value, as text without a NUL. Release it with raft_result_free.

@@ -37,7 +37,18 @@ pub(crate) unsafe fn read_settings<T: Default, E: ToString>(
     count: usize,
     set: impl Fn(&mut T, &str, &str) -> Result<(), E>,
 ) -> Result<T, Failure> {
-    let mut settings = T::default();
+    // SAFETY: the caller vouches for it.
+    unsafe { change_settings(T::default(), given, count, set) }
+}
+
+/// # Safety
+/// As for [`read_settings`].
+pub(crate) unsafe fn change_settings<T, E: ToString>(
+    mut settings: T,
+    given: *const raft_setting,
+    count: usize,
+    set: impl Fn(&mut T, &str, &str) -> Result<(), E>,
+) -> Result<T, Failure> {
     // SAFETY: the caller vouches for it.
     for setting in unsafe { array(given, count, "settings") }? {
         // SAFETY: as above.
@@ -133,6 +144,13 @@ pub unsafe extern "C" fn raft_config_new(
 /// | tls_identity              | see below  | the URI in each certificate: raft://{cluster}/{id}                      |
 /// | plaintext                 | loopback   | without a secret or certificates: "anywhere" allows other machines, too |
 /// | peer.ID                   |            | "host:port": connect to server ID here, not at its own address          |
+/// | client_listen             |            | "host:port": opens the port for clients that are no members             |
+/// | client_address            |            | the address that clients are told, if it is another one                 |
+/// | client_connections        | 16384      | the most connections of clients                                         |
+/// | client_bytes              | 67108864   | what the calls and answers of all clients may hold                      |
+/// | client_secret[_file]      |            | as secret and secret_file, for that port. Never the same secret         |
+/// | client_tls_...            |            | as tls_ca, tls_certificate, tls_key and tls_identity, for that port     |
+/// | client_plaintext          | loopback   | as plaintext, for that port                                             |
 ///
 /// With a secret or certificates, everything between servers is encrypted, and each side proves which server it is. If
 /// several are set, the server shows the first one that was set, and trusts all. `plaintext` = "migrate" also accepts

@@ -23,7 +23,7 @@ pub const RAFT_ERR_FORKED: i32 = -6;
 pub const RAFT_ERR_IN_CALLBACK: i32 = -7;
 /// The setting `dispatch` or the state machine does not allow this call.
 pub const RAFT_ERR_MODE: i32 = -8;
-/// The server is closed.
+/// The server or the client is closed.
 pub const RAFT_ERR_CLOSED: i32 = -9;
 /// The operating system refused a file, a directory or a thread.
 pub const RAFT_ERR_IO: i32 = -10;
@@ -65,7 +65,7 @@ pub const RAFT_ERR_CALLBACK: i32 = -23;
 pub const RAFT_ERR_OUTCOME_UNKNOWN: i32 = -24;
 /// The timeout is over. The request is not repeated any more, but it may still take effect.
 pub const RAFT_ERR_TIMEOUT: i32 = -25;
-/// The server is closed, and all its work was taken. There will be no more.
+/// The server or the client is closed, and all its work was taken. There will be no more.
 pub const RAFT_ERR_END: i32 = -26;
 /// The library caught a defect of its own. The message says where. Please report it.
 pub const RAFT_ERR_INTERNAL: i32 = -27;
@@ -90,7 +90,7 @@ pub const RAFT_ERR_SEQUENCE: i32 = -34;
 /// `lowest_outstanding`. To have it applied, propose it with a new sequence. If the client did so too long ago, the
 /// outcome is unknown: the command may have been applied before.
 pub const RAFT_ERR_ABANDONED: i32 = -35;
-/// The state machine rejected the command. The message is its reason.
+/// The state machine rejected the command. The message is its reason. If its `check` did so, the command is not applied.
 pub const RAFT_ERR_REJECTED: i32 = -36;
 /// This server was removed from the group, so it cannot serve the request. Ask another server.
 pub const RAFT_ERR_REMOVED: i32 = -37;
@@ -114,7 +114,8 @@ pub const RAFT_ERR_COMPACTED: i32 = -43;
 pub const RAFT_ERR_QUOTA: i32 = -44;
 /// No member could serve the request of a client in time. It was not applied. The message has the last reason.
 pub const RAFT_ERR_UNAVAILABLE: i32 = -45;
-/// The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong.
+/// The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong. Or
+/// its credentials are read-only.
 pub const RAFT_ERR_AUTH: i32 = -46;
 
 /// The error is not about a request.

@@ -9,6 +9,7 @@
 #![allow(non_camel_case_types, reason = "exported types have their names in C")]
 
 pub mod change;
+pub mod client;
 pub mod config;
 pub mod coordination;
 pub mod digest;

@@ -1,6 +1,5 @@
 //! Section "Reading" of the header.
 
-use bytes::Bytes;
 use raft_engine::{Consistency, Group, QueryRequest, ReadRequest};
 
 use crate::edge::call::{Growing, argument, array, give, timeout};
@@ -23,6 +22,10 @@ pub const RAFT_READ_STALE: u32 = 3;
 /// group's settings; else it is the same. It relies on clocks: the monotonic clocks of all members must run at rates
 /// within a tenth of each other, and no machine may be suspended or migrated live.
 pub const RAFT_READ_LEASE: u32 = 4;
+/// Add this to one of the others, for a query: `query` may then leave it open until the state has an answer
+/// (raft_reply_wait). When `timeout_ms` is over, it is asked for the last time, which may take a second more. The
+/// consistency holds for the first look at the state.
+pub const RAFT_READ_WAIT: u32 = 256;
 
 /// Waiting. Asks the state machine, by its callback `query`.
 ///
@@ -32,7 +35,8 @@ pub const RAFT_READ_LEASE: u32 = 4;
 /// - `out`: receives the answer, and the revision of the last command in the state that answered. Release it with
 ///   raft_result_free.
 ///
-/// Errors: RAFT_ERR_CALLBACK (`query` failed), RAFT_ERR_TOO_LARGE (the request is).
+/// Errors: RAFT_ERR_CALLBACK (`query` failed), RAFT_ERR_TOO_LARGE (the request is), RAFT_ERR_DEADLINE_EXCEEDED
+/// (the state had no answer in the end).
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_group_query(
     group: *mut raft_group,
@@ -46,10 +50,10 @@ pub unsafe extern "C" fn raft_group_query(
 ) -> i32 {
     let body = || {
         let group = for_waiting("raft_group_query", group)?;
-        let (consistency, timeout) = (how_fresh(consistency, revision)?, timeout(timeout_ms)?);
         // SAFETY: the request is as the header asks.
-        let request = unsafe { question(&group, request, length) }?;
-        let answer = group.group.query(request, consistency, timeout)?;
+        let query = unsafe { query_request(0, consistency, revision, request, length) }?;
+        let ask = if query.may_wait { Group::wait } else { Group::query };
+        let answer = ask(with_query(&group)?, query.request, query.consistency, timeout(timeout_ms)?)?;
         Ok(raft_result::give_out(answer.result, answer.revision))
     };
     // SAFETY: `out` and `error` are as the header asks.
@@ -95,16 +99,10 @@ pub unsafe extern "C" fn raft_group_query_submit(
 ) -> i32 {
     let body = || {
         let group = for_submitting(group)?;
-        let timeout = timeout(timeout_ms)?;
         // SAFETY: the reads are as the header asks.
-        let reads = unsafe { elements(reads, count, stride, "reads") }?;
-        let queries = reads.iter().map(|read| {
-            let consistency = how_fresh_in(read)?;
-            // SAFETY: as above.
-            let request = unsafe { question(&group, read.data, read.length) }?;
-            Ok(QueryRequest::new(read.tag, request, consistency))
-        });
-        Ok(group.group.query_submit(queries.collect::<Result<Vec<_>, Failure>>()?, timeout)?)
+        let queries = unsafe { queries(reads, count, stride) }?;
+        let group = if queries.is_empty() { &group.group } else { with_query(&group)? };
+        Ok(group.query_submit(queries, timeout(timeout_ms)?)?)
     };
     // SAFETY: `error` is as the header asks.
     unsafe { request_entry(error, body) }
@@ -147,7 +145,7 @@ pub unsafe extern "C" fn raft_group_read_barrier_submit(
         // SAFETY: the reads are as the header asks.
         let reads = unsafe { elements(reads, count, stride, "reads") }?;
         let requests = reads.iter().map(|read| match read.length {
-            0 => Ok(ReadRequest::new(read.tag, how_fresh_in(read)?)),
+            0 => Ok(ReadRequest::new(read.tag, check_reserved(read).and(how_fresh(read.consistency, read.revision))?)),
             _ => Err(argument("a read has no `data`: use raft_group_query_submit to ask the state machine")),
         });
         Ok(group.read_barrier_submit(requests.collect::<Result<Vec<_>, Failure>>()?, timeout)?)
@@ -156,11 +154,11 @@ pub unsafe extern "C" fn raft_group_read_barrier_submit(
     unsafe { submit(group, error, ask) }
 }
 
-fn how_fresh_in(read: &raft_read) -> Result<Consistency, Failure> {
+fn check_reserved(read: &raft_read) -> Result<(), Failure> {
     if read.reserved0 != 0 {
         return Err(argument("the reserved field of a raft_read must be 0"));
     }
-    how_fresh(read.consistency, read.revision)
+    Ok(())
 }
 
 fn how_fresh(consistency: u32, revision: u64) -> Result<Consistency, Failure> {
@@ -176,19 +174,47 @@ fn how_fresh(consistency: u32, revision: u64) -> Result<Consistency, Failure> {
     }
 }
 
-/// Copies the request for the state machine's `query`.
+fn with_query(group: &LiveGroup) -> Result<&Group, Failure> {
+    group.has_query.then_some(&group.group).ok_or_else(|| argument("the state machine has no `query`"))
+}
+
+/// Copies the queries of an array.
+///
+/// # Safety
+/// The reads are as the header asks.
+pub(crate) unsafe fn queries(
+    reads: *const raft_read,
+    count: usize,
+    stride: usize,
+) -> Result<Vec<QueryRequest>, Failure> {
+    let query = |read: &raft_read| {
+        check_reserved(read)?;
+        // SAFETY: the caller vouches for it.
+        unsafe { query_request(read.tag, read.consistency, read.revision, read.data, read.length) }
+    };
+    // SAFETY: as above.
+    unsafe { elements(reads, count, stride, "reads") }?.iter().map(query).collect()
+}
+
+/// Copies one query.
 ///
 /// # Safety
 /// `request` is as the header asks.
-unsafe fn question(group: &LiveGroup, request: *const u8, length: usize) -> Result<Bytes, Failure> {
-    if !group.has_query {
-        return Err(argument("the state machine has no `query`"));
-    }
+pub(crate) unsafe fn query_request(
+    tag: u64,
+    consistency: u32,
+    revision: u64,
+    request: *const u8,
+    length: usize,
+) -> Result<QueryRequest, Failure> {
+    let (may_wait, consistency) =
+        (consistency & RAFT_READ_WAIT != 0, how_fresh(consistency & !RAFT_READ_WAIT, revision)?);
     // SAFETY: the caller vouches for it.
     let request = unsafe { array(request, length, "request") }?;
     let mut copy = Vec::new();
     let reserved = copy.try_reserve_exact(length);
     reserved.map_err(|_| Failure::new(RAFT_ERR_MEMORY, format!("no memory for a query of {length} bytes")))?;
     copy.extend_from_slice(request);
-    Ok(copy.into())
+    let query = QueryRequest::new(tag, copy.into(), consistency);
+    Ok(if may_wait { query.waiting() } else { query })
 }

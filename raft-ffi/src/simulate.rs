@@ -205,7 +205,7 @@ fn generated_by(
     user: *mut c_void,
     random: u64,
 ) -> Vec<u8> {
-    let mut bytes = Lent::new(raft_reply { bytes: Vec::new() });
+    let mut bytes = Lent::new(raft_reply::default());
     let _callback = InCallback::enter();
     // SAFETY: the function is the host's; the object lives until it returns.
     unsafe { generate(user, random, bytes.pointer()) };

@@ -39,8 +39,8 @@ pub struct raft_server_info {
     pub stopped: u32,
     /// 1 if the server is closed; else 0.
     pub closed: u32,
-    /// Zero.
-    pub reserved0: u32,
+    /// The port for clients; 0 without the setting `client_listen`.
+    pub client_port: u32,
     /// The bytes of requests that wait for the library's loop.
     pub queued_bytes: u64,
     /// How many peers are connected.
@@ -89,7 +89,7 @@ pub unsafe extern "C" fn raft_server_status(
             ready: engine.ready.into(),
             stopped: engine.stopped.is_some().into(),
             closed: status.is_closed.into(),
-            reserved0: 0,
+            client_port: status.client_listen.map_or(0, |address| address.port().into()),
             queued_bytes: status.queued_bytes as u64,
             connected_peers: engine.connected_peers.len() as u64,
             log_writes: engine.log_writes,

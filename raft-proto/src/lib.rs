@@ -7,6 +7,7 @@
 //! | module | decides | imports |
 //! |---|---|---|
 //! | [`endpoint`] | what one whole server does: its groups, peers, requests and limits | all below |
+//! | [`client`] | what a program that is no member sends, and when | `apply`, `codec`, `types` |
 //! | [`raft`] | the rules of Raft, for one group: elections, replication, commitment, members, reads | `codec`, `types` |
 //! | [`storage`] | which bytes go where on the disk, and what a directory holds after a crash | `codec`, `types` |
 //! | [`transport`] | which bytes go to which peer | `codec`, `types` |
@@ -18,6 +19,7 @@
 #![forbid(unsafe_code)]
 
 pub mod apply;
+pub mod client;
 pub mod codec;
 pub mod endpoint;
 pub mod fuzz;

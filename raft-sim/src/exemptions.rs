@@ -140,6 +140,9 @@ exemptions! {
     /// The wall time may be far behind while one clock is.
     ClockBehind: "operations.md",
         "if one of them is behind, and the right ones that answer are no quorum, the wall time cannot catch up";
+    /// The wall time may be behind by the time that a frame has just taken.
+    SlowClockReport: "operations.md",
+        "If the network delays the report of a clock, the wall time can be behind by that delay until the next report.";
     /// The wall time may drift with the monotonic clocks, in runs with a wrong wall clock or with quiescent groups.
     WallTimeDrifts: "operations.md",
         "While a group quiesces, or while the right clocks that answer are no quorum, it passes by the leader's monotonic clock.";

@@ -87,6 +87,7 @@ struct Parcel {
     number: u64,
     bytes: Bytes,
     is_raft: bool,
+    sent_at: Time,
 }
 
 /// One direction of a stream: from end `n` to end `1 - n`.
@@ -142,6 +143,8 @@ pub(crate) struct Network {
     pub(crate) bytes_per_second: Option<u64>,
     /// When the frame that was sent last arrives, unless it was lost.
     pub(crate) latest_due: Time,
+    /// The frames that took longer than [`Network::SLOW`]: when each arrived, and after how long.
+    pub(crate) slow_frames: Vec<(Time, Duration)>,
     streams: Vec<Option<Box<Stream>>>,
     blocked: Masks,
     by_place: BTreeMap<(usize, ConnectionId), (usize, usize)>,
@@ -149,6 +152,9 @@ pub(crate) struct Network {
 
 impl Network {
     /// A network without streams.
+    /// The time that a frame usually takes at most.
+    pub(crate) const SLOW: Duration = Duration::from_millis(110);
+
     pub(crate) fn new(profile: NetworkProfile) -> Self {
         Self { profile, ..Self::default() }
     }
@@ -276,7 +282,7 @@ impl Network {
         for copy in 0..1 + usize::from(is_doubled) {
             let parcel = direction.next_number;
             direction.next_number += 1;
-            direction.parcels.push_back(Parcel { number: parcel, bytes: bytes.clone(), is_raft });
+            direction.parcels.push_back(Parcel { number: parcel, bytes: bytes.clone(), is_raft, sent_at: queue.now() });
             let at = delivery_time(direction, is_late || copy > 0, &self.profile, sent_at, rng);
             self.latest_due = at;
             queue.at(at, StreamEvent::Deliver { stream: number, end, parcel }.into());
@@ -311,7 +317,8 @@ impl Network {
             return None;
         }
         let at = direction.in_order(at);
-        let bytes = direction.parcels.remove(at)?.bytes;
+        let Parcel { bytes, sent_at, .. } = direction.parcels.remove(at)?;
+        self.slow_frames.extend(Some((queue.now(), queue.now().since(sent_at))).filter(|(_, it)| *it > Self::SLOW));
         if !stream.is_open[1 - end] {
             return None;
         }

@@ -89,7 +89,7 @@ pub(crate) enum Command {
         #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "1")]
         interval: Duration,
         #[command(flatten)]
-        channel: Channel,
+        port: ClientPort,
     },
     /// Serve a web page that shows the group, what is wrong, and what to do. Prints its address
     ///
@@ -145,6 +145,21 @@ pub(crate) enum Command {
     Secret {
         /// A new file for it, which only you can read; without one, it is printed
         file: Option<PathBuf>,
+    },
+    /// Make the credentials of a client, from the secret of the members' port of clients
+    ///
+    /// It needs --cluster. The client can make no other credentials from them, and cannot pose as a member.
+    Credentials {
+        /// The name that the state machine sees. Only a client with the name operator may end the locks of others
+        name: String,
+        /// A new file for them, which only you can read; without one, they are printed
+        file: Option<PathBuf>,
+        /// The client_secret_file of the members
+        #[arg(long, env = "RAFT_CLIENT_SECRET_FILE", value_name = "FILE", hide_env_values = true)]
+        client_secret_file: PathBuf,
+        /// The client may only query
+        #[arg(long)]
+        read_only: bool,
     },
     /// Print the script with which a shell completes these commands
     Completions {
@@ -222,8 +237,14 @@ pub(crate) enum Keys {
         /// Print all keys that begin with it, and their values
         #[arg(long)]
         prefix: bool,
+        /// Only the keys behind this one
+        #[arg(long, value_name = "KEY", requires = "prefix")]
+        start_after: Option<String>,
+        /// At most so many keys
+        #[arg(long, value_name = "COUNT", requires = "prefix", value_parser = clap::value_parser!(u64).range(1..))]
+        limit: Option<u64>,
         #[command(flatten)]
-        channel: Channel,
+        port: ClientPort,
     },
     /// Set a key of coordination
     Put {
@@ -234,8 +255,11 @@ pub(crate) enum Keys {
         /// Only if its last change has this revision; 0: only if it does not exist
         #[arg(long, value_name = "REVISION")]
         if_revision: Option<u64>,
+        /// The key exists, and keeps its lease
+        #[arg(long)]
+        keep_lease: bool,
         #[command(flatten)]
-        channel: Channel,
+        port: ClientPort,
     },
     /// Delete a key of coordination
     Delete {
@@ -245,28 +269,43 @@ pub(crate) enum Keys {
         #[arg(long, value_name = "REVISION")]
         if_revision: Option<u64>,
         #[command(flatten)]
-        channel: Channel,
+        port: ClientPort,
     },
-    /// Show who holds an election or a lock, and with which fencing token
+    /// Show the holder of an election or a lock, with its fencing token, age and ttl, and the waiters
     Holder {
         /// The name of the lock
         name: String,
         #[command(flatten)]
-        channel: Channel,
+        port: ClientPort,
+    },
+    /// End the lock of a program that hangs. It is not renewed any more, and ends at its deadline
+    ///
+    /// The credentials must have the name operator.
+    Unlock {
+        /// The name of the lock
+        name: String,
+        /// The token that `raftctl holder` has shown. So a later holder keeps the lock
+        #[arg(long)]
+        token: u64,
+        /// End it at once, while the holder may still act. Only if all that the lock protects refuses older tokens
+        #[arg(long)]
+        now: bool,
+        #[command(flatten)]
+        port: ClientPort,
     },
 }
 
 // Which members a client of coordination asks, and what proves to them that it may.
 #[derive(Args)]
-#[command(next_help_heading = "Options for the client channel")]
-pub(crate) struct Channel {
+#[command(next_help_heading = "Options for the port of clients")]
+pub(crate) struct ClientPort {
     /// The client_listen of a member. Give several, with commas, in case some are down
     #[arg(long, env = "RAFT_CLIENT_ADDRESS", value_name = "HOST:PORT", value_delimiter = ',')]
     pub(crate) client_address: Vec<String>,
-    /// The file with the secret of the channel, not that of the servers
-    #[arg(long, env = "RAFT_CLIENT_SECRET_FILE", value_name = "FILE", hide_env_values = true)]
-    pub(crate) client_secret_file: Option<String>,
-    /// In place of a secret: the trusted authorities (PEM)
+    /// A file from `raftctl credentials`
+    #[arg(long, env = "RAFT_CLIENT_CREDENTIALS_FILE", value_name = "FILE", hide_env_values = true)]
+    pub(crate) client_credentials_file: Option<String>,
+    /// In place of that: the trusted authorities (PEM)
     #[arg(long, env = "RAFT_CLIENT_TLS_CA", value_name = "FILE")]
     pub(crate) client_tls_ca: Option<String>,
     /// The certificate of a client (PEM)

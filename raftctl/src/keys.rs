@@ -1,72 +1,80 @@
-//! `raftctl get`, `put`, `delete`, `holder` and `watch PREFIX`: a client of coordination. These use the client channel and its
-//! credentials, and never the port or the secret of the servers.
+//! `raftctl get`, `put`, `delete`, `holder`, `unlock` and `watch PREFIX`: a client of coordination. These use the port of clients
+//! and its credentials, and never the port or the secret of the servers.
 
 use std::io::{self, Read};
 use std::time::Duration;
 
-use raft_coordination::{Client, Error, Item, Op, Settings};
+use raft_coordination::{Client, Error, Item, LeaseState, LockState, Op};
+use raft_engine::{ClientConfig, GroupId};
 use serde_json::{Value, json};
 
-use crate::arguments::{Channel, Keys, Target};
+use crate::arguments::{ClientPort, Keys, Target};
 use crate::output::{Exit, Failure, Output, plain};
 
 /// How long a call may take without `--timeout`: longer than an election.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) fn keys(target: &Target, command: Keys, output: Output) -> Result<Exit, Failure> {
-    let txn = |channel: &Channel, ops: &[Op]| {
-        connect(target, channel)?.txn(ops, target.timeout.unwrap_or(TIMEOUT)).map_err(failure)
-    };
-    let write = |channel: &Channel, key: &str, if_revision: Option<u64>, op: Op| {
+    let timeout = target.timeout.unwrap_or(TIMEOUT);
+    let txn = |port: &ClientPort, ops: &[Op]| connect(target, port)?.txn(ops, timeout).map_err(failure);
+    let write = |port: &ClientPort, key: &str, if_revision: Option<u64>, op: Op| {
         let condition = if_revision.map(|revision| Op::IfRevision { key: key.into(), revision });
-        let revision = txn(channel, &Vec::from_iter(condition.into_iter().chain([op])))?.revision;
+        let revision = txn(port, &Vec::from_iter(condition.into_iter().chain([op])))?.revision;
         output.finish(&json!({ "revision": revision }), &format!("revision {revision}"))
     };
     match command {
-        Keys::Get { key, prefix: true, channel } => {
-            let answer = txn(&channel, &[Op::List { prefix: key }])?;
+        Keys::Get { key, prefix: true, start_after, limit, port } => {
+            let list =
+                Op::List { prefix: key, start_after: start_after.unwrap_or_default(), limit: limit.unwrap_or(0) };
+            let answer = txn(&port, &[list])?;
             let items: Vec<_> = answer.items.iter().map(as_json).collect();
             let lines: Vec<_> =
-                answer.items.iter().map(|item| format!("{} {}", plain(&item.key), text(item))).collect();
+                answer.items.iter().map(|item| format!("{} {}", plain(&item.key), text(&item.value))).collect();
             output.finish(&json!({ "revision": answer.revision, "items": items }), &lines.join("\n"))
         }
-        Keys::Get { key, prefix: false, channel } => {
+        Keys::Get { key, prefix: false, port, .. } => {
             let missing = Failure::new(format_args!("{key:?} does not exist"));
-            let item = txn(&channel, &[Op::Get { key }])?.items.pop().ok_or(missing)?;
-            output.finish(&as_json(&item), &text(&item))
+            let item = txn(&port, &[Op::Get { key }])?.items.pop().ok_or(missing)?;
+            output.finish(&as_json(&item), &text(&item.value))
         }
-        Keys::Holder { name, channel } => {
-            let (client, timeout) = (connect(target, &channel)?, target.timeout.unwrap_or(TIMEOUT));
-            let Some(lock) = client.get(&name, timeout).map_err(failure)?.filter(|item| item.is_lock) else {
-                return Err(Failure::new(match recovery_wait(&client, timeout)? {
-                    (_, 0) => format!("{name:?} has no holder"),
-                    (_, wait_ms) => format!(
-                        "{name:?} has no holder. The group was recovered, and gives no lock for {wait_ms} ms more at most. If \
-                         no old holder runs, recover it again with `raftctl recover --holders-gone`"
-                    ),
-                }));
-            };
-            output.finish(&as_json(&lock), &format!("{} (token {})", text(&lock), lock.lease))
+        Keys::Holder { name, port } => {
+            let (lock, holder) = held(&connect(target, &port)?, &name, timeout)?;
+            show_lock(&lock, &holder, output)
         }
-        Keys::Put { key, value, if_revision, channel } => {
-            let value = value.map_or_else(standard_input, |value| Ok(value.into_bytes()))?.into();
-            write(&channel, &key, if_revision, Op::Put { key: key.clone(), value, lease: 0 })
+        Keys::Unlock { name, token, now, port } => {
+            let client = connect(target, &port)?;
+            let (_, holder) = held(&client, &name, timeout)?;
+            if holder.id != token {
+                return Err(Failure::new(format_args!(
+                    "{name:?} is held with token {}, and not with {token}",
+                    holder.id
+                )));
+            }
+            client.revoke(token, now, timeout).map_err(failure)?;
+            let left = if now { Duration::ZERO } else { holder.ttl };
+            let text =
+                if now { "the lock has ended".into() } else { format!("the lock ends within {}", seconds(left)) };
+            output.finish(&json!({ "token": token, "ends_within_ms": left.as_millis() as u64 }), &text)
         }
-        Keys::Delete { key, if_revision, channel } => {
-            write(&channel, &key, if_revision, Op::Delete { key: key.clone() })
+        Keys::Put { key, value, if_revision, keep_lease, port } => {
+            let (name, value) =
+                (key.clone(), value.map_or_else(standard_input, |value| Ok(value.into_bytes()))?.into());
+            let put = if keep_lease { Op::PutKeepingLease { key, value } } else { Op::Put { key, value, lease: 0 } };
+            write(&port, &name, if_revision, put)
         }
+        Keys::Delete { key, if_revision, port } => write(&port, &key, if_revision, Op::Delete { key: key.clone() }),
     }
 }
 
 /// Prints the changes after a revision, or from now on, until the reader has enough.
 pub(crate) fn watch(
     target: &Target,
-    channel: &Channel,
+    port: &ClientPort,
     prefix: &str,
     after: Option<u64>,
     output: Output,
 ) -> Result<Exit, Failure> {
-    let (client, timeout) = (connect(target, channel)?, target.timeout.unwrap_or(TIMEOUT));
+    let (client, timeout) = (connect(target, port)?, target.timeout.unwrap_or(TIMEOUT));
     let present = client.txn(&[], timeout).map_err(failure)?.revision;
     let mut watch = client.watch(prefix, after.unwrap_or(present));
     loop {
@@ -81,53 +89,81 @@ pub(crate) fn watch(
             let (revision, key) = (change.revision, plain(&change.key));
             let line = match change.is_deleted {
                 true => format!("{revision} delete {key}"),
-                false => format!("{revision} put {key} {}", text(&change)),
+                false => format!("{revision} put {key} {}", text(&change.value)),
             };
             output.show(&as_json(&change), &line)?;
         }
     }
 }
 
-fn connect(target: &Target, channel: &Channel) -> Result<Client, Failure> {
-    let Some(cluster) = target.cluster.as_ref().filter(|_| !channel.client_address.is_empty()) else {
+fn connect(target: &Target, port: &ClientPort) -> Result<Client, Failure> {
+    let Some(cluster) = target.cluster.as_ref().filter(|_| !port.client_address.is_empty()) else {
         return Err(Failure::usage(
             "give --client-address HOST:PORT, which is the client_listen of a member, and --cluster NAME; and \
-             --client-secret-file FILE if the channel has a secret",
+             --client-credentials-file FILE if that port has a secret",
         ));
     };
-    let mut settings = Settings::default();
+    let mut config = ClientConfig::new(cluster, &port.client_address);
+    config.group = GroupId(target.group);
+    // A certificate has a name of its own.
+    let name =
+        (port.client_credentials_file.is_none() && port.client_tls_certificate.is_none()).then(|| "operator".into());
     for (name, value) in [
-        ("client_secret_file", &channel.client_secret_file),
-        ("client_tls_ca", &channel.client_tls_ca),
-        ("client_tls_certificate", &channel.client_tls_certificate),
-        ("client_tls_key", &channel.client_tls_key),
-        ("client_tls_identity", &target.tls_identity),
-        ("client_plaintext", &target.plaintext),
+        ("credentials_file", &port.client_credentials_file),
+        ("tls_ca", &port.client_tls_ca),
+        ("tls_certificate", &port.client_tls_certificate),
+        ("tls_key", &port.client_tls_key),
+        ("tls_identity", &target.tls_identity),
+        ("plaintext", &target.plaintext),
+        ("name", &name),
     ] {
-        value.iter().try_for_each(|value| settings.set(name, value)).map_err(failure)?;
+        value.iter().try_for_each(|value| config.set(name, value)).map_err(|error| Failure::usage(plain(error)))?;
     }
-    let client = Client::connect(cluster, &channel.client_address, &settings).map_err(failure)?;
-    // The address chooses the group. Group 1 is the default, so the user may not have named it.
-    if target.group != 1 {
-        let (served, _) = recovery_wait(&client, target.timeout.unwrap_or(TIMEOUT))?;
-        if served != target.group {
-            let wanted = target.group;
-            return Err(Failure::usage(format_args!(
-                "--client-address leads to group {served}, and not to group {wanted}"
-            )));
-        }
-    }
-    Ok(client)
+    Client::connect(config).map_err(failure)
 }
 
-/// The group that a client reaches, and for how many milliseconds it gives no lease. The metrics tell both.
-fn recovery_wait(client: &Client, timeout: Duration) -> Result<(u64, u64), Failure> {
-    let text = client.metrics(timeout).map_err(failure)?;
-    let read = |line: &str| {
-        let (group, value) = line.strip_prefix("raft_coordination_recovery_wait_ms{group=\"")?.split_once("\"} ")?;
-        group.parse().ok().zip(value.parse().ok())
-    };
-    text.lines().find_map(read).ok_or_else(|| Failure::new("the member has other metrics: use its version of raftctl"))
+/// A lock and its holder, or why it has none.
+fn held(client: &Client, name: &str, timeout: Duration) -> Result<(LockState, LeaseState), Failure> {
+    let mut lock = client.lock_state(name, timeout).map_err(failure)?;
+    match (lock.holder.take(), lock.recovery_wait) {
+        (Some(holder), _) => Ok((lock, holder)),
+        (None, Some(wait)) => Err(Failure::new(format_args!(
+            "{name:?} has no holder. The group was recovered, and gives no lock for {} ms more at most. If no old holder \
+             runs, recover it again with `raftctl recover --holders-gone`",
+            wait.as_millis()
+        ))),
+        (None, None) if lock.waiter_count == 0 => Err(Failure::new(format_args!("{name:?} has no holder"))),
+        (None, None) => Err(Failure::new(format_args!(
+            "{name:?} has no holder: the first of {} waiters is to take it",
+            lock.waiter_count
+        ))),
+    }
+}
+
+fn show_lock(lock: &LockState, holder: &LeaseState, output: Output) -> Result<Exit, Failure> {
+    let client =
+        |lease: &LeaseState| lease.client.as_ref().map_or("a member".into(), |name| format!("client {}", plain(name)));
+    let revoked = if holder.is_revoked { "; revoked, so it ends at its deadline" } else { "" };
+    let mut lines = vec![
+        format!("{} (token {})", text(&lock.value), holder.id),
+        format!("held by {} for {}; ttl {}{revoked}", client(holder), seconds(holder.age), seconds(holder.ttl)),
+    ];
+    lines.extend(
+        (1..).zip(&lock.waiters).map(|(place, it)| format!("waiter {place}: {}, for {}", client(it), seconds(it.age))),
+    );
+    let more = lock.waiter_count.saturating_sub(lock.waiters.len() as u64);
+    lines.extend((more > 0).then(|| format!("and {more} more waiters")));
+    let waiters = lock.waiters.iter().map(|it| json!({ "client": it.client, "age_ms": it.age.as_millis() as u64 }));
+    let json = json!({
+        "value": value_as_json(&lock.value), "token": holder.id, "client": holder.client, "age_ms": holder.age.as_millis() as u64,
+        "ttl_ms": holder.ttl.as_millis() as u64, "revoked": holder.is_revoked, "waiters": Vec::from_iter(waiters),
+        "waiter_count": lock.waiter_count,
+    });
+    output.finish(&json, &lines.join("\n"))
+}
+
+fn seconds(time: Duration) -> String {
+    format!("{:.1} s", time.as_secs_f64())
 }
 
 fn failure(error: Error) -> Failure {
@@ -148,13 +184,17 @@ fn standard_input() -> io::Result<Vec<u8>> {
 }
 
 /// A value as one line that does not control the terminal.
-fn text(item: &Item) -> String {
-    str::from_utf8(&item.value).map_or_else(|_| item.value.escape_ascii().to_string(), plain)
+fn text(value: &[u8]) -> String {
+    str::from_utf8(value).map_or_else(|_| value.escape_ascii().to_string(), plain)
+}
+
+fn value_as_json(value: &[u8]) -> Value {
+    str::from_utf8(value).map_or_else(|_| json!(value), |text| json!(text))
 }
 
 fn as_json(item: &Item) -> Value {
     let Item { key, value, revision, created, lease, is_lock, is_deleted, .. } = item;
-    let value = str::from_utf8(value).map_or_else(|_| json!(value[..]), |text| json!(text));
+    let value = value_as_json(value);
     json!({
         "key": key, "value": value, "revision": revision, "created": created, "lease": lease, "lock": is_lock,
         "deleted": is_deleted,

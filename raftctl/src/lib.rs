@@ -57,9 +57,7 @@ fn carry_out(Arguments { command, target, .. }: Arguments, output: Output) -> Re
     match command {
         Command::Status => status::status(&target, output),
         Command::Health { local } => status::health(&target, local, output),
-        Command::Watch { prefix: Some(prefix), after, channel, .. } => {
-            keys::watch(&target, &channel, &prefix, after, output)
-        }
+        Command::Watch { prefix: Some(prefix), after, port, .. } => keys::watch(&target, &port, &prefix, after, output),
         Command::Keys(command) => keys::keys(&target, command, output),
         Command::Watch { interval, .. } => status::watch(&target, interval, output),
         Command::View(options) => view::view(target, options, output),
@@ -73,6 +71,9 @@ fn carry_out(Arguments { command, target, .. }: Arguments, output: Output) -> Re
         Command::Inspect { directories } => directories::inspect(&directories, output),
         Command::Recover(recovery) => directories::recover(&target, &recovery, output),
         Command::Secret { file } => secret::secret(file.as_deref(), output),
+        Command::Credentials { name, file, client_secret_file, read_only } => {
+            secret::credentials(&target, &name, read_only, &client_secret_file, file.as_deref(), output)
+        }
         Command::Completions { shell } => manual::completions(shell, output),
         Command::Manual => manual::page(output),
     }

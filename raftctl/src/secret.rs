@@ -1,14 +1,40 @@
-//! `raftctl secret`.
+//! `raftctl secret` and `raftctl credentials`.
 
+use std::fs::File;
+use std::io::Read;
 use std::path::Path;
 
 use serde_json::json;
 
-use crate::output::{Exit, Failure, Output, write_new};
+use crate::arguments::Target;
+use crate::output::{Exit, Failure, Output, plain, write_new};
+
+/// No file of secrets is longer.
+const MOST_BYTES: u64 = 1 << 20;
 
 pub(crate) fn secret(file: Option<&Path>, output: Output) -> Result<Exit, Failure> {
-    let secret = raft_engine::generate_secret()?;
-    let Some(file) = file else { return output.finish(&json!({ "secret": secret }), &secret) };
-    write_new(file, &secret)?;
+    hand_over("secret", &raft_engine::generate_secret()?, file, output)
+}
+
+pub(crate) fn credentials(
+    target: &Target,
+    name: &str,
+    is_read_only: bool,
+    secret_file: &Path,
+    file: Option<&Path>,
+    output: Output,
+) -> Result<Exit, Failure> {
+    let cluster = target.cluster.as_ref().ok_or_else(|| Failure::usage("give --cluster NAME"))?;
+    let mut secrets = String::new();
+    // The name is not repeated: it may be a secret in the wrong place.
+    let read = File::open(secret_file).and_then(|file| file.take(MOST_BYTES).read_to_string(&mut secrets));
+    read.map_err(|error| Failure::usage(format_args!("the file of --client-secret-file cannot be read: {error}")))?;
+    let issued = raft_engine::issue_credentials(cluster, &secrets, name, is_read_only);
+    hand_over("credentials", issued.map_err(|why| Failure::usage(plain(why)))?.trim_end(), file, output)
+}
+
+fn hand_over(what: &str, text: &str, file: Option<&Path>, output: Output) -> Result<Exit, Failure> {
+    let Some(file) = file else { return output.finish(&json!({ what: text }), text) };
+    write_new(file, text)?;
     output.finish(&json!({ "file": file.to_string_lossy() }), "")
 }

@@ -13,7 +13,7 @@ SOURCES = {
     "Python": ["python/raft_engine/*.py", "python/raft_engine/coordination/*.py"],
     "Go": ["bindings/go/*.go"],
     "Java": ["bindings/java/src/main/**/*.java", "bindings/java/src/main/native/*.c"],
-    "JavaScript": ["bindings/node/index.d.ts", "bindings/node/client.d.ts", "bindings/node/src/*.c"],
+    "JavaScript": ["bindings/node/index.d.ts", "bindings/node/kv.d.ts", "bindings/node/src/*.c"],
 }
 
 

@@ -1,7 +1,6 @@
 """What the fragments in Python use and do not define. Only mypy reads this file."""
 
 import asyncio
-from contextlib import asynccontextmanager
 from random import Random
 from typing import Any, Callable, TypeVar
 
@@ -28,6 +27,9 @@ class Shop(Replicated):
     @command
     def reserve(self, sku: str, count: int) -> int: ...
 
+    @raft_engine.query
+    def left(self, sku: str) -> int: ...
+
     @command
     def set(self, sku: str, count: int) -> None: ...
 
@@ -45,4 +47,6 @@ shop: Shop
 jobs: Shop
 node: raft_engine.Node
 client: Client
-JSONResponse: Any
+JsonResponse: Any
+FastAPI: Any
+HTTPException: Any

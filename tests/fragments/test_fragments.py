@@ -202,14 +202,16 @@ def test_go_blocks_compile(scratch: Scratch) -> None:
 def test_java_blocks_compile(scratch: Scratch) -> None:
     program, *others = blocks("java")
     methods = "".join(f"void line{block.line}() throws Exception {{\n{block.text}}}\n" for block in others)
-    source = f"import java.time.Duration;\n{program.text}class Fragments {{\nConfig config; Node leader;\n{methods}}}\n"
+    source = f"import java.time.Duration;\nimport java.util.*;\n{program.text}class Fragments {{\nConfig config; Node leader;\n{methods}}}\n"
     scratch.check("javac", "-cp", ROOT / "bindings/java/target/classes", scratch.write("Counter.java", source))
 
 
 JS_CONTEXT = """
-    const { Client } = require('libraft');
+    const { Client, Kv } = require('libraft');
     const config = { cluster: 'demo', id: 1, dataDir: 'coordination', members: { 1: '10.0.0.2:7110' } };
-    const leader = await Node.open({ ...config, dataDir: 'leader', members: { 1: '10.0.0.1:7110' } }, new Counter());
+    const settings = { client_listen: '10.0.0.1:7210', client_secret_file: 'clients.secret' };
+    const leader = await Node.open({ ...config, dataDir: 'leader', members: { 1: '10.0.0.1:7110' }, settings }, new Counter());
+    Counter.prototype.query = () => 'yes';
     const serve = async ({ signal }) => signal.throwIfAborted();
 """
 
@@ -217,6 +219,8 @@ JS_CONTEXT = """
 def test_js_blocks_run(scratch: Scratch) -> None:
     program, *others = blocks("js")
     (scratch.folder / "libraft").symlink_to(ROOT / "bindings/node")
+    scratch.check(BUILT / "raftctl", "secret", "clients.secret")
+    scratch.check(BUILT / "raftctl", "credentials", "--cluster=demo", "--client-secret-file=clients.secret", "shop", "shop.credentials")
     statements = "".join(f"{{\n{block.text}}}\n" for block in others)
     rest = f"main().then(async () => {{{JS_CONTEXT}{statements}process.exit(0);\n}});\n"
     # Each process has loopback addresses of its own.

@@ -122,14 +122,14 @@ fn a_certificate_opens_only_connections_of_its_role() {
     // It does for another cluster, and the server refuses it.
     let other = refused(node, &with("other", "bank"));
     assert!(other.contains("names spiffe://example.org/test/1"), "{other}");
-    assert!(refused(node, &credentials("test", &[])).contains("speaks TLS"));
+    assert!(refused(node, &credentials("test", &[])).contains("only it uses TLS"));
 }
 
 #[test]
 fn the_wrong_cluster_or_secret_is_refused() {
     let plain = Cluster::new(1, &[]);
     let text = refused(&plain.nodes[0], &credentials("other", &[]));
-    assert!(text.contains("wants cluster \"other\"") && !text.contains("test"), "{text}");
+    assert!(text.contains("belongs to another cluster") && !text.contains("test"), "{text}");
     let secret = generate_secret().unwrap();
     let text = refused(&plain.nodes[0], &credentials("test", &[("secret", &secret)]));
     assert!(text.contains("no connection to 127.0.0.1"), "{text}");

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 /// The modules of a crate, from the top down. A module imports only from later rows.
-const PROTO: &[&str] = &["fuzz", "endpoint", "raft storage transport apply memory_disk", "codec types"];
+const PROTO: &[&str] = &["fuzz", "endpoint", "client", "raft storage transport apply memory_disk", "codec types"];
 const ENGINE: &[&str] = &[
     "fuzz check client",
     "api",

@@ -1,5 +1,5 @@
 /*
- * Between index.js and raft.h: translates arguments and decides nothing.
+ * Between index.js, client.js and raft.h: translates arguments and decides nothing.
  *
  * A thread polls the library for the work of a server, and passes it to the event loop, which wakes once for each piece. The
  * loop never waits: what may take a while runs on the threads of libuv.
@@ -8,9 +8,10 @@
 
 #include "values.h"
 
-/* The thread that polls a server for work, and passes it to the event loop. */
+/* The thread that polls a server or a client for work, and passes it to the event loop. One of the two is NULL. */
 typedef struct poller {
     raft_server *server;
+    raft_client *client;
     napi_threadsafe_function loop;
     pthread_t thread;
 } poller;
@@ -24,6 +25,7 @@ typedef struct task {
     void (*run)(struct task *task);
     raft_config *config;
     raft_server *server;
+    raft_client *client;
     raft_snapshot_writer *writer;
     uint8_t *data;
     size_t length;
@@ -93,12 +95,14 @@ static napi_value open_server(napi_env env, napi_callback_info info) {
 }
 
 static void run_close(task *task) {
-    raft_server_close(task->server, &task->error);
+    if (task->server != NULL) raft_server_close(task->server, &task->error);
+    raft_client_close(task->client);
 }
 
+/* close(server, client) */
 static napi_value close_server(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
-    return begin_task(env, (task){.run = run_close, .server = HANDLE(raft_server, 0)});
+    return begin_task(env, (task){.run = run_close, .server = HANDLE(raft_server, 0), .client = HANDLE(raft_client, 1)});
 }
 
 static void free_poller(void *data);
@@ -143,7 +147,9 @@ static void *poll(void *data) {
     poller *poller = data;
     for (;;) {
         const raft_work *work = NULL;
-        if (raft_server_poll(poller->server, sizeof(raft_work_item), -1, &work, NULL) != RAFT_OK) break;
+        int32_t status = poller->server != NULL ? raft_server_poll(poller->server, sizeof(raft_work_item), -1, &work, NULL)
+                                                : raft_client_poll(poller->client, sizeof(raft_work_item), -1, &work, NULL);
+        if (status != RAFT_OK) break;
         if (work != NULL) napi_call_threadsafe_function(poller->loop, (void *)work, napi_tsfn_blocking);
     }
     napi_call_threadsafe_function(poller->loop, NULL, napi_tsfn_blocking);
@@ -151,13 +157,15 @@ static void *poll(void *data) {
     return NULL;
 }
 
-/* Closes a server, and waits for its thread. Node.js calls it, too, if a worker thread ends while its server is open: the
+/* Closes a server or a client, and waits for its thread. Node.js calls it, too, if its thread ends while that is open: the
  * thread must not use the loop after that. */
 static void free_poller(void *data) {
     poller *poller = data;
     raft_server_close(poller->server, NULL);
+    raft_client_close(poller->client);
     pthread_join(poller->thread, NULL);
     raft_server_free(poller->server, NULL);
+    raft_client_free(poller->client);
     free(poller);
 }
 
@@ -191,6 +199,11 @@ static void deliver(napi_env env, napi_value function, void *context, void *data
         set(env, object, "items", copy(env, work->items, work->item_count * sizeof *work->items));
         set(env, object, "data", copy(env, work->data, work->length));
         set(env, object, "writer", number(env, (double)(intptr_t)work->writer));
+        set(env, object, "mayWait", boolean(env, work->may_wait != 0));
+        if (work->kind == RAFT_WORK_QUERY) {
+            set(env, object, "client", string(env, work->client != NULL ? work->client : ""));
+            set(env, object, "waitedThrough", number(env, (double)work->waited_through));
+        }
         if (work->event != NULL) {
             set(env, object, "event", copy(env, work->event, sizeof *work->event));
             set(env, object, "message", string(env, work->event->message));
@@ -201,12 +214,12 @@ static void deliver(napi_env env, napi_value function, void *context, void *data
     if (in_progress != NULL) fail_work(in_progress);
 }
 
-/* poll(server, function), which returns the poller */
+/* poll(server, client, function), which returns the poller */
 static napi_value begin_poll(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
     poller *made = malloc(sizeof *made);
-    made->server = HANDLE(raft_server, 0);
-    napi_create_threadsafe_function(env, given.value[1], NULL, string(env, "libraft"), 0, 1, NULL, NULL, NULL, deliver,
+    made->server = HANDLE(raft_server, 0), made->client = HANDLE(raft_client, 1);
+    napi_create_threadsafe_function(env, given.value[2], NULL, string(env, "libraft"), 0, 1, NULL, NULL, NULL, deliver,
                                     &made->loop);
     if (pthread_create(&made->thread, NULL, poll, made) != 0) {
         napi_release_threadsafe_function(made->loop, napi_tsfn_abort);
@@ -214,12 +227,21 @@ static napi_value begin_poll(napi_env env, napi_callback_info info) {
         napi_throw_error(env, NULL, "the system has no more threads");
         return NULL;
     }
-    napi_remove_env_cleanup_hook(env, free_opened, made->server);
+    if (made->server != NULL) napi_remove_env_cleanup_hook(env, free_opened, made->server);
     napi_add_env_cleanup_hook(env, free_poller, made);
     return number(env, (double)(intptr_t)made);
 }
 
-/* done(work, results, count, data, failure) */
+/* keepAlive(poller, isNeeded) says whether the process goes on for the sake of this poller */
+static napi_value keep_alive(napi_env env, napi_callback_info info) {
+    arguments given = get(env, info);
+    bool is_needed = false;
+    napi_get_value_bool(env, given.value[1], &is_needed);
+    (is_needed ? napi_ref_threadsafe_function : napi_unref_threadsafe_function)(env, HANDLE(poller, 0)->loop);
+    return NULL;
+}
+
+/* done(work, results, count, data, failure, keyCount); the keys follow the results */
 static napi_value done(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
     bytes results = buffer(env, given.value[1]), data = buffer(env, given.value[3]);
@@ -232,7 +254,9 @@ static napi_value done(napi_env env, napi_callback_info info) {
         .data = data.data,
         .length = data.length,
         .failure = message,
+        .key_count = (size_t)INTEGER(5),
     };
+    if (answer.key_count > 0) answer.keys = answer.results + answer.result_count;
     raft_error *error = NULL;
     if (raft_work_done(HANDLE(const raft_work, 0), &answer, &error) == RAFT_OK) {
         in_progress = NULL;
@@ -282,7 +306,7 @@ static napi_value start(napi_env env, napi_callback_info info) {
     if (is_coordination) {
         list own = texts(env, given.value[6]);
         TRY(raft_server_start_coordination(HANDLE(raft_server, 0), &start, SETTINGS(own), own.count / 2, &client, &error));
-        if (client != NULL) napi_add_env_cleanup_hook(env, free_client, client);
+        if (client != NULL) napi_add_env_cleanup_hook(env, free_kv, client);
         free_texts(own);
     } else {
         TRY(raft_server_start_polled_group(HANDLE(raft_server, 0), &start, &group, &error));
@@ -320,14 +344,19 @@ static napi_value propose(napi_env env, napi_callback_info info) {
     return NULL;
 }
 
+static raft_read read_of(arguments given) {
+    raft_read read = {.tag = (uint64_t)INTEGER(1), .consistency = (uint32_t)INTEGER(2), .revision = (uint64_t)INTEGER(3)};
+    bytes request = buffer(given.env, given.value[4]);
+    if (request.length > 0) read.data = request.data, read.length = request.length;
+    return read;
+}
+
 /* read(group, tag, consistency, revision, request, timeoutMs) */
 static napi_value read_state(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
-    raft_read read = {.tag = (uint64_t)INTEGER(1), .consistency = (uint32_t)INTEGER(2), .revision = (uint64_t)INTEGER(3)};
+    raft_read read = read_of(given);
     bool is_query = false;
     napi_is_buffer(env, given.value[4], &is_query);
-    bytes request = buffer(env, given.value[4]);
-    if (request.length > 0) read.data = request.data, read.length = request.length;
     if (is_query) {
         TRY(raft_group_query_submit(HANDLE(raft_group, 0), &read, 1, sizeof(raft_read), INTEGER(5), &error));
     } else {
@@ -380,6 +409,52 @@ static napi_value change(napi_env env, napi_callback_info info) {
     free(addresses);
     free(changes);
     return NULL;
+}
+
+/* ---- Clients ---- */
+
+/* connect(cluster, addresses, settings) */
+static napi_value connect_client(napi_env env, napi_callback_info info) {
+    arguments given = get(env, info);
+    char *cluster = text(env, given.value[0]), *addresses = text(env, given.value[1]);
+    list words = texts(env, given.value[2]);
+    raft_client *client = NULL;
+    TRY(raft_client_connect(cluster, addresses, SETTINGS(words), words.count / 2, &client, &error));
+    free_texts(words);
+    free(addresses);
+    free(cluster);
+    return number(env, (double)(intptr_t)client);
+}
+
+/* As propose, without a session. */
+static napi_value client_propose(napi_env env, napi_callback_info info) {
+    arguments given = get(env, info);
+    bytes data = buffer(env, given.value[3]), ends = buffer(env, given.value[4]);
+    TRY(raft_client_propose_packed(HANDLE(raft_client, 0), (uint64_t)INTEGER(2), data.data, (const uint64_t *)ends.data,
+                                   ends.length / sizeof(uint64_t), INTEGER(5), &error));
+    return NULL;
+}
+
+/* As read, with a request. */
+static napi_value client_query(napi_env env, napi_callback_info info) {
+    arguments given = get(env, info);
+    raft_read read = read_of(given);
+    TRY(raft_client_query_submit(HANDLE(raft_client, 0), &read, 1, sizeof read, INTEGER(5), &error));
+    return NULL;
+}
+
+/* cancel(client, tag) */
+static napi_value cancel(napi_env env, napi_callback_info info) {
+    arguments given = get(env, info);
+    raft_client_cancel(HANDLE(raft_client, 0), (uint64_t)INTEGER(1));
+    return NULL;
+}
+
+static napi_value lineage(napi_env env, napi_callback_info info) {
+    arguments given = get(env, info);
+    napi_value made = NULL;
+    napi_create_bigint_uint64(env, raft_client_lineage(HANDLE(raft_client, 0)), &made);
+    return made;
 }
 
 /* ---- Status ---- */
@@ -437,7 +512,9 @@ NAPI_MODULE_INIT() {
         {"propose", propose},    {"read", read_state},    {"operate", operate},  {"change", change},
         {"status", status},      {"members", members},    {"metrics", metrics},  {"secret", secret},
         {"version", version},      {"reloadCredentials", reload_credentials},
-        {"connect", connect_client}, {"ask", ask_client}, {"remaining", remaining_ms},
+        {"connect", connect_client}, {"clientPropose", client_propose}, {"clientQuery", client_query},
+        {"cancel", cancel},      {"lineage", lineage},    {"keepAlive", keep_alive},
+        {"connectKv", connect_kv}, {"ask", ask_kv},       {"remaining", remaining_ms}, {"withdraw", withdraw},
     };
     for (size_t i = 0; i < sizeof functions / sizeof *functions; i++) {
         napi_value function = NULL;

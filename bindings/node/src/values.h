@@ -87,6 +87,12 @@ static inline napi_value number(napi_env env, double value) {
     return made;
 }
 
+static inline napi_value boolean(napi_env env, bool value) {
+    napi_value made = NULL;
+    napi_get_boolean(env, value, &made);
+    return made;
+}
+
 static inline napi_value string(napi_env env, const char *value) {
     napi_value made = NULL;
     napi_create_string_utf8(env, value, NAPI_AUTO_LENGTH, &made);
@@ -121,11 +127,12 @@ static inline napi_value failure(napi_env env, raft_error *error) {
         if ((call) != RAFT_OK) napi_throw(given.env, failure(given.env, error)); \
     } while (0)
 
-/* In client.c. */
+/* In kv.c. */
 #pragma GCC visibility push(hidden)
-void free_client(void *client);
-napi_value ask_client(napi_env env, napi_callback_info info);
-napi_value connect_client(napi_env env, napi_callback_info info);
+void free_kv(void *client);
+napi_value ask_kv(napi_env env, napi_callback_info info);
+napi_value connect_kv(napi_env env, napi_callback_info info);
+napi_value withdraw(napi_env env, napi_callback_info info);
 napi_value remaining_ms(napi_env env, napi_callback_info info);
 #pragma GCC visibility pop
 

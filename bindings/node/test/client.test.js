@@ -1,125 +1,131 @@
 'use strict';
 
 const assert = require('node:assert/strict');
-const { once } = require('node:events');
+const { execFile } = require('node:child_process');
+const { EventEmitter, once } = require('node:events');
 const fs = require('node:fs');
 const net = require('node:net');
 const os = require('node:os');
 const path = require('node:path');
 const { test } = require('node:test');
+const { promisify } = require('node:util');
 const { Worker } = require('node:worker_threads');
 
-const { Client, generateSecret } = require('..');
+const { Client, Node, Rejected } = require('..');
 
 const LIMIT = { timeout: 60_000 };
-const LONG = { ttlMs: 300_000 };
+const PACKAGE = JSON.stringify(path.join(__dirname, '..'));
 
-const aborted = async (signal) => signal.aborted || once(signal, 'abort');
+/** Keeps all commands. A query waits for the command that it names. */
+class Board extends EventEmitter {
+  applied = [];
 
-/** Returns the configuration of a group's only member. */
-async function configure() {
+  apply(command) {
+    if (String(command.data) === 'reject') throw new Rejected('on request');
+    command.wake(command.data);
+    return `${this.applied.push(String(command.data))}${command.client}`;
+  }
+
+  query(request, query) {
+    if (this.applied.includes(String(request))) return query.client;
+    if (query.mayWait) this.emit('waiting');
+    return query.wait(request);
+  }
+
+  snapshot() {
+    return JSON.stringify(this.applied);
+  }
+
+  restore(pieces) {
+    this.applied = JSON.parse(Buffer.concat([...pieces]));
+  }
+}
+
+class CheckedBoard extends Board {
+  check(client, data) {
+    if (String(data) === 'bad') throw new Rejected(`${client} may not`, 3);
+    if (String(data) === 'bug') throw new Error('failure on request');
+  }
+}
+
+async function connected(t, machine) {
   const free = net.createServer().listen(0, '127.0.0.1');
   await once(free, 'listening');
   const address = `127.0.0.1:${free.address().port}`;
   await once(free.close(), 'close');
-  const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'libraft-'));
-  process.once('exit', () => fs.rmSync(directory, { recursive: true }));
-  const settings = { segment_bytes: 1 << 20, log_bytes: 16 << 20, client_listen: address, client_secret: generateSecret() };
-  return { cluster: 'test', id: 1, dataDir: directory, members: { 1: '127.0.0.1:1' }, listen: '127.0.0.1:0', settings };
+  const dataDir = fs.mkdtempSync(path.join(os.tmpdir(), 'libraft-'));
+  const settings = { segment_bytes: 1 << 20, log_bytes: 16 << 20, client_listen: address };
+  const config = { cluster: 'test', id: 1, dataDir, members: { 1: '127.0.0.1:1' }, listen: '127.0.0.1:0', settings, log() {} };
+  const node = await Node.open(config, machine);
+  const client = Client.connect('test', [address], { name: 'shop' });
+  t.after(() => Promise.all([client.close(), node.close()]).then(() => fs.rmSync(dataDir, { recursive: true })));
+  return { node, client, address };
 }
 
-/** Returns the only member of a group, and a client that is no member. */
-async function coordination(t) {
-  const config = await configure();
-  const member = await Client.open(config);
-  const client = Client.connect('test', [config.settings.client_listen], { client_secret: config.settings.client_secret });
-  t.after(() => Promise.all([client.close(), member.close()]));
-  return { member, client };
-}
+test('the commands of a client keep their order', LIMIT, async (t) => {
+  const { client } = await connected(t, new Board());
+  const ends = await Promise.all(Array.from({ length: 1000 }, (_, i) => client.propose(String(i))));
+  ends.forEach(({ result }, i) => assert.equal(String(result), `${i + 1}shop`));
+  assert.notEqual(client.lineage, 0n);
+  assert.throws(() => Client.connect('test', ['127.0.0.1:1'], { nmae: 'shop' }), { code: 'setting' });
+});
 
-test('a transaction has all effects or none', LIMIT, async (t) => {
-  const { member, client } = await coordination(t);
-  const lease = await client.grant(LONG);
-  const created = await client.put('a/ключ', '', { ifRevision: 0 });
-  const value = Buffer.from([0, 255]);
-  const { revision } = await client.txn([{ put: 'a/ключ', value, lease }, { put: 'b', value: 'x' }]);
-  const expected = { key: 'a/ключ', value, revision, created, lease: lease.token, isLock: false, isDeleted: false };
-  assert.deepEqual(await member.get('a/ключ'), expected);
-  const refused = client.txn([{ ifExists: 'b' }, { if: 'b', value: 'y' }, { delete: 'b' }]);
-  await assert.rejects(refused, { code: 'condition', outcome: 'not-applied', op: 1 });
-  assert.equal((await client.txn([{ ifLease: lease }, { list: '' }, { deletePrefix: 'a/' }, { delete: 'b' }])).items.length, 2);
-  assert.deepEqual((await client.list()).items, []);
-  const members = (await client.members()).map(({ id, address, role, isAlive }) => [id, address, role, isAlive]);
-  assert.deepEqual(members, [[1, '127.0.0.1:1', 'voter', true]]);
-  assert.match(await member.metrics(), /raft_/);
-  for (const op of [{ get: 'cut\0here' }, { get: 7 }, { if: 'a' }, { if: 'a', revision: '1' }, { put: 'a', value: 7 }]) {
-    await assert.rejects(client.txn([op]), TypeError);
+test('a check keeps commands out of the log', LIMIT, async (t) => {
+  const machine = new CheckedBoard();
+  const { client } = await connected(t, machine);
+  await Promise.all([
+    client.propose('a'),
+    assert.rejects(client.propose('bad'), { message: 'shop may not', rejectionCode: 3, outcome: 'not-applied' }),
+    assert.rejects(client.propose('bug'), { code: 'callback', outcome: 'not-applied' }),
+    assert.rejects(client.propose('reject'), { code: 'rejected', outcome: 'applied' }),
+    client.propose('b'),
+  ]);
+  assert.deepEqual(machine.applied, ['a', 'b']);
+});
+
+test('a query waits until a command wakes it', LIMIT, async (t) => {
+  const machine = new Board();
+  const { node, client } = await connected(t, machine);
+  await assert.rejects(client.query('a'), { code: 'deadline-exceeded' });
+  for (const [asker, data, name] of [[client, 'a', 'shop'], [node, 'b', '']]) {
+    const answer = asker.query(data, { wait: true });
+    await once(machine, 'waiting');
+    await node.propose(data);
+    assert.equal(String(await answer), name);
   }
+
+  const abandon = new AbortController();
+  const abandoned = client.query('c', { wait: true, signal: abandon.signal });
+  await once(machine, 'waiting');
+  abandon.abort();
+  await assert.rejects(abandoned, { name: 'AbortError' });
+  machine.once('waiting', () => machine.applied.push('asked again'));
+  await client.propose('c-');
+  await client.query('c-');
+  assert.deepEqual(machine.applied, ['a', 'b', 'c-']);
+
+  const open = assert.rejects(client.query('d', { wait: true }), { code: 'closed' });
+  await once(machine, 'waiting');
+  await Promise.all([client.close(), open]);
+  await assert.rejects(client.propose('e'), { code: 'closed' });
 });
 
-test('a watch has every change of many requests once', LIMIT, async (t) => {
-  const { member, client } = await coordination(t);
-  const changes = client.watch('jobs/', await member.put('jobs/old', ''));
-  const revisions = await Promise.all(Array.from({ length: 200 }, (_, i) => member.put(`jobs/${i}`, '', { timeoutMs: Infinity })));
-  await member.put('other', '');
-  revisions.push(await member.delete('jobs/old'));
-  for (const revision of revisions.sort((a, b) => a - b)) assert.equal((await changes.next()).value.revision, revision);
-  await assert.rejects(client.watch('jobs/', revisions.at(-1), { signal: AbortSignal.timeout(20) }).next(), { name: 'TimeoutError' });
+test('a script ends when its last call has ended', LIMIT, async (t) => {
+  const { address } = await connected(t, new Board());
+  const program = `require(${PACKAGE}).Client.connect('test', ['${address}']).propose('a').then((end) => console.log('' + end.result))`;
+  assert.equal((await promisify(execFile)(process.execPath, ['-e', program])).stdout, '1anonymous\n');
 });
 
-test('a lock passes on with a higher token', LIMIT, async (t) => {
-  const { member, client } = await coordination(t);
-  const first = await member.acquire('primary', 'a', LONG);
-  assert.ok(first.isHeld() && !first.signal.aborted && (await client.get('primary')).isLock);
-  await assert.rejects(client.acquire('primary', 'b', { timeoutMs: 0 }), { code: 'held' });
-  await assert.rejects(client.acquire('primary', 'b', { ...LONG, signal: AbortSignal.timeout(20) }), { name: 'TimeoutError' });
-  await first.release();
-  await aborted(first.signal);
-  // The abandoned attempt has time to win, and must give the lock back.
-  await client.watch('primary', (await client.list()).revision, { signal: AbortSignal.timeout(300) }).next().catch(() => {});
-  assert.ok((await client.acquire('primary', 'c', LONG)).token > first.token && !first.isHeld());
-});
-
-test('a manual lease ends without renewals', LIMIT, async (t) => {
-  const { client } = await coordination(t);
-  const lease = await client.grant({ ttlMs: 1000, manual: true });
-  await aborted(lease.signal);
-  await assert.rejects(lease.renew(), { code: 'lease-ended' });
-});
-
-test('close ends all waits, and releases nothing', LIMIT, async (t) => {
-  const { member, client } = await coordination(t);
-  const lock = await client.acquire('primary', '', LONG);
-  const waits = [client.watch('other', lock.token).next(), client.acquire('primary')];
-  const ends = [aborted(lock.signal), ...waits.map((wait) => assert.rejects(wait, { code: 'closed' }))];
-  await lock.renew();
-  await Promise.all([client.close(), ...ends]);
-  await assert.rejects(client.get('primary'), { code: 'closed' });
-  assert.ok(!lock.isHeld());
-  assert.equal((await member.get('primary')).lease, lock.token);
-});
-
-test('a wrong setting leaves the directory free', LIMIT, async (t) => {
-  const config = await configure();
-  await assert.rejects(Client.open({ ...config, settings: { ...config.settings, client_lisen: '127.0.0.1:0' } }), { code: 'setting' });
-  await (await Client.open(config)).close();
-});
-
-test('a worker that ends during its calls closes its member', LIMIT, async (t) => {
-  const config = await configure();
+test('a worker may end during its calls', LIMIT, async (t) => {
+  const { client, address } = await connected(t, new Board());
   const program = `
-    const { parentPort, workerData } = require('node:worker_threads');
-    const { Client } = require(${JSON.stringify(path.join(__dirname, '..'))});
-    Client.open(workerData).then(async (member) => {
-      const lease = await member.grant({ ttlMs: 60_000 });
-      member.watch('other', lease.token, { signal: lease.signal }).next();
-      for (let i = 0; i < 8; i++) (async () => { for (;;) await member.get('a'); })();
-      parentPort.postMessage(await member.put('a', ''));
-    });`;
+    const client = require(${PACKAGE}).Client.connect('test', ['${address}']);
+    for (let i = 0; i < 8; i++) (async () => { for (;;) await client.propose('a'); })();
+    client.query('a', { wait: true }).then(() => require('node:worker_threads').parentPort.postMessage(0));`;
   for (let round = 0; round < 5; round++) {
-    const worker = new Worker(program, { eval: true, workerData: config });
+    const worker = new Worker(program, { eval: true });
     await once(worker, 'message');
     await worker.terminate();
   }
-  await (await Client.open(config)).close();
+  await client.propose('b');
 });

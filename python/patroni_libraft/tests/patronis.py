@@ -50,6 +50,9 @@ class Patronis(Cluster):
         for name in ("members.secret", "clients.secret"):
             (self.folder / name).touch(0o600)
             give_away(self.folder / name).write_text(raft_engine.generate_secret())
+        (self.folder / "patroni.pem").touch(0o600)
+        issued = raft_engine.issue_credentials("patroni", (self.folder / "clients.secret").read_text(), "patroni")
+        give_away(self.folder / "patroni.pem").write_text(issued)
 
     def __enter__(self) -> Patronis:
         with contextlib.ExitStack() as after_failure:
@@ -67,7 +70,7 @@ class Patronis(Cluster):
         addresses = list(self._addresses("clients").values())
         if self.store == "etcd3":
             return {"hosts": addresses}
-        return {"hosts": addresses, "client_secret_file": str(self.folder / "clients.secret")}
+        return {"hosts": addresses, "credentials_file": str(self.folder / "patroni.pem")}
 
     def _store(self, machine: Machine) -> dict[str, Any]:
         if self.store == "etcd3":
@@ -78,6 +81,7 @@ class Patronis(Cluster):
             "members": self._addresses("peers"),
             "data_dir": str(machine.folder / "libraft"),
             "secret_file": str(self.folder / "members.secret"),
+            "client_secret_file": str(self.folder / "clients.secret"),
             "client_listen": machine.address["clients"],
         }
 

@@ -43,7 +43,13 @@ class Stores:
         return self.open(section, f"db{id}", **config)
 
     def client(self, name, **config):
-        return self.open({"hosts": self.addresses[1]["clients"], "client_secret": SECRET}, name, **config)
+        return self.open({"hosts": self.addresses[1]["clients"], "credentials_file": self.issue(SECRET)}, name, **config)
+
+    def issue(self, secret):
+        file = self.folder / "patroni.pem"
+        file.touch(0o600)
+        file.write_text(raft_engine.issue_credentials("patroni", secret, "patroni"))
+        return str(file)
 
     def three(self, **config):
         stores = [self.member(id, **config) for id in (1, 2, 3)]
@@ -217,6 +223,7 @@ def test_the_sections_of_the_readme_work(stores):
     for name in ("members.secret", "clients.secret"):
         (stores.folder / name).touch(0o600)
         (stores.folder / name).write_text(raft_engine.generate_secret())
+    stores.issue((stores.folder / "clients.secret").read_text())
     member, elsewhere = (yaml.safe_load(block)["libraft"] for block in re.findall(r"```yaml\n(.*?)```", text, re.S))
     for id, addresses in stores.addresses.items():
         own = {"id": id, "client_listen": addresses["clients"], "data_dir": f"{member['data_dir']}{id}"}

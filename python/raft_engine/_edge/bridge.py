@@ -17,7 +17,7 @@ from typing import Any, Optional, TypeVar, Union
 from .. import errors
 from .._native import Command, report_unraisable
 from .._native import SnapshotReader as NativeReader
-from ..machine import SnapshotReader, StateMachine
+from ..machine import Request, SnapshotReader, StateMachine, Wait, applying
 from ..types import Applied, EventKind, Member
 from .requests import Requests, Waiter, Wakeups
 from .rows import event_of
@@ -114,9 +114,11 @@ class Bridge:
     # ---- Called by the native part ----
 
     @_task
-    def apply(self, commands: list[Command]) -> tuple[list[Result], Optional[str]]:
-        """Return the results of the applied commands, and why the next command failed, if one did."""
+    def apply(self, commands: list[Command], has_waits: bool) -> tuple[list[Result], list[bytes], Optional[str]]:
+        """Return the results of the applied commands, the keys that they wake, and why the next command failed."""
         results: list[Result] = []
+        keys: list[bytes] = []
+        applying.keys = keys if has_waits else None
         try:
             for result in self._machine.apply(commands):
                 given: Result
@@ -138,13 +140,33 @@ class Bridge:
             # A generator can fail after its last result. The last command then counts as the one that failed.
             del results[len(commands) - 1 :]
             self.failure = error
-            return results, describe(error)
-        return results, None
+            return results, keys, describe(error)
+        finally:
+            applying.keys = None
+        return results, keys, None
 
     @_task
-    def query(self, request: bytes) -> bytes:
+    def query(self, data: bytes, client: Optional[str], may_wait: bool, waited_through: int) -> tuple[bytes, bool]:
+        """Return the answer, and False; or the prefix for which the query waits, and True."""
+        request = Request(data)
+        request.client, request.may_wait, request.waited_through = client, may_wait, waited_through
         reply = self._machine.query(request)
-        return reply if type(reply) is bytes else _as_bytes(reply, "query")
+        if isinstance(reply, Wait):
+            return _as_bytes(reply.prefix, "Wait"), True
+        return reply if type(reply) is bytes else _as_bytes(reply, "query"), False
+
+    @_task
+    def check(self, commands: list[tuple[str, bytes]]) -> Optional[list[tuple[int, str, int]]]:
+        """Return the position, the reason and the code of each rejection. None: the state machine has no check."""
+        if type(self._machine).check is StateMachine.check:
+            return None
+        rejections = []
+        for position, (client, data) in enumerate(commands):
+            try:
+                self._machine.check(client, data)
+            except errors.Rejected as rejected:
+                rejections.append((position, rejected.reason, rejected.rejection_code))
+        return rejections
 
     @_task
     def digest(self) -> Optional[bytes]:

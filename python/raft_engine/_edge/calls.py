@@ -32,12 +32,16 @@ class Call(Generic[_Result]):
         send: Submits it.
         convert: Turns a completion into the result for the caller.
         count: How many requests it is.
+        longer: For how many seconds after its timeout it may still be answered.
+        cancel: Gets the tag if the caller stops waiting.
     """
 
     name: str
     send: Send
     convert: Callable[[Applied], _Result]
     count: int = 1
+    longer: float = 0.0
+    cancel: Optional[Callable[[int], None]] = None
 
 
 def _session(opened: Applied) -> PortableSession:
@@ -69,9 +73,8 @@ class Calls:
     def close_session(self, session: int) -> Call[None]:
         return Call("close_session", lambda tag, end: self._native.close_session(tag, session, end), _nothing)
 
-    def query(self, request: Bytes, consistency: Consistency) -> Call[bytes]:
-        freshness, revision = consistency_row(consistency)
-        return Call("query", lambda tag, end: self._native.query(tag, request, freshness, revision, end), _result)
+    def query(self, request: Bytes, consistency: Consistency, waits: bool = False) -> Call[bytes]:
+        return query_call(self._native, request, consistency, waits)
 
     def read_barrier(self, consistency: Consistency) -> Call[int]:
         freshness, revision = consistency_row(consistency)
@@ -95,6 +98,17 @@ class Calls:
 
     def check_consistency(self) -> Call[ConsistencyCheck]:
         return Call("check_consistency", self._native.check_consistency, _check)
+
+
+def query_call(
+    native: Union[_native.Group, _native.Client], request: Bytes, consistency: Consistency, waits: bool = False
+) -> Call[bytes]:
+    """Return a query of a group or of a client. One that waits is asked for the last time when its timeout is over."""
+    how = (*consistency_row(consistency), waits)
+    call = Call("wait" if waits else "query", lambda tag, end: native.query(tag, request, how, end), _result)
+    if waits:
+        call.longer, call.cancel = 1.0, getattr(native, "cancel", None)
+    return call
 
 
 def unchanged(applied: Applied) -> Applied:

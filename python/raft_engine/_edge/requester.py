@@ -28,10 +28,10 @@ class Requester:
 
     Attributes:
         bridge: Takes the completions.
-        server: The group's server. It is closed when nothing refers to it.
+        server: The group's server. It is closed when nothing refers to it. None for a client.
     """
 
-    def __init__(self, bridge: Bridge, server: OpenServer) -> None:
+    def __init__(self, bridge: Bridge, server: Optional[OpenServer]) -> None:
         self.bridge = bridge
         self.server = server
 
@@ -42,10 +42,14 @@ class Requester:
 
     async def wait_async(self, call: Call[_Result], timeout: Optional[float]) -> _Result:
         """Make a request, and wait in this coroutine."""
-        request = AsyncRequest(timeout, self.bridge.grace)
+        request = AsyncRequest(_with(call, timeout), self.bridge.grace)
         try:
-            self.bridge.requests.submit(request, lambda tag: call.send(tag, timeout))
-            completion = await request.future
+            tag = self.bridge.requests.submit(request, lambda tag: call.send(tag, timeout))
+            try:
+                completion = await request.future
+            except BaseException:
+                _cancel(call, tag)
+                raise
         finally:
             request.future.cancel()  # If it is not done, this stops the timer of the timeout.
         return call.convert(self._applied(completion))
@@ -56,8 +60,12 @@ class Requester:
         if not call.count:
             return []
         batch = BlockingBatch(call.count)
-        self.bridge.requests.submit(batch, lambda tag: call.send(tag, timeout))
-        return batch.wait(timeout, self.bridge.grace)
+        tag = self.bridge.requests.submit(batch, lambda tag: call.send(tag, timeout))
+        try:
+            return batch.wait(_with(call, timeout), self.bridge.grace)
+        except BaseException:
+            _cancel(call, tag)
+            raise
 
     async def wait_all_async(self, call: Call[Any], timeout: Optional[float]) -> list[Completion]:
         """As `wait_all`, in this coroutine."""
@@ -85,7 +93,7 @@ class Requester:
     def wait_for_leader(self, timeout: Optional[float]) -> int:
         """Wait in this thread until a leader is known, and return its id."""
         refuse_in_callback("wait_for_leader")
-        self.server.status()  # Raises `ForkedError` in a child.
+        self.status()  # Raises `ForkedError` in a child.
         batch = BlockingBatch(1)
         with self.bridge.leader_wait(batch):
             [completion] = batch.wait(timeout)
@@ -93,15 +101,21 @@ class Requester:
 
     async def wait_for_leader_async(self, timeout: Optional[float]) -> int:
         """As `wait_for_leader`, in this coroutine."""
-        self.server.status()  # Raises `ForkedError` in a child.
+        self.status()  # Raises `ForkedError` in a child.
         request = AsyncRequest(timeout)
         with self.bridge.leader_wait(request):
             completion = await request.future
         return self._applied(completion).revision
 
+    def status(self) -> ServerStatus:
+        """Return the status of the server."""
+        assert self.server is not None, "a client does not ask for it"
+        return self.server.status()
+
     def explained(self, error: errors.RequestError) -> errors.RequestError:
         """Return an exception whose message also says what is in the way, if the server knows it."""
-        if isinstance(error, (errors.BootstrappingError, errors.NotLeaderError, errors.RequestTimeoutError)):
+        kinds = (errors.BootstrappingError, errors.NotLeaderError, errors.RequestTimeoutError)
+        if self.server is not None and isinstance(error, kinds):
             server = self.server.status()
             obstacle = self.bridge.obstacle(server.id, server.connected_peers)
             if obstacle:
@@ -113,3 +127,13 @@ class Requester:
         if isinstance(completion, BaseException):
             raise self.explained(completion)
         return completion
+
+
+def _with(call: Call[Any], timeout: Optional[float]) -> Optional[float]:
+    """Return for how long the caller waits."""
+    return None if timeout is None else timeout + call.longer
+
+
+def _cancel(call: Call[Any], tag: int) -> None:
+    if call.cancel is not None:
+        call.cancel(tag)

@@ -33,12 +33,12 @@ _FAILURES: dict[int, Callable[[Any], errors.RequestError]] = {
     2: lambda _: errors.OverloadedError("too many requests are pending"),
     3: lambda _: errors.TooLargeError("the proposal is longer than the leader allows (max_entry_bytes)"),
     4: lambda _: errors.DiskFullError("the log cannot grow: the disk is full, or a warning names another cause"),
-    5: lambda _: errors.ClosedError("the server is closed"),
+    5: lambda _: errors.ClosedError("the server or the client is closed"),
     6: lambda _: errors.BusyError("another request of this kind is in progress, or there is nothing to do"),
     7: lambda _: errors.BootstrappingError("the group is not bootstrapped yet"),
     8: errors.StateMachineError,
     9: lambda _: errors.LeadershipLostError("the leader changed before the command was committed"),
-    10: lambda _: errors.ClosedWhilePendingError("the server was closed before it had applied the command"),
+    10: lambda _: errors.ClosedWhilePendingError("it was closed before it knew whether the command is applied"),
     11: lambda _: errors.StoppedWhilePendingError("the group or the server stopped before it had applied the command"),
     12: lambda _: timeout_error(),
     13: lambda _: errors.TransferringError("a leadership transfer is in progress"),
@@ -51,7 +51,7 @@ _FAILURES: dict[int, Callable[[Any], errors.RequestError]] = {
     20: lambda _: errors.UnknownOutcomeError(
         "the command was not applied now; the session no longer knows whether it was applied before"
     ),
-    21: lambda detail: errors.Rejected(*detail),
+    21: lambda detail: _rejected(*detail),
     22: lambda _: errors.RemovedError("this server was removed from the group: ask another server"),
     23: lambda _: errors.StoppedError("the group or the server stopped because of a failure: its status says why"),
     24: lambda _: errors.ResultTooLargeError(
@@ -64,7 +64,16 @@ _FAILURES: dict[int, Callable[[Any], errors.RequestError]] = {
     27: lambda _: errors.CompactedError(
         "the revision is from before the group was bootstrapped anew or recovered: make a linearizable read"
     ),
+    28: errors.UnavailableError,
+    29: errors.AuthError,
+    30: lambda _: errors.UnknownOutcomeError("a retry of the command was refused, and an earlier attempt may be applied"),
 }
+
+
+def _rejected(reason: str, code: int, is_applied: bool) -> errors.Rejected:
+    rejected = errors.Rejected(reason, code)
+    rejected.is_applied = is_applied
+    return rejected
 
 
 def failure(code: int, detail: Any) -> errors.RequestError:
@@ -297,8 +306,8 @@ class Requests:
     def __len__(self) -> int:
         return len(self._pending)
 
-    def submit(self, waiter: Waiter, send: Callable[[int], None]) -> None:
-        """Register a waiter, and submit its requests by `send`, which gets the first of their tags.
+    def submit(self, waiter: Waiter, send: Callable[[int], None]) -> int:
+        """Register a waiter, and submit its requests by `send`, which gets the first of their tags. Return that.
 
         If `send` raises, the waiter is forgotten.
         """
@@ -314,6 +323,7 @@ class Requests:
             if isinstance(error, errors.ClosedError):
                 raise error from self._failure()
             raise
+        return number << _POSITION_BITS
 
     def completed(
         self, tags: list[int], codes: list[int], details: list[Any], revisions: list[int], terms: list[int]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import os
 import threading
 import weakref
@@ -32,17 +33,17 @@ class Client(OfOneProcess):
     `UnknownOutcomeError`: it may be applied, now or later. Give it a condition, and it is safe to repeat.
     """
 
-    def __init__(self, native: _native.Client, member: Optional[_Member] = None) -> None:
+    def __init__(self, native: _native.Kv, member: Optional[_Member] = None) -> None:
         self._native = native
+        self._member = member
         self._close = weakref.finalize(self, _close, os.getpid(), native, member)
 
     @classmethod
     def open(cls, config: Config) -> Client:
         """Open a server that is a member of the group. The first start needs all members; until then, requests wait.
 
-        Besides those of the engine, `config.settings` may have `state_bytes`, `max_ttl_ms`, and those that begin with
-        `client_`: `client_listen` opens an address for programs that are no members. The engine reports to the logger
-        `raft_engine`.
+        Besides those of the engine, `config.settings` may have `state_bytes` and `max_ttl_ms`. `client_listen` opens an
+        address for programs that are no members. The engine reports to the logger `raft_engine`.
 
         Raises `ConfigError`, `OpenError` or `StartError`.
         """
@@ -52,7 +53,7 @@ class Client(OfOneProcess):
         members: Any = config.members  # `Config` has made them a tuple of `Member`.
         start = start_row(members, config.group_settings, config.join)
         words = _words(config.settings)
-        own = [word for word in words if word[0].startswith("client_") or word[0] in ("state_bytes", "max_ttl_ms")]
+        own = [word for word in words if word[0] in ("state_bytes", "max_ttl_ms")]
         engine = [word for word in words if word not in own]
         directory = os.fsdecode(config.data_dir)
         server = _native.Server.open(config.cluster, config.id, directory, config.listen, engine, is_threaded=True)
@@ -65,18 +66,15 @@ class Client(OfOneProcess):
 
     @classmethod
     def connect(cls, cluster: str, addresses: Iterable[str], settings: Optional[Settings] = None) -> Client:
-        """Make a client that is no member. It dials with its first request, and goes to another member if one fails.
+        """Make a client that is no member. The arguments are those of `raft_engine.Client`.
 
-        Args:
-            cluster: The name of the cluster.
-            addresses: The `client_listen` of one or more members, as `host:port`.
-            settings: The credentials of clients, such as `{"client_secret_file": "clients.secret"}`.
+        It finds the members in the same way. After a fork, it connects anew in the child, and has no leases there.
 
         Raises `ConfigError`. If the members do not accept the credentials, requests raise `AuthError`.
         """
         if isinstance(addresses, str):
             raise TypeError("addresses must be a list, not a str")
-        return cls(_native.Client.connect(cluster, list(addresses), _words(settings or {})))
+        return cls(_native.Kv.connect(cluster, list(addresses), _words(settings or {})))
 
     # ---- Keys ----
 
@@ -94,9 +92,11 @@ class Client(OfOneProcess):
         """Return a key, or None if it does not exist. For a lock, it shows the holder."""
         return next(iter(self.txn(Get(key), timeout=timeout).items), None)
 
-    def list(self, prefix: str = "", *, timeout: Optional[float] = TIMEOUT) -> Answer:
-        """Return all keys that begin with a prefix, in ascending order, and the revision to watch from."""
-        return self.txn(List(prefix), timeout=timeout)
+    def list(
+        self, prefix: str = "", *, start_after: str = "", limit: int = 0, timeout: Optional[float] = TIMEOUT
+    ) -> Answer:
+        """Return the keys that begin with a prefix, as `List` reads them, and the revision to watch from."""
+        return self.txn(List(prefix, start_after, limit), timeout=timeout)
 
     def put(
         self,
@@ -117,7 +117,9 @@ class Client(OfOneProcess):
         """Delete a key if it exists, and return the revision of this request. `if_revision` is as in `put`."""
         return self.txn(*_condition(key, if_revision), Delete(key), timeout=timeout).revision
 
-    def watch(self, prefix: str, after: Optional[int] = None, *, timeout: Optional[float] = None) -> Iterator[Item]:
+    def watch(
+        self, prefix: str, after: Optional[int] = None, *, require_leader: bool = False, timeout: Optional[float] = None
+    ) -> Iterator[Item]:
         """Return the changes of the keys with a prefix, in order. None is missed, and none comes twice.
 
             present = client.list("workers/")
@@ -126,6 +128,7 @@ class Client(OfOneProcess):
 
         Args:
             after: The revision after which the changes begin. By default that of the group during this call.
+            require_leader: Raise `UnavailableError` within three seconds if no member with a leader is reached.
             timeout: The iteration ends when no change has come for so many seconds. If no member is up to date then,
                 it raises `UnavailableError`.
 
@@ -135,17 +138,17 @@ class Client(OfOneProcess):
         The changes of one transaction have one revision. If you stop between them, continue after that revision
         minus 1.
         """
-        return self._changes(prefix, self.list(prefix).revision if after is None else after, timeout)
+        return self._changes(prefix, self.txn().revision if after is None else after, require_leader, timeout)
 
-    def _changes(self, prefix: str, after: int, timeout: Optional[float]) -> Iterator[Item]:
+    def _changes(self, prefix: str, after: int, require_leader: bool, timeout: Optional[float]) -> Iterator[Item]:
         deadline = Deadline(timeout)
         while True:
             changes: tuple[Item, ...] = ()
             try:
-                row = interruptible(lambda: self._native.watch_once(prefix, after, deadline.at_most(TIMEOUT)))
-                after, changes = _answer(row)
+                step = functools.partial(self._native.watch_once, prefix, after, require_leader, deadline.at_most(TIMEOUT))
+                after, changes = _answer(interruptible(step))
             except UnavailableError:
-                if deadline.is_over():
+                if require_leader or deadline.is_over():
                     raise
                 continue
             if changes:
@@ -180,7 +183,7 @@ class Client(OfOneProcess):
         may_end_early: bool = False,
         timeout: Optional[float] = None,
     ) -> Lease:
-        """Wait until a lock is free, and take it. A lock also serves as an election.
+        """Wait until a lock is free, and take it. Calls get it in the order in which they ask. It also serves as an election.
 
         Args:
             name: The key of the lock. Others see the holder by `get` and `watch`.
@@ -191,19 +194,27 @@ class Client(OfOneProcess):
         """
         data, options, deadline = bytes_of(value), (ttl, manual, may_end_early), Deadline(timeout)
 
+        # It keeps the place in the queue from one attempt to the next. After Ctrl-C, the attempt gives it up by dropping it.
+        waiter = None if timeout == 0 else self._native.waiter()
+
         def attempt() -> Lease:
             seconds = TIMEOUT if timeout == 0 else deadline.at_most(TIMEOUT)
-            return Lease(self._native, self, self._native.acquire(name, data, options, timeout != 0, seconds), ttl)
+            return Lease(self._native, self, self._native.acquire(name, data, options, waiter, seconds), ttl)
 
         unknown: Optional[UnknownOutcomeError] = None
-        while True:
-            try:
-                return interruptible(attempt, undo=_give_back)
-            except (HeldError, UnavailableError, UnknownOutcomeError) as error:
-                # Such an attempt may still take the lock, whatever a later one says.
-                unknown = error if isinstance(error, UnknownOutcomeError) else unknown
-                if deadline.is_over():
-                    raise (unknown or error) from None
+        try:
+            while True:
+                try:
+                    return interruptible(attempt, undo=_give_back)
+                except (HeldError, UnavailableError, UnknownOutcomeError) as error:
+                    # Such an attempt may still take the lock, whatever a later one says.
+                    unknown = error if isinstance(error, UnknownOutcomeError) else unknown
+                    if deadline.is_over():
+                        raise (unknown or error) from None
+        finally:
+            if waiter is not None:
+                waiter.withdraw()
+            waiter = None
 
     # ---- The group ----
 
@@ -218,7 +229,7 @@ class Client(OfOneProcess):
     @property
     def listen_address(self) -> Optional[str]:
         """Where this member listens for clients, as `host:port`. None without the setting `client_listen`."""
-        return self._native.listen_address()
+        return None if self._member is None else self._member.listen_address
 
     def close(self) -> None:
         """Close the client, and its server if it is a member. Calls that wait raise `ClosedError`.
@@ -239,6 +250,7 @@ class _Member:
 
     def __init__(self, server: _native.Server, id: int) -> None:
         self._server = server
+        self.listen_address: Optional[str] = server.status()["client_listen"]
         self._log = threading.Thread(target=write_log, args=(server, id, {}), name="raft-log", daemon=True)
         self._log.start()
 
@@ -249,12 +261,11 @@ class _Member:
             self._log.join(1.0)
 
 
-def _close(process: int, native: _native.Client, member: Optional[_Member]) -> None:
+def _close(process: int, native: _native.Kv, member: Optional[_Member]) -> None:
     """Also runs when the client is garbage collected, and when the interpreter exits."""
-    if os.getpid() == process:
-        native.close()
-        if member is not None:
-            member.close()
+    native.close()
+    if member is not None and os.getpid() == process:
+        member.close()
 
 
 def _give_back(lock: Lease) -> None:

@@ -25,7 +25,7 @@ class Lease(OfOneProcess):
         ttl: For how many seconds the lease lasts after a renewal.
     """
 
-    def __init__(self, native: _native.Client, owner: object, id: int, ttl: float) -> None:
+    def __init__(self, native: _native.Kv, owner: object, id: int, ttl: float) -> None:
         self._native = native
         self._owner = owner  # A client closes when nothing refers to it.
         self._is_released = False
@@ -65,7 +65,7 @@ class Lease(OfOneProcess):
         interruptible(lambda: self._native.renew(self.id, timeout))
 
     def release(self, timeout: Optional[float] = TIMEOUT) -> None:
-        """End the lease now: its keys are deleted, and its lock is free. After an error, it ends with its `ttl`."""
+        """End the lease now: its keys are deleted, and its lock is free. After an error, the client repeats that."""
         self._is_released = True
         interruptible(lambda: self._native.release(self.id, timeout))
 

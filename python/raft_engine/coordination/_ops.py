@@ -22,9 +22,14 @@ class Get:
 
 @dataclass(frozen=True)
 class List:
-    """Reads all keys that begin with a prefix, in ascending order."""
+    """Reads the keys that begin with a prefix, in ascending order: those behind `start_after`, and at most `limit`.
+
+    For the next page, start after the last key. A `limit` of 0 is none.
+    """
 
     prefix: str
+    start_after: str = ""
+    limit: int = 0
 
 
 @dataclass(frozen=True)
@@ -34,6 +39,14 @@ class Put:
     key: str
     value: Value
     lease: Union[Lease, int] = 0
+
+
+@dataclass(frozen=True)
+class PutKeepingLease:
+    """Sets the value of a key, which keeps its lease. It is also the condition that the key exists."""
+
+    key: str
+    value: Value
 
 
 @dataclass(frozen=True)
@@ -80,7 +93,7 @@ class IfLease:
     lease: Union[Lease, int]
 
 
-Op = Union[Get, List, Put, Delete, DeletePrefix, IfRevision, IfExists, IfValue, IfLease]
+Op = Union[Get, List, Put, PutKeepingLease, Delete, DeletePrefix, IfRevision, IfExists, IfValue, IfLease]
 
 
 def bytes_of(value: Value) -> bytes:
@@ -97,11 +110,13 @@ def _id(lease: Union[Lease, int]) -> int:
 
 
 def op_row(op: Op) -> tuple[str, str, bytes, int]:
-    """Return the kind, the key, the value, and the revision or the lease of an op."""
+    """Return the kind, the key, the value, and the revision, the lease or the limit of an op."""
     if isinstance(op, Get):
         return "get", op.key, b"", 0
     if isinstance(op, List):
-        return "list", op.prefix, b"", 0
+        return "list", op.prefix, op.start_after.encode(), op.limit
+    if isinstance(op, PutKeepingLease):
+        return "put-keeping-lease", op.key, bytes_of(op.value), 0
     if isinstance(op, Put):
         return "put", op.key, bytes_of(op.value), _id(op.lease)
     if isinstance(op, Delete):

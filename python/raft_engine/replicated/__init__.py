@@ -6,13 +6,15 @@
 from ._command import BoundCommand, Command, command
 from ._field import Watch
 from ._locks import Election, Hold, Lock
-from ._object import Replicated, open
+from ._object import Replicated, connect, open
+from ._query import BoundQuery, Query, query
 from ._sequences import List, PriorityQueue, Queue
 from ._single import Counter
 from ._tables import Changed, Dict, Set
 
 __all__ = [
     "BoundCommand",
+    "BoundQuery",
     "Changed",
     "Command",
     "Counter",
@@ -22,10 +24,13 @@ __all__ = [
     "List",
     "Lock",
     "PriorityQueue",
+    "Query",
     "Queue",
     "Replicated",
     "Set",
     "Watch",
     "command",
+    "connect",
     "open",
+    "query",
 ]

@@ -162,11 +162,11 @@ def command_bytes(name: str, version: int, arguments: bytes) -> bytes:
 
 
 class Version:
-    """One version of a command, ready to run.
+    """One version of a command, or a query, ready to run.
 
     Attributes:
         name: The name of the command. Commands of fields have a dot in it, such as `nightly.take`.
-        number: The number of the version.
+        number: The number of the version; 0 for a query.
     """
 
     def __init__(
@@ -177,7 +177,7 @@ class Version:
         self.number = number
         self._function = function
         self._owner = owner
-        place = f"command {name}"
+        place = f"command {name}" if number else f"query {name}"
         parameters = list(inspect.signature(function).parameters.values())[1:]
         fields: list[Any] = []
         for parameter in parameters:
@@ -205,12 +205,16 @@ class Version:
         Raises a TypeError if the arguments do not fit, and `Rejected` if they are nested too deep.
         """
         try:
-            encoded = encode_for(f"{self.name}()", self._arguments(*args, **kwargs))
+            encoded = encode_for(f"{self.name}()", self._arguments(*args, **kwargs), is_argument=True)
             self._nesting.check(encoded, f"{self.name}()")
             self._decoder.decode(encoded)
         except (msgspec.ValidationError, TypeError, OverflowError, UnicodeError) as error:
             raise TypeError(f"{self.name}(): {error}") from None
         return command_bytes(self.name, self.number, encoded)
+
+    def call_directly(self, args: Any, kwargs: Any) -> Any:
+        """Call the function as a plain method."""
+        return self._function(self._owner, *args, **kwargs)
 
     def run(self, arguments: msgspec.Raw) -> bytes:
         """Run the command in a transaction, and return the bytes of its result."""
@@ -218,6 +222,8 @@ class Version:
         try:
             values = msgspec.structs.astuple(self._decoder.decode(arguments))
         except msgspec.ValidationError as error:
+            if not self.number:
+                raise TypeError(f"{self.name}(): {error}") from None
             raise TypeError(
                 f"the log has a command {self.name}, version {self.number}, with other arguments: {error}. Give the "
                 f"changed command a new version, and keep the earlier one: @{self.name}.earlier(version={self.number})"
@@ -232,7 +238,7 @@ class Version:
         what = f"the result of {self.name}()"
         encoded = encode_for(what, result)
         self._result_nesting.check(encoded, what)
-        if len(encoded) > MAX_RESULT_BYTES:
+        if self.number and len(encoded) > MAX_RESULT_BYTES:
             raise Rejected(f"{what} has {len(encoded)} bytes, more than {MAX_RESULT_BYTES}")
         return encoded
 

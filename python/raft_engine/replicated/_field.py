@@ -14,12 +14,13 @@ import threading
 import weakref
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Any, Generic, Optional, TypeVar
+from typing import Any, Generic, NoReturn, Optional, TypeVar
 
 from .._edge.deadline import Deadline
 from .._edge.requests import running_loop
 from .._process import OfOneProcess
-from ..errors import InCallbackError, NotInCommandError, Rejected
+from ..errors import InCallbackError, NotInCommandError, RaftError, Rejected
+from ..machine import applying
 from ._values import decoder_of
 
 _Seen = TypeVar("_Seen")
@@ -30,8 +31,23 @@ class Missing(Rejected, KeyError, IndexError, ValueError):
     """A field has no such key, index or item. A command that does not catch this is rejected, and changes nothing."""
 
 
+class Waiting(BaseException):
+    """Ends a query that waits for a change. It is no `Exception`, so that the query does not catch it by mistake."""
+
+    def __init__(self, prefix: bytes) -> None:
+        super().__init__(prefix)
+        self.prefix = prefix
+
+
 class Field(OfOneProcess, Generic[_Seen]):
     """A part of replicated state. Only commands change it. All threads may read it, and see only whole commands."""
+
+    _has_keys = False
+    """Whether `_tell` gets the keys that have changed."""
+    _commands: tuple[str, ...] = ()
+    """Its own commands: the methods `apply_...`. The object sets an attribute for each, which proposes it."""
+    _queries: tuple[str, ...] = ()
+    """Likewise its queries that wait: the methods `answer_...`."""
 
     def __init__(self, transactions: Transactions, name: str, item: Any) -> None:
         """`item` is the type of one item in a snapshot."""
@@ -54,6 +70,20 @@ class Field(OfOneProcess, Generic[_Seen]):
                 pass
         return Watch(self)
 
+    def wait_for_change(self, *key: Any) -> NoReturn:
+        """In a query with `waits=True`: end it, and run it again when this field has changed.
+
+        With a key of a `Dict` or an item of a `Set`, only a change of that one counts. It may also run without a reason.
+        """
+        transactions = self._transactions
+        if not transactions.is_held_here() or not transactions.is_querying:
+            raise RaftError("only a method with @query(waits=True) can wait for a change")
+        raise Waiting(self._topic(*key[: self._has_keys]))
+
+    def _topic(self, *key: Any) -> bytes:
+        # A wait belongs to one process, so the hash of that process will do.
+        return self.name.encode() + b"\0" + b"".join(hash(each).to_bytes(8, "little", signed=True) for each in key)
+
     # ---- For the transaction, which holds the lock ----
 
     def _change(self) -> Running:
@@ -68,6 +98,8 @@ class Field(OfOneProcess, Generic[_Seen]):
         raise NotImplementedError
 
     def _tell(self, before: Mapping[Any, Any]) -> None:
+        if applying.keys is not None:
+            applying.keys.extend(map(self._topic, before))
         if self._watches:
             for reference in self._watches.copy():
                 if (watch := reference()) is not None:
@@ -131,6 +163,8 @@ class Transactions:
         revision: The revision of the last command.
         now: The group's time at the last command, in seconds.
         has_ended: No command will run any more.
+        client: The client whose command or query runs.
+        is_querying: A query runs.
     """
 
     def __init__(self) -> None:
@@ -139,6 +173,8 @@ class Transactions:
         self.revision = 0
         self.now = 0.0
         self.has_ended = False
+        self.client: Optional[str] = None
+        self.is_querying = False
         self._held_by: Optional[int] = None  # The thread that runs a command, or that has frozen the state.
 
     def run(self, command: Callable[[], _Result], revision: int, now: float, is_dry_run: bool = False) -> _Result:
@@ -191,9 +227,13 @@ class Transactions:
             finally:
                 self._held_by = outer
 
+    def is_held_here(self) -> bool:
+        """Return whether this thread runs a command or a query, or has frozen the state."""
+        return self._held_by == threading.get_ident()
+
     def refuse_wait(self, name: str) -> None:
         """Raise an exception if this thread must not wait for a command."""
-        if self._held_by == threading.get_ident():
+        if self.is_held_here():
             raise InCallbackError(
                 f"`{name}` would never end: this thread runs a command, or has frozen the state. "
                 "Call it after the block. Commands can share a method without @command"

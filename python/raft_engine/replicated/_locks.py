@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import queue
 import secrets
 import threading
@@ -22,14 +23,21 @@ import msgspec
 
 from .._edge.deadline import Deadline
 from .._edge.requests import running_loop
-from ..errors import LockLostError, LockTimeoutError, RaftError, Rejected
+from ..errors import DeadlineExceededError, LockLostError, LockTimeoutError, RaftError, Rejected
 from ._field import Alarm, Field, Transactions
 
 if TYPE_CHECKING:
     from ._command import BoundCommand
+    from ._query import BoundQuery
 
 RENEWALS = 3
 """How often a holder renews its lock within the time for which it is held."""
+
+
+def _require_ttl(seconds: float) -> None:
+    """A client may send any number."""
+    if not 0 < seconds < math.inf:
+        raise Rejected(f"ttl must be more than 0 and finite, not {seconds}")
 
 
 class _Holding(msgspec.Struct, frozen=True, array_like=True):
@@ -56,6 +64,9 @@ class Attempt(NamedTuple):
 class _Lease(Field[Optional[str]]):
     """What `Lock` and `Election` have in common: the state and the commands."""
 
+    _commands = ("take", "renew", "release")
+    _queries = ("vacant",)
+
     def __init__(self, transactions: Transactions, name: str) -> None:
         super().__init__(transactions, name, _Holding)
         self._holding: Optional[_Holding] = None
@@ -65,6 +76,7 @@ class _Lease(Field[Optional[str]]):
         self.take: BoundCommand[..., Attempt]
         self.renew: BoundCommand[..., bool]
         self.release: BoundCommand[..., bool]
+        self.vacant: Optional[BoundQuery[..., None]] = None  # For a client, which cannot watch the field.
 
     def _present(self) -> Optional[_Holding]:
         """Return the holding that is in force."""
@@ -97,6 +109,7 @@ class _Lease(Field[Optional[str]]):
 
     def apply_take(self, owner: int, seconds: float, name: str) -> Attempt:
         """Take the lock if no other owner has it."""
+        _require_ttl(seconds)
         present = self._present()
         running = self._transactions.running
         assert running is not None, "it is a command"
@@ -108,6 +121,7 @@ class _Lease(Field[Optional[str]]):
 
     def apply_renew(self, owner: int, seconds: float) -> bool:
         """Hold the lock for longer. Return whether the owner still has it."""
+        _require_ttl(seconds)
         present = self._present()
         running = self._transactions.running
         assert running is not None, "it is a command"
@@ -123,6 +137,11 @@ class _Lease(Field[Optional[str]]):
             return False
         self._write(None)
         return True
+
+    def answer_vacant(self) -> None:
+        """Wait until there is no holder."""
+        if self._present() is not None:
+            self.wait_for_change()
 
     # ---- The state ----
 
@@ -251,7 +270,11 @@ class Hold:
                 attempt = self._lease.take(self._owner, self._ttl, self._name, timeout=self._attempt_timeout(deadline))
                 if attempt.token:
                     break
-                alarm.wait(self._left(deadline, attempt))
+                if self._lease.vacant is None:
+                    alarm.wait(self._left(deadline, attempt))
+                    continue
+                with contextlib.suppress(DeadlineExceededError):
+                    self._lease.vacant(timeout=self._left(deadline, attempt))
             renewals = threading.Thread(target=self._renew, name="raft-lock", daemon=True)
             renewals.start()
             self._stop = renewals.join
@@ -291,7 +314,11 @@ class Hold:
                 attempt = await self._lease.take.aio(self._owner, self._ttl, self._name, timeout=self._attempt_timeout(deadline))
                 if attempt.token:
                     break
-                await alarm.wait_async(self._left(deadline, attempt))
+                if self._lease.vacant is None:
+                    await alarm.wait_async(self._left(deadline, attempt))
+                    continue
+                with contextlib.suppress(DeadlineExceededError):
+                    await self._lease.vacant.aio(timeout=self._left(deadline, attempt))
         except BaseException as error:
             self._abandon(error)
             raise

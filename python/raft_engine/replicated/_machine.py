@@ -27,18 +27,21 @@ from ..errors import (
     RaftError,
     Rejected,
     RequestError,
+    RequestTimeoutError,
 )
-from ..machine import Command, SnapshotReader, StateMachine
+from ..machine import Command, Request, SnapshotReader, StateMachine, Wait
 from ..server import Node
 from ..types import Event, EventKind
 from ._command import BoundCommand, Version, hints_of
-from ._field import Field, Transactions, Watch
+from ._field import Alarm, Field, Transactions, Waiting, Watch
 from ._locks import Election, Lock
+from ._query import BoundQuery
 from ._single import Value
 from ._values import encode
-from ._versions import Versions
+from ._versions import Known, Versions
 
 if TYPE_CHECKING:
+    from ..client import Client
     from ..config import Config
     from ..session import Session
 
@@ -48,8 +51,16 @@ _FORMAT = b"raftobj1"
 # For so many seconds at most, a call blocks an event loop while another thread has the state.
 _BRIEFLY = 0.02
 _ITEMS_PER_PART = 1_000
+# With these, one step of a wait ends while there is no leader.
+_PASSING = (BootstrappingError, NotLeaderError, RequestTimeoutError)
 _VERSIONS = ".versions"
-_FIELD_COMMANDS = ("take", "renew", "release")
+# A member cannot cancel a query that waits. So it waits in steps of so many seconds.
+_LONGEST_WAIT = 10.0
+
+OTHER_VERSION = -(1 << 31)
+"""The code with which the check refuses a version of a command."""
+
+_answer = msgspec.msgpack.Decoder(tuple[Optional[str], int, bytes])
 _envelope = msgspec.msgpack.Decoder(tuple[str, int, msgspec.Raw])
 _part = msgspec.msgpack.Decoder(tuple[str, msgspec.Raw])
 
@@ -67,19 +78,20 @@ class Machine(StateMachine):
     def apply(self, commands: Sequence[Command]) -> Iterable[Union[bytes, Rejected]]:
         for command in commands:
             try:
-                yield self.run(command.data, command.revision, command.log_time / 1e9)
+                yield self.run(command.data, command.revision, command.log_time / 1e9, client=command.client)
             except Rejected as rejected:
                 yield rejected
 
-    def run(self, data: bytes, revision: int, now: float, is_dry_run: bool = False) -> bytes:
+    def run(self, data: bytes, revision: int, now: float, is_dry_run: bool = False, client: Optional[str] = None) -> bytes:
         """Run a command, and return the bytes of its result."""
-        try:
-            name, version, arguments = _envelope.decode(data)
-        except (msgspec.MsgspecError, RecursionError):
-            # All programs agree on that, so it need not stop the group.
-            raise Rejected("these bytes are no command of a replicated object: call a method with @command") from None
-        command = self._find(name, version)
-        result = self._core.transactions.run(lambda: command.run(arguments), revision, now, is_dry_run)
+        name, version, arguments = _opened(data, "command")
+        command, transactions = self._find(name, version), self._core.transactions
+
+        def run() -> bytes:
+            transactions.client = client
+            return command.run(arguments)
+
+        result = transactions.run(run, revision, now, is_dry_run)
         if name.startswith(".") and not is_dry_run:
             self._core.use_common_versions()
         return result
@@ -93,6 +105,36 @@ class Machine(StateMachine):
                 "it: see help(raft_engine.command)"
             )
         return found
+
+    # ---- Clients and queries ----
+
+    def check(self, client: str, data: bytes) -> None:
+        # A client has no state to try its command on. An exception here reaches it, and would stop every member later.
+        name, version, _ = _opened(data, "command")
+        core = self._core
+        is_usable = core.versions.in_use.get(name) == version or version in core.usable().get(name, ())
+        if not is_usable or (name, version) not in core.commands:
+            raise Rejected(f"the members do not take version {version} of the command {name[:100]}", OTHER_VERSION)
+        with core.transactions.lock, contextlib.suppress(Rejected):
+            result = self.run(data, core.transactions.revision + 1, core.transactions.now, True, client)
+            core.commands[name, version].result(result)
+
+    def query(self, request: Request) -> Union[bytes, Wait]:
+        transactions = self._core.transactions
+        with transactions.frozen():
+            transactions.settle()
+            transactions.client, transactions.is_querying = request.client, True
+            try:
+                name, _, arguments = _opened(request, "query")
+                if name not in self._core.queries:
+                    raise LookupError(f"the program of this member has no query {name[:100]}")
+                return encode((None, 0, self._core.queries[name].run(arguments)))
+            except Rejected as rejected:
+                return encode((rejected.reason, rejected.rejection_code, b""))
+            except Waiting as waiting:
+                return Wait(waiting.prefix)
+            finally:
+                transactions.is_querying = False
 
     # ---- Snapshots ----
 
@@ -156,6 +198,15 @@ class Machine(StateMachine):
             self._core.use_common_versions()
 
 
+def _opened(data: bytes, kind: str) -> tuple[str, int, msgspec.Raw]:
+    """Return the name, the version and the arguments of a command or a query."""
+    try:
+        return _envelope.decode(data)
+    except (msgspec.MsgspecError, RecursionError, UnicodeError):
+        # All programs agree on that, so it need not stop the group.
+        raise Rejected(f"these bytes are no {kind} of a replicated object: call a method with @{kind}") from None
+
+
 def _framed(part: bytes) -> bytes:
     return len(part).to_bytes(4, "little") + part
 
@@ -183,6 +234,8 @@ class Core:
         values: The fields behind plain attributes.
         versions: Which versions of the commands are in use.
         commands: Every command that this program can run, by name and version.
+        queries: Its queries by name.
+        node, client: The way to the group. An object in memory has neither.
     """
 
     _connected: ClassVar[weakref.WeakSet[Core]] = weakref.WeakSet()
@@ -193,6 +246,7 @@ class Core:
         transactions: Transactions,
         fields: dict[str, Field[Any]],
         commands: dict[str, dict[int, Callable[..., Any]]],
+        queries: dict[str, Callable[..., Any]],
     ) -> None:
         """`owner` is the replicated object. `commands` has the functions of its commands, by name and version."""
         self.transactions = transactions
@@ -200,7 +254,10 @@ class Core:
         self.fields = fields
         self.values: dict[str, Value[Any]] = {name: field for name, field in fields.items() if type(field) is Value}
         self.commands: dict[tuple[str, int], Version] = {}
+        self.queries = {name: Version(name, 0, it, hints_of(it), owner) for name, it in queries.items()}
+        self.queries[".usable"] = Version(".usable", 0, Core._answer_usable, {"return": Known}, self)
         self.node: Optional[Node] = None
+        self.client: Optional[Client] = None
         self._id = 0
         self._session: Optional[Session] = None
         # An event loop has a lock here only while some of its tasks wait to propose.
@@ -209,9 +266,14 @@ class Core:
             for number, function in functions.items():
                 self._add(name, number, function, owner)
         for name, field in self.fields.items():
-            for verb in _FIELD_COMMANDS if isinstance(field, (Lock, Election)) else ():
+            for verb in field._commands:
                 self._add(f"{name}.{verb}", 1, getattr(type(field), f"apply_{verb}"), field)
                 setattr(field, verb, BoundCommand(owner, f"{name}.{verb}"))
+            for verb in field._queries:
+                function = getattr(type(field), f"answer_{verb}")
+                self.queries[f"{name}.{verb}"] = Version(f"{name}.{verb}", 0, function, {}, field)
+                if type(self) is not Core or not isinstance(field, (Lock, Election)):
+                    setattr(field, verb, BoundQuery(owner, f"{name}.{verb}", waits=True))
         self.known: dict[str, tuple[int, ...]] = {}
         for name, number in sorted(self.commands):
             self.known[name] = (*self.known.get(name, ()), number)
@@ -243,14 +305,29 @@ class Core:
             for field in (self.versions, *self.fields.values()):
                 field._tell({})
 
+    def close(self) -> None:
+        """Close an object in memory."""
+        self.end_watches()
+
     @classmethod
     def forget_locks(cls) -> None:
         """In a forked child: refuse access to the objects that the parent has opened."""
         for core in cls._connected:
-            core.transactions.lock = lock = _ForkedLock()
-            core.transactions.has_ended = True  # So a watch does not wait, but meets that lock.
-            for field in (core.versions, *core.fields.values()):
-                field._lock = lock
+            core.refuse_state(_ForkedLock())
+
+    def refuse_state(self, lock: object) -> None:
+        """From now on, every access to the state meets this lock, which raises an exception."""
+        self.transactions.lock = lock
+        self.transactions.has_ended = True  # So a watch does not wait, but meets that lock.
+        for field in (self.versions, *self.fields.values()):
+            field._lock = lock
+
+    def usable(self) -> Known:
+        """Return the versions of the commands that clients may use."""
+        return {} if self.node is None else self.versions.usable(member.id for member in self.node.status().members)
+
+    def _answer_usable(self) -> Known:
+        return self.usable() or self.versions.wait_for_change()
 
     def use_common_versions(self) -> None:
         """Propose to use higher versions if all members know them. Only the leader does this. Never waits."""
@@ -368,6 +445,61 @@ class Core:
                     return chosen
             # An upgrade may take days. The other commands continue meanwhile.
             await next_versions()
+
+    def ask(self, name: str, args: Any, kwargs: Any, waits: bool, timeout: Optional[float]) -> Any:
+        """Run a query on one member, and wait in this thread."""
+        deadline, data, way = Deadline(timeout), self.queries[name].encode(args, kwargs), self.client or self.node
+        if way is not None and not waits:
+            return self._answer(name, way.query(data, timeout=timeout))
+        while True:
+            try:
+                if way is not None:
+                    return self._answer(name, way.wait(data, timeout=self._step(deadline)))
+                alarm, answer = self._ask_here(data)
+                if not isinstance(answer, Wait):
+                    return self._answer(name, answer)
+                alarm.wait(deadline.left() if waits else 0)
+                raise self._no_answer(name)
+            except (DeadlineExceededError, *_PASSING):
+                if deadline.is_over() or not waits:
+                    raise
+
+    async def ask_async(self, name: str, args: Any, kwargs: Any, waits: bool, timeout: Optional[float]) -> Any:
+        """As `ask`, in a coroutine."""
+        deadline, data, way = Deadline(timeout), self.queries[name].encode(args, kwargs), self.client or self.node
+        if way is not None and not waits:
+            return self._answer(name, await way.aio.query(data, timeout=timeout))
+        while True:
+            try:
+                if way is not None:
+                    return self._answer(name, await way.aio.wait(data, timeout=self._step(deadline)))
+                alarm, answer = self._ask_here(data)
+                if not isinstance(answer, Wait):
+                    return self._answer(name, answer)
+                await alarm.wait_async(deadline.at_most(_LONGEST_WAIT) if waits else 0)
+                raise self._no_answer(name)
+            except (DeadlineExceededError, *_PASSING):
+                if deadline.is_over() or not waits:
+                    raise
+
+    def _step(self, deadline: Deadline) -> Optional[float]:
+        return deadline.left() if self.node is None else deadline.at_most(_LONGEST_WAIT)
+
+    def _ask_here(self, data: bytes) -> tuple[Alarm, Union[bytes, Wait]]:
+        """Run a query of an object in memory. The alarm goes off when the field changes for which it waits."""
+        with self.transactions.lock:
+            answer = self.machine.query(Request(data))
+            name = answer.prefix.partition(b"\0")[0].decode() if isinstance(answer, Wait) else ""
+            return Alarm(self.fields.get(name, self.versions)), answer
+
+    def _no_answer(self, name: str) -> RequestError:
+        return self._ended() if self.transactions.has_ended else DeadlineExceededError(f"{name} has no answer yet")
+
+    def _answer(self, name: str, answer: bytes) -> Any:
+        reason, code, result = _answer.decode(answer)
+        if reason is not None:
+            raise Rejected(reason, code)
+        return self.queries[name].result(result)
 
     def run_here(self, data: bytes) -> bytes:
         """Run a command of an object in memory."""

@@ -6,22 +6,25 @@ import contextlib
 import inspect
 import random
 import typing
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, ClassVar, Optional, TypeVar
 
 from .._process import OfOneProcess
+from ..client import Client
 from ..errors import NotInCommandError, RaftError
 from ..server import Node, Opening
 from ._command import Command, hints_of
 from ._field import Field, Transactions
 from ._locks import Election, Lock
 from ._machine import Core
+from ._query import Query
+from ._remote import RemoteCore
 from ._sequences import List, PriorityQueue, Queue
 from ._single import Counter, Value
 from ._tables import Dict, Set
 
 if TYPE_CHECKING:
-    from ..config import Config
+    from ..config import Config, Settings
 
 _Object = TypeVar("_Object", bound="Replicated")
 
@@ -43,16 +46,17 @@ class _Attribute:
 
 
 class _Schema:
-    """What a class declares: its fields and its commands. Made once for each class."""
+    """What a class declares: its fields, its commands and its queries. Made once for each class."""
 
     def __init__(self, kind: type[Replicated]) -> None:
         self.kind = kind
         self.defaults: dict[str, Any] = {}
         self.hints = {name: hint for name, hint in hints_of(kind).items() if _is_field(name, hint)}
         self.commands = {name: found for name, found in inspect.getmembers(kind) if isinstance(found, Command)}
+        self.queries = {name: found.function for name, found in inspect.getmembers(kind) if isinstance(found, Query)}
         if kind.__init__ is not Replicated.__init__:
             raise TypeError(f"{kind.__qualname__} must not have __init__: give its attributes a value to begin with")
-        for name in (*self.hints, *self.commands):
+        for name in (*self.hints, *self.commands, *self.queries):
             if hasattr(Replicated, name):
                 raise TypeError(f"{kind.__qualname__}.{name}: every replicated object has this attribute already")
         for name, hint in self.hints.items():
@@ -76,11 +80,11 @@ class _Schema:
         assert isinstance(found, cls), "only this method sets the attribute"
         return found
 
-    def new_state(self) -> tuple[Transactions, dict[str, Field[Any]], dict[str, dict[int, Callable[..., Any]]]]:
-        """Return what `Core` needs for a new object: its transactions, its fields, and the functions of its commands."""
+    def new_state(self) -> tuple[Transactions, dict[str, Field[Any]], dict[str, Any], dict[str, Any]]:
+        """Return what `Core` needs for a new object: its transactions, its fields, its commands and its queries."""
         transactions = Transactions()
         fields = {name: self._field(transactions, name) for name in self.hints}
-        return transactions, fields, {name: found.functions for name, found in self.commands.items()}
+        return transactions, fields, {name: found.functions for name, found in self.commands.items()}, self.queries
 
     def _field(self, transactions: Transactions, name: str) -> Field[Any]:
         hint, place = self.hints[name], f"{self.kind.__qualname__}.{name}"
@@ -122,6 +126,8 @@ class Replicated(OfOneProcess):
     Read the state directly: `shop.stock["a"]`. You see what this server has applied, always whole commands. To see
     everything that any server has acknowledged, call `read_barrier` first.
 
+    A program that is no member gets the same commands by `connect`, and reads through methods with `query`.
+
     `Shop()` alone is an object in memory, without servers: its commands work, which is useful in tests.
     """
 
@@ -129,7 +135,10 @@ class Replicated(OfOneProcess):
     _core: Core
 
     def __init__(self) -> None:
-        core = Core(self, *_Schema.of(type(self)).new_state())
+        self._begin(Core)
+
+    def _begin(self, kind: type[Core]) -> None:
+        core = kind(self, *_Schema.of(type(self)).new_state())
         object.__setattr__(self, "_core", core)
         for name, field in core.fields.items():
             if name not in core.values:
@@ -145,14 +154,16 @@ class Replicated(OfOneProcess):
             raise AttributeError(f"{place} is not replicated state: declare `{name}: ... = ...` in the class")
 
     def __repr__(self) -> str:
+        if self._core.client is not None:
+            return f"<client of {type(self).__qualname__}>"
         fields = ", ".join(f"{name}={getattr(self, name)!r}" for name in self._core.fields)
         return f"{type(self).__qualname__}({fields})"
 
     @property
     def node(self) -> Node:
-        """The node behind this object: its status, its members, snapshots. Not for an object in memory."""
+        """The node behind this object: its status, its members, snapshots. Only for a member."""
         if self._core.node is None:
-            raise RaftError("this object is in memory only: open it with raft_engine.open")
+            raise RaftError("this object is in memory only, or a client: open it with raft_engine.open")
         return self._core.node
 
     @property
@@ -181,6 +192,13 @@ class Replicated(OfOneProcess):
         with transactions.lock:
             return transactions.revision if transactions.running is None else transactions.running.revision
 
+    @property
+    def client_name(self) -> Optional[str]:
+        """In a command or a query: the name of the client that calls it, from its credentials. None for a member."""
+        transactions = self._core.transactions
+        with transactions.lock:
+            return transactions.client if transactions.running is not None or transactions.is_querying else None
+
     def frozen(self) -> contextlib.AbstractContextManager[None]:
         """Read several things as of one moment: no command is applied here during the `with` block. Keep it short."""
         return self._core.transactions.frozen()
@@ -191,12 +209,21 @@ class Replicated(OfOneProcess):
         self._core.read_barrier(timeout)
 
     def close(self) -> None:
-        """Close the server behind this object, as `Server.close`."""
+        """Close the server behind this object, as `Server.close`; or its client."""
         self._core.transactions.refuse_wait("close")
-        if self._core.node is None:
-            self._core.end_watches()
-        else:
-            self._core.node.close()
+        (self._core.client or self._core.node or self._core).close()
+
+    def __enter__(self: _Object) -> _Object:
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self.close()
+
+    async def __aenter__(self: _Object) -> _Object:
+        return self
+
+    async def __aexit__(self, *error: object) -> None:
+        await self.aio.close()
 
     @property
     def aio(self) -> AsyncReplicated:
@@ -219,7 +246,7 @@ class AsyncReplicated:
         """As `Replicated.close`."""
         self._core.transactions.refuse_wait("close")
         if self._core.node is None:
-            self._core.end_watches()
+            (self._core.client or self._core).close()
         else:
             await self._core.node.aio.close()
 
@@ -237,3 +264,28 @@ def open(kind: type[_Object], config: Config) -> Opening[_Object]:
         return made
 
     return Opening(make)
+
+
+def connect(
+    kind: type[_Object], addresses: Iterable[str], *, cluster: Optional[str] = None, settings: Optional[Settings] = None
+) -> _Object:
+    """Return a replicated object for a program that is no member: a web worker, or a script.
+
+        shop = raft_engine.connect(Shop, ["10.0.0.1:7201"], settings={"credentials_file": "web.pem"})
+        shop.reserve("a", 2, timeout=5)
+
+    It has the commands and the queries of the class, and no copy of the state. Each command is applied at most once, and
+    in the order of the calls. It connects in the background, and anew after a fork: so a module may make it when it is
+    imported. Close it by `with` or `close`, or leave that to the end of the program.
+
+    Args:
+        kind: The class that the members run, as by `python -m raft_engine serve`.
+        addresses: The `client_listen` of one member or more, as `host:port`.
+        cluster: The name of the cluster. By default that of the class in lower case, as for `serve`.
+        settings: As for `Client`.
+    """
+    made = kind.__new__(kind)
+    made._begin(RemoteCore)
+    assert isinstance(made._core, RemoteCore), "it was made so"
+    made._core.attach(Client(kind.__name__.lower() if cluster is None else cluster, addresses, settings))
+    return made

@@ -6,12 +6,21 @@ import heapq
 import sys
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, MutableSequence, Sized
-from typing import Any, Generic, Optional, SupportsIndex, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, Optional, SupportsIndex, TypeVar
 
+from .._edge.deadline import Deadline
 from ._field import Field, Missing, Transactions
-from ._values import Codec
+from ._values import Codec, encode
+
+if TYPE_CHECKING:
+    from ._command import BoundCommand
+    from ._query import BoundQuery
 
 _Item = TypeVar("_Item")
+
+_NOW: Any = object()
+# A caller that has seen an item has at least so many seconds to take it. With less, the outcome would often be unknown.
+_LEAST_TAKE = 5.0
 
 
 class _Sequence(Field[int], Generic[_Item]):
@@ -150,7 +159,56 @@ class List(_Sequence[_Item], MutableSequence[_Item]):
         self._tell({None: None})
 
 
-class Queue(_Sequence[_Item], Generic[_Item]):
+class _Queue(_Sequence[_Item], Generic[_Item]):
+    """What both queues have in common: a caller waits for an item by a query, and takes it by a command."""
+
+    _commands = ("take",)
+    _queries = ("filled",)
+    take: BoundCommand[..., list[Any]]
+    filled: BoundQuery[..., None]
+
+    def get(self, *, timeout: Optional[float] = _NOW) -> _Item:
+        """Remove the next item, and return it. In a command, an empty queue raises an IndexError.
+
+        Outside a command, give a `timeout` in seconds, or None: the call then waits for an item, and takes it by a
+        command of its own. It raises `DeadlineExceededError` if none came. After an `UnknownOutcomeError`, or if this
+        program dies, the item may be taken and lost. To prevent that, move it to a `Dict` in a command of yours.
+        """
+        if timeout is _NOW:
+            return self._remove()
+        deadline = Deadline(timeout)
+        while True:
+            self.filled(timeout=deadline.left())
+            for item in self.take(timeout=_for_take(deadline)):
+                return self._codec.decode(item)
+
+    async def get_async(self, *, timeout: Optional[float] = None) -> _Item:
+        """As `get` outside a command, for asyncio. If you cancel the task, an item may be lost, too."""
+        deadline = Deadline(timeout)
+        while True:
+            await self.filled.aio(timeout=deadline.left())
+            for item in await self.take.aio(timeout=_for_take(deadline)):
+                return self._codec.decode(item)
+
+    def _remove(self) -> _Item:
+        raise NotImplementedError
+
+    def apply_take(self) -> list[bytes]:
+        """Remove the next item, if another caller has not."""
+        return [encode(self._remove())] if len(self) else []
+
+    def answer_filled(self) -> None:
+        """Wait until there is an item."""
+        if not len(self):
+            self.wait_for_change()
+
+
+def _for_take(deadline: Deadline) -> Optional[float]:
+    left = deadline.left()
+    return None if left is None else max(left, _LEAST_TAKE)
+
+
+class Queue(_Queue[_Item], Generic[_Item]):
     """A replicated queue: first in, first out."""
 
     def __init__(self, transactions: Transactions, name: str, item: Any) -> None:
@@ -172,8 +230,7 @@ class Queue(_Sequence[_Item], Generic[_Item]):
             self._undo_by(lambda: self._items.pop(), len(self._items))
             self._items.append(item)
 
-    def get(self) -> _Item:
-        """Remove the first item, and return it. An IndexError if the queue is empty."""
+    def _remove(self) -> _Item:
         with self._lock:
             self._change()
             item = self.peek()
@@ -204,7 +261,7 @@ class Queue(_Sequence[_Item], Generic[_Item]):
         self._tell({None: None})
 
 
-class PriorityQueue(_Sequence[_Item], Generic[_Item]):
+class PriorityQueue(_Queue[_Item], Generic[_Item]):
     """A replicated queue that gives the item with the lowest priority number first. Equal ones leave as they came."""
 
     def __init__(self, transactions: Transactions, name: str, item: Any) -> None:
@@ -238,8 +295,7 @@ class PriorityQueue(_Sequence[_Item], Generic[_Item]):
         heapq.heapify(heap)
         self._items = heap
 
-    def get(self) -> _Item:
-        """Remove the next item, and return it. An IndexError if the queue is empty."""
+    def _remove(self) -> _Item:
         with self._lock:
             self._change()
             self.peek()

@@ -37,6 +37,8 @@ class Changed(Generic[_Key, _Value]):
 class _Table(Field[Changed[_Key, _Value]], Generic[_Key, _Value]):
     """Keys with values, in the order in which they were added."""
 
+    _has_keys = True
+
     def __init__(self, transactions: Transactions, name: str, item: Any, key: Any) -> None:
         super().__init__(transactions, name, item)
         self._keys: Codec[_Key] = Codec(key, name)

@@ -132,23 +132,34 @@ class Codec(Generic[_Value]):
     def keep(self, value: _Value) -> _Value:
         """Return the value as every server will have it after a restart.
 
-        Raises a TypeError if it has another type, and `Rejected` if it is nested too deep.
+        Raises a TypeError if it has another type, and `Rejected` if it is nested too deep or has too large an integer.
         """
         try:
             encoded = encode_for(self._place, value)
             self._nesting.check(encoded, self._place)
             kept: _Value = self._decoder.decode(encoded)
-        except (msgspec.ValidationError, TypeError, OverflowError, UnicodeError) as error:
+        except (msgspec.ValidationError, TypeError, UnicodeError) as error:
             raise TypeError(f"{self._place}: {error}") from None
         return kept
 
+    def decode(self, encoded: bytes) -> _Value:
+        """Return the value that a member has encoded."""
+        value: _Value = self._decoder.decode(encoded)
+        return value
 
-def encode_for(what: str, value: Any) -> bytes:
-    """Encode a value. Raises `Rejected`, which names `what`, if the value is nested so deep that this is impossible."""
+
+def encode_for(what: str, value: Any, is_argument: bool = False) -> bytes:
+    """Encode a value. Raises `Rejected`, which names `what`, if it is nested too deep or has too large an integer.
+
+    That can depend on the state, as with a sum. So a dry run does not show it, and it must not stop the group. In an
+    argument, such an integer is a mistake of the caller, and raises an OverflowError.
+    """
     try:
         return encode(value)
     except RecursionError:
         raise Rejected(f"{what}: values are nested more than {MAX_NESTING} deep") from None
+    except OverflowError as error:
+        raise (error if is_argument else Rejected(f"{what}: {error}")) from None
 
 
 def decoder_of(kind: Any, place: str) -> msgspec.msgpack.Decoder[Any]:

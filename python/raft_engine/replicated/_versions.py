@@ -51,6 +51,15 @@ class Versions(Field[None]):
                 common[name] = max(versions)
         return common
 
+    def usable(self, members: Iterable[int]) -> Known:
+        """Return the versions that a client may use: those in use, and earlier ones that all members still know."""
+        with self._lock:
+            known = [self._known[member] for member in members if member in self._known]
+            return {
+                name: (*(old for old in known[0].get(name, ()) if old < used and _all_know(known, name, old)), used)
+                for name, used in (self.in_use.items() if known else ())
+            }
+
     def without(self, name: str, version: int, members: Iterable[int]) -> list[int]:
         """Return the members that do not know a version, or that have not told yet."""
         with self._lock:
@@ -84,3 +93,7 @@ class Versions(Field[None]):
             else:
                 self._known[server] = known
         self._tell({None: None})
+
+
+def _all_know(known: Iterable[Known], name: str, version: int) -> bool:
+    return all(version in each.get(name, ()) for each in known)

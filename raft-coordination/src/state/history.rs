@@ -24,11 +24,6 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// The revision of the last change.
-    pub(crate) fn latest(&self) -> u64 {
-        self.changes.back().map_or(self.forgotten, |change| change.revision)
-    }
-
     pub(super) fn record(&mut self, change: Item) {
         self.bytes += change.cost_bytes();
         self.changes.push_back(change);

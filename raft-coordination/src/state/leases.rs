@@ -1,26 +1,58 @@
-//! Leases and locks, as the group sees them. A lease ends only by a command: a release, an expiry or an early end.
+//! Leases, as the group sees them. A lease ends only by a command: of its owner, of an operator, or of a member.
 
 use std::time::Duration;
 
 use raft_engine::LogTime;
 use serde::{Deserialize, Serialize};
 
-use super::{State, cost_bytes};
+use super::State;
 use crate::command::{Grant, Outcome, Process};
 use crate::error::Error;
 
-/// How many released leases the state remembers.
-const MAX_RELEASED: usize = 1024;
+/// What a lease takes in memory, with its timer and the name of its client.
+pub(super) const LEASE_BYTES: usize = 512;
 
-/// What a lease takes in memory, with its timer.
-const LEASE_BYTES: usize = 384;
+/// Where a command comes from, and when.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Origin<'a> {
+    /// The name of a client that is no member.
+    pub(crate) client: Option<&'a str>,
+    pub(crate) revision: u64,
+    pub(crate) time: LogTime,
+}
+
+/// What a lease is for.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) enum Purpose {
+    Keys,
+    /// It holds the lock with this name.
+    Lock(String),
+    /// It is a place in the queue of that lock.
+    Ticket(String),
+}
+
+impl Purpose {
+    pub(super) fn lock(&self) -> Option<&String> {
+        match self {
+            Self::Keys => None,
+            Self::Lock(name) | Self::Ticket(name) => Some(name),
+        }
+    }
+
+    /// What a lease for this counts against `state_bytes`.
+    pub(super) fn cost_bytes(&self) -> usize {
+        LEASE_BYTES + 2 * self.lock().map_or(0, String::len)
+    }
+}
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Lease {
-    /// As in the [`Grant`].
-    owner: u64,
-    call: u64,
+    /// The owner and its call, as in the [`Grant`].
+    call: (u64, u64),
+    pub(super) client: Option<String>,
+    pub(super) purpose: Purpose,
     pub(crate) ttl: Duration,
+    pub(super) granted_at: LogTime,
     /// The revision of the grant or of the last renewal.
     pub(crate) renewed: u64,
     /// The log time of that command.
@@ -29,103 +61,123 @@ pub(crate) struct Lease {
     pub(crate) left: Duration,
     /// The lease may end early, when this process seems dead.
     pub(crate) process: Option<Process>,
+    /// It is not renewed any more.
+    pub(super) is_revoked: bool,
 }
 
 impl Lease {
+    pub(super) fn new(
+        call: (u64, u64),
+        purpose: Purpose,
+        ttl: Duration,
+        process: Option<Process>,
+        origin: Origin<'_>,
+    ) -> Self {
+        let Origin { client, revision: renewed, time } = origin;
+        let client = client.map(str::to_owned);
+        Self {
+            call,
+            client,
+            purpose,
+            ttl,
+            granted_at: time,
+            renewed,
+            renewed_at: time,
+            left: ttl,
+            process,
+            is_revoked: false,
+        }
+    }
+
     fn is_over(&self, time: LogTime) -> bool {
         time.since(self.renewed_at) >= self.ttl
     }
 }
 
 impl State {
-    pub(super) fn grant(
-        &mut self,
-        grant: Grant,
-        process: Option<Process>,
-        state_bytes: u64,
-        time: LogTime,
-    ) -> Result<Outcome, Error> {
+    pub(super) fn grant(&mut self, grant: Grant, origin: Origin<'_>) -> Result<Outcome, Error> {
         grant.check()?;
-        let Grant { owner, call, ttl, lock } = grant;
-        self.check_grant(ttl)?;
-        // A member that was cut off may propose an attempt long after its client has got the lease elsewhere.
-        if self.released.contains(&(owner, call)) {
-            return Err(Error::Invalid("the lease of this request was released already".into()));
-        }
-        if let Some((name, stored)) = lock.as_ref().and_then(|(name, _)| self.keys.get_key_value(name)) {
-            if !stored.is_lock {
-                return Err(Error::Invalid(format!("{name:?} is a key and no lock: delete it, or take another name")));
+        self.check_grant(grant.ttl)?;
+        let name = grant.lock.as_ref().map(|(name, _)| name);
+        let earlier = self.by_call.get(&(grant.owner, grant.call)).map(|id| (*id, &self.leases[id].purpose));
+        let ticket = match earlier {
+            None => None,
+            Some((_, purpose)) if purpose.lock() != name => {
+                return Err(Error::Invalid("this waiter has asked for another lock before".into()));
             }
-            let token = stored.lease;
-            let is_repeated = self.leases.get(&token).is_some_and(|lease| (lease.owner, lease.call) == (owner, call));
+            Some((ticket, Purpose::Ticket(_))) => Some(ticket),
             // The client counts from its last try, so the group must, too.
-            let is_granted = is_repeated && self.renew(token, time);
-            return Ok(if is_granted {
-                Outcome::Granted(token)
-            } else {
-                Outcome::Held { token, revision: self.revision }
-            });
+            Some((lease, _)) => {
+                let over = || Error::Held(format!("lease {lease} of an earlier attempt is about to end"));
+                return self.renew(grant.owner, lease, origin.time).then_some(Outcome::Granted(lease)).ok_or_else(over);
+            }
+        };
+        if grant.lock.is_some() {
+            return self.take_or_queue(grant, ticket, origin);
         }
-        let id = self.revision;
-        let lock_bytes = lock.as_ref().map_or(0, |(name, value)| cost_bytes(name, value, id, true));
-        // Keys that fill the state must not prevent a failover.
-        self.check_quota(LEASE_BYTES + lock_bytes, state_bytes.saturating_add(state_bytes / 8))?;
-        self.add_lease((owner, call), ttl, process, time);
-        if let Some((name, value)) = lock {
-            self.put(name, value, id, true);
-        }
-        Ok(Outcome::Granted(id))
+        self.check_quota(LEASE_BYTES, self.limit_for_leases())?;
+        Ok(Outcome::Granted(self.add_granted(&grant, Purpose::Keys, origin)))
+    }
+
+    /// Keys that fill the state must not prevent a failover.
+    pub(super) fn limit_for_leases(&self) -> u64 {
+        self.beginning.limits.state_bytes.saturating_add(self.beginning.limits.state_bytes / 8)
+    }
+
+    pub(super) fn add_granted(&mut self, grant: &Grant, purpose: Purpose, origin: Origin<'_>) -> u64 {
+        let (ttl, process) = match purpose {
+            Purpose::Ticket(_) => (grant.ticket_ttl(), grant.process),
+            _ => (grant.ttl, grant.process.filter(|_| grant.may_end_early)),
+        };
+        self.add_lease(Lease::new((grant.owner, grant.call), purpose, ttl, process, origin))
     }
 
     /// Its id is the present revision.
-    pub(super) fn add_lease(
-        &mut self,
-        (owner, call): (u64, u64),
-        ttl: Duration,
-        process: Option<Process>,
-        time: LogTime,
-    ) {
+    pub(super) fn add_lease(&mut self, lease: Lease) -> u64 {
         let id = self.revision;
-        self.bytes += LEASE_BYTES;
-        self.leases.insert(id, Lease { owner, call, ttl, renewed: id, renewed_at: time, left: ttl, process });
+        self.bytes += lease.purpose.cost_bytes();
+        self.by_call.insert(lease.call, id);
+        if let Purpose::Ticket(name) = &lease.purpose {
+            self.queues.entry(name.clone()).or_default().insert(id);
+        }
+        self.leases.insert(id, lease);
         self.touched.push(id);
+        id
     }
 
     /// Returns false if it is too late.
-    pub(super) fn renew(&mut self, id: u64, time: LogTime) -> bool {
-        let Some(lease) = self.leases.get_mut(&id).filter(|lease| !lease.is_over(time)) else { return false };
+    pub(super) fn renew(&mut self, owner: u64, id: u64, time: LogTime) -> bool {
+        let may_go_on = |lease: &&mut Lease| lease.call.0 == owner && !lease.is_revoked && !lease.is_over(time);
+        let Some(lease) = self.leases.get_mut(&id).filter(may_go_on) else { return false };
         (lease.renewed, lease.renewed_at, lease.left) = (self.revision, time, lease.ttl);
         self.touched.push(id);
         true
     }
 
-    pub(super) fn release(&mut self, id: u64, owner: u64) -> Result<(), Error> {
-        if self.leases.get(&id).is_some_and(|lease| lease.owner != owner) {
+    pub(super) fn release(&mut self, owner: u64, id: u64) -> Result<(), Error> {
+        if self.leases.get(&id).is_some_and(|lease| lease.call.0 != owner) {
             return Err(Error::Invalid(format!(
                 "lease {id} belongs to another client, which relies on it until its end"
             )));
-        }
-        if let Some(lease) = self.leases.get(&id) {
-            self.close_call((lease.owner, lease.call));
         }
         self.end(id);
         Ok(())
     }
 
-    /// Ends the lock that an attempt of this request has taken, and refuses those that come later.
-    pub(super) fn withdraw(&mut self, Grant { owner, call, lock, .. }: &Grant) {
-        self.close_call((*owner, *call));
-        let is_own = |id: &u64| self.leases.get(id).is_some_and(|lease| (lease.owner, lease.call) == (*owner, *call));
-        if let Some(id) = lock.as_ref().and_then(|(name, _)| Some(self.keys.get(name)?.lease)).filter(is_own) {
+    /// The commands of a client keep their order. So no attempt of the call comes later.
+    pub(super) fn withdraw(&mut self, owner: u64, call: u64) {
+        if let Some(&id) = self.by_call.get(&(owner, call)) {
             self.end(id);
         }
     }
 
-    fn close_call(&mut self, call: (u64, u64)) {
-        self.released.push_back(call);
-        if self.released.len() > MAX_RELEASED {
-            self.released.pop_front();
+    pub(super) fn revoke(&mut self, id: u64, at_once: bool) -> Result<(), Error> {
+        let lease = self.leases.get_mut(&id).filter(|_| id != self.beginning.revision).ok_or(Error::LeaseEnded(id))?;
+        lease.is_revoked = true;
+        if at_once {
+            self.end(id);
         }
+        Ok(())
     }
 
     /// A renewal that has overtaken the expiry wins, whatever the log time says.
@@ -134,25 +186,26 @@ impl State {
         lease.left = lease.left.min(left);
         self.touched.push(id);
         if left.is_zero() && lease.is_over(time) {
-            self.expired_leases += 1;
+            self.expired_leases += u64::from(!matches!(lease.purpose, Purpose::Ticket(_)));
             self.end(id);
         }
     }
 
     pub(super) fn end_early(&mut self, id: u64) {
-        if self.leases.get(&id).is_some_and(|lease| lease.process.is_some()) {
-            self.early_ends += 1;
+        if let Some(lease) = self.leases.get(&id).filter(|lease| lease.process.is_some()) {
+            self.early_ends += u64::from(!matches!(lease.purpose, Purpose::Ticket(_)));
             self.end(id);
         }
     }
 
     pub(super) fn end(&mut self, id: u64) {
-        if self.leases.remove(&id).is_some() {
-            self.bytes -= LEASE_BYTES;
-            self.touched.push(id);
-            let owned = self.owned.range((id, String::new())..(id + 1, String::new()));
-            let keys: Vec<_> = owned.map(|(_, key)| key.clone()).collect();
-            keys.iter().for_each(|key| self.delete(key));
-        }
+        let Some(lease) = self.leases.remove(&id) else { return };
+        self.bytes -= lease.purpose.cost_bytes();
+        self.by_call.remove(&lease.call);
+        self.touched.push(id);
+        let owned = self.owned.range((id, String::new())..(id + 1, String::new()));
+        let keys: Vec<_> = owned.map(|(_, key)| key.clone()).collect();
+        keys.iter().for_each(|key| self.delete(key));
+        lease.purpose.lock().into_iter().for_each(|name| self.leave_lock(name, id));
     }
 }

@@ -5,34 +5,22 @@
 
 use std::time::Duration;
 
-use raft_engine::{Lineage, LogTime};
+use raft_engine::Lineage;
 use serde::{Deserialize, Serialize};
 
 use super::State;
+use super::leases::{Lease, Origin, Purpose};
 use crate::command::Begin;
 use crate::error::Error;
-use crate::lease_options::LeaseOptions;
+use crate::settings::Settings;
 
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Beginning {
     lineage: Option<Lineage>,
     /// The revision of the command that began the lineage. After a recovery, it is also the id of a lease that stands for all
     /// leases of the old group. No other one is granted while it lasts.
     pub(crate) revision: u64,
-    pub(crate) max_ttl: Duration,
-}
-
-impl Default for Beginning {
-    fn default() -> Self {
-        Self { lineage: None, revision: 0, max_ttl: LeaseOptions::DEFAULT_MAX_TTL }
-    }
-}
-
-/// The latest state from which a client got an answer.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Seen {
-    revision: u64,
-    lineage: Option<Lineage>,
+    pub(crate) limits: Settings,
 }
 
 impl State {
@@ -40,27 +28,27 @@ impl State {
         self.beginning.lineage == Some(lineage)
     }
 
-    /// In a lineage that has begun already, this only changes the limit for ttls.
-    pub(super) fn begin(&mut self, Begin { lineage, max_ttl, may_have_old_holders }: Begin, time: LogTime) {
-        let former_limit = std::mem::replace(&mut self.beginning.max_ttl, max_ttl);
+    /// In a lineage that has begun already, this only changes the limits.
+    pub(super) fn begin(&mut self, Begin { lineage, limits, may_have_old_holders }: Begin, origin: Origin<'_>) {
+        let former_limit = std::mem::replace(&mut self.beginning.limits, limits).max_ttl;
         if self.has_begun(lineage) {
             return;
         }
         let ttls = self.leases.values().map(|lease| lease.ttl).chain(self.beginning.lineage.map(|_| former_limit));
-        let longest_ttl = ttls.fold(max_ttl, Duration::max);
+        let longest_ttl = ttls.fold(limits.max_ttl, Duration::max);
         while let Some((&lease, _)) = self.leases.first_key_value() {
             self.end(lease);
         }
-        self.beginning = Beginning { lineage: Some(lineage), revision: self.revision, max_ttl };
+        self.beginning = Beginning { lineage: Some(lineage), revision: self.revision, limits };
         if may_have_old_holders {
-            self.add_lease((0, 0), longest_ttl, None, time);
+            self.add_lease(Lease::new((0, 0), Purpose::Keys, longest_ttl, None, origin));
         }
     }
 
     /// Whether a lease with this ttl may be granted now.
     pub(crate) fn check_grant(&self, ttl: Duration) -> Result<(), Error> {
-        let (ttl_ms, limit_ms) = (ttl.as_millis(), self.beginning.max_ttl.as_millis());
-        if ttl > self.beginning.max_ttl {
+        let (ttl_ms, limit_ms) = (ttl.as_millis(), self.beginning.limits.max_ttl.as_millis());
+        if ttl > self.beginning.limits.max_ttl {
             return Err(Error::Invalid(format!(
                 "a lease of this group lasts at most {limit_ms} ms, and not {ttl_ms} ms: raise max_ttl_ms on all members"
             )));
@@ -76,23 +64,5 @@ impl State {
     /// If the group gives no lease because it was recovered: the longest time for which that lasts.
     pub(crate) fn recovery_wait(&self) -> Option<Duration> {
         self.leases.get(&self.beginning.revision).map(|old| old.left)
-    }
-
-    pub(crate) fn seen(&self) -> Seen {
-        Seen { revision: self.revision, lineage: self.beginning.lineage }
-    }
-
-    /// Refuses a client whose numbers from another lineage could be taken for those of this one.
-    pub(crate) fn admit(&self, seen: Seen) -> Result<(), Error> {
-        let first = self.beginning.revision;
-        if seen.lineage == self.beginning.lineage || seen.revision < first {
-            return Ok(());
-        }
-        Err(Error::Auth(format!(
-            "this client has seen revision {} of another lineage of the group, and the member's began at {first}: fencing \
-             tokens have gone back. Stop the member if it is left from before a recovery. Otherwise recover the group with \
-             `raftctl recover --revision-floor`, or bootstrap it with a higher revision_floor",
-            seen.revision
-        )))
     }
 }

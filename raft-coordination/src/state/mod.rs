@@ -1,4 +1,4 @@
-//! The replicated state: keys, leases, the latest changes, and which members are silent.
+//! The replicated state: keys, leases, the queues of locks, the latest changes, and which members are silent.
 //!
 //! Commands alone change it, so it is the same on every server. It knows no clock but the log time of commands. Its fields
 //! are in a snapshot in this order.
@@ -6,11 +6,12 @@
 mod history;
 mod leases;
 mod lineage;
+mod locks;
 #[cfg(test)]
 mod tests;
 mod transactions;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use bytes::Bytes;
@@ -18,23 +19,26 @@ use raft_engine::LogTime;
 use serde::{Deserialize, Serialize};
 
 use self::history::History;
-pub(crate) use self::leases::Lease;
+pub(crate) use self::leases::{Lease, Origin};
 use self::lineage::Beginning;
-pub(crate) use self::lineage::Seen;
+pub(crate) use self::locks::held;
 use crate::command::{Command, Outcome};
 use crate::error::Error;
 use crate::keys::{Answer, Item};
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct State {
-    /// That of the last command.
+    /// Those of the last command.
     pub(crate) revision: u64,
+    pub(crate) time: LogTime,
     pub(crate) beginning: Beginning,
     keys: BTreeMap<String, Stored>,
     /// By id: the revision of the grant. So ids only grow, and serve as fencing tokens.
     pub(crate) leases: BTreeMap<u64, Lease>,
-    /// The owners and calls of the requests that were released or withdrawn last, the oldest first.
-    released: VecDeque<(u64, u64)>,
+    /// The lease or the ticket of each owner and call.
+    by_call: BTreeMap<(u64, u64), u64>,
+    /// The tickets of each lock that has any.
+    queues: BTreeMap<String, BTreeSet<u64>>,
     /// The keys of each lease.
     owned: BTreeSet<(u64, String)>,
     /// The keys of locks. So a transaction finds them without a walk over all keys of a prefix.
@@ -48,6 +52,23 @@ pub(crate) struct State {
     /// The leases that were granted, changed or ended since the replica last took this list.
     #[serde(skip)]
     pub(crate) touched: Vec<u64>,
+    /// Likewise the [`Topic`]s that have changed.
+    #[serde(skip)]
+    pub(crate) changed: Vec<Vec<u8>>,
+}
+
+/// What queries wait for, as the keys of [`raft_engine::ApplyBatch::wake`].
+pub(crate) struct Topic;
+
+impl Topic {
+    /// A key, or all keys with this prefix.
+    pub(crate) fn key(key: &str) -> Vec<u8> {
+        [b"k", key.as_bytes()].concat()
+    }
+
+    pub(crate) fn ticket(ticket: u64) -> Vec<u8> {
+        [&b"t"[..], &ticket.to_le_bytes()].concat()
+    }
 }
 
 /// An [`Item`] without its key.
@@ -73,24 +94,28 @@ fn cost_bytes(key: &str, value: &[u8], lease: u64, is_lock: bool) -> usize {
 }
 
 impl State {
-    /// Applies a command. After an error, nothing but the revision has changed.
-    pub(crate) fn apply(&mut self, command: Command, revision: u64, time: LogTime) -> Result<Outcome, Error> {
-        self.revision = revision;
+    /// Applies a command, or what should have been one. After an error, no key has changed.
+    pub(crate) fn apply(&mut self, command: Result<Command, Error>, origin: Origin<'_>) -> Result<Outcome, Error> {
+        let time = origin.time;
+        (self.revision, self.time) = (origin.revision, time);
+        let command = command?;
+        command.check(origin.client)?;
         match command {
-            Command::Txn { ops, state_bytes } => return self.txn(ops, state_bytes).map(Outcome::Answer),
-            Command::Grant { grant, process, state_bytes } => return self.grant(grant, process, state_bytes, time),
-            Command::Renew(mut leases) => {
-                leases.retain(|&lease| !self.renew(lease, time));
+            Command::Txn(ops) => return self.txn(ops).map(Outcome::Answer),
+            Command::Grant(grant) => return self.grant(grant, origin),
+            Command::Renew { owner, mut leases } => {
+                leases.retain(|&lease| !self.renew(owner, lease, time));
                 return Ok(Outcome::Renewed { ended: leases });
             }
-            Command::Release { lease, owner } => self.release(lease, owner)?,
-            Command::Withdraw(grant) => self.withdraw(&grant),
+            Command::Release { owner, lease } => self.release(owner, lease)?,
+            Command::Withdraw { owner, calls } => calls.into_iter().for_each(|call| self.withdraw(owner, call)),
+            Command::Revoke { lease, at_once } => self.revoke(lease, at_once)?,
             Command::Expire(leases) => {
                 leases.into_iter().for_each(|(lease, renewed, left)| self.expire(lease, renewed, left, time))
             }
             Command::EndEarly(leases) => leases.into_iter().for_each(|lease| self.end_early(lease)),
             Command::Silent(members) => self.silent = members,
-            Command::Begin(begin) => self.begin(begin, time),
+            Command::Begin(begin) => self.begin(begin, origin),
         }
         Ok(Outcome::Done)
     }
@@ -113,9 +138,17 @@ impl State {
         self.keys.len()
     }
 
-    fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a String, &'a Stored)> {
-        let from = self.keys.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
-        from.take_while(move |(key, _)| key.starts_with(prefix))
+    pub(crate) fn waiter_count(&self) -> usize {
+        self.queues.values().map(BTreeSet::len).sum()
+    }
+
+    fn with_prefix<'a>(
+        &'a self,
+        prefix: &'a str,
+        start_after: &str,
+    ) -> impl Iterator<Item = (&'a String, &'a Stored)> + use<'a> {
+        let start = if start_after < prefix { Bound::Included(prefix) } else { Bound::Excluded(start_after) };
+        self.keys.range::<str, _>((start, Bound::Unbounded)).take_while(move |(key, _)| key.starts_with(prefix))
     }
 
     fn check_quota(&self, more_bytes: usize, limit_bytes: u64) -> Result<(), Error> {
@@ -139,15 +172,20 @@ impl State {
             self.locks.insert(key.clone());
         }
         let stored = Stored { value, revision: self.revision, created, lease, is_lock };
-        self.history.record(stored.item(&key));
+        self.record(stored.item(&key));
         self.keys.insert(key, stored);
     }
 
     fn delete(&mut self, key: &str) {
         if let Some(stored) = self.take(key) {
             let item = Item { value: Bytes::new(), revision: self.revision, is_deleted: true, ..stored.item(key) };
-            self.history.record(item);
+            self.record(item);
         }
+    }
+
+    fn record(&mut self, change: Item) {
+        self.changed.push(Topic::key(&change.key));
+        self.history.record(change);
     }
 
     /// Removes a key without a trace in the history.

@@ -5,26 +5,62 @@ use raft_engine::service::encode;
 use super::history::HISTORY_BYTES;
 use super::*;
 use crate::clock::now;
-use crate::command::{Begin, Grant, Process};
+use crate::command::{Begin, Grant, OPERATOR, Process};
 use crate::keys::Op;
+use crate::request::LockState;
+use crate::settings::Settings;
 
 const TTL: Duration = Duration::from_secs(10);
 const LIMIT: u64 = 8_000;
 
+/// A state with a small limit.
+fn new() -> State {
+    let mut state = State::default();
+    state.beginning.limits.state_bytes = LIMIT;
+    state
+}
+
 impl State {
+    fn by(&mut self, client: Option<&str>, seconds: u64, command: Command) -> Result<Outcome, Error> {
+        self.apply(Ok(command), Origin { client, revision: self.revision + 1, time: LogTime(seconds * 1_000_000_000) })
+    }
+
     fn at(&mut self, seconds: u64, command: Command) -> Result<Outcome, Error> {
-        self.apply(command, self.revision + 1, LogTime(seconds * 1_000_000_000))
+        self.by(None, seconds, command)
     }
 
     fn does(&mut self, ops: &[Op]) -> Result<Answer, Error> {
         let before = self.clone();
-        match self.at(0, Command::Txn { ops: ops.to_vec(), state_bytes: LIMIT }) {
+        match self.at(0, Command::Txn(ops.to_vec())) {
             Ok(Outcome::Answer(answer)) => Ok(answer),
             other => {
-                assert_eq!(State { revision: self.revision, ..before }, *self, "a failure has changed the state");
+                assert_eq!(
+                    State { revision: self.revision, time: self.time, ..before },
+                    *self,
+                    "a failure has changed the state"
+                );
                 Err(other.unwrap_err())
             }
         }
+    }
+
+    /// Asks for the lock "boss", and waits for it.
+    fn waits(&mut self, seconds: u64, owner: u64) -> Outcome {
+        self.at(seconds, Command::Grant(Grant { waits: true, ..request(owner, Some("boss")) })).unwrap()
+    }
+
+    fn queues(&mut self, seconds: u64, owner: u64) -> u64 {
+        match self.waits(seconds, owner) {
+            Outcome::Queued { ticket, .. } => ticket,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Which of these tickets a command wakes.
+    fn wakes(&mut self, tickets: &[u64], seconds: u64, command: Command) -> Vec<u64> {
+        self.changed.clear();
+        self.at(seconds, command).unwrap();
+        tickets.iter().copied().filter(|ticket| self.changed.contains(&Topic::ticket(*ticket))).collect()
     }
 
     fn grants(&mut self, seconds: u64, owner: u64, lock: Option<&str>) -> u64 {
@@ -39,9 +75,17 @@ impl State {
     }
 }
 
+fn request(owner: u64, lock: Option<&str>) -> Grant {
+    let lock = lock.map(|name| (name.into(), Bytes::new()));
+    Grant { owner, call: 0, ttl: TTL, lock, waits: false, process: None, may_end_early: false }
+}
+
 fn grant(owner: u64, lock: Option<&str>, process: Option<Process>) -> Command {
-    let grant = Grant { owner, call: 0, ttl: TTL, lock: lock.map(|name| (name.into(), Bytes::new())) };
-    Command::Grant { grant, process, state_bytes: LIMIT }
+    Command::Grant(Grant { process, may_end_early: true, ..request(owner, lock) })
+}
+
+fn renew(owner: u64, leases: &[u64]) -> Command {
+    Command::Renew { owner, leases: leases.into() }
 }
 
 fn put(key: &str, value: impl Into<Bytes>, lease: u64) -> Op {
@@ -49,36 +93,152 @@ fn put(key: &str, value: impl Into<Bytes>, lease: u64) -> Op {
 }
 
 fn begin(lineage: u8, max_ttl: Duration, may_have_old_holders: bool) -> Command {
-    Command::Begin(Begin { lineage: raft_engine::Lineage([lineage; 32]), max_ttl, may_have_old_holders })
+    let limits = Settings { state_bytes: LIMIT, max_ttl };
+    Command::Begin(Begin { lineage: raft_engine::Lineage([lineage; 32]), limits, may_have_old_holders })
 }
 
 #[test]
-fn a_late_attempt_does_not_take_a_released_lock_again() {
-    let mut state = State::default();
-    let lease = state.grants(0, 1, Some("lock"));
-    state.at(0, Command::Release { lease, owner: 1 }).unwrap();
-    assert!(state.at(0, grant(1, Some("lock"), None)).is_err() && state.names().is_empty());
+fn a_release_wakes_one_waiter_and_only_that_takes_the_lock() {
+    let mut state = new();
+    let mut holder = (1, state.grants(0, 1, Some("boss")));
+    let tickets = [2, 3, 4].map(|owner| state.queues(0, owner));
+    for (owner, ticket) in (2..).zip(tickets) {
+        assert!(!state.is_turn_of(ticket));
+        assert_eq!(state.wakes(&tickets, 0, Command::Release { owner: holder.0, lease: holder.1 }), [ticket]);
+        assert!(state.is_turn_of(ticket));
+        assert!(matches!(state.at(0, grant(9, Some("boss"), None)), Err(Error::Held(_))), "a newcomer overtakes");
+        assert!(matches!(state.does(&[put("boss", "", 0)]), Err(Error::Held(_))));
+        assert!(owner == 4 || state.queues(0, 4) == tickets[2] && !state.is_turn_of(tickets[2]));
+        assert_eq!(state.waits(0, owner), Outcome::Granted(state.revision));
+        holder = (owner, state.revision);
+    }
+    state.at(0, Command::Release { owner: holder.0, lease: holder.1 }).unwrap();
+    assert_eq!((state.bytes, state.queues.len(), state.by_call.len()), (0, 0, 0));
 }
 
 #[test]
-fn a_withdrawn_request_takes_no_lock_in_either_order() {
-    let withdraw =
-        |owner| Command::Withdraw(Grant { owner, call: 0, ttl: TTL, lock: Some(("lock".into(), Bytes::new())) });
-    let mut state = State::default();
-    state.at(0, withdraw(1)).unwrap();
-    assert!(state.at(0, grant(1, Some("lock"), None)).is_err() && state.names().is_empty());
-    state.grants(0, 2, Some("lock"));
-    state.at(0, withdraw(3)).unwrap();
-    assert_eq!(state.names(), ["lock"], "another client holds it");
-    state.at(0, withdraw(2)).unwrap();
-    assert!(state.names().is_empty() && state.leases.is_empty());
+fn a_waiter_whose_ticket_has_ended_does_not_get_the_lock() {
+    let mut state = new();
+    let lease = state.grants(0, 1, Some("boss"));
+    let tickets = [state.queues(0, 2), state.queues(0, 3), state.queues(4, 4)];
+    state.at(4, Command::Release { owner: 1, lease }).unwrap();
+    assert!(state.queues(5, 2) > tickets[2], "its time is over, although no expiry has come");
+    assert_eq!(state.wakes(&tickets, 5, Command::Expire(vec![(tickets[1], tickets[1], Duration::ZERO)])), tickets[1..]);
+    assert!(state.queues(5, 3) > tickets[2]);
+    assert_eq!((state.waits(5, 4), state.expired_leases), (Outcome::Granted(state.revision), 0));
+}
+
+#[test]
+fn a_withdrawal_ends_only_what_its_call_has_got() {
+    let (mut state, withdraw) = (new(), |owner, call| Command::Withdraw { owner, calls: vec![call] });
+    state.grants(0, 1, Some("boss"));
+    let tickets = [2, 3].map(|owner| state.queues(0, owner));
+    assert_eq!(state.wakes(&tickets, 0, withdraw(1, 7)), []);
+    assert_eq!(state.wakes(&tickets, 0, withdraw(2, 0)), [tickets[0]]);
+    assert_eq!(state.names(), ["boss"]);
+    assert_eq!(state.wakes(&tickets, 0, withdraw(1, 0)), [tickets[1]]);
+    assert!(state.names().is_empty());
+}
+
+#[test]
+fn a_ticket_ends_with_its_process_but_a_strict_lock_does_not() {
+    let (mut state, process) = (new(), Some(Process { server: 1, incarnation: 1 }));
+    let [lease, ticket] = [1, 2].map(|owner| {
+        state.at(0, Command::Grant(Grant { waits: true, process, ..request(owner, Some("boss")) })).unwrap();
+        state.revision
+    });
+    state.at(0, Command::EndEarly(vec![lease, ticket])).unwrap();
+    assert_eq!(Vec::from_iter(state.leases.keys().copied()), [lease]);
+}
+
+#[test]
+fn waiters_leave_space_for_the_next_holder() {
+    let mut state = new();
+    let lease = state.grants(0, 1, Some("boss"));
+    let has_ticket =
+        |owner: &u64| state.at(0, Command::Grant(Grant { waits: true, ..request(*owner, Some("boss")) })).is_ok();
+    assert!((2..100).take_while(has_ticket).count() < 20);
+    state.at(0, Command::Release { owner: 1, lease }).unwrap();
+    assert_eq!(state.waits(0, 2), Outcome::Granted(state.revision));
+}
+
+#[test]
+fn a_revoked_lock_lasts_until_its_deadline_unless_at_once() {
+    let (mut state, operator) = (new(), Some(OPERATOR));
+    let lease = state.grants(0, 1, Some("boss"));
+    state.by(Some("web"), 2, Command::Grant(Grant { waits: true, ..request(2, Some("boss")) })).unwrap();
+    state.by(operator, 3, Command::Revoke { lease, at_once: false }).unwrap();
+    assert_eq!(state.at(3, renew(1, &[lease])), Ok(Outcome::Renewed { ended: vec![lease] }));
+    let LockState { holder: Some(holder), waiters, waiter_count: 1, .. } = state.lock_state("boss", state.time) else {
+        panic!()
+    };
+    assert_eq!((holder.id, holder.age.as_secs(), holder.ttl, holder.is_revoked), (lease, 3, TTL, true));
+    assert_eq!((waiters[0].client.as_deref(), waiters[0].age.as_secs()), (Some("web"), 1));
+    state.by(operator, 3, Command::Revoke { lease, at_once: true }).unwrap();
+    assert!(state.names().is_empty());
+    assert_eq!(state.by(operator, 3, Command::Revoke { lease, at_once: true }), Err(Error::LeaseEnded(lease)));
+}
+
+#[test]
+fn no_client_acts_as_a_member_an_operator_or_another_client() {
+    let mut state = new();
+    state.at(0, begin(1, TTL, false)).unwrap();
+    let process = Some(Process { server: 1, incarnation: 1 });
+    state.at(0, grant(1, Some("boss"), process)).unwrap();
+    let lease = state.revision;
+    let forbidden = [
+        Command::Revoke { lease, at_once: true },
+        Command::Expire(vec![(lease, lease, Duration::ZERO)]),
+        Command::EndEarly(vec![lease]),
+        Command::Silent(vec![1]),
+        begin(2, TTL, false),
+        grant(2, None, process),
+    ];
+    for command in forbidden {
+        assert!(matches!(state.by(Some("web"), 99, command), Err(Error::Auth(_))));
+    }
+    assert_eq!(state.at(1, renew(2, &[lease])), Ok(Outcome::Renewed { ended: vec![lease] }));
+    state.at(0, begin(2, TTL, true)).unwrap();
+    let old = state.revision;
+    for command in
+        [Command::Release { owner: 0, lease: old }, Command::Withdraw { owner: 0, calls: vec![0] }, renew(0, &[old])]
+    {
+        assert!(state.at(0, command).is_err());
+    }
+    assert!(state.at(0, Command::Revoke { lease: old, at_once: true }).is_err() && state.recovery_wait().is_some());
+}
+
+#[test]
+fn a_list_has_a_start_and_a_limit() {
+    let mut state = new();
+    state.does(&["a", "b", "b/1", "b/2", "b/3", "c"].map(|key| put(key, "", 0))).unwrap();
+    let page = |start_after: &str, limit| {
+        let answer = state.query(&[Op::List { prefix: "b".into(), start_after: start_after.into(), limit }]).unwrap();
+        answer.items.into_iter().map(|item| item.key).collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(
+        [page("", 2), page("b/1", 2), page("b", 0), page("a", 1), page("b/3", 0)],
+        ["b b/1", "b/2 b/3", "b/1 b/2 b/3", "b", ""]
+    );
+    assert!(matches!(state.query(&[put("d", "", 0)]), Err(Error::Invalid(_))));
+}
+
+#[test]
+fn a_put_can_keep_the_lease_of_its_key() {
+    let (mut state, keeping) = (new(), |key: &str| Op::PutKeepingLease { key: key.into(), value: "2".into() });
+    let lease = state.grants(0, 1, Some("boss"));
+    state.does(&[put("a", "1", lease)]).unwrap();
+    state.does(&[keeping("a")]).unwrap();
+    assert_eq!((&state.keys["a"].value[..], state.keys["a"].lease), (&b"2"[..], lease));
+    assert!(matches!(state.does(&[keeping("a"), keeping("b")]), Err(Error::Condition { op: 1, .. })));
+    assert!(matches!(state.does(&[keeping("boss")]), Err(Error::Held(_))));
 }
 
 #[test]
 fn what_a_transaction_deletes_frees_quota_once() {
     let (delete, below) =
         (|key: &str| Op::Delete { key: key.into() }, |prefix: &str| Op::DeletePrefix { prefix: prefix.into() });
-    let mut state = State::default();
+    let mut state = new();
     state.does(&[put("a/1", vec![0; 3_000], 0), put("b", vec![0; 4_000], 0)]).unwrap();
     let twice = [delete("a/1"), delete("a/1"), below("a"), below("a/"), put("a/1", vec![0; 5_000], 0)];
     assert!(matches!(state.does(&twice), Err(Error::Quota(_))));
@@ -89,7 +249,7 @@ fn what_a_transaction_deletes_frees_quota_once() {
 
 #[test]
 fn a_recovery_ends_leases_and_watches() {
-    let mut state = State::default();
+    let mut state = new();
     state.at(0, begin(1, TTL, false)).unwrap();
     let token = state.grants(0, 1, Some("lock"));
     let old = state.does(&[put("kept", "", 0)]).unwrap().revision;
@@ -99,7 +259,7 @@ fn a_recovery_ends_leases_and_watches() {
     state.at(0, begin(2, TTL, false)).unwrap();
     let oldest = state.revision;
     assert_eq!(state.watch_once("", old), Err(Error::Compacted { oldest }));
-    assert_eq!(state.at(0, Command::Renew(vec![token])), Ok(Outcome::Renewed { ended: vec![token] }));
+    assert_eq!(state.at(0, renew(1, &[token])), Ok(Outcome::Renewed { ended: vec![token] }));
     assert_eq!(state.names(), ["kept"]);
     assert!(state.grants(0, 2, Some("lock")) > token);
 }
@@ -116,7 +276,7 @@ fn a_new_group_takes_no_watch_of_an_earlier_one() {
 fn a_recovered_group_gives_no_lease_for_the_longest_ttl() {
     // Whichever of the old limit and the new one is longer.
     for [before, after] in [[TTL, 2 * TTL], [2 * TTL, TTL]] {
-        let mut state = State::default();
+        let mut state = new();
         state.at(0, begin(1, before, false)).unwrap();
         state.at(0, begin(2, after, true)).unwrap();
         let old = state.revision;
@@ -129,7 +289,7 @@ fn a_recovered_group_gives_no_lease_for_the_longest_ttl() {
 
 #[test]
 fn no_ttl_is_longer_than_the_limit_of_the_group() {
-    let mut state = State::default();
+    let mut state = new();
     state.at(0, begin(1, TTL / 2, false)).unwrap();
     assert!(matches!(state.at(0, grant(1, None, None)), Err(Error::Invalid(why)) if why.contains("max_ttl_ms")));
     state.at(0, begin(1, TTL, false)).unwrap();
@@ -137,19 +297,8 @@ fn no_ttl_is_longer_than_the_limit_of_the_group() {
 }
 
 #[test]
-fn a_client_is_refused_where_revisions_went_back() {
-    let [old, same, later] = [(1, 10), (2, 10), (3, 11)].map(|(lineage, revision)| {
-        let mut state = State { revision, ..State::default() };
-        state.at(0, begin(lineage, TTL, false)).unwrap();
-        state
-    });
-    assert_eq!([old.admit(old.seen()), later.admit(old.seen()), same.admit(Seen::default())], [Ok(()), Ok(()), Ok(())]);
-    assert!(matches!([same.admit(old.seen()), old.admit(later.seen())], [Err(Error::Auth(_)), Err(_)]));
-}
-
-#[test]
 fn a_transaction_is_applied_whole_or_not_at_all() {
-    let mut state = State::default();
+    let mut state = new();
     let revision = state.does(&[put("a", "1", 0)]).unwrap().revision;
     let key = || "a".to_owned();
     let wrong = [
@@ -172,7 +321,7 @@ fn a_transaction_is_applied_whole_or_not_at_all() {
 
 #[test]
 fn a_transaction_beyond_its_limits_is_refused() {
-    let mut state = State::default();
+    let mut state = new();
     for ops in [vec![put("", "", 0)], vec![put("a\0", "", 0)], vec![put("a", "", 0), put("a", "", 0)]] {
         assert!(matches!(state.does(&ops), Err(Error::Invalid(_))));
     }
@@ -184,32 +333,33 @@ fn a_transaction_beyond_its_limits_is_refused() {
 
 #[test]
 fn a_refused_transaction_does_not_walk_over_the_keys() {
-    let mut state = State::default();
+    let mut state = new();
     (0..100_000).for_each(|number| state.put(format!("k/{number}"), Bytes::new(), 0, false));
     state.put("k/lock".into(), Bytes::new(), 1, true);
+    state.beginning.limits.state_bytes = u64::MAX;
     // The fastest of some runs does not depend on the load of the machine.
     let fastest = |run: &mut dyn FnMut()| (0..9).map(|_| (now(), run(), now())).map(|(from, (), to)| to - from).min();
-    let walk = fastest(&mut || assert_eq!(state.with_prefix("k/").count(), 100_001));
-    let (delete, list) = (|prefix: &str| Op::DeletePrefix { prefix: prefix.into() }, Op::List { prefix: "k".into() });
+    let walk = fastest(&mut || assert_eq!(state.with_prefix("k/", "").count(), 100_001));
+    let (delete, list) = (|prefix: &str| Op::DeletePrefix { prefix: prefix.into() }, Op::list("k"));
     let repeated = [vec![delete("k/1"); 20], vec![put("x", "", 7)]].concat();
     for ops in [repeated, vec![delete("k/")], vec![list.clone(), put("x", "", 7)], vec![list, delete("x")]] {
-        let refusal = fastest(&mut || assert!(state.txn(ops.clone(), u64::MAX).is_err()));
+        let refusal = fastest(&mut || assert!(state.txn(ops.clone()).is_err()));
         assert!(refusal < walk.map(|walk| walk / 2), "{refusal:?} against {walk:?} for {ops:?}");
     }
 }
 
 #[test]
 fn a_query_lists_all_keys_but_not_many_times() {
-    let mut state = State::default();
+    let mut state = new();
     (0..4).for_each(|number| state.put(number.to_string(), vec![0; 500_000].into(), 0, false));
-    let list = Op::List { prefix: String::new() };
-    assert!(state.check_query(&[list.clone(), Op::Get { key: "1".into() }]).is_ok_and(|bytes| bytes > state.bytes));
-    assert!(matches!(state.check_query(&[list.clone(), list]), Err(Error::TooLarge(_))));
+    let list = Op::list("");
+    assert!(state.query(&[list.clone(), Op::Get { key: "1".into() }]).is_ok_and(|answer| answer.items.len() == 5));
+    assert!(matches!(state.query(&[list.clone(), list]), Err(Error::TooLarge(_))));
 }
 
 #[test]
 fn a_full_state_still_shrinks_and_elects() {
-    let mut state = State::default();
+    let mut state = new();
     state.does(&[put("a", vec![0; LIMIT as usize - 193], 0)]).unwrap();
     assert!(matches!(state.does(&[put("b", "", 0)]), Err(Error::Quota(_))));
     let token = state.grants(0, 1, Some("boss"));
@@ -222,8 +372,8 @@ fn a_full_state_still_shrinks_and_elects() {
 
 #[test]
 fn keys_end_with_the_lease_that_they_were_put_with_last() {
-    let mut state = State::default();
-    let (first, second) = (state.grants(0, 1, None), state.grants(0, 1, None));
+    let mut state = new();
+    let (first, second) = (state.grants(0, 1, None), state.grants(0, 2, None));
     state.does(&[put("a", "", first), put("b", "", first), put("c", "", first)]).unwrap();
     state.does(&[put("b", "", second), put("c", "", 0)]).unwrap();
     state.at(10, Command::Expire(vec![(first, first, Duration::ZERO)])).unwrap();
@@ -232,12 +382,12 @@ fn keys_end_with_the_lease_that_they_were_put_with_last() {
 
 #[test]
 fn a_lease_lasts_its_whole_time_from_the_last_renewal() {
-    let mut state = State::default();
+    let mut state = new();
     let lease = state.grants(0, 1, Some("boss"));
-    assert_eq!(state.at(9, Command::Renew(vec![lease, 99])), Ok(Outcome::Renewed { ended: vec![99] }));
+    assert_eq!(state.at(9, renew(1, &[lease, 99])), Ok(Outcome::Renewed { ended: vec![99] }));
     let renewed = state.revision;
     state.at(18, Command::Expire(vec![(lease, renewed, Duration::ZERO)])).unwrap();
-    assert_eq!(state.at(19, Command::Renew(vec![lease])), Ok(Outcome::Renewed { ended: vec![lease] }));
+    assert_eq!(state.at(19, renew(1, &[lease])), Ok(Outcome::Renewed { ended: vec![lease] }));
     state.at(19, Command::Expire(vec![(lease, lease, Duration::ZERO)])).unwrap();
     state.at(19, Command::Expire(vec![(lease, renewed, Duration::from_nanos(1))])).unwrap();
     assert_eq!(state.names(), ["boss"], "two expiries were too early, and one did not know of the renewal");
@@ -247,16 +397,14 @@ fn a_lease_lasts_its_whole_time_from_the_last_renewal() {
 
 #[test]
 fn only_its_holder_ends_a_lock_before_the_deadline() {
-    let mut state = State::default();
+    let mut state = new();
     let token = state.grants(0, 1, Some("boss"));
     for op in [put("boss", "", 0), Op::Delete { key: "boss".into() }, Op::DeletePrefix { prefix: "b".into() }] {
         assert!(matches!(state.does(&[op]), Err(Error::Held(_))));
     }
     assert!(state.at(0, Command::Release { lease: token, owner: 2 }).is_err());
     state.at(0, Command::EndEarly(vec![token])).unwrap();
-    assert!(
-        matches!(state.at(99, grant(2, Some("boss"), None)), Ok(Outcome::Held { token: held, .. }) if held == token)
-    );
+    assert!(matches!(state.at(99, grant(2, Some("boss"), None)), Err(error) if error == held("boss", token)));
     state.at(99, Command::Release { lease: token, owner: 1 }).unwrap();
     state.at(99, grant(2, Some("boss"), Some(Process { server: 1, incarnation: 1 }))).unwrap();
     let later = state.revision;
@@ -267,7 +415,7 @@ fn only_its_holder_ends_a_lock_before_the_deadline() {
 
 #[test]
 fn a_repeated_request_finds_its_lock_and_renews_it() {
-    let mut state = State::default();
+    let mut state = new();
     let token = state.grants(0, 1, Some("boss"));
     assert_eq!(state.grants(9, 1, Some("boss")), token);
     assert_eq!(state.leases[&token].renewed, state.revision);
@@ -275,7 +423,7 @@ fn a_repeated_request_finds_its_lock_and_renews_it() {
 
 #[test]
 fn a_watch_gets_whole_revisions_or_is_told_that_it_is_behind() {
-    let mut state = State::default();
+    let mut state = new();
     let triple = [put("a/1", vec![0; 200], 0), put("a/2", vec![0; 200], 0), put("b", "", 0)];
     for _ in 0..5 {
         state.does(&triple).unwrap();
@@ -301,7 +449,7 @@ fn commands_and_snapshots_keep_their_bytes() {
     let key = || "k".to_owned();
     let ops = vec![
         Op::Get { key: key() },
-        Op::List { prefix: key() },
+        Op::List { prefix: key(), start_after: key(), limit: 4 },
         put("k", "v", 1),
         Op::Delete { key: key() },
         Op::DeletePrefix { prefix: key() },
@@ -309,19 +457,24 @@ fn commands_and_snapshots_keep_their_bytes() {
         Op::IfExists { key: key() },
         Op::IfValue { key: key(), value: "v".into() },
         Op::IfLease { lease: 3 },
+        Op::PutKeepingLease { key: "l".into(), value: "v".into() },
     ];
     let commands = [
+        begin(1, TTL, false),
         grant(4, Some("boss"), Some(Process { server: 5, incarnation: 6 })),
-        Command::Txn { ops, state_bytes: 7 },
-        Command::Renew(vec![1]),
-        Command::Release { lease: 8, owner: 9 },
+        Command::Grant(Grant { waits: true, ..request(7, Some("boss")) }),
+        Command::Txn(ops),
+        renew(4, &[2]),
+        Command::Release { owner: 9, lease: 8 },
+        Command::Withdraw { owner: 9, calls: vec![8] },
+        Command::Revoke { lease: 2, at_once: false },
         Command::Expire(vec![(10, 11, Duration::ZERO)]),
         Command::EndEarly(vec![12]),
         Command::Silent(vec![13]),
     ];
-    let mut state = State::default();
+    let mut state = new();
     let results = commands.clone().map(|command| state.at(1, command));
-    assert!(results[0].is_ok());
+    assert!(results[2].is_ok());
     let hash = |bytes: Vec<u8>| u64::from_be_bytes(Sha256::digest(bytes)[..8].try_into().unwrap());
-    assert_eq!([hash(encode(&commands)), hash(encode(&state))], [13557827157965300390, 6277784094222806208]);
+    assert_eq!([hash(encode(&commands)), hash(encode(&state))], [10390553836974534584, 10341583375731519077]);
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use super::{State, Stored, cost_bytes};
+use super::{State, Stored, cost_bytes, held};
 use crate::error::Error;
 use crate::keys::{Answer, Item, Op, check_ops};
 
@@ -14,21 +14,31 @@ use crate::keys::{Answer, Item, Op, check_ops};
 const READ_BYTES: usize = Op::MAX_TRANSACTION_BYTES + Item::cost_of("", &[]);
 
 impl State {
-    /// Checks a transaction that only reads, and returns the bytes of its answer. It can list all keys, but not many times.
-    pub(crate) fn check_query(&self, ops: &[Op]) -> Result<usize, Error> {
+    /// Answers a transaction that only reads. It can list all keys, but not many times.
+    pub(crate) fn query(&self, ops: &[Op]) -> Result<Answer, Error> {
+        check_ops(ops)?;
+        if ops.iter().any(Op::writes) {
+            return Err(Error::Invalid("a query cannot write".into()));
+        }
         self.check_conditions(ops)?;
-        self.check_reads(ops, self.bytes + READ_BYTES)
+        self.check_reads(ops, self.bytes + READ_BYTES)?;
+        Ok(self.read(ops))
     }
 
     /// Does the reads of a transaction that has passed its checks.
-    pub(crate) fn read(&self, ops: &[Op]) -> Answer {
+    fn read(&self, ops: &[Op]) -> Answer {
         Answer { revision: self.revision, items: self.found(ops).map(|(key, stored)| stored.item(key)).collect() }
     }
 
-    pub(super) fn txn(&mut self, ops: Vec<Op>, state_bytes: u64) -> Result<Answer, Error> {
+    pub(super) fn txn(&mut self, mut ops: Vec<Op>) -> Result<Answer, Error> {
         check_ops(&ops)?;
         self.check_conditions(&ops)?;
-        self.check_writes(&ops, state_bytes)?;
+        for op in &mut ops {
+            if let Op::PutKeepingLease { key, value } = op {
+                *op = Op::Put { lease: self.keys[key].lease, key: std::mem::take(key), value: std::mem::take(value) };
+            }
+        }
+        self.check_writes(&ops)?;
         self.check_reads(&ops, READ_BYTES)?;
         let answer = self.read(&ops);
         for op in ops {
@@ -36,7 +46,7 @@ impl State {
                 Op::Put { key, value, lease } => self.put(key, value, lease, false),
                 Op::Delete { key } => self.delete(&key),
                 Op::DeletePrefix { prefix } => {
-                    let keys: Vec<_> = self.with_prefix(&prefix).map(|(key, _)| key.clone()).collect();
+                    let keys: Vec<_> = self.with_prefix(&prefix, "").map(|(key, _)| key.clone()).collect();
                     keys.iter().for_each(|key| self.delete(key));
                 }
                 _ => {}
@@ -50,17 +60,21 @@ impl State {
         ops.iter().flat_map(|op| {
             let (one, many) = match op {
                 Op::Get { key } => (self.keys.get_key_value(key), None),
-                Op::List { prefix } => (None, Some(self.with_prefix(prefix))),
+                Op::List { prefix, start_after, limit } => {
+                    let limit = usize::try_from(*limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+                    (None, Some(self.with_prefix(prefix, start_after).take(limit)))
+                }
                 _ => (None, None),
             };
             one.into_iter().chain(many.into_iter().flatten())
         })
     }
 
-    fn check_reads(&self, ops: &[Op], limit_bytes: usize) -> Result<usize, Error> {
+    fn check_reads(&self, ops: &[Op], limit_bytes: usize) -> Result<(), Error> {
         let mut costs = self.found(ops).map(|(key, stored)| Item::cost_of(key, &stored.value));
         let bytes = costs.try_fold(0, |sum, cost| Some(sum + cost).filter(|sum| *sum <= limit_bytes));
-        bytes.ok_or_else(|| Error::TooLarge(format!("the transaction reads more than {limit_bytes} bytes: read less")))
+        let too_large = || Error::TooLarge(format!("the transaction reads more than {limit_bytes} bytes: read less"));
+        bytes.map(drop).ok_or_else(too_large)
     }
 
     fn check_conditions(&self, ops: &[Op]) -> Result<(), Error> {
@@ -79,14 +93,18 @@ impl State {
                 Some(stored) if *revision == 0 => Some(format!("{key:?} exists, with revision {}", stored.revision)),
                 Some(stored) => Some(format!("{key:?} has revision {}, and not {revision}", stored.revision)),
             },
-            Op::IfExists { key } | Op::IfValue { key, .. } if !self.keys.contains_key(key) => missing(key),
+            Op::IfExists { key } | Op::IfValue { key, .. } | Op::PutKeepingLease { key, .. }
+                if !self.keys.contains_key(key) =>
+            {
+                missing(key)
+            }
             Op::IfValue { key, value } if self.keys[key].value != value => Some(format!("{key:?} has another value")),
             Op::IfLease { lease } if !self.leases.contains_key(lease) => Some(format!("lease {lease} has ended")),
             _ => None,
         }
     }
 
-    fn check_writes(&self, ops: &[Op], state_bytes: u64) -> Result<(), Error> {
+    fn check_writes(&self, ops: &[Op]) -> Result<(), Error> {
         let mut added_bytes = 0;
         for op in ops {
             match op {
@@ -96,6 +114,9 @@ impl State {
                     }
                     added_bytes += cost_bytes(key, value, *lease, false);
                     self.keys.get_key_value(key).into_iter().try_for_each(refuse_lock)?;
+                    if self.queues.contains_key(key) {
+                        return Err(held(key, 0));
+                    }
                 }
                 Op::Delete { key } => self.keys.get_key_value(key).into_iter().try_for_each(refuse_lock)?,
                 Op::DeletePrefix { prefix } => {
@@ -106,7 +127,7 @@ impl State {
                 _ => {}
             }
         }
-        self.check_quota(self.growth(ops, added_bytes), state_bytes)
+        self.check_quota(self.growth(ops, added_bytes), self.beginning.limits.state_bytes)
     }
 
     /// What the ops add beyond the keys that they replace or delete. It visits no more keys than make up for `added_bytes`.
@@ -124,7 +145,7 @@ impl State {
         prefixes.dedup_by(|longer, shorter| longer.starts_with(*shorter));
         keys.retain(|key| !prefixes.iter().any(|prefix| key.starts_with(prefix)));
         let single = keys.into_iter().filter_map(|key| self.keys.get_key_value(key));
-        let gone = single.chain(prefixes.into_iter().flat_map(|prefix| self.with_prefix(prefix)));
+        let gone = single.chain(prefixes.into_iter().flat_map(|prefix| self.with_prefix(prefix, "")));
         let mut costs = gone.map(|(key, stored)| cost_bytes(key, &stored.value, stored.lease, false));
         costs.try_fold(added_bytes, usize::checked_sub).unwrap_or(0)
     }

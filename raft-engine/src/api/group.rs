@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_proto::apply::{Completion, Outcome, Unknown};
+use raft_proto::client::WAIT_GRACE;
 use raft_proto::endpoint::{Consistency, GroupStatus, Request};
 use raft_proto::types::{
     CommandsBuilder, ConsistencyCheck, GroupId, Index, MemberChange, NewEntry, Revision, ServerId, Term, Time,
@@ -54,7 +55,13 @@ pub struct Answered {
     pub result: Bytes,
 }
 
-/// A query, for [`Group::query_submit`].
+impl Answered {
+    pub(crate) fn of(Completion { revision, result, .. }: Completion) -> Self {
+        Self { revision, result }
+    }
+}
+
+/// A query, for [`Group::query_submit`] and [`Client::query_submit`](crate::Client::query_submit).
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct QueryRequest {
@@ -64,12 +71,20 @@ pub struct QueryRequest {
     pub consistency: Consistency,
     /// The bytes for [`StateMachine::query`](crate::StateMachine::query).
     pub request: Bytes,
+    /// Whether the state machine may leave it open, as in [`Group::wait`].
+    pub may_wait: bool,
 }
 
 impl QueryRequest {
     /// A query whose completion has this tag.
     pub fn new(tag: u64, request: Bytes, consistency: Consistency) -> Self {
-        Self { tag, consistency, request }
+        Self { tag, consistency, request, may_wait: false }
+    }
+
+    /// The same as a query that may wait.
+    #[must_use]
+    pub fn waiting(self) -> Self {
+        Self { may_wait: true, ..self }
     }
 }
 
@@ -263,9 +278,20 @@ impl Group {
     /// # Errors
     /// [`NotApplied::Failed`](crate::NotApplied::Failed) has the message of the state machine.
     pub fn query(&self, request: Bytes, consistency: Consistency, timeout: Duration) -> Result<Answered, CallError> {
-        let kind = RequestKind::Query(Box::new(request));
-        let completion = self.wait_for(kind, Request::Read { consistency }, timeout)?;
-        Ok(Answered { revision: completion.revision, result: completion.result })
+        let kind = RequestKind::Query(Box::new((request, None)));
+        self.wait_for(kind, Request::Read { consistency }, timeout).map(Answered::of)
+    }
+
+    /// As [`Group::query`], but the state machine may leave the query open until its state has the answer
+    /// ([`Query::wait`](crate::Query::wait)). After `timeout` it is asked for the last time, which may take a second more.
+    ///
+    /// `consistency` holds for the first look at the state. A member that is cut off later sees no more changes.
+    ///
+    /// # Errors
+    /// Also [`NotApplied::DeadlineExceeded`](crate::NotApplied::DeadlineExceeded): the state had no answer in the end.
+    pub fn wait(&self, request: Bytes, consistency: Consistency, timeout: Duration) -> Result<Answered, CallError> {
+        let kind = RequestKind::Query(Box::new((request, Some(self.deadline(timeout)))));
+        self.wait_for(kind, Request::Read { consistency }, timeout.saturating_add(WAIT_GRACE)).map(Answered::of)
     }
 
     /// Submits many queries. All of them are accepted or none, and each has a completion of its own, with the answer.
@@ -278,8 +304,9 @@ impl Group {
         queries: impl IntoIterator<Item = QueryRequest>,
         timeout: Duration,
     ) -> Result<(), Refused> {
-        let open =
-            |QueryRequest { tag, consistency, request }| (tag, consistency, RequestKind::Query(Box::new(request)));
+        let open = |QueryRequest { tag, consistency, request, may_wait }| {
+            (tag, consistency, RequestKind::Query(Box::new((request, may_wait.then(|| self.deadline(timeout))))))
+        };
         self.submit_reads(queries.into_iter().map(open), timeout)
     }
 
@@ -462,19 +489,17 @@ impl Group {
         }
         let cost_bytes = reads.iter().map(|(_, _, kind)| kind.cost_bytes()).sum();
         let charge = self.shared.charge(cost_bytes)?;
-        // A read without any time still has its one attempt.
-        let deadline = if timeout.is_zero() { Time::NEVER } else { self.deadline(timeout) };
+        let (first, group) = (self.deadline(timeout), self.id());
         let open = |(tag, consistency, kind)| {
-            let open = OpenRequest {
-                group: self.id(),
-                responder: Responder::Stream(tag),
-                kind,
-                deadline,
-                _charge: charge.clone(),
-            };
-            (open, Request::Read { consistency })
+            let may_wait = matches!(&kind, RequestKind::Query(query) if query.1.is_some());
+            let last = if may_wait { first + WAIT_GRACE } else { first };
+            // A read without any time still has its one attempt.
+            let deadline = if timeout.is_zero() { Time::NEVER } else { last };
+            let open =
+                OpenRequest { group, responder: Responder::Stream(tag), kind, deadline, _charge: charge.clone() };
+            (open, Request::Read { consistency }, last)
         };
-        self.shared.submit(Input::Requests(reads.into_iter().map(open).collect(), self.deadline(timeout)), cost_bytes)
+        self.shared.submit(Input::Requests(reads.into_iter().map(open).collect()), cost_bytes)
     }
 
     /// Which peers this server hears, and which seem dead. Empty until [`Group::watch_peers`] was called and the loop has

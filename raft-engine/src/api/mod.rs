@@ -3,6 +3,7 @@
 //! A call checks its arguments, puts a request into the queue of the runtime, and may wait for its end.
 
 pub(crate) mod group;
+mod listener;
 pub(crate) mod offline;
 pub(crate) mod server;
 pub(crate) mod sessions;

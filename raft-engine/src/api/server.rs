@@ -1,21 +1,19 @@
 //! A host's handle of one server: open, start groups, dispatch, status, close.
 
-use std::io;
-use std::net::ToSocketAddrs;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use mio::Poll;
-use mio::net::TcpListener;
 use raft_proto::endpoint::{Endpoint, Event, StartMode};
 use raft_proto::types::{GroupId, Revision};
 
 use super::group::Group;
+use super::listener::Listener;
 use crate::callback::{call, caught, is_in_callback};
-use crate::config::{Config, ConfigError, Dispatch, load_credentials};
+use crate::config::{Config, Dispatch, at_client_port, load_credentials};
 use crate::disk::lock::DirectoryLock;
 use crate::disk::opening::open_log;
 use crate::disk::{Directory, Disk};
@@ -24,11 +22,11 @@ use crate::machine::state_machine::StateMachine;
 use crate::monitoring::metrics::{Latencies, Metrics};
 use crate::monitoring::status::ServerStatus;
 use crate::net::plaintext::Plaintext;
+use crate::net::ports::{AT_CLIENT_PORT, Port, Ports};
 use crate::net::resolve::Resolver;
-use crate::net::sockets::{Security, Sockets};
-use crate::net::tls::{Credentials, Loaded, Watch};
+use crate::net::sockets::Limits;
+use crate::net::tls::{Loaded, Sources, Watch};
 use crate::os::clock::Clock;
-use crate::os::forks::Unshared;
 use crate::os::sync::{Condvar, Mutex, lock, wait};
 use crate::os::sys;
 use crate::requests::responder::Waiter;
@@ -40,7 +38,7 @@ use crate::runtime::ownership::Ownership;
 use crate::runtime::poll::{Polled, Poller};
 use crate::runtime::shared::{LoopWaker, Shared};
 use crate::runtime::signal::Signal;
-use crate::runtime::snapshots::{SendReport, SnapshotWriter, Sources};
+use crate::runtime::snapshots::{SendReport, SnapshotWriter, Sources as SnapshotSources};
 use crate::runtime::submission::Inbox;
 use crate::runtime::threads;
 use crate::runtime::work::ApplyBudget;
@@ -68,8 +66,8 @@ struct Open {
     shared: Arc<Shared>,
     queue: Arc<Queue>,
     poller: Arc<Poller>,
-    /// `None` if connections are not encrypted.
-    watch: Option<Arc<Watch>>,
+    /// One for each port whose connections are encrypted.
+    watches: Vec<(Port, Arc<Watch>)>,
     life: Mutex<Life>,
     closed: Condvar,
 }
@@ -98,32 +96,40 @@ impl Server {
             // Any program could claim the name of a member.
             config.settings.replace_after = None;
         }
+        let of_clients = load_credentials(&config.client_sources, &config.owner()).map_err(at_client_port)?;
         let directory_lock = Arc::new(DirectoryLock::acquire(Directory::make(&config.data_dir)?)?);
         let directory = directory_lock.directory();
-        let listener = listen(&config, loaded.is_some())?;
+        let listener = Listener::bind(&config.listen, config.plaintext, loaded.as_ref(), Port::Servers)?;
+        let bind =
+            |address: &String| Listener::bind(address, config.client_plaintext, of_clients.as_ref(), Port::Clients);
+        let for_clients = config.client_listen.as_ref().map(bind).transpose()?;
+        if let Some(listener) = &for_clients {
+            config.settings.client_address.get_or_insert_with(|| listener.named_address.clone());
+        }
         let clock = Clock::new();
         let endpoint = open_log(&config, directory)?;
-        let credentials = loaded.as_ref().map(Loaded::credentials);
-        let (event_loop, threads) = assemble(&config, directory, clock, endpoint, listener, credentials)?;
+        let (event_loop, threads) = assemble(&config, directory, clock, endpoint, (listener, for_clients))?;
         let (shared, queue) = (event_loop.shared.clone(), event_loop.queue.clone());
         let life = Mutex::new(Life::Open { threads, directory_lock: directory_lock.clone() });
-        let watch = loaded.map(|loaded| {
+        let watch = |(port, sources, loaded): (Port, &Sources, Option<Loaded>)| {
             let for_watch = shared.inbox.clone();
-            let report = Box::new(move |update| for_watch.report(Input::Credentials(update)));
-            Watch::new(config.sources.clone(), config.owner(), loaded, report)
-        });
+            let report = Box::new(move |update| for_watch.report(Input::Credentials(port, update)));
+            Some((port, Watch::new(sources.clone(), config.owner(), loaded?, report)))
+        };
+        let ports = [(Port::Servers, &config.sources, loaded), (Port::Clients, &config.client_sources, of_clients)];
+        let watches = ports.into_iter().filter_map(watch).collect();
         let poller = event_loop.poller.clone();
         let open = Arc::new(Open {
             shared: shared.clone(),
             queue: queue.clone(),
             poller,
-            watch,
+            watches,
             life,
             closed: Condvar::new(),
         });
         // From here on, dropping the handle stops the threads.
         let server = Self { handle: Arc::new(Handle { open: open.clone() }) };
-        if let Some(watch) = &open.watch {
+        for (_, watch) in &open.watches {
             open.join_at_close(watch.start().map_err(OpenError::system("starting raft-tls"))?);
         }
         let ownership = Arc::new(Ownership::new(Box::new(event_loop)));
@@ -261,8 +267,11 @@ impl Server {
         if self.shared().is_closed.load(Ordering::Acquire) {
             return Err(Refused::Closed.into());
         }
-        let watch = self.handle.open.watch.as_deref();
-        watch.map_or(Ok(()), Watch::reload).map_err(|message| ReloadError::Unusable { message })
+        let reload = |(port, watch): &(Port, Arc<Watch>)| {
+            let name = |message| if *port == Port::Clients { format!("{AT_CLIENT_PORT}: {message}") } else { message };
+            watch.reload().map_err(|message| ReloadError::Unusable { message: name(message) })
+        };
+        self.handle.open.watches.iter().map(reload).fold(Ok(()), Result::and)
     }
 
     /// Closes the server and ends every open request. What was acknowledged is durable, whether a server is closed or
@@ -297,9 +306,7 @@ impl Open {
     fn begin_close(&self) {
         self.shared.inbox.close(Input::Close);
         self.queue.close();
-        if let Some(watch) = &self.watch {
-            watch.stop();
-        }
+        self.watches.iter().for_each(|(_, watch)| watch.stop());
     }
 
     fn close(&self) {
@@ -367,8 +374,7 @@ fn assemble(
     directory: &Arc<Directory>,
     clock: Clock,
     endpoint: Endpoint,
-    listener: Unshared<TcpListener>,
-    credentials: Option<Arc<Credentials>>,
+    (listener, for_clients): (Listener, Option<Listener>),
 ) -> Result<(EventLoop, Vec<JoinHandle<()>>), OpenError> {
     let poll = Poll::new().map_err(OpenError::system("making a poll"))?;
     let waker = mio::Waker::new(poll.registry(), WAKER).map_err(OpenError::system("making a waker"))?;
@@ -378,22 +384,26 @@ fn assemble(
     let report = Arc::new(move |completed| for_disk.report(Input::Disk(completed)));
     let disk = Disk::open(directory, report).map_err(OpenError::system("starting the threads of the disk"))?;
 
-    let listen = listener.local_addr().map_err(OpenError::system("naming the listener"))?;
-    let for_resolver = inbox.clone();
-    let resolver = Resolver::new(Arc::new(move |resolved| for_resolver.report(Input::Resolved(resolved))));
-    let registry = poll.registry().try_clone().map_err(OpenError::system("making a poll"))?;
+    let (listen, client_listen) = (listener.address, for_clients.as_ref().map(|listener| listener.address));
+    let sockets_of = |listener: Listener, limits| {
+        let for_resolver = inbox.clone();
+        let resolver = Resolver::new(Arc::new(move |resolved| for_resolver.report(Input::Resolved(resolved))));
+        listener.into_sockets(poll.registry(), resolver, limits)
+    };
     let user_timeout = (10 * config.settings.election_timeout).max(LEAST_USER_TIMEOUT);
-    let seed = getrandom::u64().map_err(OpenError::system("drawing a seed"))?;
-    let security = Security::new(credentials, config.plaintext, seed);
-    let sockets = Sockets::new(registry, listener, resolver, user_timeout, security)
-        .map_err(OpenError::system("polling the listener"))?;
+    let of_clients =
+        |listener| sockets_of(listener, Limits::of_clients(config.settings.client_connections)).map(Box::new);
+    let sockets = Ports {
+        servers: sockets_of(listener, Limits::of_servers(user_timeout))?,
+        clients: for_clients.map(of_clients).transpose()?,
+    };
 
     let mut threads = Vec::new();
     let for_snapshots = inbox.clone();
     let report: SendReport =
         Arc::new(move |group, report| for_snapshots.report(Input::Event(Event::Report { group, report })));
     let snapshots = match config.dispatch {
-        Dispatch::Host => [(); 2].map(|()| SnapshotWriter::Here(Sources::new(report.clone()))),
+        Dispatch::Host => [(); 2].map(|()| SnapshotWriter::Here(SnapshotSources::new(report.clone()))),
         Dispatch::Threaded => {
             let (sender, thread) =
                 SnapshotWriter::start_thread(report).map_err(OpenError::system("starting raft-snapshot"))?;
@@ -407,6 +417,8 @@ fn assemble(
     let status = ServerStatus {
         engine: endpoint.server_status(),
         listen,
+        client_listen,
+        certificates: sockets.certificates(),
         log_mode: disk.log.mode_name(),
         accept_error: None,
         is_closed: false,
@@ -419,40 +431,8 @@ fn assemble(
     Ok((EventLoop::new(endpoint, clock, poll, shared, (queue, poller), sockets, disk), threads))
 }
 
-fn listen(config: &Config, is_encrypted: bool) -> Result<Unshared<TcpListener>, OpenError> {
-    let address = &config.listen;
-    let failed = |message: String| OpenError::Listen { address: address.into(), message };
-    let addresses = address.to_socket_addrs().map_err(|error| failed(error.to_string()))?;
-    let mut message = "the name has no address".to_owned();
-    for address in addresses {
-        if !is_encrypted && !config.plaintext.allows(&address) {
-            let message = format!(
-                "listening on {address} would send and accept unencrypted data beyond this machine. Give every server of \
-                 the cluster the same secret (secret_file or secret; `raftctl secret` and \
-                 raft_secret_generate make one), or certificates (tls_ca, tls_certificate, tls_key). Or listen on a \
-                 loopback address; or set plaintext=anywhere, if only you can reach that network"
-            );
-            return Err(ConfigError::Conflict { message }.into());
-        }
-        match TcpListener::bind(address) {
-            Ok(listener) => {
-                // The server or operator that dials speaks first, with and without encryption.
-                sys::wait_for_first_bytes(listener.as_fd());
-                return Ok(Unshared::new(listener));
-            }
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
-                message = format!("{error}; does this server run already?");
-            }
-            Err(error) => message = error.to_string(),
-        }
-    }
-    Err(failed(message))
-}
-
 #[cfg(test)]
 mod tests {
-    use std::io::Write;
-
     use raft_proto::apply::{Completion, Unknown};
     use raft_proto::endpoint::{Consistency, MemberSpec};
     use raft_proto::types::{GroupSettings, ServerId};
@@ -535,28 +515,6 @@ mod tests {
         open.begin_close();
         let begun = std::time::Instant::now();
         while DirectoryLock::acquire(Directory::make(&data).unwrap()).is_err() {
-            assert!(begun.elapsed() < BOUND);
-        }
-    }
-
-    #[test]
-    #[allow(clippy::disallowed_methods, reason = "the system counts real time")]
-    fn silent_connections_stay_in_the_system() {
-        let listener = listen(&Config::new("test", 1, "data", "127.0.0.1:0"), false).unwrap();
-        let connect = || std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        let accept = || match listener.accept() {
-            Ok((_, address)) => Some(address),
-            Err(error) => {
-                assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
-                None
-            }
-        };
-        let begun = std::time::Instant::now();
-        let (_silent, mut speaking) = (connect(), connect());
-        // After a second, the system gives a silent connection away all the same.
-        assert!(accept().is_none() || begun.elapsed() > Duration::from_millis(900));
-        speaking.write_all(b"x").unwrap();
-        while accept() != speaking.local_addr().ok() {
             assert!(begun.elapsed() < BOUND);
         }
     }

@@ -3,7 +3,9 @@
 use std::fmt;
 
 use bytes::Bytes;
-use raft_proto::apply::{Applier, Completion, Outcome, Proposed, Results};
+use std::sync::OnceLock;
+
+use raft_proto::apply::{Applier, Completion, Outcome, Proposed, Queries, Results, StateAt};
 use raft_proto::types::{
     Entry, EntryKind, HostDigest, NewEntry, Position, ReadPoint, Reading, RequestId, ServerId, SnapshotSection,
 };
@@ -74,8 +76,8 @@ impl Machine {
         let batch = self.applier.committed(ME, commands.iter().flat_map(entries_of).collect(), proposed.collect());
         let machine = self.machine.as_deref_mut().expect("only `drop` takes it");
         batch.begin(&mut self.results);
-        let no_callers = OpenRequests::new();
-        match call(|| machine.apply(&mut ApplyBatch::new(&batch, 0..batch.len(), &mut self.results, &no_callers))) {
+        let (no_callers, parts) = (OpenRequests::new(), (&batch, &mut self.results, &mut Queries::default()));
+        match call(|| machine.apply(&mut ApplyBatch::new(parts, 0..batch.len(), &no_callers))) {
             Ok(Ok(())) => {
                 let mut completions = Vec::with_capacity(commands.len());
                 self.applier.applied(batch, &self.results, None).end_requests(&mut self.results, |_, ends| {
@@ -131,7 +133,17 @@ impl Machine {
         let mut answers = Vec::with_capacity(queries.len());
         let at = self.applier.read(ReadPoint::Index(0)).expect("a failure ends the check");
         for request in queries {
-            let query = Query { request, revision: at.revision, log_time: at.log_time, wall_time: at.wall_time };
+            let (StateAt { revision, log_time, wall_time }, prefix) = (at, &OnceLock::new());
+            let query = Query {
+                request,
+                revision,
+                log_time,
+                wall_time,
+                client: None,
+                may_wait: false,
+                waited_through: 0,
+                prefix,
+            };
             let mut reply = Vec::new();
             let answered = call(|| self.machine().query(query, &mut reply));
             answers.push(answered.map_err(|message| format!("`query` {message}"))?.map(|()| Seen::from(&reply[..])));

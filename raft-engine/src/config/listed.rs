@@ -8,7 +8,7 @@ pub(crate) fn settings(config: &Config) -> Vec<(String, String)> {
         Dispatch::Threaded => "threaded",
         Dispatch::Host => "host",
     };
-    let plaintext = match config.plaintext {
+    let plaintext = |plaintext| match plaintext {
         Plaintext::Loopback => "loopback",
         Plaintext::Anywhere => "anywhere",
         Plaintext::Migrate => "migrate",
@@ -21,10 +21,14 @@ pub(crate) fn settings(config: &Config) -> Vec<(String, String)> {
     ];
     let (mut id, mut settings) = (config.id, config.settings.clone());
     listed.extend(table::fields(&mut id, &mut settings).map(|(name, field)| (name, field.text())));
-    listed.push(("plaintext", plaintext.to_owned()));
+    listed.push(("plaintext", plaintext(config.plaintext).to_owned()));
     listed.extend(config.sources.listed());
     let peers = settings.peer_addresses.into_iter().map(|(id, address)| (format!("peer.{id}"), address));
-    listed.into_iter().map(|(name, value)| (name.to_owned(), value)).chain(peers).collect()
+    let port = config.client_listen.iter().flat_map(|listen| {
+        let first = [("listen", listen.clone()), ("plaintext", plaintext(config.client_plaintext).to_owned())];
+        first.into_iter().chain(config.client_sources.listed()).map(|(name, value)| (format!("client_{name}"), value))
+    });
+    listed.into_iter().map(|(name, value)| (name.to_owned(), value)).chain(port).chain(peers).collect()
 }
 
 #[cfg(test)]
@@ -38,7 +42,9 @@ mod tests {
         let secret = generate_secret().unwrap();
         let mut wanted = Vec::new();
         for (number, name) in (1000..).zip(table::names().into_iter().chain(["peer.2"])) {
-            let value = match name {
+            let value = match name.trim_start_matches("client_") {
+                "plaintext" if name != "plaintext" => "anywhere".to_owned(),
+                "listen" | "address" => "c:3".to_owned(),
                 "forwarding" | "balance_leaders" => "off".to_owned(),
                 "plaintext" => "migrate".to_owned(),
                 "secret" => secret.clone(),
@@ -50,7 +56,7 @@ mod tests {
                 _ => number.to_string(),
             };
             config.set(name, &value).unwrap();
-            wanted.push((name.to_owned(), if name == "secret" { "(1, not shown)".to_owned() } else { value }));
+            wanted.push((name.to_owned(), if name.ends_with("secret") { "(1, not shown)".to_owned() } else { value }));
         }
         assert_eq!(settings(&config)[4..], wanted);
     }

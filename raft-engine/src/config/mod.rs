@@ -10,6 +10,7 @@ use raft_proto::types::{ClusterId, Entry, ServerId, Subject, is_plain};
 
 use crate::monitoring::history::Log;
 use crate::net::plaintext::Plaintext;
+use crate::net::ports::AT_CLIENT_PORT;
 use crate::net::tls::{Loaded, Owner, Sources, UriTemplate, may_hold_secret};
 
 /// Why a setting was refused.
@@ -79,6 +80,11 @@ pub struct Config {
     pub log: Option<Log>,
     /// Where the server's certificate comes from, and which ones it trusts: [`Config::set`].
     pub(crate) sources: Sources,
+    /// The address at which it listens for [clients](crate::Client), as `host:port`; `None`: it has none.
+    pub client_listen: Option<String>,
+    /// The same as `sources` and `plaintext`, for that port.
+    pub(crate) client_sources: Sources,
+    pub(crate) client_plaintext: Plaintext,
 }
 
 /// An upper bound of what the queue counts for an entry besides its bytes: its header and its session.
@@ -98,6 +104,9 @@ impl Config {
             settings: Settings::default(),
             log: None,
             sources: Sources::default(),
+            client_listen: None,
+            client_sources: Sources::default(),
+            client_plaintext: Plaintext::default(),
         }
     }
 
@@ -121,6 +130,10 @@ impl Config {
     /// | `tls_ca`, `tls_certificate`, `tls_key` | PEM files: trusted authorities, and what this server shows |
     /// | `tls_identity` | the URI in the certificates; the default is `raft://{cluster}/{id}` |
     /// | `plaintext` | `loopback`, `anywhere`, `migrate` |
+    /// | `client_listen` | `HOST:PORT`: opens the port for [clients](crate::Client), for all groups of the server |
+    /// | `client_address` | `HOST:PORT` that clients are told, if they cannot dial `client_listen` as it is |
+    /// | `client_connections`, `client_bytes` | the most connections of clients, and what their calls and answers may hold |
+    /// | `client_secret`, `client_secret_file`, `client_tls_ca`, `client_tls_certificate`, `client_tls_key`, `client_tls_identity`, `client_plaintext` | as without `client_`, for that port. Clients get [credentials](crate::issue_credentials), and never the secret |
     /// | `peer.ID` | `HOST:PORT`: connect to server ID here; for the own id, the address to tell the peers |
     ///
     /// Relative file names are resolved now. The process may change its working directory later.
@@ -137,6 +150,18 @@ impl Config {
         if let Some((_, field)) = found {
             return field.set(value).map_err(|expected| bad(key, expected));
         }
+        match (key, key.strip_prefix("client_").filter(|_| CLIENT_PORT.contains(&key))) {
+            ("client_listen", _) if is_address(value) => self.client_listen = Some(value.into()),
+            ("client_listen", _) => return Err(bad(key, "HOST:PORT")),
+            ("client_plaintext", _) if value == "migrate" => return Err(bad(key, "loopback or anywhere")),
+            (_, Some(key)) => set_encryption(&mut self.client_sources, &mut self.client_plaintext, key, value)
+                .map_err(at_client_port)?,
+            (_, None) => return self.set_for_peers(key, value),
+        }
+        Ok(())
+    }
+
+    fn set_for_peers(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
         let Some(id) = key.strip_prefix("peer.").and_then(|id| id.parse().ok()).filter(|&id| id != 0) else {
             return set_encryption(&mut self.sources, &mut self.plaintext, key, value);
         };
@@ -184,6 +209,10 @@ impl Config {
             return conflict(format!("max_entry_bytes must be at most {}", Entry::LONGEST_COMMAND_BYTES));
         }
         check_encryption(&self.sources, self.plaintext)?;
+        check_encryption(&self.client_sources, self.client_plaintext).map_err(at_client_port)?;
+        if self.client_listen.is_none() && (settings.client_address.is_some() || !self.client_sources.is_empty()) {
+            return conflict("`client_address` and the credentials for clients need `client_listen`".into());
+        }
         for (name, bytes) in [
             ("in_flight_bytes", settings.in_flight_bytes),
             ("connection_bytes", settings.connection_bytes),
@@ -231,6 +260,30 @@ pub(crate) fn load_credentials(sources: &Sources, owner: &Owner) -> Result<Optio
 /// The settings of encryption, which servers and operators share.
 pub(crate) const ENCRYPTION: [&str; 7] =
     ["plaintext", "secret", "secret_file", "tls_ca", "tls_certificate", "tls_key", "tls_identity"];
+
+/// The settings of the port of clients that the endpoint does not have.
+const CLIENT_PORT: [&str; 8] = [
+    "client_listen",
+    "client_plaintext",
+    "client_secret",
+    "client_secret_file",
+    "client_tls_ca",
+    "client_tls_certificate",
+    "client_tls_key",
+    "client_tls_identity",
+];
+
+/// An error about the encryption of a port, for that of clients.
+pub(crate) fn at_client_port(error: ConfigError) -> ConfigError {
+    match error {
+        ConfigError::BadValue { key, expected } => ConfigError::BadValue { key: format!("client_{key}"), expected },
+        ConfigError::Credentials { message } => {
+            ConfigError::Credentials { message: format!("{AT_CLIENT_PORT}: {message}") }
+        }
+        ConfigError::Conflict { message } => ConfigError::Conflict { message: format!("{AT_CLIENT_PORT}: {message}") },
+        unknown @ ConfigError::UnknownKey { .. } => unknown,
+    }
+}
 
 /// Changes one of [`ENCRYPTION`]. Any other key is unknown.
 pub(crate) fn set_encryption(
@@ -285,12 +338,12 @@ pub(crate) fn check_encryption(sources: &Sources, plaintext: Plaintext) -> Resul
 
 /// The absolute path of a file. The file is read again whenever it changes, and the process may have another working
 /// directory then. Errors and events name the file, so a secret in place of its path is refused here.
-fn path(key: &str, value: &str) -> Result<PathBuf, ConfigError> {
+pub(crate) fn path(key: &str, value: &str) -> Result<PathBuf, ConfigError> {
     let expected = "the path of a file, not what the file holds";
     std::path::absolute(value).ok().filter(|_| !may_hold_secret(value)).ok_or_else(|| bad(key, expected))
 }
 
-fn bad(key: &str, expected: &'static str) -> ConfigError {
+pub(crate) fn bad(key: &str, expected: &'static str) -> ConfigError {
     ConfigError::BadValue { key: key.into(), expected }
 }
 
@@ -328,12 +381,13 @@ mod tests {
     fn every_setting_named_in_an_error_exists() {
         for name in table::names() {
             let value = match name {
-                "plaintext" => "anywhere",
+                "plaintext" | "client_plaintext" => "anywhere",
+                "client_listen" | "client_address" => "a:1",
                 "forwarding" | "balance_leaders" => "off",
                 "name" => "shop-2",
                 "initial_members" => "shop-1=a:1, shop-2=b:1/b:2",
-                "secret" => &generate_secret().unwrap(),
-                "tls_identity" => "spiffe://example.org/{id}",
+                "secret" | "client_secret" => &generate_secret().unwrap(),
+                "tls_identity" | "client_tls_identity" => "spiffe://example.org/{id}",
                 _ => "4096",
             };
             config().set(name, value).unwrap();

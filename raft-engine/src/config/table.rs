@@ -1,15 +1,16 @@
-//! The table of settings: the name of each, its field, and its values as text. Those of encryption are in [`ENCRYPTION`].
+//! The table of settings: the name of each, its field, and its values as text. Those of encryption are in [`ENCRYPTION`] and
+//! [`CLIENT_PORT`].
 
 use std::time::Duration;
 
 use raft_proto::endpoint::{InitialMember, Settings};
 use raft_proto::types::{MAX_REVISION_FLOOR, ServerName};
 
-use super::{ENCRYPTION, is_address};
+use super::{CLIENT_PORT, ENCRYPTION, is_address};
 use crate::net::tls::may_hold_secret;
 
 /// Each setting with its field, in the order in which operators see them.
-pub(super) fn fields<'a>(id: &'a mut u64, settings: &'a mut Settings) -> [(&'static str, Field<'a>); 22] {
+pub(super) fn fields<'a>(id: &'a mut u64, settings: &'a mut Settings) -> [(&'static str, Field<'a>); 25] {
     [
         ("election_timeout_ms", Field::Time(&mut settings.election_timeout)),
         ("heartbeat_ms", Field::Time(&mut settings.heartbeat_interval)),
@@ -33,12 +34,20 @@ pub(super) fn fields<'a>(id: &'a mut u64, settings: &'a mut Settings) -> [(&'sta
         ("name", Field::Name(&mut settings.name)),
         ("initial_members", Field::Members(&mut settings.initial_members)),
         ("replace_after_ms", Field::TimeOrOff(&mut settings.replace_after)),
+        ("client_address", Field::Address(&mut settings.client_address)),
+        ("client_connections", Field::Count(&mut settings.client_connections)),
+        ("client_bytes", Field::MemorySize(&mut settings.client_bytes)),
     ]
 }
 
 /// The settings that [`Config::set`](super::Config::set) knows, except `peer.ID`.
 pub(super) fn names() -> Vec<&'static str> {
-    fields(&mut 0, &mut Settings::default()).into_iter().map(|(name, _)| name).chain(ENCRYPTION).collect()
+    fields(&mut 0, &mut Settings::default())
+        .into_iter()
+        .map(|(name, _)| name)
+        .chain(ENCRYPTION)
+        .chain(CLIENT_PORT)
+        .collect()
 }
 
 /// The field of a setting, by the kind of its values.
@@ -51,6 +60,8 @@ pub(super) enum Field<'a> {
     Rate(&'a mut u64),
     RevisionFloor(&'a mut u64),
     Flag(&'a mut bool),
+    Count(&'a mut usize),
+    Address(&'a mut Option<String>),
     Id(&'a mut u64),
     Name(&'a mut Option<ServerName>),
     Members(&'a mut Vec<InitialMember>),
@@ -73,6 +84,15 @@ impl Field<'_> {
             }
             Self::Flag(is_on) if matches!(value, "on" | "off") => *is_on = value == "on",
             Self::Flag(_) => return Err("on or off"),
+            Self::Count(count) => {
+                *count = value
+                    .parse()
+                    .ok()
+                    .filter(|it| (1..=1 << 18).contains(it))
+                    .ok_or("a whole number from 1 to 262144")?
+            }
+            Self::Address(address) if is_address(value) => *address = Some(value.into()),
+            Self::Address(_) => return Err("HOST:PORT"),
             Self::Id(id) if value == "auto" => *id = 0,
             Self::Id(id) => *id = positive(value).or(Err("auto, or a whole number above 0"))?,
             Self::Name(name) => *name = Some(server_name(value).ok_or(ServerName::FORM)?),
@@ -91,7 +111,8 @@ impl Field<'_> {
             Self::TimeOrOff(None) | Self::Flag(false) => "off".into(),
             Self::Flag(true) => "on".into(),
             Self::Interval(time) => time.unwrap_or_default().as_millis().to_string(),
-            Self::MemorySize(bytes) => bytes.to_string(),
+            Self::MemorySize(number) | Self::Count(number) => number.to_string(),
+            Self::Address(address) => address.clone().unwrap_or_default(),
             Self::Id(0) => "auto".into(),
             Self::DiskSize(number) | Self::Rate(number) | Self::RevisionFloor(number) | Self::Id(number) => {
                 number.to_string()

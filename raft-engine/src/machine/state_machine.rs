@@ -9,15 +9,17 @@ use std::io::{self, Cursor, Read};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use bytes::Bytes;
-use raft_proto::apply::{Batch, Command, CommandEnd, Completion, Results, Sessions, SessionsReader};
+use raft_proto::apply::{Batch, Command, CommandEnd, Completion, Queries, Results, Sessions, SessionsReader};
 use raft_proto::endpoint;
 use raft_proto::endpoint::HostEvent as Event;
 use raft_proto::types::{
     GroupId, HostDigest, LogTime, RequestId, Revision, SnapshotMeta, SnapshotSection, Term, WallTime,
 };
 
+use super::check::CheckBatch;
 use super::snapshot_files::{Folder, SnapshotFile};
 use crate::disk::Directory;
 use crate::os::sys::SurvivesFileLimit;
@@ -42,13 +44,27 @@ pub trait StateMachine: Send {
     /// and tries it again only when the server is opened again.
     fn apply(&mut self, batch: &mut ApplyBatch<'_>) -> Result<(), ApplyFailure>;
 
-    /// Answers a query by appending to `reply`. It must not change the state.
+    /// Answers a query by appending to `reply`, or leaves it open with [`Query::wait`]. It must not change the state.
     ///
     /// # Errors
     /// A message for the caller that asked. The group continues.
     fn query(&mut self, query: Query<'_>, reply: &mut Vec<u8>) -> Result<(), String> {
         let _ = (query, reply);
         Err("this state machine does not answer queries".into())
+    }
+
+    /// Checks commands of [clients](crate::Client) before they are appended, and rejects those that must not reach the log: bytes
+    /// that `apply` cannot bear, or a command that this client may not make. By default all are accepted.
+    ///
+    /// It runs only at the member that the client uses, and must not change the state. The state may be older than the one to
+    /// which the command is applied, so rules about that belong into `apply`. A command may be checked more than once.
+    ///
+    /// # Errors
+    /// A message for the client. The commands are then checked one by one, and the one that fails is refused. The same holds for a
+    /// panic. The group continues.
+    fn check(&mut self, batch: &mut CheckBatch<'_>) -> Result<(), String> {
+        batch.accept_all();
+        Ok(())
     }
 
     /// Begins a snapshot of the present state. It should be fast: copy a small state, and share a large one (copy on
@@ -110,6 +126,27 @@ pub struct Query<'a> {
     /// The [`Command::wall_time`] of the last command in the state, or older, as `log_time`. Only commands move it: so what
     /// has expired for one read has expired for all later ones, on every server. To let time pass, propose a command.
     pub wall_time: WallTime,
+    /// The name of the client that asks; `None` if the host of this member does.
+    pub client: Option<&'a str>,
+    /// Whether [`Query::wait`] can leave it open. That is so for [`Group::wait`](crate::Group::wait) and
+    /// [`Client::wait`](crate::Client::wait) until their time is over. Then the query is asked once more, without this.
+    pub may_wait: bool,
+    /// If the query has waited at this server: no command through this revision woke it. Else 0. A watch need not look at the
+    /// changes up to here, which may be forgotten already.
+    pub waited_through: Revision,
+    pub(crate) prefix: &'a OnceLock<Bytes>,
+}
+
+impl Query<'_> {
+    /// Leaves the query open, because the state has no answer yet. What is in `reply` is dropped. The query is asked again after
+    /// `apply` has named a key that begins with `prefix` ([`ApplyBatch::wake`]), and after a `restore`. It may also be asked again
+    /// without a reason. Only the first call counts, and only the first 256 bytes.
+    ///
+    /// The state machine keeps nothing about the query. If that [may not wait](Query::may_wait), it ends with
+    /// [`NotApplied::DeadlineExceeded`](crate::NotApplied::DeadlineExceeded).
+    pub fn wait(&self, prefix: &[u8]) {
+        self.prefix.get_or_init(|| Bytes::copy_from_slice(&prefix[..prefix.len().min(Queries::MAX_PREFIX_BYTES)]));
+    }
 }
 
 /// Why and where `apply` failed.
@@ -135,6 +172,7 @@ pub struct ApplyBatch<'a> {
     /// Which commands of it the state machine gets now.
     range: Range<usize>,
     results: &'a mut Results,
+    queries: &'a mut Queries,
     /// The callers that wait for the entries that were proposed here.
     requests: &'a OpenRequests,
 }
@@ -145,12 +183,11 @@ impl<'a> ApplyBatch<'a> {
 
     /// A part of a batch. `results` has those of the parts before.
     pub(crate) fn new(
-        batch: &'a Batch,
+        (batch, results, queries): (&'a Batch, &'a mut Results, &'a mut Queries),
         range: Range<usize>,
-        results: &'a mut Results,
         requests: &'a OpenRequests,
     ) -> Self {
-        Self { batch, range, results, requests }
+        Self { batch, range, results, queries, requests }
     }
 
     /// The requests within `range` of an entry whose answers go to the completion stream: their positions, and their tags.
@@ -246,6 +283,17 @@ impl<'a> ApplyBatch<'a> {
     pub fn reject(&mut self, position: usize, code: i32, reason: &str) -> Result<(), String> {
         let reason = &reason[..reason.floor_char_boundary(Self::MAX_REASON_BYTES)];
         self.set(position, CommandEnd::Rejected(code), reason.as_bytes())
+    }
+
+    /// A command has changed `key`: the queries that [wait](Query::wait) for a prefix of it are asked again after this batch.
+    /// Keys are any bytes that you choose. This changes no replicated state, and costs little if no query waits.
+    pub fn wake(&mut self, key: &[u8]) {
+        self.queries.wake(key);
+    }
+
+    /// Whether a query waits at this server. If not, [`ApplyBatch::wake`] does nothing.
+    pub fn has_waiting_queries(&self) -> bool {
+        self.queries.are_waiting()
     }
 
     #[inline]

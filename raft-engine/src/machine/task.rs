@@ -3,6 +3,7 @@
 
 use raft_proto::types::HostDigest;
 
+use super::check::CheckBatch;
 use super::state_machine::{ApplyBatch, ApplyFailure, Query, SnapshotReader, SnapshotSource, StateMachine};
 
 /// What a state machine must do. Each kind is the method of [`StateMachine`] with the same name.
@@ -10,8 +11,10 @@ use super::state_machine::{ApplyBatch, ApplyFailure, Query, SnapshotReader, Snap
 pub enum Task<'a> {
     /// Apply these commands, and set their results. It ends with [`TaskResult::Done`].
     Apply(ApplyBatch<'a>),
-    /// Answer this query. It ends with [`TaskResult::Answer`].
+    /// Answer this query, or let it wait. It ends with [`TaskResult::Answer`].
     Query(Query<'a>),
+    /// Check these commands of clients. It ends with [`TaskResult::Done`].
+    Check(CheckBatch<'a>),
     /// Begin a snapshot. It ends with [`TaskResult::Snapshot`].
     Snapshot,
     /// Replace the state by this snapshot. It ends with [`TaskResult::Done`].
@@ -23,7 +26,7 @@ pub enum Task<'a> {
 /// How a [`Task`] ended. The result of another kind of task counts as a failure.
 #[non_exhaustive]
 pub enum TaskResult {
-    /// The commands are applied, or the state is restored.
+    /// The commands are applied or checked, or the state is restored.
     Done,
     /// The answer to a query.
     Answer(Vec<u8>),
@@ -51,6 +54,7 @@ impl Task<'_> {
                 let mut reply = Vec::new();
                 machine.query(query, &mut reply).map_or_else(TaskResult::failed, |()| TaskResult::Answer(reply))
             }
+            Self::Check(mut batch) => machine.check(&mut batch).map_or_else(TaskResult::failed, |()| TaskResult::Done),
             Self::Snapshot => machine.snapshot().map_or_else(TaskResult::failed, TaskResult::Snapshot),
             Self::Restore(reader) => machine.restore(reader).map_or_else(TaskResult::failed, |()| TaskResult::Done),
             Self::Digest => machine.digest().map_or_else(TaskResult::failed, TaskResult::Digest),
@@ -62,6 +66,7 @@ impl Task<'_> {
         match self {
             Self::Apply(_) => "apply",
             Self::Query(_) => "query",
+            Self::Check(_) => "check",
             Self::Snapshot => "snapshot",
             Self::Restore(_) => "restore",
             Self::Digest => "digest",

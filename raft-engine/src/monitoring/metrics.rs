@@ -226,6 +226,23 @@ impl fmt::Display for Metrics {
         page.server("connected_peers", "gauge", "Servers with a connection to this one.", peers)?;
         let stopped = u64::from(server.engine.stopped.is_some());
         page.server("stopped", "gauge", "1 if the server stopped because of a failure.", stopped)?;
+        let clients = server.engine.clients;
+        page.server("client_connections", "gauge", "Clients that are connected.", clients.connections)?;
+        page.server("client_bytes", "gauge", "Bytes of the calls and answers of clients.", clients.held_bytes)?;
+        page.server("client_calls_total", "counter", "Calls of clients.", clients.calls)?;
+        page.server("client_refused_calls_total", "counter", "Calls refused as overloaded.", clients.refused_calls)?;
+        page.server(
+            "client_refused_connections_total",
+            "counter",
+            "Clients that were not welcome.",
+            clients.refused_connections,
+        )?;
+        page.head("certificate_expiry_timestamp_seconds", "gauge", "When the certificate of a port expires.")?;
+        for (port, end) in [("servers", server.certificates.servers), ("clients", server.certificates.clients)] {
+            end.map_or(Ok(()), |end| {
+                page.line("certificate_expiry_timestamp_seconds", &format!("port=\"{port}\""), end)
+            })?;
+        }
         page.head("log_sync_seconds", "histogram", "Time to write to the log and to make it durable.")?;
         page.histogram("log_sync_seconds", None, sync)?;
         let rows: [Row; 10] = [

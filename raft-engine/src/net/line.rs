@@ -1,4 +1,4 @@
-//! A stream with or without encryption, for threads that wait: those of operators and of services. Every call waits for
+//! A stream with or without encryption, for threads that wait, as those of operators do. Every call waits for
 //! nothing longer than a deadline.
 
 use std::collections::VecDeque;
@@ -113,16 +113,16 @@ fn resolve(address: &str, deadline: Deadline) -> Result<Vec<SocketAddr>, Failure
 
 /// A stream, and its encryption.
 pub(crate) struct Line {
-    pub(crate) stream: Arc<Unshared<TcpStream>>,
+    stream: Unshared<TcpStream>,
     session: Option<tls::Session>,
     /// The other side has sent a record of TLS.
     speaks_tls: bool,
 }
 
 impl Line {
-    pub(crate) fn new(stream: TcpStream, session: Option<tls::Session>) -> io::Result<Self> {
+    fn new(stream: TcpStream, session: Option<tls::Session>) -> io::Result<Self> {
         stream.set_nodelay(true)?;
-        Ok(Self { stream: Arc::new(Unshared::new(stream)), session, speaks_tls: false })
+        Ok(Self { stream: Unshared::new(stream), session, speaks_tls: false })
     }
 
     /// Connects to `host:port`. With credentials, [`Line::secure`] must follow.
@@ -139,7 +139,7 @@ impl Line {
 
     /// Whether the other side has sent nothing that is still to be read, not even the end of the stream.
     pub(crate) fn is_silent(&self) -> bool {
-        let peeked = rustix::net::recv(&**self.stream, &mut [0], RecvFlags::PEEK | RecvFlags::DONTWAIT);
+        let peeked = rustix::net::recv(&*self.stream, &mut [0], RecvFlags::PEEK | RecvFlags::DONTWAIT);
         peeked.is_err_and(|error| error == rustix::io::Errno::WOULDBLOCK)
     }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod line;
 pub(crate) mod plaintext;
+pub(crate) mod ports;
 pub(crate) mod resolve;
 pub(crate) mod sockets;
 pub(crate) mod tls;

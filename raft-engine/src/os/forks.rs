@@ -8,19 +8,20 @@
 //!
 //! At the fork, other threads of the parent may hold any lock. So the handler in the child takes no lock, allocates no
 //! memory, and makes only calls that signal-safety(7) allows. What it needs is in a table of atomic words, one for each
-//! descriptor. If the table is full, the child keeps further descriptors.
+//! number of a descriptor. The child keeps descriptors beyond the table.
 
 #![allow(unsafe_code)]
 
 use std::ops::{Deref, DerefMut};
 use std::os::fd::{AsFd, AsRawFd, RawFd};
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 
-/// The most descriptors in the table, for all servers of a process together.
-const TABLE_LENGTH: usize = 4096;
+/// For each number of a descriptor, the result of [`file_of`], or 0 if it is not one of the library. Pages that are never used
+/// take no memory.
+static TABLE: [AtomicU32; 1 << 18] = [const { AtomicU32::new(0) }; 1 << 18];
 
-/// Upper half of a word: the descriptor plus one. Lower half: the result of [`file_of`] for it. 0 is a free entry.
-static TABLE: [AtomicU64; TABLE_LENGTH] = [const { AtomicU64::new(0) }; TABLE_LENGTH];
+/// The entries from here on were never used.
+static USED: AtomicUsize = AtomicUsize::new(0);
 
 /// How many forks led to this process since the library was first used.
 static FORKS: AtomicU32 = AtomicU32::new(0);
@@ -29,6 +30,16 @@ static FORKS: AtomicU32 = AtomicU32::new(0);
 /// by a bare clone(2) is not noticed.
 pub(crate) fn count() -> u32 {
     FORKS.load(Ordering::Relaxed)
+}
+
+/// Makes [`count`] and [`Unshared`] notice forks from now on.
+pub(crate) fn watch() {
+    static IS_WATCHING: AtomicBool = AtomicBool::new(false);
+    if !IS_WATCHING.swap(true, Ordering::Relaxed) {
+        // SAFETY: the handler does only what is allowed in a forked child. The system removes it when the library
+        // is unloaded. If the system lacks memory for the handler, children keep the descriptors.
+        unsafe { libc::pthread_atfork(None, None, Some(in_child)) };
+    }
 }
 
 /// A descriptor that forked children do not keep.
@@ -60,36 +71,31 @@ impl<T> DerefMut for Unshared<T> {
     }
 }
 
-/// An entry in the table; `None` if the table was full.
-struct Entry(Option<&'static AtomicU64>);
+/// An entry in the table, and its value; `None` if the descriptor is beyond the table.
+struct Entry(Option<(&'static AtomicU32, u32)>);
 
 impl Entry {
     fn new(descriptor: RawFd) -> Self {
-        static IS_WATCHING: AtomicBool = AtomicBool::new(false);
-        if !IS_WATCHING.swap(true, Ordering::Relaxed) {
-            // SAFETY: the handler does only what is allowed in a forked child. The system removes it when the library
-            // is unloaded. If the system lacks memory for the handler, children keep the descriptors.
-            unsafe { libc::pthread_atfork(None, None, Some(in_child)) };
+        watch();
+        let entry = TABLE.get(descriptor as usize).zip(file_of(descriptor));
+        if let Some((place, file)) = entry {
+            USED.fetch_max(descriptor as usize + 1, Ordering::Relaxed);
+            place.store(file, Ordering::Relaxed);
         }
-        let Some(file) = file_of(descriptor) else { return Self(None) };
-        let word = (descriptor.cast_unsigned() as u64 + 1) << 32 | u64::from(file);
-        let is_taken = |place: &&AtomicU64| {
-            place.load(Ordering::Relaxed) == 0
-                && place.compare_exchange(0, word, Ordering::Relaxed, Ordering::Relaxed).is_ok()
-        };
-        Self(TABLE.iter().find(is_taken))
+        Self(entry)
     }
 }
 
 impl Drop for Entry {
     fn drop(&mut self) {
-        if let Some(place) = self.0 {
-            place.store(0, Ordering::Relaxed);
+        if let Some((place, file)) = self.0 {
+            // Another descriptor of the library may have got the number meanwhile.
+            let _ = place.compare_exchange(file, 0, Ordering::Relaxed, Ordering::Relaxed);
         }
     }
 }
 
-/// A number that identifies the open file or socket of a descriptor. It is a hash of the device and the inode.
+/// A number that identifies the open file or socket of a descriptor. It is a hash of the device and the inode, and not 0.
 fn file_of(descriptor: RawFd) -> Option<u32> {
     let mut status = std::mem::MaybeUninit::<libc::stat>::uninit();
     // SAFETY: fstat fills the structure if it returns 0. The structure is read only then.
@@ -99,7 +105,7 @@ fn file_of(descriptor: RawFd) -> Option<u32> {
         }
         status.assume_init()
     };
-    Some((status.st_ino ^ status.st_ino >> 32 ^ status.st_dev.rotate_left(16)) as u32)
+    Some((status.st_ino ^ status.st_ino >> 32 ^ status.st_dev.rotate_left(16)) as u32).map(|hash| hash.max(1))
 }
 
 /// Opens a descriptor that does nothing. Negative if this fails.
@@ -118,14 +124,13 @@ extern "C" fn in_child() {
     FORKS.fetch_add(1, Ordering::Relaxed);
     let mut nothing = -1;
     let mut is_kept = false;
-    for place in &TABLE {
-        let word = place.load(Ordering::Relaxed);
-        if word == 0 {
+    for (descriptor, place) in (0..).zip(&TABLE[..USED.load(Ordering::Relaxed)]) {
+        let file = place.load(Ordering::Relaxed);
+        if file == 0 {
             continue;
         }
         place.store(0, Ordering::Relaxed);
-        let descriptor = ((word >> 32) as u32 - 1).cast_signed();
-        if file_of(descriptor) != Some(word as u32) {
+        if file_of(descriptor) != Some(file) {
             continue;
         }
         if nothing < 0 {

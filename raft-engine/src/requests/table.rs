@@ -20,8 +20,8 @@ pub(crate) enum RequestKind {
     Operation,
     /// A read that the host does itself. The answer says that the state machine is fresh enough.
     Read,
-    /// A query that the state machine answers.
-    Query(Box<Bytes>),
+    /// A query that the state machine answers, and until when that may leave it open.
+    Query(Box<(Bytes, Option<Time>)>),
 }
 
 impl RequestKind {
@@ -30,7 +30,7 @@ impl RequestKind {
 
     /// What the request costs the queue's budget, in bytes.
     pub(crate) fn cost_bytes(&self) -> usize {
-        Self::LEAST_BYTES + if let Self::Query(query) = self { query.len() } else { 0 }
+        Self::LEAST_BYTES + if let Self::Query(query) = self { query.0.len() } else { 0 }
     }
 }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mio::{Events, Poll, Token};
-use raft_proto::apply::{self, Completion, Report, Unknown};
+use raft_proto::apply::{self, Completion, OpenQuery, Report, Unknown};
 use raft_proto::endpoint::{self, Effect, Endpoint, Event, HostEvent, NotApplied, Request, RequestId};
 use raft_proto::types::{GroupId, GroupMap, NewEntry, Time};
 
@@ -25,8 +25,7 @@ use super::work::Work;
 use crate::callback::call;
 use crate::disk::{Disk, Written};
 use crate::error::{Refused, StartError};
-use crate::net::sockets::{LISTENER, Sockets};
-use crate::net::tls::Update;
+use crate::net::ports::Ports;
 use crate::os::clock::Clock;
 use crate::os::sync::lock;
 use crate::requests::proposal::{OpenEntry, Responders};
@@ -58,7 +57,7 @@ pub(crate) struct EventLoop {
     pub(crate) shared: Arc<Shared>,
     pub(crate) queue: Arc<Queue>,
     pub(crate) poller: Arc<Poller>,
-    sockets: Sockets,
+    sockets: Ports,
     pub(super) disk: Disk,
     requests: OpenRequests,
     /// How many requests the loop has taken.
@@ -104,7 +103,7 @@ impl EventLoop {
         poll: Poll,
         shared: Arc<Shared>,
         (queue, poller): (Arc<Queue>, Arc<Poller>),
-        sockets: Sockets,
+        sockets: Ports,
         disk: Disk,
     ) -> Self {
         Self {
@@ -143,6 +142,7 @@ impl EventLoop {
     /// One iteration.
     pub(super) fn run(&mut self) -> io::Result<()> {
         if !std::mem::replace(&mut self.has_begun, true) {
+            self.publish_certificates();
             // Opening the endpoint queued disk work.
             self.run_endpoint();
             self.publish();
@@ -220,11 +220,7 @@ impl EventLoop {
     fn take_polled(&mut self) {
         let now = self.clock.now();
         for polled in &self.polled {
-            match polled.token() {
-                WAKER => (),
-                LISTENER => self.sockets.accept(now, &mut self.events),
-                _ => self.sockets.ready(polled, &mut self.events),
-            }
+            self.sockets.ready(now, polled, &mut self.events);
         }
         while let Some(due) = self.postponed.iter().position(|(at, _)| *at <= now) {
             let (_, group) = self.postponed.swap_remove(due);
@@ -277,8 +273,8 @@ impl EventLoop {
             }
             Input::ReleaseSession { group, session } => self.events.push(Event::ReleaseSession { group, session }),
             Input::Request { open, request, deadline } => self.request(open, request, deadline),
-            Input::Requests(requests, deadline) => {
-                requests.into_iter().for_each(|(open, request)| self.request(open, request, deadline));
+            Input::Requests(requests) => {
+                requests.into_iter().for_each(|(open, request, deadline)| self.request(open, request, deadline));
             }
             Input::Returned(request_id, open) => {
                 self.events.push(Event::Report { group: open.group(), report: Report::SessionExpired { request_id } });
@@ -289,9 +285,11 @@ impl EventLoop {
             Input::Written(written) => self.written(written),
             Input::Disk((id, result)) => self.events.push(Event::Disk { id, result }),
             Input::Postponed(group) => self.postponed.push((self.clock.now() + POSTPONED_FOR, group)),
-            Input::Resolved(resolved) => self.sockets.resolved(resolved, &mut self.events),
-            Input::Credentials(Update::Credentials(new)) => self.sockets.use_credentials(new, &mut self.events),
-            Input::Credentials(Update::Warning(message)) => self.sockets.warn(message),
+            Input::Resolved(resolved) => self.sockets.servers.resolved(resolved, &mut self.events),
+            Input::Credentials(port, update) => {
+                self.sockets.update(port, update, &mut self.events);
+                self.publish_certificates();
+            }
             Input::Defect(message) => panic!("{message}"),
             Input::Full => self.is_full = true,
             Input::Close => {
@@ -320,13 +318,20 @@ impl EventLoop {
     }
 
     /// Gives a group's executor work, and the requests in it. Those that session objects made by themselves have no caller.
-    fn execute(&mut self, group: GroupId, work: apply::Work) {
+    fn execute(&mut self, group: GroupId, mut work: apply::Work) {
         let mut take = |request_id| self.requests.remove_entry(request_id);
         let requests: Vec<_> = match &work {
             apply::Work::Apply { proposed, .. } => proposed.iter().filter_map(|it| take(&it.request_id)).collect(),
             apply::Work::Read { request_id, .. } => take(request_id).into_iter().collect(),
             _ => Vec::new(),
         };
+        if let (&apply::Work::Read { request_id, after }, [(_, Open::Request(open))]) = (&work, &requests[..])
+            && let RequestKind::Query(query) = &open.kind
+        {
+            let (request, wait_until) = (Some(query.0.clone()), query.1);
+            let queries = vec![OpenQuery { request_id, request, client: None, wait_until, waited_through: 0 }];
+            work = apply::Work::Query { after, queries };
+        }
         for (_, open) in &requests {
             open.leave_endpoint();
             if let (Open::Entry { responders, at, .. }, Some(cell)) = (open, self.cells.get(&group)) {
@@ -394,10 +399,10 @@ impl EventLoop {
             match effect {
                 Effect::Disk { id, work } => disk_work.push((id, work)),
                 Effect::Dial { connection, address, is_of_unknown_peer } => {
-                    self.sockets.dial(connection, address, is_of_unknown_peer, &mut self.events);
+                    self.sockets.servers.dial(connection, address, is_of_unknown_peer, &mut self.events);
                 }
-                Effect::Send { connection, frame } => self.sockets.send(connection, frame),
-                Effect::Close { connection } => self.sockets.close(connection),
+                Effect::Send { connection, frame } => self.sockets.of(connection).send(connection, frame),
+                Effect::Close { connection } => self.sockets.of(connection).close(connection),
                 Effect::Execute { group, work } => self.execute(group, work),
                 Effect::Complete { group, request_ids, outcome } => {
                     if outcome == endpoint::Outcome::NotApplied(NotApplied::Overloaded) {
@@ -410,9 +415,9 @@ impl EventLoop {
                     }
                 }
                 Effect::Started { group, result } => self.started(group, result),
-                Effect::Ask { connection, group, question } => {
+                Effect::Ask { request_id, group, question } => {
                     let answer = Box::new(super::questions::answer(&self.shared, group, question));
-                    self.events.push(Event::Answered { connection, group, answer });
+                    self.events.push(Event::Answered { request_id, answer });
                 }
                 Effect::HostEvent(host_event) => self.notify(host_event),
             }
@@ -498,6 +503,12 @@ impl EventLoop {
         lock(&self.shared.groups).remove(&group);
     }
 
+    fn publish_certificates(&mut self) {
+        let certificates = self.sockets.certificates();
+        self.endpoint.set_certificates(certificates);
+        Arc::make_mut(&mut lock(&self.shared.status)).certificates = certificates;
+    }
+
     /// Publishes the statuses that have changed.
     fn publish(&mut self) {
         self.endpoint.take_changed(&mut self.changed);
@@ -559,8 +570,8 @@ impl EventLoop {
             }
             Input::Session { group, responder, .. } => responder.answer(not_applied.clone(), self.stream.of(group)),
             Input::Request { open, .. } => open.responder.answer(not_applied.clone(), self.stream.of(open.group)),
-            Input::Requests(requests, _) => {
-                for (open, _) in requests {
+            Input::Requests(requests) => {
+                for (open, ..) in requests {
                     open.responder.answer(not_applied.clone(), self.stream.of(open.group));
                 }
             }

@@ -8,6 +8,7 @@ use raft_proto::types::{GroupId, NewEntry, RequestId, Revision, Time};
 use super::machine::Host;
 use crate::disk::{Completed, Written};
 use crate::error::StartError;
+use crate::net::ports::Port;
 use crate::net::resolve::Resolved;
 use crate::net::tls::Update;
 use crate::requests::proposal::OpenEntry;
@@ -24,8 +25,8 @@ pub(crate) enum Input {
     ReleaseSession { group: GroupId, session: SessionHandle },
     /// Any other request to a group.
     Request { open: OpenRequest, request: Request, deadline: Time },
-    /// Many requests, and their deadline.
-    Requests(Vec<(OpenRequest, Request)>, Time),
+    /// Many requests, and their deadlines.
+    Requests(Vec<(OpenRequest, Request, Time)>),
     /// The executor returns an entry of a session object: its session has ended.
     Returned(RequestId, Open),
     /// A group to start, with its state machine.
@@ -42,8 +43,8 @@ pub(crate) enum Input {
     Resolved(Resolved),
     /// The state machine of this group could not go on now. It is resumed in a moment.
     Postponed(GroupId),
-    /// New credentials for connections, or a warning about them.
-    Credentials(Update),
+    /// New credentials for the connections of a port, or a warning about them.
+    Credentials(Port, Update),
     /// A request was refused because the queue was full: the host waits for capacity.
     Full,
     /// The host closes the server.

@@ -2,8 +2,8 @@
 //! callers.
 
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use raft_proto::apply::{
@@ -19,9 +19,10 @@ use super::shared::Shared;
 use super::snapshots::{self, SnapshotWriter};
 use crate::callback::call;
 use crate::disk::{Directory, may_open_later};
+use crate::machine::check::CheckBatch;
 use crate::machine::state_machine::{ApplyBatch, ApplyFailure, Query, SnapshotReader, StateMachine};
 use crate::machine::task::{Task, TaskResult};
-use crate::requests::table::{Open, OpenRequest, OpenRequests, RequestKind};
+use crate::requests::table::{Open, OpenRequests};
 
 /// So many completions go to the host before those of the next entry are made. They still fit the processor's caches then.
 const MANY_COMPLETIONS: usize = 512;
@@ -47,8 +48,10 @@ pub(crate) struct Tools {
 enum Current {
     /// The commands of the batch from `part.start` on. The host was last shown this part.
     Apply { part: Range<usize> },
-    /// A query, and the state that answers it.
-    Query { request: Bytes, at: StateAt },
+    /// A query, the state that answers it, and what it waits for if the host says so.
+    Query { at: StateAt, prefix: OnceLock<Bytes> },
+    /// Commands of clients, and whether the host has a check.
+    Check { has_check: bool },
     /// A snapshot begins, with these sessions.
     Snapshot(Box<FrozenSessions>),
     /// The file of a snapshot waits for a descriptor. The host was warned.
@@ -132,17 +135,14 @@ impl Machine {
                     self.finish(apply::TaskResult::Apply(None), shared);
                 }
                 apply::Task::Apply => self.current = Some(Current::Apply { part: 0..0 }),
-                apply::Task::Read { request_id, at, .. } => match self.outlet.requests.get(&request_id) {
-                    Some(Open::Request(OpenRequest { kind: RequestKind::Query(_), deadline, .. }))
-                        if *deadline < shared.clock.now() =>
-                    {
+                apply::Task::Read { .. } => self.finish(apply::TaskResult::Read(Ok(Bytes::new())), shared),
+                apply::Task::Query { at } => match self.outlet.requests.get(&self.executor.query().request_id) {
+                    Some(Open::Request(request)) if request.deadline < shared.clock.now() => {
                         self.finish(apply::TaskResult::ReadTimedOut, shared);
                     }
-                    Some(Open::Request(OpenRequest { kind: RequestKind::Query(request), .. })) => {
-                        self.current = Some(Current::Query { request: Bytes::clone(request), at });
-                    }
-                    _ => self.finish(apply::TaskResult::Read(Ok(Bytes::new())), shared),
+                    _ => self.current = Some(Current::Query { at, prefix: OnceLock::new() }),
                 },
+                apply::Task::Check => self.current = Some(Current::Check { has_check: true }),
                 apply::Task::BeginSnapshot { sessions, .. } => self.current = Some(Current::Snapshot(sessions)),
                 apply::Task::WriteSnapshot => tools.snapshots.run(snapshots::Task::Step(group)),
                 apply::Task::Restore { file, meta, with_host } => {
@@ -198,13 +198,17 @@ impl Machine {
     pub(crate) fn task(&mut self, most_commands: usize) -> Option<(Task<'_>, &mut Host)> {
         let task = match self.current.as_mut()? {
             Current::Apply { part } => {
-                let (batch, results) = self.executor.batch();
-                part.end = batch.len().min(part.start.saturating_add(most_commands));
-                Task::Apply(ApplyBatch::new(batch, part.clone(), results, &self.outlet.requests))
+                let batch = self.executor.batch();
+                part.end = batch.0.len().min(part.start.saturating_add(most_commands));
+                Task::Apply(ApplyBatch::new(batch, part.clone(), &self.outlet.requests))
             }
-            Current::Query { request, at: StateAt { revision, log_time, wall_time } } => {
-                Task::Query(Query { request, revision: *revision, log_time: *log_time, wall_time: *wall_time })
+            Current::Query { at, prefix } => {
+                let (query, StateAt { revision, log_time, wall_time }) = (self.executor.query(), *at);
+                let (request, client) = (query.request.as_deref()?, query.client.as_ref().map(|name| name.as_str()));
+                let (may_wait, waited_through) = (query.wait_until.is_some(), query.waited_through);
+                Task::Query(Query { request, revision, log_time, wall_time, client, may_wait, waited_through, prefix })
             }
+            Current::Check { has_check } => Task::Check(CheckBatch::new(self.executor.candidates(), has_check)),
             Current::Snapshot(_) => Task::Snapshot,
             Current::Unopened(_) => return None,
             Current::Restore { reader, .. } => Task::Restore(reader),
@@ -218,8 +222,11 @@ impl Machine {
     pub(crate) fn call(&mut self, most_commands: usize, tools: &mut Tools, shared: &Shared) -> usize {
         let Some((task, Host::Called(machine))) = self.task(most_commands) else { unreachable!("a task waits") };
         let (name, count) = (task.name(), if let Task::Apply(batch) = &task { batch.len() } else { 1 });
+        // These change no state. If their panic stopped the group, a client could stop one member after the other.
+        let is_for_client = matches!(task, Task::Check(_) | Task::Query(Query { client: Some(_), .. }));
         match call(|| task.run(machine.as_mut())) {
             Ok(result) => self.complete(result, tools, shared),
+            Err(panic) if is_for_client => self.complete(TaskResult::failed(format!("{name} {panic}")), tools, shared),
             Err(panic) => {
                 let within = if count > 1 { format!(", in a batch of {count} commands") } else { String::new() };
                 let reason = format!("{name} {panic}{within}");
@@ -255,7 +262,11 @@ impl Machine {
                 self.outlet.cell.counters.applied(applied);
                 apply::TaskResult::Apply(Some(Failure { applied: part.start + applied, message }))
             }
-            (Current::Query { .. }, TaskResult::Answer(answer)) => apply::TaskResult::Read(Ok(answer.into())),
+            (Current::Query { prefix, .. }, TaskResult::Answer(answer)) => {
+                prefix.into_inner().map_or_else(|| apply::TaskResult::Read(Ok(answer.into())), apply::TaskResult::Wait)
+            }
+            (Current::Check { has_check }, TaskResult::Done) => apply::TaskResult::Check(Ok(has_check)),
+            (Current::Check { .. }, other) => apply::TaskResult::Check(Err(failure(other).message)),
             (Current::Query { .. }, other) => apply::TaskResult::Read(Err(failure(other).message)),
             (Current::Snapshot(sessions), TaskResult::Snapshot(source)) => {
                 tools.snapshots.run(snapshots::Task::Begin(self.outlet.cell.id, sessions, source));

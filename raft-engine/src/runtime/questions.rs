@@ -1,7 +1,8 @@
 //! Answers to operators that only the real server has: events, metrics and settings. The endpoint has admitted the operator,
 //! and limits what is sent.
 
-use raft_proto::endpoint::{OperatorAnswer, Question};
+use raft_proto::client::OperatorAnswer;
+use raft_proto::endpoint::Question;
 use raft_proto::types::{EventReport, GroupId, LogLevel};
 
 use super::shared::Shared;

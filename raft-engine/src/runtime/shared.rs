@@ -41,8 +41,6 @@ pub(crate) struct Shared {
     pub(crate) max_entry_bytes: usize,
     pub(crate) groups: Mutex<BTreeMap<GroupId, Arc<GroupCell>>>,
     pub(crate) status: Mutex<Arc<ServerStatus>>,
-    pub(crate) cluster: String,
-    pub(crate) name: Option<raft_proto::types::ServerName>,
     pub(crate) peers: Mutex<PeerWatch>,
     /// What reads, queries and operations hold until they are answered.
     open_requests: Arc<Budget>,
@@ -97,8 +95,6 @@ impl Shared {
             max_entry_bytes: config.settings.max_entry_bytes,
             groups: Mutex::default(),
             status: Mutex::new(Arc::new(status)),
-            cluster: config.cluster.clone(),
-            name: config.settings.name,
             peers: Mutex::default(),
             open_requests: Budget::new(config.settings.queue_bytes),
             undelivered: AtomicUsize::new(0),

@@ -24,7 +24,7 @@ use crate::comment::WIDTH_COLUMNS;
 use crate::description::Description;
 
 /// The sections in order: the files in raft-ffi/src, and the title.
-const SECTIONS: [(&[&str], &str); 22] = [
+const SECTIONS: [(&[&str], &str); 23] = [
     (&["version"], "Version"),
     (&["error"], "Errors"),
     (&["names"], "Names"),
@@ -36,6 +36,7 @@ const SECTIONS: [(&[&str], &str); 22] = [
     (&["propose"], "Proposing"),
     (&["edge/live", "session"], "Sessions"),
     (&["read"], "Reading"),
+    (&["edge/live", "client"], "Clients"),
     (&["snapshot"], "Snapshots"),
     (&["change"], "Changing members and leader"),
     (&["digest"], "Consistency checks"),

@@ -22,7 +22,7 @@
  *   raft_server_free           ends every open request and closes the server
  *
  *   A program that needs only a leader, locks or a small configuration writes no state machine: it calls
- *   raft_server_start_coordination.
+ *   raft_server_start_coordination. A program that is no member uses a group through raft_client_connect.
  *
  * REQUESTS: WAITING AND SUBMITTING
  *
@@ -114,7 +114,7 @@
  *   The library does not exit, install signal handlers or write to the terminal. But if the memory runs out, the
  *   process may abort. After fork(2), the server stays with the parent: calls in the child return RAFT_ERR_FORKED, and
  *   the child holds no lock, port or connection of the server. The child cannot open a server either: fork first, and
- *   then open a server in each process.
+ *   then open a server in each process. But clients work in the child: they connect anew.
  *
  *   The process may change its working directory at any time: relative names of files are resolved when they are given
  *   to a configuration. Change its user before raft_server_open, because an open server continues to open files.

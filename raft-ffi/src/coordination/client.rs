@@ -8,11 +8,9 @@ use raft_coordination::{Answer, Client, Error, Item, Settings};
 use raft_engine::GroupId;
 
 use crate::config::{raft_setting, read_settings};
-use crate::edge::call::{
-    accessor, argument, entry, give, offer, refuse_in_callback, silence_panics, sized, store_result, text, timeout,
-};
+use crate::edge::call::{accessor, argument, entry, give, offer, refuse_in_callback, sized, store_result, timeout};
 use crate::edge::handle::{self, Boxed, Kind};
-use crate::edge::live::{self, LiveClient, LiveGroup, Opening, raft_group, raft_kv, raft_server};
+use crate::edge::live::{self, LiveGroup, LiveKv, raft_group, raft_kv, raft_server};
 use crate::edge::request::request_entry;
 use crate::error::{self, Failure, raft_error};
 use crate::group::raft_members;
@@ -88,17 +86,11 @@ impl raft_answer {
 /// |--------------------|----------|-----------------------------------------------------------------------------|
 /// | state_bytes        | 16777216 | keys and leases may take so much memory; 64 KiB to 256 MiB                  |
 /// | max_ttl_ms         | 300000   | the longest ttl, and the time without leases after a recovery; up to a day  |
-/// | client_listen      |          | "host:port": opens the channel for clients that are no members              |
-/// | client_connections | 256      | the most connections of the channel; up to 2048                             |
-/// | client_bytes       | 67108864 | long requests and answers that the channel holds at a time; at least 8 MiB  |
-/// | client_secret      |          | the secret of the channel. Never give it the secret of the servers          |
-/// | client_secret_file |          | a file with such secrets                                                    |
-/// | client_tls_...     |          | or certificates: as tls_ca, tls_certificate, tls_key and tls_identity       |
-/// | client_plaintext   | loopback | without a secret or certificates: "anywhere" allows other machines, too     |
 ///
+/// With the setting `client_listen` of the server, it also serves clients that are no members.
 /// The member serves until its server is closed, which also closes the client. Blocks for some milliseconds. Not in a
 /// callback.
-/// Errors: RAFT_ERR_STRUCT_SIZE, RAFT_ERR_SETTING, RAFT_ERR_ADDRESS, RAFT_ERR_GROUP_START.
+/// Errors: RAFT_ERR_STRUCT_SIZE, RAFT_ERR_SETTING, RAFT_ERR_GROUP_START.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_server_start_coordination(
     server: *mut raft_server,
@@ -123,21 +115,19 @@ pub unsafe extern "C" fn raft_server_start_coordination(
         let client = Client::start(&live.server, id, unsafe { start::mode(&start) }?, &settings)?;
         let group = live.server.group(id).ok_or(Error::Closed)?;
         let group = live::add_group(server, LiveGroup { group, server: live, has_completed: false, has_query: false })?;
-        Ok(live::add_client(LiveClient { client, group: group.addr(), _opening: None }))
+        Ok(live::add_kv(LiveKv { client, group: group.addr() }))
     };
     // SAFETY: `out` and `error` are as the header asks.
     unsafe { entry(error, || give(out, body)) }
 }
 
-/// Makes a client that is no member. It connects when it is used, and goes on to the next address when a member fails.
+/// Makes a client that is no member. The arguments are those of raft_client_connect, and it finds the members in the
+/// same way. After fork(2), it connects anew in the child, and has no leases there.
 ///
-/// - `cluster`: the name of the members' cluster.
-/// - `addresses`: the `client_listen` of some members of one group, as "host:port", separated by commas.
-/// - `settings`: the credentials of the channel, as for raft_server_start_coordination.
 /// - `out`: receives the client. Release it with raft_kv_free.
 ///
-/// For fork(2), such a client counts as an open server. Blocks while it reads the files of the credentials.
-/// Errors: RAFT_ERR_SETTING.
+/// Blocks while it reads the files of the credentials.
+/// Errors: RAFT_ERR_SETTING, RAFT_ERR_GROUP_START.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_kv_connect(
     cluster: *const c_char,
@@ -147,17 +137,10 @@ pub unsafe extern "C" fn raft_kv_connect(
     out: *mut *mut raft_kv,
     error: *mut *mut raft_error,
 ) -> i32 {
-    silence_panics();
     let body = || {
         // SAFETY: the pointers are as the header asks.
-        let (cluster, addresses) = unsafe { (text(cluster, "cluster")?, text(addresses, "addresses")?) };
-        // SAFETY: as above.
-        let settings = unsafe { read_settings(settings, setting_count, Settings::set) }?;
-        live::refuse_forked()?;
-        let addresses: Vec<_> = addresses.split(',').map(|address| address.trim().to_owned()).collect();
-        let _opening = Some(Opening::begin());
-        let client = Client::connect(cluster, &addresses, &settings)?;
-        Ok(live::add_client(LiveClient { client, group: 0, _opening }))
+        let client = Client::connect(unsafe { crate::client::config(cluster, addresses, settings, setting_count) }?)?;
+        Ok(live::add_kv(LiveKv { client, group: 0 }))
     };
     // SAFETY: `out` and `error` are as the header asks.
     unsafe { entry(error, || give(out, body)) }
@@ -175,9 +158,9 @@ pub unsafe extern "C" fn raft_kv_group(
     out: *mut *mut raft_group,
     error: *mut *mut raft_error,
 ) -> i32 {
-    let body = || match live::client(client)?.group {
+    let body = || match live::kv(client)?.group {
         0 => Err(Failure::new(error::RAFT_ERR_MODE, "this client is no member, and has no group")),
-        group => Ok(ptr::without_provenance_mut(group)),
+        group => live::refuse_forked().map(|()| ptr::without_provenance_mut(group)),
     };
     // SAFETY: `out` and `error` are as the header asks.
     unsafe { entry(error, || give(out, body)) }
@@ -217,14 +200,14 @@ pub unsafe extern "C" fn raft_kv_metrics(
     unsafe { answer(client, out, error, metrics) }
 }
 
-/// Closes and releases a client. NULL is allowed. Calls in progress on other threads end with RAFT_ERR_CLOSED, or with
-/// the outcome of a command that is on its way. The client's leases count as lost, and the group keeps them until
+/// Closes and releases a client. NULL is allowed. Calls in progress on other threads end with RAFT_ERR_CLOSED, or as
+/// unknown if their commands are on their way. The client's leases count as lost, and the group keeps them until
 /// their time is over: release them before, if you may.
 ///
-/// Blocks while a renewal is on its way.
+/// Blocks while a renewal is on its way, and for up to a second while its waiters leave their queues.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_kv_free(client: *mut raft_kv) {
-    accessor((), || _ = live::remove_client(client).inspect(|live| live.client.close()));
+    accessor((), || _ = live::remove_kv(client).inspect(|live| live.client.close()));
 }
 
 /// For a transaction that writes, the revision of its changes. For one that only reads, the revision of the state.
@@ -258,7 +241,7 @@ pub unsafe extern "C" fn raft_answer_free(answer: *mut raft_answer) {
 
 /// Makes a request of a client, if this thread may wait.
 fn with_client<T>(client: *mut raft_kv, call: impl FnOnce(&Client) -> Result<T, Failure>) -> Result<T, Failure> {
-    let live = live::client(client)?;
+    let live = live::kv(client)?;
     refuse_in_callback("a request of a client")?;
     call(&live.client)
 }
@@ -307,7 +290,6 @@ impl From<Error> for Failure {
             Error::OutcomeUnknown(_) => with(error::RAFT_ERR_OUTCOME_UNKNOWN).with_outcome(error::RAFT_OUTCOME_UNKNOWN),
             Error::Auth(_) => with(error::RAFT_ERR_AUTH),
             Error::Setting(_) => with(error::RAFT_ERR_SETTING),
-            Error::Listen(_) => with(error::RAFT_ERR_ADDRESS),
             Error::Start(_) => with(error::RAFT_ERR_GROUP_START),
             Error::InCallback => with(error::RAFT_ERR_IN_CALLBACK),
             Error::Forked => with(error::RAFT_ERR_FORKED),

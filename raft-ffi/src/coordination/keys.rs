@@ -13,7 +13,7 @@ use crate::error::{Failure, raft_error};
 
 /// Reads `key`. If it does not exist, the answer has no item for it.
 pub const RAFT_OP_GET: u32 = 1;
-/// Reads all keys that begin with `key`, in the order of their bytes.
+/// Reads all keys that begin with `key`, in the order of their bytes: those behind `start_after`, and at most `limit`.
 pub const RAFT_OP_LIST: u32 = 2;
 /// Sets `key` to `value`. From now on it belongs to `lease`, and ends with it; with 0, to no lease.
 pub const RAFT_OP_PUT: u32 = 3;
@@ -29,6 +29,12 @@ pub const RAFT_OP_IF_EXISTS: u32 = 7;
 pub const RAFT_OP_IF_VALUE: u32 = 8;
 /// A condition: `lease` has not ended. With the token of a lock, this fences the transaction.
 pub const RAFT_OP_IF_LEASE: u32 = 9;
+/// Sets `key` to `value`, and it keeps its lease. It is also the condition that `key` exists.
+pub const RAFT_OP_PUT_KEEPING_LEASE: u32 = 10;
+
+/// raft_kv_watch fails with RAFT_ERR_UNAVAILABLE within three seconds if the client reaches no member that has a leader.
+/// Without this flag, it waits for one until its time is over.
+pub const RAFT_WATCH_REQUIRE_LEADER: u32 = 1;
 
 /// One op of a transaction: a read, a write or a condition. Fields that its kind does not name must be 0.
 #[repr(C)]
@@ -48,12 +54,16 @@ pub struct raft_op {
     pub revision: u64,
     /// The lease.
     pub lease: u64,
+    /// For a list: the key behind which it begins, such as the last one of the page before; NULL for none.
+    pub start_after: *const c_char,
+    /// For a list: the most keys; 0 is no limit.
+    pub limit: u64,
 }
 
 // SAFETY: whole numbers and pointers, without padding.
 unsafe impl Growing for raft_op {
     const NAME: &str = "raft_op";
-    const FIRST_BYTES: usize = 48;
+    const FIRST_BYTES: usize = 64;
 }
 
 /// Waiting. Does all ops as one, or none of them. Conditions and reads see the state before the writes. It is
@@ -88,17 +98,19 @@ pub unsafe extern "C" fn raft_kv_txn(
 
 /// Waiting. Watches the keys that begin with `prefix`: waits for changes with a higher revision than `after`.
 ///
+/// - `flags`: 0, or RAFT_WATCH_REQUIRE_LEADER.
 /// - `out`: receives the changes in order. If none came in time, the call succeeds, and the answer has no items.
 ///
 /// Ask next for those after raft_answer_revision: then no change is missed, and none comes twice. To begin, list the
 /// keys, and take the revision of that answer. Only a member that is up to date answers without items. If the client
-/// reaches none, the call fails with RAFT_ERR_UNAVAILABLE. It may take a second longer than `timeout_ms`.
+/// reaches none, the call fails with RAFT_ERR_UNAVAILABLE. It may take two seconds longer than `timeout_ms`.
 /// Errors: RAFT_ERR_COMPACTED.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_kv_watch(
     client: *mut raft_kv,
     prefix: *const c_char,
     after: u64,
+    flags: u32,
     timeout_ms: i64,
     out: *mut *mut raft_answer,
     error: *mut *mut raft_error,
@@ -106,7 +118,11 @@ pub unsafe extern "C" fn raft_kv_watch(
     let changes = |client: &Client| {
         // SAFETY: the prefix is as the header asks.
         let prefix = unsafe { key(prefix, "prefix") }?;
-        Ok(raft_answer::of_items(client.watch_once(&prefix, after, timeout(timeout_ms)?)?))
+        if flags & !RAFT_WATCH_REQUIRE_LEADER != 0 {
+            return Err(argument(format!("`flags` is {flags}: expected 0, or RAFT_WATCH_REQUIRE_LEADER")));
+        }
+        let mut watch = client.watch(&prefix, after).require_leader(flags != 0);
+        Ok(raft_answer::of_items(watch.next_answer(timeout(timeout_ms)?)?))
     };
     // SAFETY: `out` and `error` are as the header asks.
     unsafe { answer(client, out, error, changes) }
@@ -126,12 +142,13 @@ unsafe fn key(given: *const c_char, name: &str) -> Result<String, Failure> {
 /// # Safety
 /// The pointers in `given` are as the header asks.
 unsafe fn op(position: usize, given: &raft_op) -> Result<Op, Failure> {
-    let &raft_op { kind, revision, lease, value_length, .. } = given;
+    let &raft_op { kind, revision, lease, value_length, start_after, limit, .. } = given;
     // A field that would be ignored is a mistake: with a revision, a put may be meant to be conditional.
     if given.reserved0 != 0
         || (revision != 0 && kind != RAFT_OP_IF_REVISION)
         || (lease != 0 && ![RAFT_OP_PUT, RAFT_OP_IF_LEASE].contains(&kind))
-        || (value_length != 0 && ![RAFT_OP_PUT, RAFT_OP_IF_VALUE].contains(&kind))
+        || (value_length != 0 && ![RAFT_OP_PUT, RAFT_OP_PUT_KEEPING_LEASE, RAFT_OP_IF_VALUE].contains(&kind))
+        || ((limit != 0 || !start_after.is_null()) && kind != RAFT_OP_LIST)
     {
         return Err(argument(format!("op {position} sets a field that its kind does not use")));
     }
@@ -142,13 +159,16 @@ unsafe fn op(position: usize, given: &raft_op) -> Result<Op, Failure> {
         );
     }
     // SAFETY: the caller vouches for it.
+    let start_after = if start_after.is_null() { String::new() } else { unsafe { key(start_after, "start_after") }? };
+    // SAFETY: as above.
     let key = || unsafe { key(given.key, "key") };
     // SAFETY: as above.
     let value = Bytes::copy_from_slice(unsafe { array(given.value, value_length, "value") }?);
     Ok(match kind {
         RAFT_OP_GET => Op::Get { key: key()? },
-        RAFT_OP_LIST => Op::List { prefix: key()? },
+        RAFT_OP_LIST => Op::List { prefix: key()?, start_after, limit },
         RAFT_OP_PUT => Op::Put { key: key()?, value, lease },
+        RAFT_OP_PUT_KEEPING_LEASE => Op::PutKeepingLease { key: key()?, value },
         RAFT_OP_DELETE => Op::Delete { key: key()? },
         RAFT_OP_DELETE_PREFIX => Op::DeletePrefix { prefix: key()? },
         RAFT_OP_IF_REVISION => Op::IfRevision { key: key()?, revision },

@@ -50,9 +50,9 @@ pub unsafe extern "C" fn raft_lease_grant(
 /// - `ttl_ms`, `flags`: of the lock's lease, as for raft_lease_grant.
 /// - `token`: receives the fencing token. It is higher than all earlier ones, and is also the id of the lease.
 ///
-/// Waiting clients have no order. A second call of the holder waits, too. The call may take a second longer than
-/// `timeout_ms`, or five if a member stops answering. After RAFT_ERR_OUTCOME_UNKNOWN the client does not hold the
-/// lock, which may stay taken for `ttl_ms`.
+/// Calls get the lock in the order in which they have asked. A second call of the holder waits, too. The call may take
+/// two seconds longer than `timeout_ms`, or five if a member stops answering. After RAFT_ERR_OUTCOME_UNKNOWN the client
+/// does not hold the lock. If the group has granted it, the client releases it as soon as the group answers again.
 /// Errors: RAFT_ERR_HELD (the time is over), RAFT_ERR_QUOTA, RAFT_ERR_TOO_LARGE.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_lock_acquire(
@@ -76,6 +76,45 @@ pub unsafe extern "C" fn raft_lock_acquire(
     unsafe { ask(client, token, error, acquire) }
 }
 
+/// Waiting. As raft_lock_acquire, for a program that waits in short steps: after a failure, the call keeps its place in
+/// the queue. With RAFT_LEASE_NO_WAIT, it takes none.
+///
+/// - `waiter`: points to 0 at first, and to the name of that place afterwards. Call again with it at once, or give it to
+///   raft_lock_withdraw. Otherwise it keeps others from the lock for up to five seconds.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn raft_lock_wait(
+    client: *mut raft_kv,
+    name: *const c_char,
+    value: *const u8,
+    value_length: usize,
+    ttl_ms: i64,
+    flags: u32,
+    timeout_ms: i64,
+    waiter: *mut u64,
+    token: *mut u64,
+    error: *mut *mut raft_error,
+) -> i32 {
+    let wait = |client: &Client| {
+        // SAFETY: the pointers are as the header asks.
+        let (name, value, waiter) =
+            unsafe { (text(name, "name")?, array(value, value_length, "value")?, waiter.as_mut()) };
+        let waiter = waiter.ok_or_else(|| argument("`waiter` is NULL"))?;
+        let (options, timeout) = (options(ttl_ms, flags, token)?, timeout(timeout_ms)?);
+        Ok(match flags & RAFT_LEASE_NO_WAIT {
+            0 => client.wait_for_lock(name, value, options, timeout, waiter),
+            _ => client.try_acquire(name, value, options, timeout),
+        }?)
+    };
+    // SAFETY: `token` and `error` are as the header asks.
+    unsafe { ask(client, token, error, wait) }
+}
+
+/// Gives up a place of raft_lock_wait. Does nothing if that has got its lock, or if the handle is invalid.
+#[unsafe(no_mangle)]
+pub extern "C" fn raft_lock_withdraw(client: *mut raft_kv, waiter: u64) {
+    accessor((), || _ = live::kv(client).map(|live| live.client.withdraw(waiter)));
+}
+
 /// Waiting. Renews a lease of this client now.
 ///
 /// Errors: RAFT_ERR_LEASE_ENDED (it is lost for good). After others, it lasts as long as raft_lease_remaining_ms says.
@@ -91,7 +130,8 @@ pub unsafe extern "C" fn raft_lease_renew(
 }
 
 /// Waiting. Ends a lease of this client, deletes its keys, and frees its lock. Stop relying on it before. It counts
-/// as lost from now on, even if the call fails. If it has ended already, the call does nothing.
+/// as lost from now on, even if the call fails. The client then repeats the release by itself, until the group answers
+/// or the client is released. If the lease has ended already, the call does nothing.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_lease_release(
     client: *mut raft_kv,
@@ -108,7 +148,7 @@ pub unsafe extern "C" fn raft_lease_release(
 /// must not happen late.
 #[unsafe(no_mangle)]
 pub extern "C" fn raft_lease_remaining_ms(client: *mut raft_kv, lease: u64) -> i64 {
-    let remaining = || live::client(client).map_or(Duration::ZERO, |live| live.client.remaining(lease));
+    let remaining = || live::kv(client).map_or(Duration::ZERO, |live| live.client.remaining(lease));
     accessor(0, || remaining().as_nanos().div_ceil(1_000_000) as i64)
 }
 
@@ -117,7 +157,7 @@ pub extern "C" fn raft_lease_remaining_ms(client: *mut raft_kv, lease: u64) -> i
 #[unsafe(no_mangle)]
 pub extern "C" fn raft_lease_wait_lost(client: *mut raft_kv, lease: u64, timeout_ms: i64) -> bool {
     let timeout = refuse_in_callback("").and_then(|()| timeout(timeout_ms)).unwrap_or_default();
-    accessor(true, || live::client(client).map_or(true, |live| live.client.wait_lost(lease, timeout)))
+    accessor(true, || live::kv(client).map_or(true, |live| live.client.wait_lost(lease, timeout)))
 }
 
 fn options(ttl_ms: i64, flags: u32, out: *mut u64) -> Result<LeaseOptions, Failure> {

@@ -6,12 +6,13 @@ use std::ptr;
 use raft_engine::{CallError, Completion, NotApplied, Outcome, Refused, Unknown};
 
 use crate::error::{
-    Failure, RAFT_ERR_ABANDONED, RAFT_ERR_BOOTSTRAPPING, RAFT_ERR_BUSY, RAFT_ERR_CALLBACK, RAFT_ERR_CANCELLED,
-    RAFT_ERR_CLOSED, RAFT_ERR_COMPACTED, RAFT_ERR_DEADLINE_EXCEEDED, RAFT_ERR_DISK_FULL, RAFT_ERR_DISK_STALLED,
-    RAFT_ERR_FORKED, RAFT_ERR_IN_CALLBACK, RAFT_ERR_INVALID, RAFT_ERR_NOT_LEADER, RAFT_ERR_OUTCOME_UNKNOWN,
-    RAFT_ERR_OVERLOADED, RAFT_ERR_REJECTED, RAFT_ERR_REMOVED, RAFT_ERR_REPLY_FORGOTTEN, RAFT_ERR_RESULT_TOO_LARGE,
-    RAFT_ERR_SEQUENCE, RAFT_ERR_SESSION_EXPIRED, RAFT_ERR_STOPPED, RAFT_ERR_TIMEOUT, RAFT_ERR_TOO_LARGE,
-    RAFT_ERR_TRANSFERRING, RAFT_OK, RAFT_OUTCOME_APPLIED, RAFT_OUTCOME_NOT_APPLIED, RAFT_OUTCOME_UNKNOWN,
+    Failure, RAFT_ERR_ABANDONED, RAFT_ERR_AUTH, RAFT_ERR_BOOTSTRAPPING, RAFT_ERR_BUSY, RAFT_ERR_CALLBACK,
+    RAFT_ERR_CANCELLED, RAFT_ERR_CLOSED, RAFT_ERR_COMPACTED, RAFT_ERR_DEADLINE_EXCEEDED, RAFT_ERR_DISK_FULL,
+    RAFT_ERR_DISK_STALLED, RAFT_ERR_FORKED, RAFT_ERR_IN_CALLBACK, RAFT_ERR_INVALID, RAFT_ERR_NOT_LEADER,
+    RAFT_ERR_OUTCOME_UNKNOWN, RAFT_ERR_OVERLOADED, RAFT_ERR_REJECTED, RAFT_ERR_REMOVED, RAFT_ERR_REPLY_FORGOTTEN,
+    RAFT_ERR_RESULT_TOO_LARGE, RAFT_ERR_SEQUENCE, RAFT_ERR_SESSION_EXPIRED, RAFT_ERR_STOPPED, RAFT_ERR_TIMEOUT,
+    RAFT_ERR_TOO_LARGE, RAFT_ERR_TRANSFERRING, RAFT_ERR_UNAVAILABLE, RAFT_OK, RAFT_OUTCOME_APPLIED,
+    RAFT_OUTCOME_NOT_APPLIED, RAFT_OUTCOME_UNKNOWN,
 };
 use crate::state_machine::raft_completion;
 
@@ -55,7 +56,8 @@ fn translate_other(completion: &Completion, messages: &mut Vec<CString>) -> raft
         | Outcome::Done
         | Outcome::ConsistencyChecked(_) => return ended(completion, APPLIED, &completion.result),
         Outcome::Rejected { rejection_code } => {
-            let translated = ended(completion, (RAFT_OUTCOME_APPLIED, RAFT_ERR_REJECTED), &completion.result);
+            let translated =
+                ended(completion, (of_rejection(completion.revision), RAFT_ERR_REJECTED), &completion.result);
             return raft_completion { rejection_code: *rejection_code, ..translated };
         }
         Outcome::ResultTooLarge => CallError::ResultTooLarge,
@@ -69,6 +71,11 @@ fn translate_other(completion: &Completion, messages: &mut Vec<CString>) -> raft
     // When the vector grows, the text of a message stays where it is.
     messages.push(error.message);
     raft_completion { leader: error.leader, ..translated }
+}
+
+/// A command that `check` rejects has no revision.
+fn of_rejection(revision: u64) -> u32 {
+    if revision == 0 { RAFT_OUTCOME_NOT_APPLIED } else { RAFT_OUTCOME_APPLIED }
 }
 
 #[deny(clippy::wildcard_enum_match_arm)]
@@ -91,6 +98,8 @@ fn not_applied_status(reason: &NotApplied) -> i32 {
         NotApplied::Cancelled => RAFT_ERR_CANCELLED,
         NotApplied::Abandoned => RAFT_ERR_ABANDONED,
         NotApplied::Compacted => RAFT_ERR_COMPACTED,
+        NotApplied::Unavailable(_) => RAFT_ERR_UNAVAILABLE,
+        NotApplied::Denied(_) => RAFT_ERR_AUTH,
         _ => unreachable!("the lint finds a variant without an arm"),
     }
 }
@@ -98,7 +107,7 @@ fn not_applied_status(reason: &NotApplied) -> i32 {
 #[deny(clippy::wildcard_enum_match_arm)]
 fn unknown_status(reason: Unknown) -> i32 {
     match reason {
-        Unknown::LeadershipLost | Unknown::DiskStalled => RAFT_ERR_OUTCOME_UNKNOWN,
+        Unknown::LeadershipLost | Unknown::DiskStalled | Unknown::RetryRefused => RAFT_ERR_OUTCOME_UNKNOWN,
         Unknown::Closed => RAFT_ERR_CLOSED,
         Unknown::Stopped => RAFT_ERR_STOPPED,
         Unknown::TimedOut => RAFT_ERR_TIMEOUT,
@@ -132,8 +141,8 @@ impl From<CallError> for Failure {
         let message = error.to_string();
         let (code, outcome) = match error {
             CallError::Refused(refused) => return refused.into(),
-            CallError::Rejected { rejection_code: code, reason, .. } => {
-                return Self::new(RAFT_ERR_REJECTED, reason).with_outcome(RAFT_OUTCOME_APPLIED).with_rejection(code);
+            CallError::Rejected { rejection_code: code, reason, revision } => {
+                return Self::new(RAFT_ERR_REJECTED, reason).with_outcome(of_rejection(revision)).with_rejection(code);
             }
             CallError::ResultTooLarge => (RAFT_ERR_RESULT_TOO_LARGE, RAFT_OUTCOME_APPLIED),
             CallError::ReplyForgotten => (RAFT_ERR_REPLY_FORGOTTEN, RAFT_OUTCOME_APPLIED),

@@ -1,12 +1,13 @@
 //! The host's state machine for the engine: implements the engine's trait by a table of C functions.
 
-use std::ffi::{CStr, CString, c_void};
+use std::collections::BTreeMap;
+use std::ffi::{CStr, CString, c_char, c_void};
 use std::io::Cursor;
 use std::ptr;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use raft_engine::{
-    ApplyBatch, ApplyFailure, Completion, Event, HostDigest, Query, Revision, SnapshotFile, SnapshotReader,
+    ApplyBatch, ApplyFailure, CheckBatch, Completion, Event, HostDigest, Query, Revision, SnapshotFile, SnapshotReader,
     SnapshotSource, SnapshotStep, StateMachine,
 };
 
@@ -81,6 +82,17 @@ impl Drop for Table {
     }
 }
 
+/// The names of clients as texts of C, during one callback.
+#[derive(Default)]
+struct Names<'a>(BTreeMap<&'a str, CString>);
+
+impl<'a> Names<'a> {
+    #[inline]
+    fn of(&mut self, client: Option<&'a str>) -> *const c_char {
+        client.map_or(ptr::null(), |name| self.0.entry(name).or_insert_with(|| c_text(name)).as_ptr())
+    }
+}
+
 /// A state machine of the host.
 pub(crate) struct HostMachine {
     table: Arc<Table>,
@@ -116,10 +128,14 @@ impl HostMachine {
     }
 
     /// Calls a callback that answers with bytes.
-    fn ask(&self, name: &str, callback: impl FnOnce(*mut c_void, *mut raft_reply) -> i32) -> Result<Vec<u8>, String> {
-        let mut reply = Lent::new(raft_reply { bytes: Vec::new() });
+    fn ask(
+        &self,
+        name: &str,
+        callback: impl FnOnce(*mut c_void, *mut raft_reply) -> i32,
+    ) -> Result<raft_reply, String> {
+        let mut reply = Lent::new(raft_reply::default());
         self.table.call(name, |user| callback(user, reply.pointer()))?;
-        Ok(std::mem::take(&mut reply.value().bytes))
+        Ok(std::mem::take(reply.value()))
     }
 
     /// The table, to destroy the state machine if the engine does not accept it.
@@ -133,7 +149,7 @@ impl StateMachine for HostMachine {
         let (Some(apply), Ok((stride, _))) = (self.table.functions.apply, self.strides()) else {
             return Err(ApplyFailure::new(0, "the state machine has no `apply`".into()));
         };
-        let count = batch.len();
+        let (count, mut names) = (batch.len(), Names::default());
         self.commands.clear();
         self.commands.extend(batch.commands().map(|command| raft_command {
             revision: command.revision,
@@ -145,6 +161,7 @@ impl StateMachine for HostMachine {
             flags: 0,
             reserved0: 0,
             wall_time: command.wall_time.0,
+            client: names.of(command.client),
         }));
         batch.proposed_here().for_each(|(position, tag)| {
             let command = &mut self.commands[position];
@@ -152,7 +169,8 @@ impl StateMachine for HostMachine {
         });
         assert_eq!(self.commands.len(), count);
         let unneeded = if batch.keeps_results() { 0 } else { count };
-        let mut results = Lent::new(raft_results { batch: ptr::from_mut(batch).cast(), unneeded });
+        let mut results =
+            Lent::new(raft_results { batch: ptr::from_mut(batch).cast(), checks: ptr::null_mut(), unneeded });
         let commands = stride.lay_out(&self.commands, &mut self.spare);
         let applied = {
             let call = self.table.enter_or_fail();
@@ -174,17 +192,24 @@ impl StateMachine for HostMachine {
 
     fn query(&mut self, query: Query<'_>, reply: &mut Vec<u8>) -> Result<(), String> {
         let Some(callback) = self.table.functions.query else { return Err("the state machine has no `query`".into()) };
-        let Query { request, revision, log_time, wall_time, .. } = query;
-        let query = raft_query {
+        let Query { request, revision, log_time, wall_time, client, may_wait, waited_through, .. } = query;
+        let mut names = Names::default();
+        let shown = raft_query {
             size: size_of::<raft_query>(),
             data: if request.is_empty() { ptr::null() } else { request.as_ptr() },
             length: request.len(),
             revision,
             log_time: log_time.0,
             wall_time: wall_time.0,
+            client: names.of(client),
+            waited_through,
+            may_wait: may_wait.into(),
+            reserved0: 0,
         };
         // SAFETY: the table is the host's; query and reply live until it returns.
-        let bytes = self.ask("query", |user, reply| unsafe { callback(user, &raw const query, reply) })?;
+        let raft_reply { bytes, prefix } =
+            self.ask("query", |user, reply| unsafe { callback(user, &raw const shown, reply) })?;
+        prefix.inspect(|prefix| query.wait(prefix));
         if reply.is_empty() {
             *reply = bytes
         } else {
@@ -193,11 +218,41 @@ impl StateMachine for HostMachine {
         Ok(())
     }
 
+    fn check(&mut self, batch: &mut CheckBatch<'_>) -> Result<(), String> {
+        let (Some(check), Ok((stride, _))) = (self.table.functions.check, self.strides()) else {
+            batch.accept_all();
+            return Ok(());
+        };
+        let mut names = Names::default();
+        let command = |(client, data): (_, &[u8])| raft_command {
+            data: data.as_ptr(),
+            length: data.len(),
+            client: names.of(Some(client)),
+            ..raft_command::default()
+        };
+        let commands: Vec<_> = (0..batch.len()).map(|position| batch.command(position)).map(command).collect();
+        // The texts of C outlive the batch's borrow.
+        let _names: Vec<_> = names.0.into_values().collect();
+        let mut results =
+            Lent::new(raft_results { batch: ptr::null_mut(), checks: ptr::from_mut(batch).cast(), unneeded: 0 });
+        let _call = self.table.enter_or_fail()?;
+        // SAFETY: the table is the host's; commands and results live until it returns.
+        unsafe {
+            check(
+                self.table.functions.user,
+                stride.lay_out(&commands, &mut self.spare),
+                commands.len(),
+                results.pointer(),
+            )
+        };
+        swap_failure(None).map_or(Ok(()), Err)
+    }
+
     fn snapshot(&mut self) -> Result<Box<dyn SnapshotSource>, String> {
         if let Some(save) = self.table.functions.save {
             // SAFETY: the table is the host's; the reply lives until it returns.
             let state = self.ask("save", |user, reply| unsafe { save(user, reply) })?;
-            return Ok(Box::new(Cursor::new(state)));
+            return Ok(Box::new(Cursor::new(state.bytes)));
         }
         let Some(begin) = self.table.functions.snapshot_begin else {
             return Err("the state machine has no snapshots".into());

@@ -4,12 +4,13 @@
 //! released, is of another kind, or was made up is always recognised, and releasing a handle during a call does not
 //! harm the call. The numbers are odd, so that none is mistaken for an object of [`crate::edge::handle`].
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::mem::ManuallyDrop;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Once, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, Once, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use raft_coordination::Client;
-use raft_engine::{Group, GroupStatus, Server, Session};
+use raft_engine::{Client, Group, GroupStatus, Server, Session};
 
 use crate::error::{Failure, RAFT_ERR_CLOSED, RAFT_ERR_FORKED, RAFT_ERR_HANDLE, RAFT_ERR_MODE};
 
@@ -38,11 +39,25 @@ pub struct raft_group {}
 /// The handle ends with raft_session_free or raft_server_free. Like a server's, it is a number, not an address.
 pub struct raft_session {}
 
+/// A client of a group: a program that is no member, and uses the group's state machine over the network. The members
+/// need the setting `client_listen`. Several threads may use it.
+///
+/// It has one connection with many calls in flight, and one thread. It finds the leader, and leaves a member that fails
+/// or makes no progress. Calls are tried again until their time is over. Each command is applied at most once, and
+/// never after one that the client proposed later: it keeps a session for that.
+///
+/// Any call may fail with RAFT_ERR_UNAVAILABLE or the last refusal of a member, or with RAFT_ERR_AUTH. The completions
+/// of submitted calls come from raft_client_dispatch. After fork(2), the child's first call connects anew, with a new
+/// session. The calls of the parent do not end there.
+///
+/// The handle ends with raft_client_free. Like a server's, it is a number, not an address.
+pub struct raft_client {}
+
 /// Keys, watches, leases, elections and locks of one group. Members and other programs use the same calls.
 /// Several threads may use it.
 ///
-/// Its waiting functions try again, also at other members, as long as that is safe. In place of the errors of other
-/// requests, they may fail with RAFT_ERR_UNAVAILABLE, RAFT_ERR_AUTH or RAFT_ERR_CLOSED, and those that write with
+/// Its waiting functions try again until their time is over, and each is applied at most once. In place of the errors of
+/// other requests, they may fail with RAFT_ERR_UNAVAILABLE, RAFT_ERR_AUTH or RAFT_ERR_CLOSED, and those that write with
 /// RAFT_ERR_OUTCOME_UNKNOWN, also if their time is over. None of them has a submitting form.
 ///
 /// The handle ends with raft_kv_free. Like a server's, it is a number, not an address.
@@ -112,13 +127,11 @@ pub(crate) struct LiveSession {
     pub(crate) group: Arc<LiveGroup>,
 }
 
-/// A client that was not released yet.
-pub(crate) struct LiveClient {
-    pub(crate) client: Client,
+/// A client of coordination that was not released yet.
+pub(crate) struct LiveKv {
+    pub(crate) client: raft_coordination::Client,
     /// The handle of a member's group; else 0.
     pub(crate) group: usize,
-    /// A client that is no member has threads and locks, as a server has.
-    pub(crate) _opening: Option<Opening>,
 }
 
 struct Registry {
@@ -129,7 +142,8 @@ struct Registry {
     groups: BTreeMap<usize, (usize, Arc<LiveGroup>)>,
     /// A session, and the number of its server.
     sessions: BTreeMap<usize, (usize, Arc<LiveSession>)>,
-    clients: BTreeMap<usize, Arc<LiveClient>>,
+    clients: BTreeMap<usize, Client>,
+    kvs: BTreeMap<usize, Arc<LiveKv>>,
 }
 
 static REGISTRY: RwLock<Registry> = RwLock::new(Registry {
@@ -138,9 +152,10 @@ static REGISTRY: RwLock<Registry> = RwLock::new(Registry {
     groups: BTreeMap::new(),
     sessions: BTreeMap::new(),
     clients: BTreeMap::new(),
+    kvs: BTreeMap::new(),
 });
 
-/// Servers that are open or being opened. If there are any when the process forks, the child must not call the library:
+/// Servers that are open or being opened. If there are any when the process forks, the child may use only clients:
 /// it has none of their threads, and a lock may stay held for ever.
 static OPEN_SERVERS: AtomicUsize = AtomicUsize::new(0);
 static IS_FORKED: AtomicBool = AtomicBool::new(false);
@@ -160,22 +175,35 @@ pub(crate) fn refuse_forked() -> Result<(), Failure> {
     Err(Failure::new(RAFT_ERR_FORKED, message))
 }
 
+/// From now on a fork waits for the registry, so that the child finds it unlocked.
+fn watch_forks() {
+    thread_local! {
+        static HELD: Cell<Option<ManuallyDrop<RwLockWriteGuard<'static, Registry>>>> = const { Cell::new(None) };
+    }
+    extern "C" fn before() {
+        HELD.set(Some(ManuallyDrop::new(REGISTRY.write().unwrap_or_else(PoisonError::into_inner))));
+    }
+    extern "C" fn in_parent() {
+        drop(HELD.take().map(ManuallyDrop::into_inner));
+    }
+    extern "C" fn in_child() {
+        IS_FORKED.fetch_or(OPEN_SERVERS.load(Ordering::Relaxed) > 0, Ordering::Relaxed);
+        in_parent();
+    }
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        // SAFETY: the handlers only use atomics and a futex. If there is no memory to register them, only this care is lost.
+        unsafe { libc::pthread_atfork(Some(before), Some(in_parent), Some(in_child)) };
+    });
+}
+
 /// Counts a server while it is being opened.
 pub(crate) struct Opening(());
 
 impl Opening {
     /// Says that a server is about to be opened.
     pub(crate) fn begin() -> Self {
-        extern "C" fn in_child() {
-            if OPEN_SERVERS.load(Ordering::Relaxed) > 0 {
-                IS_FORKED.store(true, Ordering::Relaxed);
-            }
-        }
-        static ONCE: Once = Once::new();
-        ONCE.call_once(|| {
-            // SAFETY: the handler only uses atomics. If there is no memory to register it, only this check is lost.
-            unsafe { libc::pthread_atfork(None, None, Some(in_child)) };
-        });
+        watch_forks();
         OPEN_SERVERS.fetch_add(1, Ordering::Relaxed);
         Self(())
     }
@@ -261,25 +289,45 @@ pub(crate) fn remove_session(handle: *const raft_session) {
 }
 
 /// Gives a client its handle.
-pub(crate) fn add_client(client: LiveClient) -> *mut raft_kv {
+pub(crate) fn add_client(client: Client) -> *mut raft_client {
+    watch_forks();
     let mut registry = REGISTRY.write().unwrap_or_else(PoisonError::into_inner);
     let number = next(&mut registry);
-    registry.clients.insert(number, Arc::new(client));
+    registry.clients.insert(number, client);
     std::ptr::without_provenance_mut(number)
 }
 
-/// The client with this handle.
-pub(crate) fn client(handle: *const raft_kv) -> Result<Arc<LiveClient>, Failure> {
-    refuse_forked()?;
-    let registry = REGISTRY.read().unwrap_or_else(PoisonError::into_inner);
-    let client = registry.clients.get(&handle.addr()).cloned();
-    client.ok_or_else(|| Failure::new(RAFT_ERR_HANDLE, "this is not a client, or it was released"))
+/// The client with this handle. It also works in a forked child.
+pub(crate) fn client(handle: *const raft_client) -> Result<Client, Failure> {
+    REGISTRY
+        .read()
+        .unwrap_or_else(PoisonError::into_inner)
+        .clients
+        .get(&handle.addr())
+        .cloned()
+        .ok_or_else(not_a_client)
 }
 
 /// Removes a client. Its handle is invalid from now on.
-pub(crate) fn remove_client(handle: *const raft_kv) -> Option<Arc<LiveClient>> {
-    refuse_forked().ok()?;
+pub(crate) fn remove_client(handle: *const raft_client) -> Option<Client> {
     REGISTRY.write().unwrap_or_else(PoisonError::into_inner).clients.remove(&handle.addr())
+}
+
+/// As [`add_client`], for coordination.
+pub(crate) fn add_kv(kv: LiveKv) -> *mut raft_kv {
+    watch_forks();
+    let mut registry = REGISTRY.write().unwrap_or_else(PoisonError::into_inner);
+    let number = next(&mut registry);
+    registry.kvs.insert(number, Arc::new(kv));
+    std::ptr::without_provenance_mut(number)
+}
+
+pub(crate) fn kv(handle: *const raft_kv) -> Result<Arc<LiveKv>, Failure> {
+    REGISTRY.read().unwrap_or_else(PoisonError::into_inner).kvs.get(&handle.addr()).cloned().ok_or_else(not_a_client)
+}
+
+pub(crate) fn remove_kv(handle: *const raft_kv) -> Option<Arc<LiveKv>> {
+    REGISTRY.write().unwrap_or_else(PoisonError::into_inner).kvs.remove(&handle.addr())
 }
 
 /// Removes a server, its groups and their sessions. Their handles are invalid from now on.
@@ -296,6 +344,10 @@ pub(crate) fn remove(handle: *const raft_server) {
 
 pub(crate) fn closed() -> Failure {
     Failure::new(RAFT_ERR_CLOSED, "the server is closed")
+}
+
+fn not_a_client() -> Failure {
+    Failure::new(RAFT_ERR_HANDLE, "this is not a client of this kind, or it was released")
 }
 
 fn not_a_group() -> Failure {

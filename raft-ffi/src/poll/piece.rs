@@ -31,6 +31,8 @@ pub(crate) struct Piece {
     data: Vec<u8>,
     /// The event, and its message.
     event: Option<(raft_event, CString)>,
+    /// The client of a query.
+    client: Option<CString>,
     source: Option<PipeSource>,
     /// `None` if the piece needs no answer.
     pub(crate) task: Option<PendingTask>,
@@ -39,6 +41,7 @@ pub(crate) struct Piece {
 /// The answer of a host, after a check.
 pub(crate) struct Answer<'a> {
     results: Cow<'a, [raft_work_result]>,
+    keys: Cow<'a, [raft_work_result]>,
     applied: usize,
     data: &'a [u8],
     failure: Option<String>,
@@ -53,6 +56,15 @@ fn given_out() -> MutexGuard<'static, BTreeSet<usize>> {
 
 fn not_work() -> Failure {
     Failure::new(RAFT_ERR_HANDLE, "this is not a raft_work, or it was given back")
+}
+
+/// Appends a command to the data of a piece, behind the name of its client.
+#[inline]
+fn item_of(client: Option<&str>, command: &[u8], data: &mut Vec<u8>) -> raft_work_item {
+    let client_length = client.inspect(|name| data.extend_from_slice(name.as_bytes())).map_or(0, str::len) as u32;
+    let offset = data.len() as u64;
+    data.extend_from_slice(command);
+    raft_work_item { offset, length: command.len() as u64, client_length, ..raft_work_item::default() }
 }
 
 impl Piece {
@@ -86,12 +98,21 @@ impl Piece {
         match task {
             Task::Apply(batch) => {
                 self.copy_commands(&batch);
+                self.shown.may_wait = batch.has_waiting_queries().into();
                 RAFT_WORK_APPLY
+            }
+            Task::Check(batch) => {
+                for (client, data) in (0..batch.len()).map(|position| batch.command(position)) {
+                    self.items.push(item_of(Some(client), data, &mut self.data));
+                }
+                RAFT_WORK_CHECK
             }
             Task::Query(query) => {
                 self.data.extend_from_slice(query.request);
                 let raft_work { revision, log_time, wall_time, .. } = &mut self.shown;
                 (*revision, *log_time, *wall_time) = (query.revision, query.log_time.0, query.wall_time.0);
+                (self.shown.may_wait, self.shown.waited_through) = (query.may_wait.into(), query.waited_through);
+                self.shown.client = query.client.map_or(ptr::null(), |name| self.client.insert(c_text(name)).as_ptr());
                 RAFT_WORK_QUERY
             }
             Task::Snapshot => {
@@ -110,18 +131,12 @@ impl Piece {
 
     fn copy_commands(&mut self, batch: &ApplyBatch<'_>) {
         self.data.reserve(batch.commands().map(|command| command.data.len()).sum());
-        self.items.extend(batch.commands().map(|command| {
-            let offset = self.data.len() as u64;
-            self.data.extend_from_slice(command.data);
-            raft_work_item {
-                revision: command.revision,
-                term: command.term,
-                log_time: command.log_time.0,
-                wall_time: command.wall_time.0,
-                offset,
-                length: command.data.len() as u64,
-                ..raft_work_item::default()
-            }
+        self.items.extend(batch.commands().map(|command| raft_work_item {
+            revision: command.revision,
+            term: command.term,
+            log_time: command.log_time.0,
+            wall_time: command.wall_time.0,
+            ..item_of(command.client, command.data, &mut self.data)
         }));
         for (position, tag) in batch.tags() {
             let item = &mut self.items[position];
@@ -200,15 +215,17 @@ impl Piece {
     /// The pointers in `given` are as the header asks.
     pub(crate) unsafe fn check<'a>(&self, given: &raft_work_answer) -> Result<Answer<'a>, Failure> {
         // SAFETY: the caller vouches for it.
-        let (results, data, failure) = unsafe {
+        let (results, keys, data, failure) = unsafe {
             let results = match given.results.is_null() {
                 true => Cow::default(),
                 false => elements(given.results, given.result_count, given.result_stride, "results")?,
             };
-            (results, array(given.data, given.length, "data")?, given_failure(given.failure))
+            let keys = elements(given.keys, given.key_count, given.result_stride, "keys")?;
+            (results, keys, array(given.data, given.length, "data")?, given_failure(given.failure))
         };
         let (kind, items, applied) = (self.shown.kind, self.items.len(), given.result_count);
-        if kind == RAFT_WORK_APPLY && (applied > items || applied < items && failure.is_none()) {
+        let has_results = kind == RAFT_WORK_APPLY || kind == RAFT_WORK_CHECK && applied > 0;
+        if has_results && (applied > items || applied < items && failure.is_none()) {
             return Err(argument(format!("there are {items} commands and {applied} results")));
         }
         let is_inside = |result: &raft_work_result| {
@@ -217,26 +234,44 @@ impl Piece {
         if let Some(position) = results.iter().position(|result| !is_inside(result)) {
             return Err(argument(format!("result {position} is not inside `data`")));
         }
+        if !keys.iter().all(is_inside) {
+            return Err(argument("a key is not inside `data`"));
+        }
         if kind == RAFT_WORK_DIGEST && data.len() > HostDigest::BYTES {
             return Err(argument(format!("a digest has at most {} bytes", HostDigest::BYTES)));
         }
-        Ok(Answer { results, applied, data, failure })
+        Ok(Answer { results, keys, applied, data, failure })
     }
 
     /// Gives the engine the answer.
     pub(crate) fn complete(self, answer: Answer<'_>) {
         let Some(task) = self.task else { return };
-        task.with(|task| {
-            let Task::Apply(mut batch) = task else { return };
-            for (position, result) in answer.results.iter().enumerate() {
-                let bytes = &answer.data[result.offset as usize..(result.offset + result.length) as usize];
-                let stored = match result.is_rejected {
-                    0 => batch.set_result(position, bytes),
-                    _ => batch.reject(position, result.rejection_code, &reason_of(bytes)),
-                };
-                stored.expect("there are no more results than commands");
+        let bytes = |it: &raft_work_result| &answer.data[it.offset as usize..(it.offset + it.length) as usize];
+        let mut results = answer.results.iter().enumerate();
+        let stored = task.with(|task| match task {
+            Task::Apply(mut batch) => {
+                answer.keys.iter().for_each(|key| batch.wake(bytes(key)));
+                results.try_for_each(|(position, result)| match result.is_rejected {
+                    0 => batch.set_result(position, bytes(result)),
+                    _ => batch.reject(position, result.rejection_code, &reason_of(bytes(result))),
+                })
             }
+            Task::Check(mut batch) if answer.applied == 0 && answer.failure.is_none() => {
+                batch.accept_all();
+                Ok(())
+            }
+            Task::Check(mut batch) => {
+                results.filter(|(_, result)| result.is_rejected != 0).try_for_each(|(position, result)| {
+                    batch.reject(position, result.rejection_code, &reason_of(bytes(result)))
+                })
+            }
+            Task::Query(query) => {
+                answer.keys.iter().for_each(|prefix| query.wait(bytes(prefix)));
+                Ok(())
+            }
+            _ => Ok(()),
         });
+        stored.transpose().expect("there are no more results than commands");
         task.complete(match (answer.failure, self.source, self.shown.kind) {
             (Some(message), ..) => TaskResult::Failed(ApplyFailure::new(answer.applied, message)),
             (_, Some(source), _) => TaskResult::Snapshot(Box::new(source)),

@@ -7,13 +7,13 @@ use std::ffi::c_char;
 use std::io::Read;
 use std::ptr;
 
-use raft_engine::{DispatchError, Proposal, Task};
+use raft_engine::{DispatchError, GroupId, Polled, Proposal, Task};
 
 use crate::edge::call::{
     Growing, argument, array, entry, give, given_failure, refuse_in_callback, sized, store_result, timeout,
 };
 use crate::edge::handle;
-use crate::edge::live::{self, raft_group, raft_server, raft_session};
+use crate::edge::live::{self, raft_client, raft_group, raft_server, raft_session};
 use crate::edge::request::{for_submitting, request_entry};
 use crate::edge::stride::Stride;
 use crate::error::{Failure, RAFT_ERR_CLOSED, RAFT_ERR_END, RAFT_ERR_HANDLE, RAFT_ERR_IO, RAFT_ERR_MODE, raft_error};
@@ -42,6 +42,11 @@ pub struct raft_work_answer {
     /// Why the work failed; NULL if it did not. No text is refused, as in raft_results_reject. A command or a snapshot
     /// to restore that fails stops the group.
     pub failure: *const c_char,
+    /// With RAFT_WORK_APPLY, the keys of raft_results_wake. With RAFT_WORK_QUERY, none; or one, which is the prefix of
+    /// raft_reply_wait. Each is an `offset` and a `length` in `data`. They have the stride `result_stride`.
+    pub keys: *const raft_work_result,
+    /// How many keys there are.
+    pub key_count: usize,
 }
 
 // SAFETY: whole numbers and pointers, the first of them the size, without padding.
@@ -116,6 +121,28 @@ pub unsafe extern "C" fn raft_server_poll(
                 return Ok(piece.give_out(stride));
             }
         }
+    };
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { entry(error, || give(out.cast(), body)) }
+}
+
+/// As raft_server_poll, for the completions of a client: all work is RAFT_WORK_COMPLETIONS, of the group 0.
+///
+/// Errors: RAFT_ERR_END (the client is closed, and no completion is left).
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn raft_client_poll(
+    client: *mut raft_client,
+    item_stride: usize,
+    timeout_ms: i64,
+    out: *mut *const raft_work,
+    error: *mut *mut raft_error,
+) -> i32 {
+    let body = || {
+        live::refuse_forked()?;
+        let stride = Stride::of::<raft_work_item>(item_stride, "`item_stride`")?;
+        let completions = Some(crate::client::poll(client, timeout_ms)?).filter(|completions| !completions.is_empty());
+        let piece = completions.and_then(|completions| Piece::new(Polled::Completions(GroupId(0), completions)));
+        Ok(piece.map_or(ptr::null_mut(), |piece| piece.give_out(stride)))
     };
     // SAFETY: `out` and `error` are as the header asks.
     unsafe { entry(error, || give(out.cast(), body)) }
@@ -263,18 +290,7 @@ pub unsafe extern "C" fn raft_group_propose_packed(
     let body = || {
         let live = for_submitting(group)?;
         // SAFETY: the pointers are as the header asks.
-        let (ends, data) = unsafe {
-            let ends = array(ends, count, "ends")?;
-            (ends, array(data, ends.last().map_or(0, |end| *end as usize), "data")?)
-        };
-        if !ends.is_sorted() {
-            return Err(argument("`ends` must ascend"));
-        }
-        let begins = std::iter::once(0).chain(ends.iter().copied());
-        let proposals = (0..)
-            .map(|position| first_tag.wrapping_add(position))
-            .zip(begins.zip(ends))
-            .map(|(tag, (begin, end))| Proposal::new(tag, &data[begin as usize..*end as usize]));
+        let proposals = unsafe { unpack(first_tag, data, ends, count) }?;
         let timeout = timeout(timeout_ms)?;
         if session.is_null() {
             return Ok(live.group.propose_submit(proposals, timeout)?);
@@ -283,6 +299,47 @@ pub unsafe extern "C" fn raft_group_propose_packed(
     };
     // SAFETY: `error` is as the header asks.
     unsafe { request_entry(error, body) }
+}
+
+/// Submitting. As raft_group_propose_packed, for a client.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn raft_client_propose_packed(
+    client: *mut raft_client,
+    first_tag: u64,
+    data: *const u8,
+    ends: *const u64,
+    count: usize,
+    timeout_ms: i64,
+    error: *mut *mut raft_error,
+) -> i32 {
+    let body = || {
+        // SAFETY: the pointers are as the header asks.
+        let proposals = unsafe { unpack(first_tag, data, ends, count) }?;
+        Ok(live::client(client)?.propose_submit(proposals, timeout(timeout_ms)?)?)
+    };
+    // SAFETY: `error` is as the header asks.
+    unsafe { request_entry(error, body) }
+}
+
+/// # Safety
+/// The arguments are those of [`raft_group_propose_packed`], and outlive the proposals.
+unsafe fn unpack<'a>(
+    first_tag: u64,
+    data: *const u8,
+    ends: *const u64,
+    count: usize,
+) -> Result<impl Iterator<Item = Proposal<'a>> + Clone, Failure> {
+    // SAFETY: the caller vouches for them.
+    let (ends, data) = unsafe {
+        let ends = array(ends, count, "ends")?;
+        (ends, array(data, ends.last().map_or(0, |end| *end as usize), "data")?)
+    };
+    if !ends.is_sorted() {
+        return Err(argument("`ends` must ascend"));
+    }
+    let begins = std::iter::once(0).chain(ends.iter().copied());
+    let tags = (0..).map(move |position| first_tag.wrapping_add(position));
+    Ok(tags.zip(begins.zip(ends)).map(|(tag, (begin, end))| Proposal::new(tag, &data[begin as usize..*end as usize])))
 }
 
 fn not_a_writer() -> Failure {

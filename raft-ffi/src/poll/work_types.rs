@@ -1,5 +1,6 @@
 //! Section "Poll mode" of the header: what a piece of work consists of.
 
+use std::ffi::c_char;
 use std::sync::Arc;
 
 use crate::edge::call::Growing;
@@ -7,9 +8,10 @@ use crate::edge::handle::{Boxed, Kind};
 use crate::poll::pipe::Pipe;
 use crate::state_machine::raft_event;
 
-/// Apply the commands in `items`. Answer with a result for each.
+/// Apply the commands in `items`. Answer with a result for each, and with the keys that have changed.
 pub const RAFT_WORK_APPLY: u32 = 1;
-/// Answer the query in `data`. `revision`, `log_time` and `wall_time` are as in raft_query.
+/// Answer the query in `data`. `revision`, `log_time`, `wall_time`, `client`, `waited_through` and `may_wait` are as in
+/// raft_query.
 pub const RAFT_WORK_QUERY: u32 = 2;
 /// Begin a snapshot: copy what later commands may change, and answer. Then write the snapshot with
 /// raft_snapshot_writer_write.
@@ -26,6 +28,9 @@ pub const RAFT_WORK_EVENT: u32 = 7;
 /// The state machine of the group is not used any more. This comes once for each group that was started. Needs no
 /// answer.
 pub const RAFT_WORK_END: u32 = 8;
+/// Check the commands of clients in `items`, as `check` of raft_state_machine does. Answer with a result for each, which
+/// rejects it or is empty. An answer with a `result_count` of 0 says that the state machine has no check.
+pub const RAFT_WORK_CHECK: u32 = 9;
 
 /// A command or a completion in a piece of work: numbers only, so that other languages can read many of them at
 /// once.
@@ -56,8 +61,9 @@ pub struct raft_work_item {
     pub outcome: u32,
     /// As raft_completion.rejection_code; 0 for a command.
     pub rejection_code: i32,
-    /// Zero.
-    pub reserved0: u32,
+    /// The length of the name of the client that proposed a command; else 0. The name is in `data`, directly before
+    /// `offset`.
+    pub client_length: u32,
     /// As raft_command.wall_time; 0 for a completion.
     pub wall_time: u64,
 }
@@ -76,8 +82,8 @@ pub struct raft_work {
     pub size: usize,
     /// RAFT_WORK_...
     pub kind: u32,
-    /// Zero.
-    pub reserved0: u32,
+    /// See RAFT_WORK_QUERY. With RAFT_WORK_APPLY: 1 if queries wait, so that the answer needs its `keys`; else 0.
+    pub may_wait: u32,
     /// The group's id.
     pub group: u64,
     /// Commands or completions; else NULL.
@@ -98,6 +104,10 @@ pub struct raft_work {
     pub writer: *mut raft_snapshot_writer,
     /// See RAFT_WORK_...
     pub wall_time: u64,
+    /// See RAFT_WORK_QUERY.
+    pub client: *const c_char,
+    /// See RAFT_WORK_QUERY.
+    pub waited_through: u64,
 }
 
 /// What became of one command.

@@ -1,22 +1,8 @@
 /* Keys, watches, leases and locks: through a member's own client, and through one that is no member. */
-#include <netinet/in.h>
-
 #include "support.h"
 
 #define LIMIT_MS (LIMIT_SECONDS * 1000)
 #define VALUE(text) .value = (const uint8_t *)(text), .value_length = sizeof(text) - 1
-
-/* Returns a socket that keeps a port from other programs, and from which a listener can take it over. */
-static int reserve(char *address, size_t size) {
-    struct sockaddr_in bound = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-    socklen_t length = sizeof bound;
-    int reserved = socket(AF_INET, SOCK_STREAM, 0), yes = 1;
-    CHECK(setsockopt(reserved, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes) == 0);
-    CHECK(bind(reserved, (struct sockaddr *)&bound, length) == 0);
-    CHECK(getsockname(reserved, (struct sockaddr *)&bound, &length) == 0);
-    snprintf(address, size, "127.0.0.1:%d", ntohs(bound.sin_port));
-    return reserved;
-}
 
 static void keys(raft_kv *client) {
     raft_answer *answer;
@@ -44,12 +30,19 @@ static void keys(raft_kv *client) {
     CHECK(item->value_length == 4 && memcmp(item->value, "o\0ne", 4) == 0);
     raft_answer_free(answer);
 
-    OK(raft_kv_watch(client, "a/", revision - 1, LIMIT_MS, &answer, &error));
+    OK(raft_kv_watch(client, "a/", revision - 1, 0, LIMIT_MS, &answer, &error));
     CHECK(raft_answer_count(answer) == 2 && !raft_answer_at(answer, 0)->is_deleted && raft_answer_at(answer, 1)->is_deleted);
     revision = raft_answer_revision(answer);
     raft_answer_free(answer);
-    OK(raft_kv_watch(client, "", revision, 0, &answer, &error));
+    OK(raft_kv_watch(client, "", revision, 0, 0, &answer, &error));
     CHECK(raft_answer_at(answer, 0) == NULL && raft_answer_revision(answer) == revision);
+    raft_answer_free(answer);
+
+    raft_op three[] = {{.kind = RAFT_OP_PUT, .key = "b"}, {.kind = RAFT_OP_PUT, .key = "c"}, {.kind = RAFT_OP_PUT, .key = "d"}};
+    raft_op page[] = {{.kind = RAFT_OP_PUT_KEEPING_LEASE, .key = "b"}, {.kind = RAFT_OP_LIST, .key = "", .start_after = "b", .limit = 1}};
+    OK(raft_kv_txn(client, three, 3, sizeof(raft_op), LIMIT_MS, NULL, &error));
+    OK(raft_kv_txn(client, page, 2, sizeof(raft_op), LIMIT_MS, &answer, &error));
+    CHECK(raft_answer_count(answer) == 1 && strcmp(raft_answer_at(answer, 0)->key, "c") == 0);
     raft_answer_free(answer);
 
     raft_op wrong[] = {{.kind = RAFT_OP_PUT, .key = "a", .revision = 1}, {.kind = RAFT_OP_GET, .key = ""},
@@ -63,13 +56,17 @@ static void locks(raft_kv *first, raft_kv *second) {
     CHECK(raft_lease_remaining_ms(first, token) > 0 && raft_lease_remaining_ms(first, token) <= 540000);
     CHECK(!raft_lease_wait_lost(first, token, 1) && raft_lease_wait_lost(second, token, -1));
     FAILS(RAFT_ERR_HELD, raft_lock_acquire(second, "boss", NULL, 0, 300000, RAFT_LEASE_NO_WAIT, -1, &later, &error));
+    uint64_t leaves = 0, stays = 0;
+    FAILS(RAFT_ERR_HELD, raft_lock_wait(second, "boss", NULL, 0, 300000, 0, 20, &leaves, &later, &error));
+    FAILS(RAFT_ERR_HELD, raft_lock_wait(second, "boss", NULL, 0, 300000, 0, 20, &stays, &later, &error));
+    raft_lock_withdraw(second, leaves);
     FAILS(RAFT_ERR_ARGUMENT, raft_lease_release(second, token, LIMIT_MS, &error));
     OK(raft_lease_renew(first, token, LIMIT_MS, &error));
     OK(raft_lease_release(first, token, LIMIT_MS, &error));
     FAILS(RAFT_ERR_LEASE_ENDED, raft_lease_renew(first, token, LIMIT_MS, &error));
     raft_op fenced = {.kind = RAFT_OP_IF_LEASE, .lease = token};
     FAILS(RAFT_ERR_CONDITION, raft_kv_txn(first, &fenced, 1, sizeof(raft_op), LIMIT_MS, NULL, &error));
-    OK(raft_lock_acquire(second, "boss", NULL, 0, 300000, 0, LIMIT_MS, &later, &error));
+    OK(raft_lock_wait(second, "boss", NULL, 0, 300000, 0, LIMIT_MS, &stays, &later, &error));
     CHECK(later > token);
     OK(raft_lease_release(second, later, LIMIT_MS, &error));
     OK(raft_lease_grant(first, 100, RAFT_LEASE_MANUAL, LIMIT_MS, &lease, &error));
@@ -79,31 +76,32 @@ static void locks(raft_kv *first, raft_kv *second) {
 }
 
 static void *watch_for_ever(void *client) {
-    int32_t status = raft_kv_watch(client, "never", 0, -1, NULL, NULL);
+    int32_t status = raft_kv_watch(client, "never", 0, 0, -1, NULL, NULL);
     CHECK(status == RAFT_ERR_CLOSED || status == RAFT_ERR_HANDLE);
     return NULL;
 }
 
 int main(void) {
-    char address[32], secret[RAFT_SECRET_SIZE];
-    int reserved = reserve(address, sizeof address);
-    OK(raft_secret_generate(secret, RAFT_SECRET_SIZE, &error));
-    const raft_setting settings[] = {{"client_secret", secret}, {"client_listen", address}, {"colour", "red"}};
+    char address[32];
+    const raft_setting settings[] = {{"max_ttl_ms", "600000"}, {"colour", "red"}};
+    raft_server_info info = {.size = sizeof info};
 
     raft_member member = {.id = 1, .address = "127.0.0.1:1"};
     raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
     raft_config *config;
     raft_server *server;
     raft_group *group;
-    raft_kv *own, *remote, *no_secret;
+    raft_kv *own, *remote, *stranger;
     OK(raft_config_new("test", 1, "data", "127.0.0.1:0", &config, &error));
+    OK(raft_config_set(config, "client_listen", "127.0.0.1:0", &error));
     OK(raft_server_open(config, &server, &error));
-    FAILS(RAFT_ERR_SETTING, raft_server_start_coordination(server, &start, settings, 3, &own, &error));
-    OK(raft_server_start_coordination(server, &start, settings, 2, &own, &error));
-    close(reserved);
-    OK(raft_kv_connect("test", address, settings, 1, &remote, &error));
-    OK(raft_kv_connect("test", address, NULL, 0, &no_secret, &error));
-    FAILS(RAFT_ERR_AUTH, raft_kv_members(no_secret, LIMIT_MS, NULL, &error));
+    FAILS(RAFT_ERR_SETTING, raft_server_start_coordination(server, &start, settings, 2, &own, &error));
+    OK(raft_server_start_coordination(server, &start, settings, 1, &own, &error));
+    OK(raft_server_status(server, &info, &error));
+    snprintf(address, sizeof address, "127.0.0.1:%u", info.client_port);
+    OK(raft_kv_connect("test", address, NULL, 0, &remote, &error));
+    OK(raft_kv_connect("other", address, NULL, 0, &stranger, &error));
+    FAILS(RAFT_ERR_AUTH, raft_kv_members(stranger, LIMIT_MS, NULL, &error));
     FAILS(RAFT_ERR_MODE, raft_kv_group(remote, &group, &error));
     OK(raft_kv_group(own, &group, &error));
     OK(raft_group_wait_for_leader(group, LIMIT_MS, NULL, &error));
@@ -133,7 +131,7 @@ int main(void) {
     raft_kv_free(remote);
     CHECK(pthread_join(watches[1], NULL) == 0);
     raft_kv_free(own);
-    raft_kv_free(no_secret);
+    raft_kv_free(stranger);
     raft_config_free(config);
     return 0;
 }

@@ -7,9 +7,9 @@ using namespace std::chrono_literals;
 using raft::op;
 
 int main() {
-    auto server = raft::server::open(options_of(1));
-    auto own = raft::client::bootstrap(server, 1, members(1), {{"client_listen", address_of(2)}});
-    const auto remote = raft::client::connect("test", {address_of(3), address_of(2)});
+    auto server = raft::server::open(options_of(1, {{"client_listen", address_of(2)}}));
+    auto own = raft::kv::bootstrap(server, 1, members(1));
+    const auto remote = raft::kv::connect("test", {address_of(3), address_of(2)});
 
     const std::string zero("a\0b", 3);
     const std::uint64_t created = remote.txn({op::if_absent("k"), op::put("k", zero)}).revision;
@@ -30,14 +30,20 @@ int main() {
     const std::uint64_t lease = remote.grant({5min, true});
     remote.renew(lease);
     CHECK(lease > token && remote.txn({op::put("mine", "", lease)}).revision > lease);
+    remote.txn({op::put_keeping_lease("mine", "new"), op::put("n", ""), op::put("o", "")});
+    const raft::listing page = remote.txn({op::list("", "mine", 1), op::erase("n"), op::erase("o")});
+    CHECK(page.items.size() == 1 && page.items[0].key == "n");
+    CHECK(thrown_by([&] { return own.txn({op::list("", zero)}); }).code() == raft::errc::argument);
     CHECK(remote.members().at(0).is_alive && own.group().status().leader == 1);
     CHECK(remote.metrics().find("raft_coordination_keys{group=\"1\"} 1\n") != std::string::npos);
 
     server.close();
+    const auto led = [&] { return remote.watch("", lease, raft::forever, RAFT_WATCH_REQUIRE_LEADER); };
+    CHECK(thrown_by(led).code() == raft::errc::unavailable);
     server = raft::server::open(options_of(1));
-    own = raft::client::restart(server, 1);
+    own = raft::kv::restart(server, 1);
     CHECK(own.txn({op::get("mine")}).items.at(0).lease == lease);
-    auto joining = raft::client::join(server, 2, {address_of(4)});
+    auto joining = raft::kv::join(server, 2, {address_of(4)});
     CHECK(thrown_by([&] { return joining.members(1ms); }).code() == raft::errc::unavailable);
     remote.close();
     CHECK(remote.wait_lost(lease));

@@ -64,6 +64,7 @@ fn uninstall_removes_what_install_installed_and_no_more() {
         others_and_own,
         [
             "bin/raftctl",
+            "include/raft/client.hpp",
             "include/raft/coordination.hpp",
             "include/raft/raft.h",
             "include/raft/raft.hpp",
@@ -318,9 +319,9 @@ fn a_panic_is_caught_in_the_stripped_libraries() {
     }
     fs::copy(support::library_directory().join("raftctl"), path("built/raftctl")).unwrap();
     fs::write(path("include/raft/raft.h"), "int raft_catch(int index);\n").unwrap();
-    fs::write(path("include/raft/raft.hpp"), "").unwrap();
-    fs::write(path("include/raft/coordination.hpp"), "").unwrap();
-    fs::write(path("include/raft/types.hpp"), "").unwrap();
+    for name in ["raft", "client", "coordination", "types"] {
+        fs::write(path(&format!("include/raft/{name}.hpp")), "").unwrap();
+    }
     let library = "#[unsafe(no_mangle)] extern \"C\" fn raft_catch(index: i32) -> i32 { \
                    std::panic::catch_unwind(|| [7, 8][std::hint::black_box(index as usize)]).unwrap_or(-1) }";
     fs::write(path("raft_ffi.rs"), library).unwrap();

@@ -63,6 +63,11 @@ fn a_member_and_a_client_share_keys_and_locks() {
 }
 
 #[test]
+fn a_client_proposes_queries_and_waits() {
+    support::run("client");
+}
+
+#[test]
 fn a_forked_child_is_refused() {
     support::run("fork");
 }
@@ -115,6 +120,11 @@ fn cpp_servers_change_members_leader_and_thread() {
 #[test]
 fn cpp_simulates_and_recovers_directories() {
     support::run_cpp("raft-ffi/tests/cpp/tools.cpp", &["-std=c++20"], &[]);
+}
+
+#[test]
+fn cpp_has_a_client() {
+    support::run_cpp("raft-ffi/tests/cpp/client.cpp", &[], &[]);
 }
 
 #[test]

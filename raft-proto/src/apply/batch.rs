@@ -209,6 +209,7 @@ fn without_state_machine(decision: Decision) -> Completion {
         Decision::Forgotten => Completion::new(Outcome::ReplyForgotten, 0),
         Decision::Abandoned => Completion::not_applied(NotApplied::Abandoned),
         Decision::Ignored => Completion::unknown(Unknown::Abandoned),
+        Decision::Early => Completion::not_applied(NotApplied::Busy),
         Decision::Expired => Completion::unknown(Unknown::SessionExpired),
         Decision::Pending => Completion::unknown(Unknown::Stopped),
     }

@@ -19,6 +19,8 @@
 //! | and one that never gets here? | `endpoint/group/proposals.rs`, `endpoint/group/forwarding.rs` |
 //! | which task comes next, and what does the endpoint learn? | `executor.rs` |
 //! | how does a read end, and what if the group stops? | this one |
+//! | which queries wait, and what wakes them? | `queries.rs` |
+//! | how are the commands of clients checked before they are appended? | `checks.rs` |
 //! | which ends are there? | `completion.rs` |
 //! | was the command of a session applied before? | `sessions/` |
 //! | where are the results of a batch? | `results.rs` |
@@ -28,8 +30,10 @@
 //! The sessions have the batch then, and the state machine does not. So no snapshot, digest or restore may begin.
 
 mod batch;
+mod checks;
 mod completion;
 mod executor;
+mod queries;
 mod results;
 pub mod sessions;
 mod stop;
@@ -37,10 +41,12 @@ mod stop;
 mod tests;
 
 pub use self::batch::{Applied, Batch, Ends, Proposed};
+pub use self::checks::Candidate;
 pub use self::completion::{Completion, Outcome};
 pub use self::executor::{Executor, Recipient, Report, Task, TaskResult, Work};
+pub use self::queries::{OpenQuery, Queries};
 pub use self::results::{CommandEnd, Results};
-pub use self::sessions::{Command, FrozenSessions, Sessions, SessionsReader, consistency_check};
+pub use self::sessions::{Beginning, Command, FrozenSessions, Sessions, SessionsReader, consistency_check};
 pub use self::stop::Stop;
 pub use crate::types::Unknown;
 

@@ -87,7 +87,7 @@ impl Replica {
     }
 
     fn apply(&mut self) -> Option<Failure> {
-        let (batch, results) = self.executor.batch();
+        let (batch, results, _) = self.executor.batch();
         for at in 0..batch.len() {
             let data = batch.command(at).data;
             let end = match data {

@@ -17,7 +17,7 @@ use super::peers::Peers;
 use super::requests::outcome::{NotApplied, Outcome, RaftRefusal, RequestId};
 use super::requests::table::Requests;
 use super::settings::Settings;
-use crate::apply::Work;
+use crate::apply::{Beginning, Work};
 use crate::raft::Raft;
 use crate::storage::Record;
 use crate::transport::{Peer, PeerMessage};
@@ -95,6 +95,8 @@ pub(super) struct Machine {
     pub(super) is_restoring: bool,
     /// It has so much to apply that the group takes no more entries for now (`budgets/backlog.rs`).
     pub(super) is_far_behind: bool,
+    /// Where the lineage of its state began.
+    pub(super) beginning: Beginning,
 }
 
 impl Machine {
@@ -336,6 +338,9 @@ impl Context<'_> {
 
     /// Ends requests whose deadline has come.
     pub(super) fn end_late_requests(&mut self) {
+        if self.common.requests.waits_until.take_if(|until| *until <= self.now).is_some() {
+            self.execute(Work::ExpireWaits { now: self.now });
+        }
         for (request_id, outcome) in self.common.requests.take_late(self.now) {
             self.end(vec![request_id], outcome);
         }
@@ -363,12 +368,30 @@ impl Context<'_> {
 
     /// The state machine was given more: it gets the reads that waited for that. A removed server ends the others.
     pub(super) fn release_reads(&mut self) {
+        if self.common.requests.waits_until.is_some() && self.common.raft().is_some_and(|raft| raft.removed().is_some())
+        {
+            self.end_waits(NotApplied::Removed);
+        }
         let Some(given) = self.common.requests.has_reads().then(|| self.given()).flatten() else { return };
         for (after, request_id) in self.common.requests.take_due_reads(given) {
             self.execute(Work::Read { request_id, after });
         }
         if self.common.raft().is_some_and(|raft| raft.removed().is_some()) {
             self.end_waiting_reads(NotApplied::Removed);
+        }
+    }
+
+    /// The state machine has queries that wait, the first of them until this time.
+    pub(super) fn wait_until(&mut self, until: Time) {
+        let earlier = self.common.requests.waits_until.unwrap_or(Time::NEVER);
+        self.common.requests.waits_until = Some(until.min(earlier));
+        self.check_open().unwrap_or_else(|reason| self.end_waits(reason));
+    }
+
+    /// The state will not change any more: ends the queries that wait for that.
+    pub(super) fn end_waits(&mut self, reason: NotApplied) {
+        if self.common.requests.waits_until.take().is_some() {
+            self.execute(Work::EndWaits { request_ids: None, reason });
         }
     }
 

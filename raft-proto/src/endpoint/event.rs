@@ -12,33 +12,14 @@ use bytes::Bytes;
 use super::requests::outcome::{Outcome, RequestId};
 use super::requests::session::SessionHandle;
 use crate::apply::{Report, Work};
-use crate::transport::{Frame, OperatorAnswer};
+use crate::client::OperatorAnswer;
+use crate::transport::Frame;
 use crate::types::{
     Configuration, ConsistencyCheck, DiskDone, DiskError, DiskWork, DiskWorkId, ElectionReason, GroupId, GroupSettings,
     Identity, Index, LogLevel, Member, MemberChange, MemberRole, NewEntry, Revision, Role, ServerId, Subject, Term,
     Time, is_plain,
 };
-
-/// One connection to or from a peer. The endpoint gives even numbers to connections that it dials; the I/O layer gives
-/// odd ones to those that it accepts. No number is used twice while the server is open.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct ConnectionId(pub u64);
-
-/// How fresh a read must be.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub enum Consistency {
-    /// Sees every write that was acknowledged anywhere before the read began (§6.4 of the dissertation).
-    Linearizable,
-    /// As linearizable, but without a round of messages if the group's settings allow leases and this server holds one.
-    /// It relies on clocks: while its machine runs, the monotonic clock of each member must run at a rate within a
-    /// tenth of the others', and a machine must not be suspended or migrated live.
-    Lease,
-    /// Sees at least the command with this revision, at this server.
-    AtLeast(Revision),
-    /// Sees what this server has applied.
-    Stale,
-}
+pub use crate::types::{ConnectionId, Consistency};
 
 /// One member of a new group, as its operator names it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -155,7 +136,7 @@ pub enum Event {
     /// A connection that [`Effect::Dial`] asked for is open. `authenticated` is the subject of the peer's certificate, or
     /// `None` if the connection is not encrypted.
     Dialled { connection: ConnectionId, authenticated: Option<Subject> },
-    /// The connection of a peer or of an operator was accepted, and `authenticated` as above.
+    /// The connection of a peer, an operator or a [client](ConnectionId::is_of_client) was accepted, and `authenticated` as above.
     Accepted { connection: ConnectionId, authenticated: Option<Subject> },
     /// Bytes of a connection, in order.
     Received { connection: ConnectionId, bytes: Bytes },
@@ -181,7 +162,7 @@ pub enum Event {
     /// The state machine did something.
     Report { group: GroupId, report: Report },
     /// The answer to [`Effect::Ask`].
-    Answered { connection: ConnectionId, group: GroupId, answer: Box<OperatorAnswer> },
+    Answered { request_id: RequestId, answer: Box<OperatorAnswer> },
     /// The host closes the server. Every open request ends, and nothing more is sent.
     Close,
 }
@@ -204,8 +185,8 @@ pub enum Effect {
     Complete { group: GroupId, request_ids: Vec<RequestId>, outcome: Outcome },
     /// The answer to [`Event::StartGroup`]. `Err` says why the group was not started, and what to do.
     Started { group: GroupId, result: Result<(), String> },
-    /// The operator at this connection has a question about the server and a group. Say [`Event::Answered`] once.
-    Ask { connection: ConnectionId, group: GroupId, question: Question },
+    /// An operator has a question about the server and a group. Say [`Event::Answered`] once.
+    Ask { request_id: RequestId, group: GroupId, question: Question },
     /// Notify the host.
     HostEvent(HostEvent),
 }

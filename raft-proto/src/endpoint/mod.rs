@@ -19,7 +19,7 @@
 //! | `budgets/` | memory for recent entries, length of the log |
 //! | `scrub` | when the log is read again, to find damage |
 //! | `disk_events`, `peer_events` | how what storage and peers say finds its group |
-//! | `operators` | what operators may ask of a running server, over the network |
+//! | `clients/` | the connections and calls of clients and operators |
 //! | `offline` | inspecting a closed data directory, and recovering a lost quorum |
 //!
 //! Below the endpoint lie `raft` (Raft for one group), `storage` (which bytes go where on disk) and `transport` (which
@@ -31,6 +31,7 @@
 
 mod bootstrap;
 mod budgets;
+mod clients;
 mod context;
 mod counts;
 mod disk_events;
@@ -43,7 +44,6 @@ mod log;
 mod multi;
 mod observe;
 mod offline;
-mod operators;
 mod peer_events;
 mod peers;
 mod requests;
@@ -70,12 +70,11 @@ pub use self::settings::{InitialMember, Settings};
 pub use crate::apply::Report;
 pub use crate::storage::is_file_of_log;
 pub use crate::storage::{Extent, ListedFile, Listing, Packer, SnapshotReader};
-pub use crate::transport::{
-    Frame, FrameKind, MAX_FRAME_BYTES, OperatorAnswer, OperatorClient, OperatorReply, OperatorRequest,
-};
+pub use crate::transport::{Frame, FrameKind, MAX_FRAME_BYTES};
 pub use crate::types::{GroupStatus, GroupSummary, Role, ServerStatus};
 
 use self::budgets::{Backlog, LogLength, Memory};
+use self::clients::Clients;
 use self::context::{Context, ServerState, Shared};
 use self::counts::Counts;
 use self::disk_events::Slowness;
@@ -84,12 +83,11 @@ use self::log::Log;
 use self::multi::balance::Balance;
 use self::multi::campaigns::Campaigns;
 use self::multi::groups::Groups;
-use self::operators::Operators;
 use self::peers::Peers;
 use self::peers::identity::Identities;
 use self::scrub::Scrub;
 use crate::storage::{RecoveredGroup, Storage, StorageOptions, TornTail};
-use crate::types::{GroupId, NewEntry, ReadFiles, ServerId, Time, WallTime};
+use crate::types::{Certificates, GroupId, NewEntry, ReadFiles, ServerId, Time, WallTime};
 
 /// While groups wait for capacity on a connection, each sends about this many bytes of entries before the next one does.
 const SHARE_BYTES: usize = 256 << 10;
@@ -131,7 +129,9 @@ pub struct Endpoint {
     balance: Balance,
     slowness: Slowness,
     scrub: Scrub,
-    operators: Operators,
+    clients: Clients,
+    /// When its certificates expire, in seconds since 1970.
+    certificates: Certificates<u64>,
     /// What the host must hear about the directory. It gets events only once it has started a group.
     warnings: Vec<String>,
     /// Why this server only joins groups, although it may be an initial member.
@@ -210,7 +210,8 @@ impl Endpoint {
             balance: Balance::default(),
             slowness: Slowness::default(),
             scrub: Scrub::default(),
-            operators: Operators::default(),
+            clients: Clients::default(),
+            certificates: Certificates::default(),
             warnings: truncation.into_iter().collect(),
             bootstraps_no_group: None,
             damaged_tables,
@@ -239,6 +240,11 @@ impl Endpoint {
         self.shared.wall_clock = (at, time);
     }
 
+    /// The certificates of this server expire at these times, in seconds since 1970. Operators see it in its health.
+    pub fn set_certificates(&mut self, certificates: Certificates<u64>) {
+        self.certificates = certificates;
+    }
+
     /// Takes one event. Effects gather until [`Endpoint::flush`].
     pub fn handle(&mut self, now: Time, event: Event) {
         let was_settled = std::mem::replace(&mut self.is_settled, false);
@@ -253,12 +259,13 @@ impl Endpoint {
             Event::Received { connection, bytes } => {
                 self.is_settled = self.on_received(now, connection, bytes) && was_settled;
             }
+            Event::Sent { connection, bytes } if self.clients.has(connection) => {
+                self.clients.sent(now, connection, bytes);
+                self.is_settled = was_settled;
+            }
             Event::Sent { connection, bytes } => {
-                let is_operator = self.operators.sent(connection, bytes);
-                if !is_operator {
-                    self.shared.peers.sent(now, connection, bytes);
-                }
-                self.is_settled = was_settled && !is_operator && !self.shared.peers.continues(connection);
+                self.shared.peers.sent(now, connection, bytes);
+                self.is_settled = was_settled && !self.shared.peers.continues(connection);
             }
             Event::Closed { connection, refused } => self.on_closed(now, connection, refused),
             Event::StartGroup { group, mode, applied } => {
@@ -276,14 +283,15 @@ impl Endpoint {
             Event::ReleaseSession { group, session } => {
                 self.with_group(now, group, |_, cx| cx.common.requests.release_session(session));
             }
-            Event::Request { group, request_id, request, deadline } => match self.enter(now, group) {
-                Some((group, mut cx)) => group.request(&mut cx, request_id, request, deadline),
-                None => self.refuse(group, vec![request_id]),
-            },
-            Event::Report { group, report } => self.with_group(now, group, |group, cx| group.report(cx, report)),
-            Event::Answered { connection, group, answer } => {
-                self.operators.answer(now, connection, group, *answer, &mut self.shared.effects);
+            Event::Request { group, request_id, request, deadline } => {
+                self.request(now, group, request_id, request, deadline)
             }
+            Event::Report { group, report: Report::Answered(answers) } => self.on_answered(group, answers),
+            Event::Report { group, report: Report::Checked { request_id, commands, has_check } } => {
+                self.on_checked(now, group, request_id, commands, has_check);
+            }
+            Event::Report { group, report } => self.with_group(now, group, |group, cx| group.report(cx, report)),
+            Event::Answered { request_id, answer } => self.clients.answered(request_id, *answer),
             Event::Close => self.on_close(now),
         }
     }
@@ -299,13 +307,14 @@ impl Endpoint {
             // Recovery may wait for space on the disk, too.
             self.shared.log.storage.tick(now);
         }
+        self.begin_client_calls(now);
         if self.shared.server.takes_part() {
             self.flush_groups(now);
         } else if self.shared.server.is_running() && self.groups.deadline_of_requests() <= now {
             self.for_each_group(now, |_, cx| cx.end_late_requests());
         }
         self.on_storage_events(now);
-        self.serve_operators(now);
+        self.serve_clients(now);
         for (id, work) in self.shared.log.storage.take_work() {
             self.shared.effects.push(Effect::Disk { id, work });
         }
@@ -398,10 +407,10 @@ impl Endpoint {
     pub fn deadline(&self) -> Time {
         let Shared { server, log, peers, campaigns, .. } = &self.shared;
         if !server.is_running() {
-            return self.operators.deadline();
+            return self.clients.deadline();
         }
         if !server.is_ready {
-            return log.storage.deadline().min(self.groups.deadline_of_requests()).min(self.operators.deadline());
+            return log.storage.deadline().min(self.groups.deadline_of_requests()).min(self.clients.deadline());
         }
         self.groups
             .deadline()
@@ -409,7 +418,7 @@ impl Endpoint {
             .min(peers.deadline())
             .min(log.deadline())
             .min(self.scrub.deadline())
-            .min(self.operators.deadline())
+            .min(self.clients.deadline())
     }
 
     // ---- finding groups ----
@@ -441,6 +450,13 @@ impl Endpoint {
         match self.enter(now, id) {
             Some((group, mut cx)) => group.begin_proposals(&mut cx, entries, deadline),
             None => self.refuse(id, entries.into_iter().map(|(request_id, _)| request_id).collect()),
+        }
+    }
+
+    fn request(&mut self, now: Time, id: GroupId, request_id: RequestId, request: Request, deadline: Option<Time>) {
+        match self.enter(now, id) {
+            Some((group, mut cx)) => group.request(&mut cx, request_id, request, deadline),
+            None => self.refuse(id, vec![request_id]),
         }
     }
 

@@ -15,6 +15,7 @@ use super::host_events::{About, Topic};
 use super::multi::groups::Slot;
 use super::peers::validation::{self, GroupViolation};
 use super::peers::{Ended, Established};
+use crate::client::wire::PREFACE;
 use crate::raft;
 use crate::transport::{ConnectionEvent, Local, Peer, PeerMessage, Purpose};
 use crate::types::{GroupId, Incarnation, Lineage, Message, ServerId, Subject, Time};
@@ -26,7 +27,8 @@ impl Endpoint {
     fn local(&self) -> Local {
         let server = &self.shared.server;
         let local = Local::new(server.me.cluster.clone(), server.me.id, server.identity, server.incarnation);
-        Local { address: self.own_address().unwrap_or_default(), name: self.shared.settings.name, ..local }
+        let (name, client_address) = (self.shared.settings.name, self.shared.settings.client_address.clone());
+        Local { address: self.own_address().unwrap_or_default(), client_address, name, ..local }
     }
 
     /// The address at which peers dial this server: the one that its operator set, that of the first group that
@@ -78,6 +80,9 @@ impl Endpoint {
     }
 
     pub(super) fn on_accepted(&mut self, now: Time, id: ConnectionId, authenticated: Option<Subject>) {
+        if id.is_of_client() {
+            return self.clients.accept(now, id, authenticated, &mut self.shared.effects);
+        }
         if !self.shared.server.takes_part() {
             return self.on_accepted_while_out(now, id, authenticated);
         }
@@ -95,7 +100,13 @@ impl Endpoint {
 
     /// Takes bytes that arrived. Returns whether the end of the iteration has nothing to do because of them.
     pub(super) fn on_received(&mut self, now: Time, id: ConnectionId, bytes: Bytes) -> bool {
-        if self.on_operator_bytes(now, id, &bytes) {
+        if bytes.first() == PREFACE.first()
+            && let Some(authenticated) = self.shared.peers.release_silent(id)
+        {
+            self.clients.accept(now, id, authenticated, &mut self.shared.effects);
+        }
+        if self.clients.has(id) {
+            self.on_client_bytes(now, id, bytes);
             return false;
         }
         let events = self.shared.peers.received(now, id, bytes);
@@ -116,8 +127,8 @@ impl Endpoint {
     }
 
     pub(super) fn on_closed(&mut self, now: Time, id: ConnectionId, refused: bool) {
-        if self.operators.closed(id) {
-            return;
+        if self.clients.has(id) {
+            return self.clients.closed(id, &mut self.shared.effects);
         }
         let Ended { dead, silent } = self.shared.peers.closed(now, id, refused);
         if let Some(peer) = dead {
@@ -143,7 +154,6 @@ impl Endpoint {
                     continue;
                 }
                 ConnectionEvent::Established(peer) => self.on_established(now, id, &peer),
-                ConnectionEvent::Operator => self.on_operator(now, id),
                 ConnectionEvent::Refused { by, peer, refusal } => {
                     let Shared { peers, random, effects, .. } = &mut self.shared;
                     let refused = peers.refused(now, id, (by, &refusal), peer, || random.u64(..), effects);
@@ -184,6 +194,10 @@ impl Endpoint {
             shared.log.storage.append(crate::storage::Record::PeerIncarnation { identity, incarnation });
         }
         let is_member = self.groups.iter().any(|slot| slot.common.identity_of(peer.id).is_some());
+        if peer.purpose == Purpose::Messages && shared.peers.is_accepted(id) {
+            self.clients.keep_addresses(|id| shared.peers.is_known(id));
+            self.clients.learn_address(now, peer.id, peer.client_address.as_ref());
+        }
         let seed = || shared.random.u64(..);
         match shared.peers.established(now, id, peer, is_member, seed, &mut shared.effects) {
             Established::ForMessages { has_restarted } => {

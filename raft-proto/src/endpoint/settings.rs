@@ -87,6 +87,13 @@ pub struct Settings {
     /// How long a member must be silent before this server, as the leader, lets an empty server with its name replace it.
     /// `None`: never. A server sets this if its connections do not prove names.
     pub replace_after: Option<Duration>,
+    /// The address at which clients dial this server, as `host:port`. Members tell their clients. A host of `0.0.0.0` or `[::]`
+    /// stands for the one by which peers know this server.
+    pub client_address: Option<String>,
+    /// The most connections of clients.
+    pub client_connections: usize,
+    /// What the calls and answers of all clients may hold, besides 16 KiB for each connection.
+    pub client_bytes: usize,
 }
 
 impl Default for Settings {
@@ -117,6 +124,9 @@ impl Default for Settings {
             name: None,
             initial_members: Vec::new(),
             replace_after: Some(Duration::from_secs(30)),
+            client_address: None,
+            client_connections: 16_384,
+            client_bytes: 64 << 20,
         }
     }
 }
@@ -171,6 +181,12 @@ impl Settings {
             if value < 4096 {
                 return Err(format!("{name} ({value}) must be at least 4096"));
             }
+        }
+        if self.client_bytes < 64 << 10 {
+            return Err(format!("client_bytes ({}) must be at least 65536", self.client_bytes));
+        }
+        if let Some(address) = &self.client_address {
+            MemberSpec::check_address(address).map_err(|error| format!("client_address: {error}"))?;
         }
         self.check_initial_members()
     }

@@ -2,7 +2,7 @@
 
 use super::Endpoint;
 use super::context::Shared;
-use crate::types::{GroupId, GroupStatus, Role, ServerHealth, ServerId, ServerStatus, Time};
+use crate::types::{Certificates, GroupId, GroupStatus, Role, ServerHealth, ServerId, ServerStatus, Time};
 
 impl Endpoint {
     /// The status of a group, if it is started.
@@ -85,13 +85,18 @@ impl Endpoint {
 
     /// What keeps the server from its work, and which peers it hears.
     pub(super) fn health(&self) -> ServerHealth {
-        let Shared { now, log, peers, .. } = &self.shared;
+        let Shared { now, log, peers, wall_clock: (_, time), .. } = &self.shared;
+        let left = |end: Option<u64>| end.map(|end| end as i64 - (time.0 / 1_000_000_000) as i64);
         ServerHealth {
             is_disk_full: !log.storage.has_capacity(),
             is_disk_stalled: log.stall_reason().is_some(),
             is_directory_refused: log.storage.is_directory_refused(),
             heard_peers: self.heard_peers(*now),
             links: peers.describe_links(),
+            certificates: Certificates {
+                servers: left(self.certificates.servers),
+                clients: left(self.certificates.clients),
+            },
         }
     }
 
@@ -130,6 +135,7 @@ impl Endpoint {
             log_writes: log.writes(),
             log_bytes: log.storage.log_bytes(),
             connected_peers,
+            clients: self.clients.counts,
         }
     }
 }

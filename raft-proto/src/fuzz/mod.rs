@@ -5,7 +5,7 @@
 //!
 //! `raft-engine` adds decoders of its own to this list. CONTRIBUTING.md says how to add one.
 
-use crate::{apply, endpoint, storage, transport};
+use crate::{apply, client, endpoint, storage, transport};
 
 /// A decoder to fuzz.
 #[derive(Clone, Copy, Debug)]
@@ -17,9 +17,11 @@ pub struct Target {
 }
 
 /// The decoders of this crate.
-pub const TARGETS: [Target; 9] = [
+pub const TARGETS: [Target; 11] = [
     Target { name: "batch", run: storage::fuzz::batch },
     Target { name: "checkpoint", run: storage::fuzz::checkpoint },
+    Target { name: "client_calls", run: client::fuzz::calls },
+    Target { name: "client_replies", run: client::fuzz::replies },
     Target { name: "connection", run: transport::fuzz::connection },
     Target { name: "entry", run: endpoint::fuzz::entry },
     Target { name: "listing", run: storage::fuzz::listing },

@@ -6,12 +6,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::TARGETS;
-use crate::{apply, endpoint, storage, transport};
+use crate::{apply, client, endpoint, storage, transport};
 
 fn examples() -> Vec<(&'static str, String, Vec<u8>)> {
     [
         endpoint::fuzz::tests::examples(),
         apply::sessions::fuzz::tests::examples(),
+        client::fuzz::tests::examples(),
         storage::fuzz::tests::examples(),
         transport::fuzz::tests::examples(),
     ]

@@ -84,6 +84,8 @@ pub struct Storage {
     pending_bytes: usize,
     /// The last record appended.
     last_record: RecordNumber,
+    /// See [`Storage::appended_bytes`].
+    appended_bytes: u64,
     /// The last record that was put into a write.
     cut_record: RecordNumber,
     last_write: WriteNumber,
@@ -121,6 +123,7 @@ impl Storage {
             pending: VecDeque::new(),
             pending_bytes: 0,
             last_record: RecordNumber(0),
+            appended_bytes: 0,
             cut_record: RecordNumber(0),
             last_write: WriteNumber(0),
             next_sequence: 1,

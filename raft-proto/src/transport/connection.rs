@@ -55,7 +55,7 @@ impl Default for ConnectionLimits {
 }
 
 /// An event of a connection. After [`ConnectionEvent::Established`] and [`ConnectionEvent::Message`], the connection
-/// continues. After [`ConnectionEvent::Operator`], an [`super::OperatorConnection`] does. After any other event it is over:
+/// continues. After any other event it is over:
 /// send what [`Connection::next_frame`] still returns, then close the stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ConnectionEvent {
@@ -81,8 +81,6 @@ pub enum ConnectionEvent {
         /// The incarnation that it met.
         incarnation: Incarnation,
     },
-    /// The dialler is an operator that this server accepts. It waits for an answer.
-    Operator,
     /// The peer broke a rule.
     Violation(Violation),
     /// A message about a group, or about several groups if it holds heartbeats or their replies.

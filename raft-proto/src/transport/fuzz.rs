@@ -7,11 +7,9 @@ use serde::de::DeserializeOwned;
 use super::fragment::FragmentHead;
 use super::frame::{CRC_OFFSET, FrameCutter, HEADER_BYTES, MAX_FRAME_BYTES, ReceivedFrame, header_crc};
 use super::handshake::{Confirm, Hello, Ready, Welcome};
-use super::operator::{OperatorHello, OperatorWelcome};
 use super::refusal::read_refusal;
 use super::{
-    Connection, ConnectionEvent, ConnectionLimits, FrameKind, Holds, Local, OperatorAnswer, OperatorRequest,
-    PeerMessage, Purpose, Refusal, Registry,
+    Connection, ConnectionEvent, ConnectionLimits, FrameKind, Holds, Local, PeerMessage, Purpose, Refusal, Registry,
 };
 use crate::codec;
 use crate::types::{ClusterId, Identity, Incarnation, ServerId, ServerName, Time};
@@ -44,16 +42,6 @@ pub fn message(input: &[u8]) -> bool {
         FrameKind::Confirm => check_metadata::<Confirm>(&metadata),
         FrameKind::Ready => check_metadata::<Ready>(&metadata),
         FrameKind::Fragment => check_metadata::<FragmentHead>(&metadata),
-        FrameKind::OperatorHello => check_metadata::<OperatorHello>(&metadata),
-        FrameKind::OperatorWelcome => check_metadata::<OperatorWelcome>(&metadata),
-        FrameKind::OperatorRequest => check_metadata::<OperatorRequest>(&metadata),
-        FrameKind::OperatorAnswer => {
-            if let Ok(mut answer) = codec::decode::<OperatorAnswer>(&metadata) {
-                answer.make_plain();
-                assert!(answer.texts().iter().all(|text| !text.contains(char::is_control)));
-            }
-            check_metadata::<OperatorAnswer>(&metadata)
-        }
         // Texts for people are changed when they are read: they must not control a terminal.
         FrameKind::Refused => {
             let refusal = read_refusal(&metadata);
@@ -159,7 +147,6 @@ fn u32_at(bytes: &[u8], at: usize) -> usize {
 pub(crate) mod tests {
     use super::*;
     use crate::transport::tests::golden::frames;
-    use crate::transport::tests::operators;
 
     /// Examples for each target, by their names.
     pub(crate) fn examples() -> Vec<(&'static str, String, Vec<u8>)> {
@@ -189,7 +176,6 @@ pub(crate) mod tests {
             ("connection", "dialled".to_owned(), [&[61][..], &frame("Welcome"), &frame("Ready")].concat()),
         ];
         examples.extend(frames().map(|(name, frame)| ("message", name.to_owned(), frame)));
-        examples.extend(operators::frames().map(|(name, frame)| ("message", name.replace(':', ""), frame)));
         examples
     }
 }

@@ -32,7 +32,6 @@ use super::connection::ConnectionEvent;
 use super::error::Violation;
 use super::frame::{Frame, FrameCutter, MAX_FRAME_BYTES, ReceivedFrame, handshake_frame, read_metadata};
 use super::kind::FrameKind;
-use super::operator::check_hello;
 use super::refusal::{Refusal, RefusalKind, RefusedBy, check_certificate, read_refusal, refused_frame, wrong_server};
 use crate::types::{ClusterId, Identity, Incarnation, ServerId, ServerName, Subject, is_plain};
 
@@ -67,6 +66,8 @@ pub struct Local {
     pub incarnation: Incarnation,
     /// The address at which others dial this server, for peers that do not know it. Empty: not known.
     pub address: String,
+    /// The address at which clients dial it, if it has one.
+    pub client_address: Option<String>,
     /// Its name, if it drew its id.
     pub name: Option<ServerName>,
     /// The lowest protocol version that it speaks.
@@ -79,7 +80,17 @@ impl Local {
     /// A server that speaks the protocol versions of this program.
     pub fn new(cluster: ClusterId, id: ServerId, identity: Identity, incarnation: Incarnation) -> Self {
         let (version_min, version_max) = (PROTOCOL_VERSION, PROTOCOL_VERSION);
-        Self { cluster, id, identity, incarnation, address: String::new(), name: None, version_min, version_max }
+        Self {
+            cluster,
+            id,
+            identity,
+            incarnation,
+            address: String::new(),
+            client_address: None,
+            name: None,
+            version_min,
+            version_max,
+        }
     }
 }
 
@@ -143,6 +154,8 @@ pub struct Peer {
     pub purpose: Purpose,
     /// The address at which it says that others dial it, if it dialled us and knows it. Nothing proves this address.
     pub address: Option<String>,
+    /// The address at which it says that clients dial it, if it dialled us and has one.
+    pub client_address: Option<String>,
     /// Its name, if it drew its id. With encryption, its certificate proves the name.
     pub name: Option<ServerName>,
     /// The peer's present incarnation is new, and may be remembered in place of the earlier one. The peer has confirmed
@@ -163,6 +176,7 @@ pub(super) struct Hello {
     purpose: u8,
     address: String,
     name: Option<ServerName>,
+    client_address: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -244,6 +258,7 @@ impl Handshake {
             },
             address: local.address.clone(),
             name: local.name,
+            client_address: local.client_address.clone(),
         };
         let state = State::SentHello { to, purpose };
         (Self { local, authenticated, state }, handshake_frame(FrameKind::Hello, &hello))
@@ -278,12 +293,6 @@ impl Handshake {
             (&State::Silent { challenge }, FrameKind::Hello) => {
                 self.on_hello(challenge, read_metadata(kind, metadata)?, registry)
             }
-            (State::Silent { .. }, FrameKind::OperatorHello) => {
-                Ok(match check_hello(metadata, &self.local.cluster, self.local.id, self.authenticated)? {
-                    Ok(()) => Step { reply: None, end: Some(ConnectionEvent::Operator) },
-                    Err(refusal) => refuse(None, refusal),
-                })
-            }
             (&State::SentHello { to, purpose }, FrameKind::Welcome) => {
                 self.on_welcome(to, purpose, read_metadata(kind, metadata)?, registry)
             }
@@ -313,7 +322,7 @@ impl Handshake {
         if hello.from.0 == 0 {
             return Err(impossible("server id"));
         }
-        if hello.address.len() > MAX_ADDRESS_BYTES || !is_plain(&hello.address) {
+        if hello.client_address.iter().chain([&hello.address]).any(|it| it.len() > MAX_ADDRESS_BYTES || !is_plain(it)) {
             return Err(impossible("address"));
         }
         if hello.version_min > hello.version_max {
@@ -343,6 +352,7 @@ impl Handshake {
             version,
             purpose,
             address: Some(hello.address).filter(|address| !address.is_empty()),
+            client_address: hello.client_address,
             name: hello.name,
             may_remember: false,
         };
@@ -408,7 +418,17 @@ impl Handshake {
         if let Err(refusal) = checked {
             return Ok(refuse(Some((id, identity)), refusal));
         }
-        let peer = Peer { id, identity, incarnation, version, purpose, address: None, name, may_remember: false };
+        let peer = Peer {
+            id,
+            identity,
+            incarnation,
+            version,
+            purpose,
+            address: None,
+            client_address: None,
+            name,
+            may_remember: false,
+        };
         if let Some(refused) = refuse_newcomer(&peer, registry) {
             return Ok(refused);
         }

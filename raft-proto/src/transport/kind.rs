@@ -10,8 +10,6 @@ pub enum FrameKind {
     Confirm = 0x03,
     Ready = 0x04,
     Refused = 0x05,
-    OperatorHello = 0x06,
-    OperatorWelcome = 0x07,
     Newcomer = 0x08,
     Disproof = 0x09,
     Lineage = 0x10,
@@ -48,20 +46,16 @@ pub enum FrameKind {
     DigestReport = 0x61,
     RepairRequest = 0x68,
     RepairReply = 0x69,
-    OperatorRequest = 0x70,
-    OperatorAnswer = 0x71,
 }
 
 impl FrameKind {
     /// Every kind, in the order of the numbers.
-    pub const ALL: [Self; 45] = [
+    pub const ALL: [Self; 41] = [
         Self::Hello,
         Self::Welcome,
         Self::Confirm,
         Self::Ready,
         Self::Refused,
-        Self::OperatorHello,
-        Self::OperatorWelcome,
         Self::Newcomer,
         Self::Disproof,
         Self::Lineage,
@@ -98,8 +92,6 @@ impl FrameKind {
         Self::DigestReport,
         Self::RepairRequest,
         Self::RepairReply,
-        Self::OperatorRequest,
-        Self::OperatorAnswer,
     ];
 
     /// The kind with this number. `None` if no protocol version known here has it.
@@ -116,8 +108,6 @@ impl FrameKind {
                 | Self::Confirm
                 | Self::Ready
                 | Self::Refused
-                | Self::OperatorHello
-                | Self::OperatorWelcome
                 | Self::Newcomer
                 | Self::Disproof
                 | Self::Lineage
@@ -131,8 +121,6 @@ impl FrameKind {
                 | Self::NamedBootstrap
                 | Self::ServerHeartbeat
                 | Self::Fragment
-                | Self::OperatorRequest
-                | Self::OperatorAnswer
         )
     }
 

@@ -14,11 +14,11 @@ use super::forward::{self, ForwardAnswer, ForwardId, ForwardRow};
 use super::frame::{Frame, FrameCutter, FrameDraft, MAX_FRAME_BYTES, check_length, read_metadata};
 use super::heartbeats::{HeartbeatReplyRow, HeartbeatRow, ServerHeartbeat};
 use super::kind::FrameKind;
-use super::text::{cut, received};
 use crate::types::{
     AppendOutcome, Ballot, Entry, EntryKind, FIRST_INDEX, GroupId, Incarnation, Index, Lineage, LogTime, Message,
     NewEntry, Position, Revision, ServerId, SnapshotMeta, StateDigest, Term,
 };
+use crate::types::{cut, received};
 
 /// How many bytes an entry takes in a frame beyond its payload.
 pub const ENTRY_ROW_BYTES: usize = 37;
@@ -544,10 +544,6 @@ impl PeerMessage {
             | FrameKind::Confirm
             | FrameKind::Ready
             | FrameKind::Refused
-            | FrameKind::OperatorHello
-            | FrameKind::OperatorWelcome
-            | FrameKind::OperatorRequest
-            | FrameKind::OperatorAnswer
             | FrameKind::Fragment => return Err(Violation::NotAllowed { kind }),
         })
     }

@@ -1,7 +1,7 @@
 //! Transport: the wire between servers, as pure state machines. Bytes go in, bytes and events come out.
 //!
 //! A [`Connection`] is one stream to or from a peer: its handshake, its frames, its fragments, and what waits to be
-//! sent. An operator has a connection of another kind ([`OperatorConnection`]). A [`Backoff`] says when to dial again.
+//! sent. A [`Backoff`] says when to dial again.
 //! A [`PeerMessage`] is any message between two servers after their handshake. This folder touches no socket and no
 //! clock, takes no decision of Raft, and does not know what is on the disk. What a handshake needs to know of the server, it
 //! asks of a [`Registry`].
@@ -19,10 +19,8 @@ mod handshake;
 mod heartbeats;
 mod kind;
 mod message;
-mod operator;
 mod outbox;
 mod refusal;
-mod text;
 
 pub use backoff::Backoff;
 pub use connection::{Connection, ConnectionEvent, ConnectionLimits};
@@ -34,10 +32,9 @@ pub use handshake::{Holds, Local, PROTOCOL_VERSION, Peer, Purpose, Registry};
 pub use heartbeats::{HeartbeatReplyRow, HeartbeatRow, Load, OF_ALL_GROUPS, ServerHeartbeat};
 pub use kind::FrameKind;
 pub use message::{ENTRY_ROW_BYTES, NoCopy, PeerMessage, SnapshotRefusal, raft_messages};
-pub use operator::{
-    Greeted, Greeting, OperatorAnswer, OperatorClient, OperatorConnection, OperatorReply, OperatorRequest,
-};
 pub use outbox::frame_of;
+#[cfg(test)]
+pub(crate) use refusal::refused_frame;
 pub use refusal::{Refusal, RefusalKind, RefusedBy};
 
 #[cfg(test)]

@@ -5,8 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::error::Violation;
 use super::frame::{Frame, handshake_frame, read_metadata};
 use super::kind::FrameKind;
-use super::text::{cut, received};
-use crate::types::{ServerId, Subject};
+use crate::types::{ServerId, Subject, cut, received};
 
 /// The reason of a refusal. The numbers are on the wire.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,11 +31,8 @@ pub enum RefusalKind {
     Replaced,
     /// Another directory is connected under the id, and no configuration binds the id yet.
     IdInUse,
-    /// The peer says that it is another server than the one that its certificate names; or only one of the two is an
-    /// operator.
+    /// The peer says that it is another server than the one that its certificate names.
     Certificate,
-    /// The server has no place for another operator.
-    OperatorsBusy,
     /// The server dialled itself. This is no mistake: its own address may be among its contacts.
     Itself,
     /// The name of the wanted server has passed to another one, which answers at its address. This is no mistake.
@@ -49,7 +45,7 @@ pub enum RefusalKind {
 }
 
 impl RefusalKind {
-    const NUMBERED: [(u16, Self); 15] = [
+    const NUMBERED: [(u16, Self); 14] = [
         (1, Self::Version),
         (2, Self::Cluster),
         (3, Self::WrongServer),
@@ -61,7 +57,6 @@ impl RefusalKind {
         (9, Self::Replaced),
         (10, Self::IdInUse),
         (11, Self::Certificate),
-        (12, Self::OperatorsBusy),
         (13, Self::Itself),
         (14, Self::Namesake),
         (15, Self::Contested),
@@ -105,14 +100,13 @@ pub(super) fn wrong_server(wanted: ServerId) -> Refusal {
 }
 
 /// Checks that a peer is the subject of its certificate. `None`: the connection is not encrypted, and there is no
-/// certificate. So a server's certificate makes no operator, and an operator's makes no server.
+/// certificate. So that of an operator or of a client makes no server.
 pub(super) fn check_certificate(authenticated: Option<Subject>, claimed: Subject) -> Result<(), Refusal> {
     match authenticated.filter(|named| *named != claimed) {
         None => Ok(()),
         Some(named) => {
             let text = format!(
-                "{claimed} shows the certificate of {named}: give each server a certificate that names its own id or name, and \
-                 operators one that names an operator"
+                "{claimed} shows the certificate of {named}: give each server a certificate that names its own id or name"
             );
             Err(Refusal::new(RefusalKind::Certificate, text))
         }
@@ -135,7 +129,7 @@ struct Refused {
 }
 
 /// Encodes a refusal.
-pub(super) fn refused_frame(refusal: &Refusal) -> Frame {
+pub(crate) fn refused_frame(refusal: &Refusal) -> Frame {
     handshake_frame(FrameKind::Refused, &Refused { kind: refusal.kind.number(), text: cut(&refusal.text).to_owned() })
 }
 

@@ -149,7 +149,7 @@ pub struct GroupSettings {
     /// A session expires when it is not used for this long, in log time.
     #[serde(with = "nanoseconds")]
     pub session_expiry: Duration,
-    /// The most sessions of the group. Opening one more ends the one that was used least recently.
+    /// The most sessions of the group. Opening one more ends the least recently used one of the name that has the most.
     pub max_sessions: u32,
     /// How many bytes of replies one session keeps for retries.
     pub session_reply_bytes: u32,

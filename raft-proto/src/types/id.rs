@@ -63,6 +63,21 @@ pub struct Incarnation {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Lineage(pub [u8; 32]);
 
+/// One connection. The side that dials gives it an even number, and the I/O layer gives odd ones to those that it accepts. No
+/// number is used twice while the server is open.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct ConnectionId(pub u64);
+
+impl ConnectionId {
+    /// The first connection that is accepted at the port of clients. All higher numbers belong to that port, too.
+    pub const FIRST_OF_CLIENTS: Self = Self(1 << 62 | 1);
+
+    /// Whether it was accepted at the port of clients.
+    pub fn is_of_client(self) -> bool {
+        self >= Self::FIRST_OF_CLIENTS
+    }
+}
+
 impl fmt::Display for ServerId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.0)

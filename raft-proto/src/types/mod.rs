@@ -3,6 +3,7 @@
 //! They have no behaviour beyond their own fields, and know no other layer.
 
 mod configuration;
+mod consistency;
 mod digest;
 mod disk;
 mod group_map;
@@ -19,12 +20,13 @@ mod time;
 
 pub(crate) use configuration::nanoseconds;
 pub use configuration::{Change, Configuration, GroupSettings, Member, MemberChange, MemberRole};
+pub use consistency::Consistency;
 pub use digest::{CheckResult, ConsistencyCheck, DigestAnswer, Divergence, HostDigest, StateDigest};
 pub use disk::{
     BLANK, DiskDone, DiskError, DiskStep, DiskWork, DiskWorkId, FileName, Lack, Lacking, LogContent, LogData, ReadFiles,
 };
 pub use group_map::GroupMap;
-pub use id::{ClusterId, GroupId, Identity, Incarnation, Lineage, ServerId};
+pub use id::{ClusterId, ConnectionId, GroupId, Identity, Incarnation, Lineage, ServerId};
 pub use log::beginning::{MAX_REVISION_FLOOR, first_revision};
 pub use log::commands::{Commands, CommandsBuilder, PackedCommand};
 pub use log::entry::{Entry, EntryKind, NewEntry, Reading};
@@ -34,11 +36,11 @@ pub use log::reached::{Reached, ReadPoint};
 pub use log::recovery::{QuorumRecovery, RecoveryOptions, TERMS_PER_AGE};
 pub use log::snapshot::{SnapshotMeta, SnapshotSection};
 pub use message::{AppendOutcome, Message};
-pub use name::{Ballot, ServerName, Subject};
-pub use observed::{Election, ElectionReason, EventKind, EventReport, LogLevel, PeerLink, ServerHealth};
+pub use name::{Ballot, ClientName, ServerName, Subject};
+pub use observed::{Certificates, Election, ElectionReason, EventKind, EventReport, LogLevel, PeerLink, ServerHealth};
 pub use outcome::{NotApplied, Outcome, RequestId, Unknown};
 pub use session::{PortableSession, SessionId, SessionKey, SessionKeyError};
-pub use status::{GroupStatus, GroupSummary, Role, ServerStatus};
+pub use status::{ClientCounts, GroupStatus, GroupSummary, Role, ServerStatus};
 pub use text::is_plain;
-pub(crate) use text::to_plain;
+pub(crate) use text::{cut, received, to_plain};
 pub use time::{LeaderContact, LogTime, Time, WallTime};

@@ -21,16 +21,21 @@ impl ServerName {
 
     /// `None` if the name does not have this [form](ServerName::FORM). So no certificate confuses it with an id or a role.
     pub fn new(name: &str) -> Option<Self> {
+        Self::label(name).filter(|_| !["operator", "client"].contains(&name))
+    }
+
+    fn label(name: &str) -> Option<Self> {
         let is_allowed = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.');
         let is_name = name.starts_with(|first: char| first.is_ascii_lowercase()) && name.bytes().all(is_allowed);
         let mut bytes = [0; Self::MAX_BYTES];
         bytes.get_mut(..name.len())?.copy_from_slice(name.as_bytes());
-        (is_name && !["operator", "client"].contains(&name)).then_some(Self(bytes))
+        is_name.then_some(Self(bytes))
     }
 
     /// The name as given.
     pub fn as_str(&self) -> &str {
-        std::str::from_utf8(&self.0).unwrap_or_default().trim_end_matches('\0')
+        let length = self.0.iter().position(|byte| *byte == 0).unwrap_or(Self::MAX_BYTES);
+        std::str::from_utf8(&self.0[..length]).unwrap_or_default()
     }
 }
 
@@ -59,6 +64,54 @@ impl<'de> Deserialize<'de> for ServerName {
     }
 }
 
+/// The name in the credentials of a client: [`ClientName::FORM`]. Many programs may have the same one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct ClientName(ServerName);
+
+impl ClientName {
+    /// What a name looks like, for messages.
+    pub const FORM: &str = "a name of 1 to 63 small letters, digits, `-` and `.` that begins with a letter";
+
+    /// `None` if the name does not have this [form](ClientName::FORM).
+    pub fn new(name: &str) -> Option<Self> {
+        ServerName::label(name).map(Self)
+    }
+
+    /// The name of a client that has no certificate, and gives none.
+    pub fn anonymous() -> Self {
+        Self::new("anonymous").expect("it has the form")
+    }
+
+    /// The name as given.
+    pub fn as_str(&self) -> &str {
+        self.0.as_str()
+    }
+
+    /// Reads the end of a payload, which is a name or nothing; `None` if it is neither.
+    pub(crate) fn read(bytes: &[u8]) -> Option<Option<Self>> {
+        if bytes.is_empty() { Some(None) } else { Self::new(str::from_utf8(bytes).ok()?).map(Some) }
+    }
+}
+
+impl fmt::Display for ClientName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl Serialize for ClientName {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.0.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for ClientName {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::new(&String::deserialize(deserializer)?)
+            .ok_or_else(|| serde::de::Error::custom("not the name of a client"))
+    }
+}
+
 /// The subject of a certificate: which program of a cluster holds it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Subject {
@@ -68,8 +121,10 @@ pub enum Subject {
     Named(ServerName),
     /// An operator. It may send the requests of operators, and is never a member.
     Operator,
-    /// A client of a service. The port of the servers refuses it.
-    Client,
+    /// A client, which may propose and query. The port of the servers refuses it.
+    Client(ClientName),
+    /// A client that may only query.
+    Reader(ClientName),
 }
 
 impl Subject {
@@ -85,7 +140,8 @@ impl fmt::Display for Subject {
             Self::Server(id) => write!(f, "server {id}"),
             Self::Named(name) => write!(f, "server {name}"),
             Self::Operator => f.write_str("an operator"),
-            Self::Client => f.write_str("a client"),
+            Self::Client(name) => write!(f, "client {name}"),
+            Self::Reader(name) => write!(f, "read-only client {name}"),
         }
     }
 }

@@ -1,5 +1,5 @@
 //! What only operators get of a server: its health, and its events as texts. The fields are on the wire in this order
-//! (docs/wire-format.md).
+//! (docs/client-protocol.md).
 
 use std::fmt;
 
@@ -21,6 +21,17 @@ pub struct ServerHealth {
     pub heard_peers: Vec<ServerId>,
     /// The connections on which it sends messages, in order of the peers' ids.
     pub links: Vec<PeerLink>,
+    /// For how many more seconds its certificates are valid, by its own clock; negative if they have expired.
+    pub certificates: Certificates<i64>,
+}
+
+/// A value for the certificate of each port. `None`: the port has none that expires.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Certificates<T> {
+    /// At the port of the servers.
+    pub servers: Option<T>,
+    /// At the port of clients.
+    pub clients: Option<T>,
 }
 
 /// The connection on which a server sends messages to one peer.

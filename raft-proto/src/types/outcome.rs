@@ -1,5 +1,4 @@
-//! How the requests of hosts and operators end. These types are also on the wire between operators and servers
-//! (docs/wire-format.md).
+//! How the requests of hosts, clients and operators end. These types are also on the wire (docs/client-protocol.md).
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,9 +14,14 @@ use super::{ConsistencyCheck, Index, Revision, ServerId};
 pub struct RequestId(pub u64);
 
 impl RequestId {
-    /// Names the request of an operator with this number.
-    pub(crate) fn of_operator(number: u64) -> Self {
+    /// Names the request with this number that a client or an operator has made over the network.
+    pub(crate) fn of_client(number: u64) -> Self {
         Self(2 << 62 | number)
+    }
+
+    /// Whether a client or an operator made the request. Then the endpoint answers it.
+    pub fn is_of_client(self) -> bool {
+        self.0 >> 62 == 2
     }
 
     /// Names the request with this number that opens, renews or closes the session of a session object.
@@ -92,6 +96,10 @@ pub enum NotApplied {
     DiskStalled,
     /// The read names a revision of an earlier lineage. That command may be lost.
     Compacted,
+    /// A client reached no member that could serve it in time. The text says what happened last.
+    Unavailable(String),
+    /// The members do not accept this client, or its credentials do not allow the request. The text says why.
+    Denied(String),
 }
 
 impl NotApplied {
@@ -105,6 +113,7 @@ impl NotApplied {
             | Self::Busy
             | Self::Transferring
             | Self::DeadlineExceeded(_)
+            | Self::Unavailable(_)
             | Self::Bootstrapping => true,
             Self::TooLarge
             | Self::Removed
@@ -114,7 +123,20 @@ impl NotApplied {
             | Self::Abandoned
             | Self::Compacted
             | Self::Cancelled
+            | Self::Denied(_)
             | Self::Failed(_) => false,
+        }
+    }
+
+    /// The text, if the reason has one.
+    pub(crate) fn text_mut(&mut self) -> Option<&mut String> {
+        match self {
+            Self::Invalid(text)
+            | Self::DeadlineExceeded(text)
+            | Self::Failed(text)
+            | Self::Unavailable(text)
+            | Self::Denied(text) => Some(text),
+            _ => None,
         }
     }
 
@@ -148,6 +170,8 @@ pub enum Unknown {
     /// The client abandoned this command of its session too long ago. It was not applied now, but may have been applied
     /// before.
     Abandoned,
+    /// A client sent the command again, and a member refused it. The attempt before may be applied.
+    RetryRefused,
 }
 
 impl fmt::Display for NotApplied {
@@ -159,7 +183,9 @@ impl fmt::Display for NotApplied {
             Self::Overloaded => {
                 "too much is not committed yet (uncommitted_bytes), or waits for a leader (forward_bytes)"
             }
-            Self::TooLarge => "longer than the leader allows (max_entry_bytes)",
+            Self::TooLarge => {
+                "longer than the leader allows (max_entry_bytes), or than a client may hold (client_bytes)"
+            }
             Self::DiskFull => "the log cannot grow: the disk is full, or a warning names another cause",
             Self::DiskStalled => "the disk of this server does not answer: ask another server, or try again later",
             Self::Closed => "the server is closed, or the group is not started on it",
@@ -176,7 +202,11 @@ impl fmt::Display for NotApplied {
                  lost: make a linearizable read"
             }
             Self::Cancelled => "it was cancelled",
-            Self::Failed(message) | Self::Invalid(message) | Self::DeadlineExceeded(message) => message,
+            Self::Failed(message)
+            | Self::Invalid(message)
+            | Self::DeadlineExceeded(message)
+            | Self::Unavailable(message)
+            | Self::Denied(message) => message,
         })
     }
 }
@@ -191,6 +221,7 @@ impl fmt::Display for Unknown {
             Self::TimedOut => "the timeout is over, and the request may still take effect",
             Self::SessionExpired => "the session has ended; the command was not applied now, but may have been before",
             Self::Abandoned => "the client abandoned this command long ago, and it may have been applied before that",
+            Self::RetryRefused => "a member refused a retry of the command, and the attempt before may be applied",
         })
     }
 }

@@ -4,6 +4,8 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::ClientName;
+
 /// The id of a session in its group, from 1 and below 2^53. It depends on the lineage, so another lineage does not know it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct SessionId(pub u64);
@@ -17,6 +19,12 @@ impl SessionId {
     /// Reads such a payload; `None` if it is malformed.
     pub fn read(payload: &[u8]) -> Option<Self> {
         Some(Self(u64::from_le_bytes(payload.try_into().ok()?)))
+    }
+
+    /// Reads the payload of a renewal: the session, and the name of the client if one made it.
+    pub(crate) fn read_renewal(payload: &[u8]) -> Option<(Self, Option<ClientName>)> {
+        let (id, name) = payload.split_at_checked(8)?;
+        Some((Self::read(id)?, ClientName::read(name)?))
     }
 }
 

@@ -1,5 +1,5 @@
 //! The status of a server and of its groups, as hosts and operators see it. On the wire, the fields are in this order:
-//! a new one changes the wire between operators and servers (docs/wire-format.md).
+//! a new one changes the wire between operators and servers (docs/client-protocol.md).
 
 use std::fmt;
 use std::sync::Arc;
@@ -122,6 +122,24 @@ pub struct ServerStatus {
     pub log_bytes: u64,
     /// Peers to which messages can go now.
     pub connected_peers: Vec<ServerId>,
+    /// What its clients do.
+    pub clients: ClientCounts,
+}
+
+/// What the clients of a server do.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ClientCounts {
+    /// The clients that are connected.
+    pub connections: u64,
+    /// What their calls and answers hold, in bytes. It counts against `client_bytes`.
+    pub held_bytes: u64,
+    /// Their calls since the server started.
+    pub calls: u64,
+    /// Those of them that were refused as overloaded.
+    pub refused_calls: u64,
+    /// The connections that were refused after their hello.
+    pub refused_connections: u64,
 }
 
 /// The status of a group in a few words: a line of a list of all groups.

@@ -18,3 +18,27 @@ fn is_deceptive(character: char) -> bool {
         matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     character.is_control() || is_separator || changes_order
 }
+
+/// The longest text that is sent, in bytes.
+const MAX_TEXT_BYTES: usize = 1 << 10;
+
+/// The first [`MAX_TEXT_BYTES`] of `text`, cut at a character.
+pub(crate) fn cut(text: &str) -> &str {
+    &text[..text.floor_char_boundary(MAX_TEXT_BYTES)]
+}
+
+/// A peer's text, as people may read it. The peer may not have cut it.
+pub(crate) fn received(mut text: String) -> String {
+    text.truncate(cut(&text).len());
+    to_plain(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_text_is_cut_also_by_its_receiver() {
+        assert_eq!(received("é".repeat(2_000)), "é".repeat(512));
+    }
+}

@@ -86,7 +86,7 @@ fn many(arguments: &Arguments) -> ExitCode {
     let (reports, received) = mpsc::channel::<Report>();
     let (mut coverage, mut steps, mut done, mut failed) = (Coverage::default(), 0, 0_u64, Vec::new());
     let mut simulated = Duration::ZERO;
-    let mut exempted = vec![0_u64; Exemption::ALL.len()];
+    let mut exempted = vec![Vec::new(); Exemption::ALL.len()];
     std::thread::scope(|scope| {
         for _ in 0..arguments.threads {
             let (reports, next) = (reports.clone(), &next);
@@ -102,7 +102,7 @@ fn many(arguments: &Arguments) -> ExitCode {
         drop(reports);
         for report in received {
             coverage.add(&report.coverage);
-            report.exemptions.iter().for_each(|&exemption| exempted[exemption as usize] += 1);
+            report.exemptions.iter().for_each(|&exemption| exempted[exemption as usize].push(report.seed));
             steps += report.steps;
             simulated += report.simulated;
             done += 1;
@@ -126,7 +126,12 @@ fn many(arguments: &Arguments) -> ExitCode {
         println!("NEVER REACHED: {never}");
     }
     for (exemption, seeds) in Exemption::ALL.iter().zip(exempted) {
-        println!("{seeds:>10}  seeds with the exemption {exemption:?} (docs/{})", exemption.documented().0);
+        let rare = if (1..=5).contains(&seeds.len()) { format!(": {seeds:?}") } else { String::new() };
+        println!(
+            "{:>10}  seeds with the exemption {exemption:?} (docs/{}){rare}",
+            seeds.len(),
+            exemption.documented().0
+        );
     }
     let average = steps / done.max(1);
     let hours = simulated.as_secs_f64() / 3600.0;

@@ -117,7 +117,8 @@ impl World {
         }
         let Some(missing) = missing else {
             self.is_not_deposed()?;
-            if self.restart_damaged() {
+            let working: Vec<usize> = self.convergence.proofs.keys().copied().collect();
+            if self.restart_damaged() || self.finish_clients(&working)? {
                 self.expect_convergence();
                 self.queue.after(Duration::from_millis(100), Scheduled::CheckConvergence);
                 return Ok(());

@@ -42,6 +42,10 @@ impl World {
         match effect {
             Effect::Disk { id, work } => self.submit(server, id, work),
             Effect::Dial { connection, address, .. } => self.dial(server, connection, &address),
+            Effect::Send { connection, frame } if connection.is_of_client() => {
+                self.send_to_client(connection, Some(frame.head))
+            }
+            Effect::Close { connection } if connection.is_of_client() => self.send_to_client(connection, None),
             Effect::Send { connection, frame } => return self.send(server, connection, &frame),
             Effect::Close { connection } => {
                 self.note(server, Kind::CloseConnection, [connection.0]);
@@ -81,6 +85,7 @@ impl World {
             Work::Read { request_id, after: ReadPoint::Index(after) | ReadPoint::Revision(after) } => {
                 self.note(server, Kind::ReadReady, [id.0, tag_of(*request_id), *after]);
             }
+            Work::Query { .. } | Work::ExpireWaits { .. } | Work::EndWaits { .. } | Work::Check { .. } => {}
             Work::BeginSnapshot { index } => self.note(server, Kind::BeginSnapshot, [id.0, *index]),
             Work::WriteSnapshot => self.note(server, Kind::SnapshotMore, [id.0]),
             Work::ReleaseSnapshot => self.note(server, Kind::ReleaseSnapshot, [id.0]),

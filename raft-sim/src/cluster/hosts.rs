@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_proto::apply::{
-    Batch, Completion, Ends, Executor, Failure, FrozenSessions, Outcome, Proposed, Recipient, Results, Sessions,
-    SessionsReader, Stop, Task, TaskResult, Unknown, Work,
+    Batch, Completion, Ends, Executor, Failure, FrozenSessions, Outcome, Proposed, Queries, Recipient, Results,
+    Sessions, SessionsReader, Stop, Task, TaskResult, Unknown, Work,
 };
 use raft_proto::endpoint::{Event, Listing, NotApplied, Report, RequestId, SnapshotReader};
 use raft_proto::types::{
@@ -20,6 +20,7 @@ use super::{Checked, Due, Phase, World, group_id};
 use crate::calls::Call;
 use crate::checkers::exactly_once::Label;
 use crate::checkers::history::{Ended, Request};
+use crate::checkers::operations::Command;
 use crate::checkers::violation::Violation;
 use crate::cluster::request_ids::{origin_of, request_id, tag_of};
 use crate::exemptions::Exemption;
@@ -134,11 +135,11 @@ impl World {
             let result = match task {
                 Task::Apply => {
                     let before = executor.applier().reached().index;
-                    let (batch, results) = executor.batch();
+                    let (batch, results, queries) = executor.batch();
                     self.check_batch(server, group, before, batch)?;
                     self.check_wall_times(server, group, wall_time, batch)?;
                     applied = batch.entries().last().cloned();
-                    TaskResult::Apply(self.apply_commands(server, group, batch, results)?)
+                    TaskResult::Apply(self.apply_commands(server, group, batch, (results, queries))?)
                 }
                 Task::Read { request_id, at, .. } => {
                     if let Some(key) = self.operations[group].key_of(tag_of(request_id)) {
@@ -147,6 +148,8 @@ impl World {
                     }
                     TaskResult::Read(Ok(Bytes::new()))
                 }
+                Task::Query { at } => self.answer_query(server, group, executor.query(), at)?,
+                Task::Check => self.check_commands(executor.candidates()),
                 Task::BeginSnapshot { index, sessions } => {
                     TaskResult::BeginSnapshot(Ok(self.begin_snapshot(server, group, index, *sessions)?))
                 }
@@ -264,7 +267,7 @@ impl World {
         server: usize,
         group: usize,
         batch: &Batch,
-        results: &mut Results,
+        (results, queries): (&mut Results, &mut Queries),
     ) -> Checked<Option<Failure>> {
         let mut requests = 0;
         for entry in batch.entries() {
@@ -283,6 +286,8 @@ impl World {
                 }
                 let answer = self.host(server, group).state.apply(revision, command.data);
                 results.set(at, end_with(&answer), &answer);
+                queries.wake(&Command::read(command.data).key.to_le_bytes());
+                self.check_client_of(&command)?;
                 let label = Label::of(command.data);
                 match label {
                     _ if !self.invariants[group].takes_part(server) => {}
@@ -345,7 +350,9 @@ impl World {
         decided: &Decided,
     ) -> Checked {
         self.note(server, Kind::HostApplied, [group as u64 + 1, last.index]);
-        if let Some(Report::Stopped(Stop::Diverged { divergence, .. })) = decided.reports.last() {
+        if let Some(Report::Stopped(Stop::Diverged { divergence, .. })) =
+            decided.reports.iter().rfind(|it| !matches!(it, Report::Answered(_)))
+        {
             self.check_stop(server, group, last.last_revision, divergence)?;
         }
         if !executor.applier().is_over() {

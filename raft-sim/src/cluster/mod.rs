@@ -9,6 +9,7 @@ mod effects;
 pub(crate) mod host;
 mod hosts;
 mod process;
+pub(crate) mod remote;
 pub(crate) mod request_ids;
 pub(crate) mod scheduled;
 mod session_objects;
@@ -25,6 +26,7 @@ use raft_proto::memory_disk::{Disk, IoQueues};
 use raft_proto::types::{Configuration, GroupId, Identity, Revision, ServerId, Term, Time};
 
 use self::host::{Host, State};
+use self::remote::RemoteClients;
 use self::scheduled::{Due, Scheduled};
 use self::sessions::Client;
 pub(crate) use self::workload::Guest;
@@ -169,6 +171,7 @@ pub(crate) struct World {
     pub(crate) exactly_once: Vec<ExactlyOnce>,
     /// Clients with sessions.
     pub(crate) clients: Vec<Client>,
+    pub(crate) remote: RemoteClients,
     pub(crate) lineages: Lineages,
     /// The client with a session that sent a request, by the request's tag.
     pub(crate) asked: BTreeMap<u64, usize>,
@@ -275,6 +278,8 @@ impl World {
         }
         options.reductions.iter().for_each(|reduction| reduction.apply(&mut profile));
         profile.settings.revision_floor = Sequel::of(options).revision_floor();
+        let is_scripted = options.records_calls || options.has_workload || options.by_hand.is_some();
+        let may_have_clients = is_usual && !is_scripted && !options.reductions.contains(&Reduction::RemoteClients);
         let limits = memory_limits(&profile);
         let mut world = Self {
             network: Network::new(profile.network.clone()),
@@ -286,6 +291,7 @@ impl World {
             operations: (0..profile.groups).map(|_| Operations::default()).collect(),
             exactly_once: (0..profile.groups).map(|_| ExactlyOnce::default()).collect(),
             clients: (0..profile.session_clients).map(|client| Client::new(client % profile.groups)).collect(),
+            remote: RemoteClients::new(stream(0x7265_6d6f_7465), may_have_clients),
             lineages: Lineages::default(),
             asked: BTreeMap::new(),
             leaders: vec![None; profile.groups],
@@ -342,6 +348,9 @@ impl World {
         }
         if !self.clients.is_empty() {
             self.queue.after(Duration::from_millis(250), Scheduled::SessionRequest);
+        }
+        if self.remote.count > 0 {
+            self.queue.after(Duration::from_millis(100), Scheduled::Remote(remote::Due::Act));
         }
         let attacks = &self.profile.attacks;
         for (at, what) in [
@@ -463,6 +472,7 @@ impl World {
                 let arrivals = self.network.happen(event, &mut self.queue, &mut self.rng);
                 arrivals.into_iter().try_for_each(|(place, arrival)| self.arrive(place, arrival))?;
             }
+            Scheduled::Remote(due) => self.remote_step(due)?,
             Scheduled::Start { server, epoch } => self.start(server, epoch)?,
             Scheduled::PowerCut { server } => self.power_cut(server),
             Scheduled::Restart { server, .. } => self.kill(server),

@@ -46,7 +46,8 @@ impl World {
         let clock_rate = self.profile.attacks.clocks.draw(server, &mut self.attack_rng);
         let seed = std::array::from_fn(|_| self.rng.u8(..));
         let settings = self.settings_of_start();
-        let (settings, me) = self.arguments(server, settings);
+        let (mut settings, me) = self.arguments(server, settings);
+        self.remote.configure(server, &mut settings);
         let this = &mut self.servers[server];
         this.epoch += 1;
         let opened = Endpoint::open(settings, me, &mut this.disk, seed);
@@ -259,6 +260,7 @@ impl World {
         self.coverage.crashes_while_bootstrapping +=
             u64::from(self.invariants.iter().any(|group| !group.is_bootstrapped()));
         self.history.process_ends(server, epoch);
+        self.end_client_streams(server, is_silent);
         self.network.process_ends(server, is_silent, &mut self.queue, &mut self.rng);
         let millis = if self.rng.bool() { self.rng.u64(..100) } else { self.rng.u64(..2_000) };
         let delay = Duration::from_millis(if self.phase == super::Phase::Faults { millis } else { millis.min(100) });

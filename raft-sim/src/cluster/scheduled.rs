@@ -16,6 +16,8 @@ pub(crate) enum Scheduled {
     DialFails { from: Place, is_refused: bool },
     /// Something happens to a stream.
     Stream(StreamEvent),
+    /// Something happens to a client that is no member.
+    Remote(super::remote::Due),
     /// The server's process is started, if it is not running.
     Start { server: usize, epoch: u32 },
     /// The power of one server goes, running or not.

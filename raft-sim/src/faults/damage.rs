@@ -76,10 +76,13 @@ fn batches(files: &mut dyn ReadFiles) -> Vec<Batch> {
     let listed = files.list().unwrap_or_default();
     for (file, length) in listed.into_iter().filter(|(file, _)| file.0.starts_with("segment-")) {
         let content = files.read(&file, 0, length as usize).unwrap_or_default();
+        // If the header of the segment is destroyed, its first batch has the nonce, too.
+        let nonce =
+            content.get(if content.starts_with(b"raftsegm") { 32..48 } else { BLOCK_BYTES + 40..BLOCK_BYTES + 56 });
         for (block, at) in content.chunks_exact(BLOCK_BYTES).zip((0..).step_by(BLOCK_BYTES)) {
             let number = |at: usize| u32::from_le_bytes(std::array::from_fn(|byte| block[at + byte]));
             let is_header = block.starts_with(b"raftbtch")
-                && block[40..56] == content[32..48]
+                && Some(&block[40..56]) == nonce
                 && crc32c::crc32c(&[&block[..12], &[0; 4], &block[16..96]].concat()) == number(12);
             if !is_header {
                 continue;

@@ -14,6 +14,7 @@ use crate::checkers::invariants::at as server_at;
 use crate::checkers::violation::Violation;
 use crate::cluster::{Checked, World, group_id};
 use crate::exemptions::Exemption;
+use crate::network::Network;
 use crate::random::Rng;
 use crate::run::profile::Profile;
 
@@ -26,7 +27,10 @@ const JUMP_INTERVAL: Duration = Duration::from_secs(3);
 const SKEW: u64 = 40_000_000;
 /// The wall time differs from the true time by at most so many nanoseconds: a quarter of a second, what right clocks differ by,
 /// and the time that the report of a clock takes.
-const ACCURACY: u64 = 250_000_000 + SKEW + 110_000_000;
+const ACCURACY: u64 = 250_000_000 + SKEW + Network::SLOW.as_nanos() as u64;
+
+/// The next report of a clock has come after this time.
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Which clocks are wrong in a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -181,9 +185,13 @@ impl World {
         // The rates of monotonic clocks are wrong by less than a sixteenth.
         let may_drift = self.profile.attacks.clocks != Clocks::Alike && error <= ACCURACY + now.0 / 16;
         let is_unchecked = clocks.wrong != Wrong::None || self.profile.client_pause.is_some();
+        let explains = |&(at, delay): &(Time, Duration)| {
+            proposed_at <= at + REPORT_INTERVAL && (1..=delay.as_nanos() as u64 + SKEW).contains(&behind)
+        };
         if error <= ACCURACY
             || self.exemptions.grant(Exemption::ClockBehind, behind > 0 && clocks.was_one_behind(proposed_at, now))
             || self.exemptions.grant(Exemption::WallTimeDrifts, may_drift && is_unchecked)
+            || self.exemptions.grant(Exemption::SlowClockReport, self.network.slow_frames.iter().any(explains))
         {
             return Ok(());
         }

@@ -55,6 +55,8 @@ pub enum Reduction {
     Limits,
     /// Commands at which the state machine fails.
     FailingCommands,
+    /// Clients that are no members.
+    RemoteClients,
     /// Requests that servers try again.
     Deadlines,
     /// Named servers that lose their volumes. The run has servers with fixed ids, and other attacks instead.
@@ -85,6 +87,7 @@ const NAMES: &[(Reduction, &str)] = &[
     (Reduction::Intruders, "intruders"),
     (Reduction::Limits, "limits"),
     (Reduction::FailingCommands, "failing-commands"),
+    (Reduction::RemoteClients, "remote-clients"),
     (Reduction::Deadlines, "deadlines"),
     (Reduction::LostVolumes, "lost-volumes"),
     (Reduction::Fault(Fault::Kill), "kill"),
@@ -131,6 +134,8 @@ impl Reduction {
             Self::Intruders => profile.attacks.intrusion_interval = None,
             Self::Limits => profile.attacks.changed_limits = false,
             Self::FailingCommands => profile.attacks.failing_commands = None,
+            // The world draws them, apart from the profile.
+            Self::RemoteClients => {}
             Self::Deadlines => profile.attacks.deadline = None,
             Self::LostVolumes => profile.attacks.volume_interval = None,
             Self::Digests => (profile.digest_interval, profile.corrupt_at) = (None, None),

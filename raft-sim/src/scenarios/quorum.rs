@@ -225,6 +225,7 @@ impl World {
         self.calls.iter_mut().for_each(|calls| calls.go_back(lost.revision));
         self.history.goes_back(group, lost.revision);
         self.exactly_once[group].goes_back(lost.revision);
+        self.remote.recoveries += 1;
         self.leaders[group] = Some(server);
         Ok(())
     }

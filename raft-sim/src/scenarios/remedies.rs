@@ -33,6 +33,8 @@ pub(crate) struct Remedies {
     pub(crate) recovered: BTreeSet<usize>,
     /// The groups of which no member has a directory.
     pub(crate) lost: BTreeSet<usize>,
+    /// A server refused its directory before any group was bootstrapped, and got an empty one.
+    pub(crate) has_emptied_early: bool,
     /// The servers and groups whose hosts have lost their own state, because it differed.
     rebuilt: BTreeSet<(usize, usize)>,
 }
@@ -54,6 +56,7 @@ impl World {
         self.lose_directory(server);
         let this = &mut self.servers[server];
         this.is_gone = self.invariants.iter().any(Invariants::is_bootstrapped);
+        self.remedies.has_emptied_early |= !this.is_gone;
         if this.is_gone {
             self.remedies.successors.insert(server, None);
         }
@@ -188,5 +191,31 @@ impl World {
         self.exemptions.grant(Exemption::OwnStateRemoved, true);
         self.servers[server].saved[group] = State::default();
         self.queue.after(Duration::ZERO, Scheduled::Restart { server, epoch: self.servers[server].epoch });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Options, Reduction};
+
+    #[test]
+    fn the_operator_bootstraps_a_lost_group_again() {
+        let reductions = vec![Reduction::Groups, Reduction::Operators, Reduction::Mistake, Reduction::After(1_000)];
+        let worlds =
+            (0..).map(|seed| World::new(&Options { seed, reductions: reductions.clone(), ..Options::default() }, 0));
+        let mut helped = 0;
+        for mut world in worlds.filter(|world| world.profile.initial == 2 && world.volumes.is_none()).take(5) {
+            // One of two servers loses its directory while only the other has the bootstrap entry.
+            let lacks_entry = |world: &World, server| world.status_of(server, 0).is_none_or(|it| it.durable == 0);
+            while lacks_entry(&world, 0) && lacks_entry(&world, 1) {
+                let next = world.queue.pop().unwrap();
+                world.counted_step(next).unwrap();
+            }
+            world.lose_directory(usize::from(lacks_entry(&world, 1)));
+            world.run(None).unwrap();
+            helped += u32::from(world.exemptions.used().contains(&Exemption::WipedWhileBootstrapping));
+        }
+        assert!(helped > 0);
     }
 }

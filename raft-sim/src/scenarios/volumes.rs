@@ -227,7 +227,7 @@ impl World {
         let knows_of_majority =
             |place| last(place) > 1 || last(place) == 1 && place != COORDINATOR && places().len() <= 3;
         let is_torn = volumes.lost_early == Some(COORDINATOR)
-            && places().any(|place| last(place) == 1)
+            && (places().any(|place| last(place) == 1) || self.remedies.has_emptied_early)
             && !places().any(knows_of_majority);
         self.exemptions.grant(Exemption::CoordinatorLostWhileBootstrapping, is_torn)
             || self

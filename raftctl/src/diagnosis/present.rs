@@ -1,7 +1,7 @@
 //! What is wrong with a server that answered. Only the first cause is named, because the later ones follow from it.
 
 use raft_engine::operator::{EventKind, EventReport};
-use raft_engine::{GroupStatus, ServerId};
+use raft_engine::{Certificates, GroupStatus, ServerId};
 
 use super::{Finding, command, diverged, latest_event, refusals_of, replacement};
 use crate::output::list;
@@ -11,6 +11,8 @@ use crate::survey::{Answer, Asked, STUCK_AFTER, Survey};
 const BACKLOG_ENTRIES: u64 = 10_000;
 /// A server that lacks an older entry is behind. A count would not tell: in a quiet group, a few entries are hours of work.
 const BEHIND_SECONDS: f64 = 3.0;
+/// The server itself warns of a certificate from then on.
+const EXPIRES_SOON_SECONDS: i64 = 14 * 24 * 3600;
 
 pub(super) fn finding(survey: &Survey, asked: &Asked, answer: &Answer) -> Option<Finding> {
     let server = Present { survey, asked, answer, name: asked.name() };
@@ -18,7 +20,8 @@ pub(super) fn finding(survey: &Survey, asked: &Asked, answer: &Answer) -> Option
         None => Some(server.not_started()),
         Some(status) => (server.of_membership(status).or_else(|| server.of_connections(status)))
             .or_else(|| server.of_progress(status))
-            .or_else(|| server.of_vote()),
+            .or_else(|| server.of_vote())
+            .or_else(|| server.of_certificates()),
     })
 }
 
@@ -88,6 +91,20 @@ impl Present<'_> {
             return None;
         };
         Some(finding.seen(self.latest(EventKind::Warning)))
+    }
+
+    fn of_certificates(&self) -> Option<Finding> {
+        let Certificates { servers, clients } = self.answer.health.certificates;
+        let ports = [(servers, "the servers", "tls_certificate"), (clients, "clients", "client_tls_certificate")];
+        let ends = ports.into_iter().filter_map(|(left, port, setting)| Some((left?, port, setting)));
+        let (left, port, setting) = ends.min().filter(|(left, ..)| *left < EXPIRES_SOON_SECONDS)?;
+        let (name, when) =
+            (&self.name, if left < 0 { "has expired".into() } else { format!("expires in {} hours", left / 3600) });
+        let finding =
+            Finding::degraded("certificate-expires", format!("the certificate of {name} at the port of {port} {when}"));
+        Some(finding.step(format!(
+            "Put a new certificate into the file that {setting} names. {name} reads it within a second."
+        )))
     }
 
     fn not_started(&self) -> Finding {

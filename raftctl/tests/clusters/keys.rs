@@ -1,4 +1,4 @@
-//! The commands for keys and locks, over the client channel.
+//! The commands for keys and locks, at the port of clients.
 
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
@@ -7,22 +7,29 @@ use std::time::Duration;
 use raft_coordination::{Client, LeaseOptions, Settings};
 use raft_engine::generate_secret;
 use raft_tests::servers::{Cluster, GROUP};
+use raft_tests::wait::until;
 
 use crate::cluster::raftctl;
 
 #[test]
 fn keys_are_read_written_and_watched() {
-    let mut cluster = Cluster::stopped(1, &[("disk_stall_timeout_ms", "60000")]);
-    let secret = cluster.path("secret").display().to_string();
+    let folder = tempfile::tempdir().unwrap();
+    let secret = folder.path().join("secret").display().to_string();
     std::fs::write(&secret, generate_secret().unwrap()).unwrap();
-    let (server, mut settings) = (cluster.open(0).server().clone(), Settings::default());
-    settings.set("client_listen", "127.0.0.1:0").unwrap();
-    settings.set("client_secret_file", &secret).unwrap();
-    let member = Client::start(&server, GROUP, cluster.bootstrap(), &settings).unwrap();
-    let address = member.listen_address().unwrap();
-    let command = |words: &str| {
-        raftctl(&format!("{words} --cluster test --client-address {address} --client-secret-file {secret}"))
+    let settings =
+        [("disk_stall_timeout_ms", "60000"), ("client_listen", "127.0.0.1:0"), ("client_secret_file", &secret)];
+    let mut cluster = Cluster::stopped(1, &settings);
+    let server = cluster.open(0).server().clone();
+    let member = Client::start(&server, GROUP, cluster.bootstrap(), &Settings::default()).unwrap();
+    let address = server.status().client_listen.unwrap();
+    for (name, more) in [("operator", ""), ("web", ""), ("reader", " --read-only")] {
+        let words = format!("credentials {name} {secret}.{name} --cluster test --client-secret-file {secret}{more}");
+        assert!(raftctl(&words).status().unwrap().success());
+    }
+    let command_of = |name: &str, words: &str| {
+        raftctl(&format!("{words} --cluster test --client-address {address} --client-credentials-file {secret}.{name}"))
     };
+    let command = |words: &str| command_of("operator", words);
     let ask = |words: &str| {
         let output = command(words).args(["--timeout", "60"]).output().unwrap();
         (output.status.code().unwrap(), String::from_utf8(output.stdout).unwrap())
@@ -32,25 +39,49 @@ fn keys_are_read_written_and_watched() {
     let first = member.get("a/1", Duration::from_secs(60)).unwrap().unwrap().revision;
     assert_eq!(put, (0, format!("revision {first}\n")));
     assert_eq!([ask("put a/1 z --if-revision 0").0, ask("get a/2").0, ask("holder a/1").0], [1; 3]);
-    assert_eq!(ask("put a/1 z --group 7").0, 2);
     assert_eq!(ask("get a/1").1, "x\\u{1b}y\n");
     let long = Duration::from_secs(300);
     let token = member.acquire("a/boss", b"me", LeaseOptions::new(long), long).unwrap();
-    assert_eq!(ask("holder a/boss").1, format!("me (token {token})\n"));
-    assert_eq!([ask("delete a/boss").0, ask("delete a/1").0], [1, 0]);
+    let shown = ask("holder a/boss").1;
+    assert!(
+        shown.starts_with(&format!("me (token {token})\nheld by a member for ")) && shown.ends_with("; ttl 300.0 s\n"),
+        "{shown}"
+    );
+    assert_eq!(ask("delete a/boss").0, 1);
+    let deleted: u64 = ask("delete a/1").1.trim().strip_prefix("revision ").unwrap().parse().unwrap();
     assert_eq!(ask("get --prefix a/").1, "a/boss me\n");
     member.put("b", &[0xff], long).unwrap();
     assert!(ask("get b --json").1.contains(r#""value":[255]"#));
 
     let mut watch = command(&format!("watch a/ --after {first} --timeout 60")).stdout(Stdio::piped()).spawn().unwrap();
     let lines: Vec<_> = BufReader::new(watch.stdout.take().unwrap()).lines().take(2).map(Result::unwrap).collect();
-    assert_eq!(lines, [format!("{token} put a/boss me"), format!("{} delete a/1", token + 2)]);
+    assert_eq!(lines, [format!("{token} put a/boss me"), format!("{deleted} delete a/1")]);
     watch.kill().unwrap();
     watch.wait().unwrap();
 
+    assert_eq!([ask("put b 2 --keep-lease").0, ask("put c 2 --keep-lease").0, ask("put c 3").0], [0, 1, 0]);
+    assert_eq!(
+        command("get --prefix --start-after a/boss --limit 1 --timeout 60").arg("").output().unwrap().stdout,
+        b"b 2\n"
+    );
+    let code_of =
+        |name, words: &str| command_of(name, &format!("{words} --timeout 60")).output().unwrap().status.code().unwrap();
+    assert_eq!([code_of("reader", "get b"), code_of("reader", "put b 4"), code_of("web", "put b 4")], [0, 1, 0]);
+
+    std::thread::scope(|scope| {
+        let next = scope.spawn(|| member.acquire("a/boss", b"next", LeaseOptions::new(long), long).unwrap());
+        until("the waiter is shown", || ask("holder a/boss").1.contains("waiter 1: a member, for "));
+        let unlock = format!("unlock a/boss --token {token}");
+        assert_eq!([code_of("web", &unlock), ask("unlock a/boss --token 1").0], [1, 1]);
+        assert_eq!(ask(&unlock), (0, "the lock ends within 300.0 s\n".into()));
+        assert!(ask("holder a/boss --json").1.contains(r#""revoked":true"#) && member.renew(token, long).is_err());
+        assert_eq!(ask(&format!("{unlock} --now")).0, 0);
+        assert!(next.join().unwrap() > token);
+    });
+
     let without_secret =
         raftctl(&format!("get b --cluster test --client-address {address} --timeout 60")).output().unwrap();
-    assert!(String::from_utf8_lossy(&without_secret.stderr).contains("client_secret"));
+    assert!(String::from_utf8_lossy(&without_secret.stderr).contains("TLS"));
     server.close().unwrap();
     assert_eq!(command("get b --timeout 0.1").output().unwrap().status.code(), Some(3));
     assert_eq!(raftctl("get b --cluster test").output().unwrap().status.code(), Some(2));

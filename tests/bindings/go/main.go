@@ -47,7 +47,8 @@ func (t *texts) Apply(command raft.Command) ([]byte, error) {
 	return nil, &raft.Rejected{Reason: "unknown command", RejectionCode: 1}
 }
 
-func (t *texts) Query(request []byte) ([]byte, error) {
+func (t *texts) Query(query raft.Query) ([]byte, error) {
+	request := query.Data
 	t.mutex.Lock()
 	defer t.mutex.Unlock()
 	if key, ok := strings.CutPrefix(string(request), "get "); ok {

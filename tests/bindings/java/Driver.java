@@ -47,7 +47,8 @@ public final class Driver {
         }
 
         @Override
-        public synchronized byte[] query(byte[] request) {
+        public synchronized byte[] query(io.libraft.Query query) {
+            byte[] request = query.data();
             String text = text(request);
             if (text.startsWith("get ")) {
                 return bytes(values.getOrDefault(text.substring(4), ""));

@@ -4,6 +4,7 @@
 //! `make test` runs a short sample. `make hostile` runs each attack for longer, and compares the throughput with and without
 //! it. `RAFT_TEST_HOSTILE=flood` runs only the attacks whose names contain this text.
 
+mod clients;
 mod forger;
 mod forgeries;
 mod replay;
@@ -42,6 +43,13 @@ const BY_FORGERS: [Story; 9] = [
     Story::new("answers that are not read", forgeries::unread_answers).is_slow(),
 ];
 
+/// Attacks by clients.
+const BY_CLIENTS: [Story; 3] = [
+    Story::new("garbage of clients", clients::garbage),
+    Story::new("clients that read no answers", clients::unread_answers),
+    Story::new("calls of clients without an end", clients::endless_calls),
+];
+
 /// Runs the chosen attacks, one after the other. After one that succeeds, the others get new servers.
 fn withstand(stories: &[Story], settings: &[(&'static str, String)], is_recorded: bool) {
     let chosen = std::env::var("RAFT_TEST_HOSTILE").unwrap_or_default();
@@ -75,6 +83,11 @@ fn encrypted_servers_withstand_unknown_peers() {
 #[test]
 fn plaintext_servers_withstand_unknown_peers_and_forgers() {
     withstand(&[&BY_UNKNOWN_PEERS[..], &BY_FORGERS[..]].concat(), &[], false);
+}
+
+#[test]
+fn servers_withstand_their_clients() {
+    withstand(&BY_CLIENTS, &[("client_bytes", "4194304".into())], false);
 }
 
 #[test]

@@ -37,6 +37,8 @@ pub(crate) struct Targets {
     pub(crate) servers: Vec<(u64, SocketAddr)>,
     /// The servers that follow the leader.
     pub(crate) followers: Vec<(u64, SocketAddr)>,
+    /// The ports of clients.
+    pub(crate) for_clients: Vec<SocketAddr>,
     /// The present term.
     pub(crate) term: u64,
     is_over: AtomicBool,
@@ -60,6 +62,9 @@ impl Targets {
         self.servers[fastrand::usize(..self.servers.len())].1
     }
 }
+
+/// A server takes clients at the address of the id that is so much higher than its own.
+const FOR_CLIENTS: u64 = 10;
 
 /// Ends the attack when it is dropped, so that the attackers stop even if the test panics.
 struct End<'a>(&'a Targets);
@@ -158,6 +163,7 @@ impl Siege {
         let recorders = is_recorded.then(|| recorded_links(&addresses));
         let mut dialled = BTreeMap::new();
         for &(from, _) in &addresses {
+            cluster.configure(from, "client_listen", cluster.address(from + FOR_CLIENTS));
             for &(to, address) in addresses.iter().filter(|(to, _)| *to != from) {
                 let recorded = recorders.as_ref().map(|recorders| recorders.address(from, to));
                 recorded.into_iter().for_each(|recorded| cluster.configure(from, &format!("peer.{to}"), recorded));
@@ -178,7 +184,8 @@ impl Siege {
     fn targets(&self) -> Targets {
         let servers: Vec<_> = self.cluster.ids().into_iter().map(|id| (id, self.cluster.address(id))).collect();
         let followers = servers.iter().copied().filter(|(id, _)| *id != self.leader).collect();
-        Targets { servers, followers, term: self.term, is_over: AtomicBool::new(false) }
+        let for_clients = servers.iter().map(|(id, _)| self.cluster.address(id + FOR_CLIENTS)).collect();
+        Targets { servers, followers, for_clients, term: self.term, is_over: AtomicBool::new(false) }
     }
 
     /// The connections between the servers: the ports of each dialler. The error names one that is missing.

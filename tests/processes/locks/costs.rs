@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use raft_coordination::{Error, Op, Settings};
+use raft_coordination::{Error, Op};
 use raft_engine::operator::{Credentials, Operator};
 use raft_engine::service::boot_time;
 use raft_engine::{GroupId, ServerId, generate_secret};
@@ -118,7 +118,7 @@ fn idle_members_cost_little() {
     let with_lock = idle_share(&cluster, "with a renewal each second");
     cluster = Cluster::default();
     (1..=3).for_each(|id| start_member(&mut cluster, id, "serve", &[]));
-    connect(&cluster, 1, &Settings::default()).members(BOUND).unwrap();
+    connect(&cluster, 1, None).members(BOUND).unwrap();
     let idle = idle_share(&cluster, "without a lease");
     // A thread that never sleeps shows on any machine.
     assert!(with_lock < 20.0 && idle < if measures() { 0.3 } else { 20.0 });
@@ -126,14 +126,16 @@ fn idle_members_cost_little() {
 
 #[test]
 fn a_hundred_clients_make_conditional_puts() {
-    let (mut cluster, secret, mut settings) = (Cluster::default(), generate_secret().unwrap(), Settings::default());
-    settings.set("client_secret", &secret).unwrap();
+    let (mut cluster, secret, file) =
+        (Cluster::default(), generate_secret().unwrap(), tempfile::NamedTempFile::new().unwrap());
+    std::fs::write(&file, raft_engine::issue_credentials("test", &secret, "test", false).unwrap()).unwrap();
     let secrets = [format!("client_secret={secret}"), format!("secret={}", generate_secret().unwrap())];
     (1..=3).for_each(|id| start_member(&mut cluster, id, "serve", &secrets));
     let (each, ready) = (if measures() { 1_500 } else { 5 }, std::sync::Barrier::new(101));
     let begun = std::thread::scope(|scope| {
         for number in 0..100 {
-            let (client, key, ready) = (connect(&cluster, number % 3 + 1, &settings), format!("key/{number}"), &ready);
+            let (client, key, ready) =
+                (connect(&cluster, number % 3 + 1, Some(file.path())), format!("key/{number}"), &ready);
             scope.spawn(move || {
                 let first = client.get(&key, BOUND);
                 ready.wait();
@@ -156,6 +158,6 @@ fn a_hundred_clients_make_conditional_puts() {
     });
     let rate = f64::from(100 * each) / begun.elapsed().as_secs_f64();
     println!("100 clients over the channel, with TLS: {rate:.0} conditional puts a second");
-    assert_eq!(connect(&cluster, 1, &settings).list("key/", BOUND).unwrap().items.len(), 100);
+    assert_eq!(connect(&cluster, 1, Some(file.path())).list("key/", BOUND).unwrap().items.len(), 100);
     assert!(!measures() || rate >= 10_000.0);
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use raft_coordination::{Error, Item, Settings};
+use raft_coordination::{Error, Item};
 use raft_engine::service::boot_time;
 use raft_tests::links::Links;
 use raft_tests::number_from;
@@ -130,7 +130,7 @@ fn locks_and_watches_keep_their_promises_under_faults() {
         start_member(cluster, id, "compete", &peers.chain(others.map(str::to_owned)).collect::<Vec<_>>());
     };
     (1..=3).for_each(|id| start(&mut cluster, id));
-    let (client, end) = (connect(&cluster, 1, &Settings::default()), std::sync::Arc::new(AtomicU64::new(u64::MAX)));
+    let (client, end) = (connect(&cluster, 1, None), std::sync::Arc::new(AtomicU64::new(u64::MAX)));
     let (mut watch, watch_end) = (client.watch("seen/", 0), end.clone());
     let watcher = std::thread::spawn(move || {
         let mut changes = Vec::new();

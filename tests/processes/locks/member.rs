@@ -19,15 +19,14 @@ fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [task, id, directory, addresses, rest @ ..] = &arguments[..] else { panic!("too few arguments") };
     let (id, addresses): (usize, Vec<_>) = (id.parse().unwrap(), addresses.split(',').collect());
-    let (mut config, mut settings) =
-        (Config::new("test", id as u64, directory, addresses[id - 1]), Settings::default());
+    let mut config = Config::new("test", id as u64, directory, addresses[id - 1]);
     for (name, value) in rest.iter().map(|setting| setting.split_once('=').unwrap()) {
-        if name.starts_with("client_") { settings.set(name, value).unwrap() } else { config.set(name, value).unwrap() }
+        config.set(name, value).unwrap();
     }
     let server = Server::open(config).unwrap();
     let members = (1..).zip(addresses).map(|(id, address)| MemberSpec::new(ServerId(id), address)).collect();
     let mode = StartMode::Bootstrap { members, settings: GroupSettings::default() };
-    let client = &Client::start(&server, GroupId(1), mode, &settings).unwrap();
+    let client = &Client::start(&server, GroupId(1), mode, &Settings::default()).unwrap();
     std::thread::scope(|scope| {
         if task == "compete" {
             scope.spawn(|| compete(client, "strict", LeaseOptions::new(TTL)));

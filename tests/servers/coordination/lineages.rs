@@ -77,7 +77,9 @@ fn a_client_refuses_a_group_whose_revisions_went_back() {
     let old = client.acquire("lock", b"", LONG, BOUND).unwrap();
     members.bootstrap_anew();
     members.own(1).acquire("lock", b"", LONG, BOUND).unwrap();
-    assert!(matches!(client.renew(old, BOUND), Err(Error::Auth(why)) if why.contains("revision_floor")));
+    assert!(matches!(client.get("lock", BOUND), Err(Error::Auth(why)) if why.contains("revision_floor")));
+    // Renewals have a connection of their own, which has seen no revision.
+    assert_eq!(client.renew(old, BOUND), Err(Error::LeaseEnded(old)));
     // Another process knows only the number.
     assert!(matches!(members.remote().watch_once("", old + 1000, BOUND), Err(Error::Compacted { .. })));
 }

@@ -1,13 +1,13 @@
 //! Members of a group for coordination, and their clients.
 
-mod channel;
 mod lineages;
 mod members;
+mod port;
 
 use std::collections::BTreeMap;
 
 use raft_coordination::{Client, Error, LeaseOptions, Settings};
-use raft_engine::{Config, Dispatch, Group};
+use raft_engine::{ClientConfig, Config, Dispatch, Group};
 
 use crate::{BOUND, Cluster, GROUP, retry};
 
@@ -18,7 +18,9 @@ const LONG: LeaseOptions = LeaseOptions::new(LeaseOptions::DEFAULT_MAX_TTL);
 struct Members {
     clients: BTreeMap<usize, Client>,
     cluster: Cluster,
+    /// Those of coordination, and those of the servers.
     settings: Settings,
+    for_clients: Vec<(String, String)>,
 }
 
 fn settings(pairs: &[(&str, &str)]) -> Settings {
@@ -37,7 +39,9 @@ impl Members {
     fn start(size: usize, pairs: &[(&str, &str)]) -> Self {
         let cluster =
             Cluster::stopped(size as u64, &[("disk_stall_timeout_ms", "60000"), ("segment_bytes", "4194304")]);
-        let mut members = Self { clients: BTreeMap::new(), cluster, settings: settings(pairs) };
+        let (for_clients, own): (Vec<_>, Vec<_>) = pairs.iter().partition(|(name, _)| name.starts_with("client_"));
+        let for_clients = for_clients.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
+        let mut members = Self { clients: BTreeMap::new(), cluster, settings: settings(&own), for_clients };
         (1..=size).for_each(|id| members.open(id));
         (1..=size).for_each(|id| _ = members.group(id).wait_for_leader(BOUND).unwrap());
         members
@@ -47,7 +51,7 @@ impl Members {
         self.cluster.address(id as u64).to_string()
     }
 
-    fn channel(&self, id: usize) -> String {
+    fn client_address(&self, id: usize) -> String {
         self.address(id + 10)
     }
 
@@ -67,12 +71,13 @@ impl Members {
         self.group(id).wait_for_leader(BOUND).unwrap();
     }
 
-    fn open_with(&mut self, id: usize, config: Config) {
+    fn open_with(&mut self, id: usize, mut config: Config) {
         self.stop(id);
-        let (mode, mut settings) = (self.cluster.bootstrap(), self.settings.clone());
-        settings.set("client_listen", &self.channel(id)).unwrap();
+        config.set("client_listen", &self.client_address(id)).unwrap();
+        self.for_clients.iter().for_each(|(name, value)| config.set(name, value).unwrap());
+        let mode = self.cluster.bootstrap();
         let server = self.cluster.nodes[id - 1].open(config).server();
-        self.clients.insert(id, Client::start(server, GROUP, mode, &settings).unwrap());
+        self.clients.insert(id, Client::start(server, GROUP, mode, &self.settings).unwrap());
     }
 
     fn stop(&mut self, id: usize) {
@@ -90,8 +95,8 @@ impl Members {
 
     /// A client that is no member, and tries the members in the order of their ids.
     fn remote(&self) -> Client {
-        let addresses: Vec<_> = (1..=self.cluster.nodes.len()).map(|id| self.channel(id)).collect();
-        Client::connect("test", &addresses, &self.settings).unwrap()
+        let addresses: Vec<_> = (1..=self.cluster.nodes.len()).map(|id| self.client_address(id)).collect();
+        Client::connect(ClientConfig::new("test", addresses)).unwrap()
     }
 
     fn metric(&self, id: usize, name: &str) -> u64 {

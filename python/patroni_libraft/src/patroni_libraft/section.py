@@ -11,7 +11,7 @@ from raft_engine.coordination import Client
 FROM_PATRONI = {"namespace", "name", "scope", "loop_wait", "patronictl", "ttl", "retry_timeout"}
 """Patroni copies these keys into the section."""
 
-OWN = {"cluster", "id", "data_dir", "members", "listen", "join", "hosts"}
+OWN = {"cluster", "id", "data_dir", "members", "listen", "join", "hosts", "credentials_file"}
 """All other keys are settings of the library."""
 
 SMALL_LOG = {"segment_bytes": 4 << 20, "snapshot_log_bytes": 8 << 20}
@@ -30,8 +30,12 @@ def open_client(section: Mapping[str, Any]) -> Client:
     hosts = _addresses(section, "hosts") or _addresses(section, "client_listen")
     if not hosts:
         raise ConfigError("give `hosts`: the `client_listen` of each member. A member needs `id` and `members`")
-    credentials = ("client_secret", "client_tls_", "client_plaintext")
-    return Client.connect(cluster, hosts, {key: value for key, value in settings.items() if key.startswith(credentials)})
+    if "credentials_file" in section:
+        return Client.connect(cluster, hosts, {"credentials_file": section["credentials_file"]})
+    if any(key.startswith("client_secret") for key in settings):
+        raise ConfigError("give `credentials_file`: `raftctl credentials` makes it from the `client_secret_file`")
+    own = [key for key in settings if key.startswith(("client_tls_", "client_plaintext"))]
+    return Client.connect(cluster, hosts, {key.removeprefix("client_"): settings[key] for key in own})
 
 
 def _member(cluster: str, section: Mapping[str, Any], settings: Mapping[str, Any]) -> Config:

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_proto::apply::Unknown;
-use raft_proto::endpoint::{NotApplied, OperatorAnswer, OperatorClient, OperatorReply, OperatorRequest};
-use raft_proto::types::{ClusterId, GroupId, ServerId};
+use raft_proto::client::wire::{End, Party, Reply, Request};
+use raft_proto::client::{Heard, Link, OperatorAnswer, OperatorRequest};
+use raft_proto::types::{ClusterId, GroupId, NotApplied, ServerId};
 
 use super::{ConnectFailure, OperatorError};
 use crate::callback::is_in_callback;
@@ -77,14 +78,17 @@ impl Way {
             Some(credentials) => Some(line.secure(credentials, deadline)?),
             None => None,
         };
-        let (client, hello) = OperatorClient::dial(&self.cluster, to, authenticated);
-        line.write(hello.pieces().cloned().collect(), deadline)?;
+        let mut link = Link::new(&self.cluster, Party::Operator { server: to }, authenticated);
+        line.write(link.take_output().into_iter().collect(), deadline)?;
         let address = address.to_owned();
-        let mut connection = Connection { line, client, received: Bytes::new(), address, server: ServerId(0) };
+        let mut connection = Connection { line, link, received: Bytes::new(), calls: 0, address, server: ServerId(0) };
         match connection.receive(deadline)? {
-            OperatorReply::Welcome(server) => Ok(Connection { server, ..connection }),
-            OperatorReply::Refused(refusal) => Err(Failure::Refused(refusal.to_string())),
-            OperatorReply::Answer(..) => unreachable!("the client takes no answer before its welcome"),
+            Heard::Welcome { server, .. } if to.is_none_or(|to| to == server) => {
+                Ok(Connection { server, ..connection })
+            }
+            Heard::Welcome { server, .. } => Err(Failure::Refused(format!("server {server} has this address now"))),
+            Heard::Refused { text, .. } => Err(Failure::Refused(text)),
+            Heard::Reply(_) => unreachable!("a link takes no answer before its welcome"),
         }
     }
 }
@@ -92,8 +96,9 @@ impl Way {
 /// A connection to a server that has accepted this operator.
 pub(super) struct Connection {
     line: Line,
-    client: OperatorClient,
+    link: Link,
     received: Bytes,
+    calls: u64,
     address: String,
     pub(super) server: ServerId,
 }
@@ -114,26 +119,29 @@ impl Connection {
         if is_in_callback() {
             return Err(OperatorError::InCallback);
         }
-        let Some(frame) = OperatorClient::request(group, request) else {
+        self.calls += 1;
+        self.link.call(self.calls, Request::Operate { group, request: request.clone() });
+        let Some(frame) = self.link.take_output().filter(|frame| frame.len() <= OperatorRequest::MAX_BYTES) else {
             let limit = OperatorRequest::MAX_BYTES;
             let reason = format!("the request is longer than {limit} bytes: make fewer changes at once");
             return Err(OperatorError::NotApplied(NotApplied::Invalid(reason)));
         };
         let address = self.address.clone();
-        let replied =
-            self.line.write(frame.pieces().cloned().collect(), deadline).and_then(|()| self.receive(deadline));
+        let replied = self.line.write([frame].into(), deadline).and_then(|()| self.receive(deadline));
         match replied {
-            Ok(OperatorReply::Answer(about, answer)) if about == group => Ok(answer),
+            Ok(Heard::Reply(Reply::Answer { id, end: End::Operated(answer) })) if id == self.calls => Ok(*answer),
             Ok(_) => Err(OperatorError::ConnectionLost { address, message: "it answered another request".into() }),
             Err(Failure::TimedOut) => Err(OperatorError::Unknown(Unknown::TimedOut)),
             Err(failure) => Err(OperatorError::ConnectionLost { address, message: failure.to_string() }),
         }
     }
 
-    fn receive(&mut self, deadline: Deadline) -> Result<OperatorReply, Failure> {
+    fn receive(&mut self, deadline: Deadline) -> Result<Heard, Failure> {
         loop {
-            let reply = self.client.receive(&mut self.received);
-            if let Some(reply) = reply.map_err(|violation| Failure::Foreign(violation.to_string()))? {
+            let reply = self.link.receive(&mut self.received);
+            if let Some(reply) = reply
+                .map_err(|violation| Failure::Foreign(format!("this is no server, or only it uses TLS: {violation}")))?
+            {
                 return Ok(reply);
             }
             self.received = self.line.read(deadline)?;

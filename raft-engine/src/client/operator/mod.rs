@@ -11,9 +11,8 @@ mod error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_proto::endpoint::{
-    GroupStatus, NotApplied, OperatorAnswer, OperatorRequest, Outcome, ServerStatus as EngineStatus,
-};
+use raft_proto::client::{OperatorAnswer, OperatorRequest};
+use raft_proto::endpoint::{GroupStatus, NotApplied, Outcome, ServerStatus as EngineStatus};
 use raft_proto::types::{
     ConsistencyCheck, EventReport, GroupId, GroupSummary, Index, LogLevel, MemberChange, Revision, ServerHealth,
     ServerId,

@@ -51,6 +51,7 @@ impl Sockets {
     pub(crate) fn resolved(&mut self, (id, result): Resolved, events: &mut Vec<Event>) {
         // The dial may have ended in the meantime, or gone on.
         if let Some(dial) = self.resolving.remove(&id) {
+            self.failure = result.as_ref().err().map(|error| (id, false, error.clone()));
             self.connect(id, Unresolved { last: result.unwrap_or(dial.last), ..dial }, events);
         }
     }
@@ -92,6 +93,9 @@ impl Sockets {
                      (`tls_...`). Set plaintext=anywhere only where no other machine can reach that network"
                 );
                 self.warn_about(about, Topic::Plaintext, text);
+                let text = "it is beyond this machine, where everything would travel unencrypted: set credentials_file, or \
+                            plaintext=anywhere";
+                self.failure = Some((id, true, text.into()));
                 continue;
             }
             match TcpStream::connect(address) {

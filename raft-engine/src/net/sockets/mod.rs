@@ -4,10 +4,11 @@
 
 mod connection;
 mod dials;
+mod limits;
 mod rate_limit;
 mod security;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::io;
 use std::os::fd::AsFd;
@@ -23,20 +24,13 @@ use socket2::SockRef;
 
 use self::connection::{Connection, Layer, Progress, State};
 use self::dials::Unresolved;
+pub(crate) use self::limits::Limits;
 use self::rate_limit::RateLimit;
 use self::security::HANDSHAKES_PER_ITERATION;
 pub(crate) use self::security::Security;
 use super::resolve::Resolver;
 use crate::os::forks::Unshared;
 
-/// The token of the listener in the poll.
-pub(crate) const LISTENER: Token = Token(1);
-/// The token of a connection is this number plus its place in [`Sockets::connections`].
-const FIRST_TOKEN: usize = 8;
-
-/// The most accepted connections at once: 256 of servers, and the 8 that the endpoint grants to operators. Further ones are
-/// closed immediately.
-const MAX_ACCEPTED: usize = 256 + 8;
 /// The most connections that are accepted at once.
 const MOST_ACCEPTS: usize = 32;
 /// How long the listener pauses after it has accepted connections. A flood of them wakes the loop only once in this time.
@@ -52,21 +46,20 @@ const MAX_CLOSED: usize = 64;
 /// How many bytes the system takes beyond what the link carries at the moment. Without this limit it takes megabytes, and
 /// a heartbeat behind them comes too late on a slow link.
 const MOST_UNSENT_BYTES: u32 = 512 << 10;
-/// The size of the buffer that all connections read into.
-const BUFFER_BYTES: usize = 256 << 10;
-/// The least free space in the buffer that is worth a system call. Encrypted bytes are received in pieces of this length.
-const LEAST_CAPACITY_BYTES: usize = 64 << 10;
-/// A connection that has read this much in an iteration waits for the next iteration.
-const ITERATION_BYTES: usize = 1 << 20;
 
-/// All connections of a server, and its listener.
+/// The connections of one port, and its listener; or those of a client.
 pub(crate) struct Sockets {
     registry: Registry,
-    listener: Unshared<TcpListener>,
+    listener: Option<Unshared<TcpListener>>,
+    limits: Limits,
     connections: Vec<Option<Connection>>,
     free: Vec<usize>,
     /// The places of the connections that the endpoint knows.
     places: BTreeMap<ConnectionId, usize>,
+    /// The places of all that are not open: those have deadlines. It may hold others, too.
+    unsettled: BTreeSet<usize>,
+    /// The last connection that failed for a reason of which this side knows more: whether that lasts, and what to do.
+    failure: Option<(ConnectionId, bool, String)>,
     resolver: Resolver,
     resolving: BTreeMap<ConnectionId, Unresolved>,
     /// When the present iteration began: the time of the last [`Sockets::tick`].
@@ -84,7 +77,6 @@ pub(crate) struct Sockets {
     /// The listener pauses until then, and the poll does not report it.
     accept_at: Option<Time>,
     accept_error: Option<String>,
-    user_timeout: Duration,
     security: Security,
     /// Events for the host.
     host_events: Vec<HostEvent>,
@@ -92,35 +84,39 @@ pub(crate) struct Sockets {
 }
 
 impl Sockets {
-    /// Takes over a bound listener. A connection breaks if the peer does not acknowledge bytes for `user_timeout`.
+    /// Takes over a bound listener.
     pub(crate) fn new(
         registry: Registry,
-        mut listener: Unshared<TcpListener>,
+        mut listener: Option<Unshared<TcpListener>>,
         resolver: Resolver,
-        user_timeout: Duration,
+        limits: Limits,
         security: Security,
     ) -> io::Result<Self> {
-        registry.register(&mut *listener, LISTENER, Interest::READABLE)?;
-        // On Linux, the connections that it accepts have the same options.
-        configure(&*listener, user_timeout);
+        if let Some(listener) = &mut listener {
+            registry.register(&mut **listener, Token(limits.first_token), Interest::READABLE)?;
+            // On Linux, the connections that it accepts have the same options.
+            configure(&**listener, limits.user_timeout);
+        }
         Ok(Self {
             registry,
             listener,
+            limits,
             connections: Vec::new(),
             free: Vec::new(),
             places: BTreeMap::new(),
+            unsettled: BTreeSet::new(),
+            failure: None,
             resolver,
             resolving: BTreeMap::new(),
             now: Time::default(),
             to_write: Vec::new(),
             to_read: Vec::new(),
             rate_limit: RateLimit::default(),
-            buffer: BytesMut::with_capacity(BUFFER_BYTES),
+            buffer: BytesMut::with_capacity(limits.buffer_bytes),
             encrypted: BytesMut::new(),
-            next_accepted: 1,
+            next_accepted: limits.first_accepted.0,
             accept_at: None,
             accept_error: None,
-            user_timeout,
             security,
             host_events: Vec::new(),
             event_limit: EventLimit::default(),
@@ -132,7 +128,7 @@ impl Sockets {
             self.connections.push(None);
             self.connections.len() - 1
         });
-        let token = Token(FIRST_TOKEN + place);
+        let token = Token(self.limits.first_token + 1 + place);
         let interest = Interest::READABLE | Interest::WRITABLE;
         if let Err(error) = self.registry.register(&mut *connection.stream, token, interest) {
             self.free.push(place);
@@ -140,6 +136,9 @@ impl Sockets {
         }
         if connection.is_known_to_endpoint() {
             self.places.insert(connection.id, place);
+        }
+        if !matches!(connection.state, State::Open) {
+            self.unsettled.insert(place);
         }
         self.connections[place] = Some(connection);
         Ok(place)
@@ -149,6 +148,7 @@ impl Sockets {
         let mut connection = self.connections[place].take()?;
         let _ = self.registry.deregister(&mut *connection.stream);
         self.places.remove(&connection.id);
+        self.unsettled.remove(&place);
         self.rate_limit.forget(place);
         self.free.push(place);
         Some(connection)
@@ -191,21 +191,25 @@ impl Sockets {
     fn drain(&mut self, place: usize) {
         let Some(connection) = &mut self.connections[place] else { return };
         connection.state = State::Draining { until: self.now + DRAIN };
+        self.unsettled.insert(place);
         self.places.remove(&connection.id);
         if !std::mem::replace(&mut connection.is_to_write, true) {
             self.to_write.push(place);
         }
     }
 
-    /// Notes that a connection is ready, as the poll reported.
-    pub(crate) fn ready(&mut self, event: &mio::event::Event, events: &mut Vec<Event>) {
-        let Some(place) = event.token().0.checked_sub(FIRST_TOKEN) else { return };
+    /// Takes what the poll has reported, if it is about the listener or a connection here.
+    pub(crate) fn ready(&mut self, now: Time, event: &mio::event::Event, events: &mut Vec<Event>) {
+        if event.token() == Token(self.limits.first_token) {
+            return self.accept(now, events);
+        }
+        let Some(place) = event.token().0.checked_sub(self.limits.first_token + 1) else { return };
         let Some(Some(connection)) = self.connections.get_mut(place) else { return };
         if matches!(connection.state, State::Connecting { .. }) {
             match connection.connected() {
                 Ok(false) => return,
                 Ok(true) => {
-                    configure(&*connection.stream, self.user_timeout);
+                    configure(&*connection.stream, self.limits.user_timeout);
                     if let Err(reason) = self.security.dialled(connection, events) {
                         return self.failed(place, &reason, events);
                     }
@@ -225,14 +229,18 @@ impl Sockets {
 
     /// Refuses new connections from now on, so that peers learn at once that this server has stopped.
     pub(crate) fn stop_listening(&self) {
-        let _ = rustix::net::shutdown(&*self.listener, rustix::net::Shutdown::Both);
+        self.listener.iter().for_each(|listener| _ = rustix::net::shutdown(&**listener, rustix::net::Shutdown::Both));
     }
 
     /// Accepts the connections that wait at the listener.
-    pub(crate) fn accept(&mut self, now: Time, events: &mut Vec<Event>) {
+    fn accept(&mut self, now: Time, events: &mut Vec<Event>) {
         let mut has_accepted = false;
         for _ in 0..MOST_ACCEPTS {
-            match self.listener.accept() {
+            if let Some(until) = self.handshakes_have_no_place_until().filter(|until| now < *until) {
+                return self.pause(until.min(now + ACCEPT_INTERVAL));
+            }
+            let Some(listener) = &self.listener else { return };
+            match listener.accept() {
                 Ok((stream, address)) => {
                     self.accept_error = None;
                     has_accepted = true;
@@ -256,9 +264,9 @@ impl Sockets {
         }
         if has_accepted {
             self.pause(now + ACCEPT_INTERVAL);
-        } else if self.accept_at.is_some() {
+        } else if let Some(listener) = self.listener.as_mut().filter(|_| self.accept_at.is_some()) {
             // The poll reports connections that have come meanwhile.
-            match self.registry.register(&mut *self.listener, LISTENER, Interest::READABLE) {
+            match self.registry.register(&mut **listener, Token(self.limits.first_token), Interest::READABLE) {
                 Ok(()) => self.accept_at = None,
                 Err(_) => self.accept_at = Some(now + ACCEPT_PAUSE),
             }
@@ -267,14 +275,23 @@ impl Sockets {
 
     /// Pauses the listener until then. New connections wait in the system.
     fn pause(&mut self, until: Time) {
-        if self.accept_at.replace(until).is_none() {
-            let _ = self.registry.deregister(&mut *self.listener);
+        if let (None, Some(listener)) = (self.accept_at.replace(until), &mut self.listener) {
+            let _ = self.registry.deregister(&mut **listener);
         }
     }
 
-    /// How many accepted connections the endpoint knows.
-    fn accepted(&self) -> usize {
-        self.places.keys().filter(|id| id.0 % 2 == 1).count()
+    /// Whether the endpoint knows as many accepted connections as there may be.
+    fn is_full(&self) -> bool {
+        let most = self.limits.accepted;
+        self.places.len() >= most && self.places.keys().filter(|id| id.0 % 2 == 1).count() >= most
+    }
+
+    /// Why a connection that was dialled has ended: whether that lasts until a setting changes, and what to do.
+    pub(crate) fn why_closed(&mut self, id: ConnectionId, refused: bool) -> (bool, String) {
+        let plain = || {
+            (false, if refused { "no program listens there, or it has ended" } else { "the connection failed" }.into())
+        };
+        self.failure.take_if(|(of, ..)| *of == id).map_or_else(plain, |(_, is_final, text)| (is_final, text))
     }
 
     /// Warns the host of something about the credentials of this server. Peers cannot suppress it.
@@ -310,8 +327,14 @@ impl Sockets {
         let mut handshakes = 0;
         self.rate_limit.release(now, &mut self.to_read);
         let mut places = std::mem::take(&mut self.to_read);
+        // Those that get no turn now come first in the next iteration.
+        let (mut turns, mut bytes, mut again) = (0, 0, Vec::new());
         for place in places.drain(..) {
             let Some(connection) = &mut self.connections[place] else { continue };
+            if turns >= self.limits.turns || bytes >= self.limits.iteration_bytes {
+                self.to_read.push(place);
+                continue;
+            }
             if connection.is_unknown_peer() {
                 handshakes += 1;
                 if handshakes > HANDSHAKES_PER_ITERATION {
@@ -328,11 +351,12 @@ impl Sockets {
                 // It has the place of one that has ended.
                 continue;
             }
-            match self.read_one(place, can_wait.then_some(now), events) {
+            turns += 1;
+            match self.read_one(place, can_wait.then_some(now), &mut bytes, events) {
                 Progress::Moved(_) => {
                     if let Some(connection) = &mut self.connections[place] {
                         connection.is_to_read = true;
-                        self.to_read.push(place);
+                        again.push(place);
                     }
                 }
                 Progress::MovedAll => (),
@@ -340,26 +364,37 @@ impl Sockets {
                 Progress::Failed(reason) => self.failed(place, &reason, events),
             }
         }
+        self.to_read.append(&mut again);
         keep_memory(&mut self.to_read, places);
     }
 
     /// Reads from one connection, up to its share of the iteration. `paced`: its bytes can wait, and now is this time.
-    fn read_one(&mut self, place: usize, paced: Option<Time>, events: &mut Vec<Event>) -> Progress {
+    /// Adds what it has read to `total_bytes`.
+    fn read_one(
+        &mut self,
+        place: usize,
+        paced: Option<Time>,
+        total_bytes: &mut usize,
+        events: &mut Vec<Event>,
+    ) -> Progress {
         let connection = self.connections[place].as_ref();
         // Before the first answer, one read is enough for what an honest peer has to say.
         let is_answered = connection.is_some_and(|connection| connection.is_dialled() || connection.has_sent);
-        let mut share_bytes = if is_answered && paced.is_none() { ITERATION_BYTES } else { 0 };
+        let mut share_bytes = if is_answered && paced.is_none() { self.limits.share_bytes } else { 0 };
+        // Less free space is not worth a system call. Encrypted bytes are received in pieces of this length.
+        let least_bytes = self.limits.buffer_bytes / 4;
         loop {
-            if self.buffer.capacity() - self.buffer.len() < LEAST_CAPACITY_BYTES {
+            if self.buffer.capacity() - self.buffer.len() < least_bytes {
                 // This uses the same memory again if everything that was read into it was dropped.
-                self.buffer.reserve(BUFFER_BYTES);
+                self.buffer.reserve(self.limits.buffer_bytes);
             }
             let Some(connection) = &mut self.connections[place] else { return Progress::MovedAll };
             if !matches!(connection.layer, Layer::Plain) {
-                self.encrypted.reserve(LEAST_CAPACITY_BYTES);
+                self.encrypted.reserve(least_bytes);
             }
             let progress = connection.read(&mut self.buffer, &mut self.encrypted);
             let bytes = if self.buffer.is_empty() { Bytes::new() } else { self.buffer.split().freeze() };
+            *total_bytes += bytes.len();
             paced.into_iter().for_each(|now| self.rate_limit.spend(now, bytes.len()));
             if matches!(connection.state, State::Securing { .. })
                 && let Err(reason) = self.secured(place, events)
@@ -385,7 +420,8 @@ impl Sockets {
 
     /// Sends what is queued.
     pub(crate) fn write(&mut self, now: Time, events: &mut Vec<Event>) {
-        let mut places = std::mem::take(&mut self.to_write);
+        let later = self.to_write.split_off(self.limits.turns.min(self.to_write.len()));
+        let mut places = std::mem::replace(&mut self.to_write, later);
         for place in places.drain(..) {
             let Some(connection) = &mut self.connections[place] else { continue };
             connection.is_to_write = false;
@@ -434,6 +470,8 @@ impl Sockets {
     /// what this server has closed. Dials go on without a name server or an address that takes too long.
     pub(crate) fn tick(&mut self, now: Time, events: &mut Vec<Event>) {
         self.now = now;
+        let is_open = |place: usize| self.connections[place].as_ref().is_none_or(|it| matches!(it.state, State::Open));
+        self.unsettled.retain(|place| !is_open(*place));
         if self.accept_at.is_some_and(|at| at <= now) {
             self.accept(now, events);
         }
@@ -453,8 +491,7 @@ impl Sockets {
 
     /// The connections that have a deadline.
     fn limited(&self) -> impl Iterator<Item = (usize, Time)> + '_ {
-        let places = self.connections.iter().enumerate();
-        places.filter_map(|(place, connection)| match connection.as_ref()?.state {
+        self.unsettled.iter().filter_map(|&place| match self.connections[place].as_ref()?.state {
             State::Connecting { until, .. }
             | State::Securing { until }
             | State::Draining { until }

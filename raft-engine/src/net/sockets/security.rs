@@ -14,11 +14,9 @@ use raft_proto::types::Time;
 
 use super::super::tls::{Credentials, Session};
 use super::connection::{Connection, Layer, State, Untried};
-use super::{MAX_ACCEPTED, Sockets, is_refusal};
+use super::{Sockets, is_refusal};
 use crate::net::plaintext::Plaintext;
 
-/// The most unknown peers at once. When another one comes, a random one goes: so a flood cannot keep members out.
-const MAX_UNKNOWN_PEERS: usize = 64;
 /// How long a handshake may take.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(2);
 /// From how many unknown peers an iteration reads. Each may cost a millisecond, if the server's key is an RSA key.
@@ -80,7 +78,7 @@ impl Sockets {
     /// Takes a connection that a peer dialled.
     pub(super) fn admit_unknown_peer(&mut self, mut connection: Connection, now: Time, events: &mut Vec<Event>) {
         let Some(credentials) = &self.security.credentials else {
-            if self.accepted() < MAX_ACCEPTED {
+            if !self.is_full() {
                 let id = connection.id;
                 if self.insert(connection).is_ok() {
                     events.push(Event::Accepted { connection: id, authenticated: None });
@@ -91,14 +89,37 @@ impl Sockets {
         let may_be_plain = self.security.is_migrating();
         connection.layer = Layer::Awaited { credentials: credentials.clone(), may_be_plain };
         connection.state = State::Securing { until: now + HANDSHAKE_TIME };
-        let is_unknown_peer =
-            |place: &usize| self.connections[*place].as_ref().is_some_and(Connection::is_unknown_peer);
-        let unknown_peers: Vec<usize> = (0..self.connections.len()).filter(is_unknown_peer).collect();
-        if unknown_peers.len() >= MAX_UNKNOWN_PEERS {
-            let one = self.security.random.usize(..unknown_peers.len());
-            self.remove(unknown_peers[one]);
+        let mut unknown_peers: Vec<_> = self.unknown_peers().collect();
+        if unknown_peers.len() >= self.limits.unknown_peers {
+            unknown_peers.retain(|(_, since)| *since + self.limits.handshake_time <= now);
+            self.security.random.choice(unknown_peers).map(|(place, _)| self.remove(place));
         }
         let _ = self.insert(connection);
+    }
+
+    /// The places of the unknown peers, and when each was accepted.
+    fn unknown_peers(&self) -> impl Iterator<Item = (usize, Time)> + '_ {
+        let unknown = self
+            .limited()
+            .filter(|(place, _)| self.connections[*place].as_ref().is_some_and(Connection::is_unknown_peer));
+        unknown.map(|(place, until)| (place, Time(until.0 - HANDSHAKE_TIME.as_nanos() as u64)))
+    }
+
+    /// If all places for handshakes are taken: when the first of them may be taken away.
+    pub(super) fn handshakes_have_no_place_until(&self) -> Option<Time> {
+        let is_full = self.unsettled.len() >= self.limits.unknown_peers
+            && self.unknown_peers().count() >= self.limits.unknown_peers;
+        self.unknown_peers().take_while(|_| is_full).map(|(_, since)| since + self.limits.handshake_time).min()
+    }
+
+    /// Uses these credentials for the next connections that are dialled.
+    pub(crate) fn dial_with(&mut self, credentials: Arc<Credentials>) {
+        self.security.credentials = Some(credentials);
+    }
+
+    /// When the certificate expires that this side shows, in seconds since 1970.
+    pub(crate) fn certificate_end(&self) -> Option<u64> {
+        self.security.credentials.as_ref()?.end
     }
 
     /// Goes on with a connection after its peer has sent a part of the handshake. If the handshake is done, the endpoint
@@ -126,7 +147,7 @@ impl Sockets {
             events.push(Event::Dialled { connection: id, authenticated });
             return Ok(());
         }
-        if self.accepted() >= MAX_ACCEPTED {
+        if self.is_full() {
             self.remove(place);
             return Ok(());
         }
@@ -160,6 +181,7 @@ impl Sockets {
                 "{address} closed the connection instead of answering in TLS: if it is a server of this cluster, give it the \
                  same secret or certificates"
             );
+            self.failure = Some((connection.id, false, "it closed the connection instead of answering in TLS".into()));
             self.warn_about(connection.about(), Topic::Plaintext, text);
         }
         self.fail(place, refused, events);
@@ -172,6 +194,7 @@ impl Sockets {
         }
         let Some(connection) = &mut self.connections[place] else { return };
         let (id, address, about) = (connection.id, connection.address, connection.about());
+        self.failure = Some((id, true, format!("no secure connection: {reason}")));
         let reason = match connection.is_dialled() {
             true => format!("no secure connection to {address}: {reason}"),
             // Its port is another one each time.

@@ -24,6 +24,9 @@ const PROTOCOL: &[u8] = b"libraft";
 /// How long before a certificate expires the host is warned.
 const WARN_BEFORE: Duration = Duration::from_secs(14 * 24 * 3600);
 
+/// The year 9000. A check at this time tells when a certificate expires, unless it is made from a secret.
+const FAR_FUTURE: Duration = Duration::from_secs(7030 * 365 * 24 * 3600);
+
 /// The server or operator that the credentials are for.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Owner {
@@ -42,6 +45,8 @@ pub(crate) struct Credentials {
     pub(crate) to_accept: Arc<ServerConfig>,
     pub(super) trust: Arc<Trust>,
     shown: Vec<CertificateDer<'static>>,
+    /// When the shown certificate expires, in seconds since 1970; `None` if it lasts as long as its secret.
+    pub(crate) end: Option<u64>,
 }
 
 impl Credentials {
@@ -64,6 +69,10 @@ impl Credentials {
                     let named = |error| format!("secret_file {}: {error}", path.display());
                     let secrets = secrets_in(files.get(path)).map_err(named)?;
                     trust_secrets(&secrets, &mut trust, owner, &provider)?
+                }
+                Source::Issued(path) => {
+                    let named = |error| format!("credentials_file {}: {error}", path.display());
+                    Some(trust_issued(files.get(path), &mut trust, owner, &provider).map_err(named)?)
                 }
                 Source::Certificates => trust_files(sources, files, &mut trust, owner, &provider)?,
             };
@@ -91,7 +100,13 @@ impl Credentials {
         to_accept.send_tls13_tickets = 0;
         to_accept.max_early_data_size = 0;
         to_accept.alpn_protocols = vec![PROTOCOL.to_vec()];
-        Ok(Self { to_dial: Arc::new(to_dial), to_accept: Arc::new(to_accept), trust, shown: certificates })
+        let end = match trust.check(&certificates, Side::Acceptor, UnixTime::since_unix_epoch(FAR_FUTURE)) {
+            Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
+                Some(not_after.as_secs())
+            }
+            _ => None,
+        };
+        Ok(Self { to_dial: Arc::new(to_dial), to_accept: Arc::new(to_accept), trust, shown: certificates, end })
     }
 
     /// Checks that peers with the same settings accept this server. A certificate that is too old or too new is no
@@ -100,11 +115,16 @@ impl Credentials {
         let sides: &[Side] = match owner.subject {
             Subject::Server(_) | Subject::Named(_) => &[Side::Acceptor, Side::Dialler],
             // No program dials an operator or a client.
-            Subject::Operator | Subject::Client => &[Side::Dialler],
+            Subject::Operator | Subject::Client(_) | Subject::Reader(_) => &[Side::Dialler],
         };
         for &side in sides {
             match self.trust.check(&self.shown, side, UnixTime::now()) {
                 Ok(named) if named == owner.subject => (),
+                // A client has the name and the rights that its certificate gives it.
+                Ok(Subject::Client(_) | Subject::Reader(_)) if matches!(owner.subject, Subject::Client(_)) => (),
+                Ok(named) if matches!(owner.subject, Subject::Client(_)) => {
+                    return Err(format!("the certificate is that of {named}, and not of a client: exchange the file"));
+                }
                 Ok(named) => {
                     let own = owner.subject;
                     return Err(format!("tls_certificate is that of {named}, and this is {own}: exchange the file"));
@@ -184,6 +204,31 @@ fn trust_secrets(
         }
     }
     Ok(shown)
+}
+
+/// The content of a `credentials_file`: a certificate by the first of these secrets, its key, and the authorities of all.
+pub(super) fn issue(secrets: &[u8], owner: &Owner) -> Result<String, String> {
+    let failed = |error| format!("no certificate can be made from the secret: {error}");
+    let authority = |secret: &Secret| secret.authority(&owner.cluster);
+    let authorities = secrets_in(secrets)?.iter().map(authority).collect::<Result<Vec<_>, _>>().map_err(failed)?;
+    let own = authorities[0]
+        .issue_to_client(&UriTemplate::default().of(&owner.cluster).uri(owner.subject))
+        .map_err(failed)?;
+    Ok(authorities.iter().fold(own, |text, authority| text + &authority.pem()))
+}
+
+/// Trusts the authorities in such a file. Returns its certificate.
+fn trust_issued(
+    contents: &[u8],
+    trust: &mut Trust,
+    owner: &Owner,
+    provider: &Arc<CryptoProvider>,
+) -> Result<Shown, String> {
+    let mut own = certificates_in(contents)?;
+    let key = PrivateKeyDer::from_pem_slice(contents)
+        .map_err(|error| format!("it holds no private key: {}", problem(&error)))?;
+    trust_authorities(own.split_off(1), UriTemplate::default().of(&owner.cluster), trust, provider)?;
+    Ok((own, key))
 }
 
 /// Trusts the authorities in `tls_ca`. Returns the certificate in `tls_certificate`, if it is set.

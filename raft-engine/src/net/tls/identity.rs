@@ -1,14 +1,15 @@
 //! The URI that names a server in its certificate, such as `raft://CLUSTER/ID`. An operator has the word `operator` in
-//! the place of the id, and a client of a service the word `client`. A named server has its name there.
+//! the place of the id, and a named server has its name there. A client has `client/NAME`, or `reader/NAME` if it is read-only.
 
 use std::fmt::Write;
 
-use raft_proto::types::{ServerId, ServerName, Subject};
+use raft_proto::types::{ClientName, ServerId, ServerName, Subject};
 
 /// What operators have in the place of an id.
 const OPERATOR: &str = "operator";
-/// What clients of a service have in the place of an id.
-const CLIENT: &str = "client";
+/// What clients have in the place of an id, before their name; and those that are read-only.
+const CLIENT: &str = "client/";
+const READER: &str = "reader/";
 /// The place of the server's id in a template.
 const ID: &str = "{id}";
 /// The same place, in a template for named servers.
@@ -69,7 +70,8 @@ impl Uris {
     pub(super) fn uri(&self, subject: Subject) -> String {
         match subject {
             Subject::Server(id) => format!("{}{id}{}", self.before, self.after),
-            Subject::Client => format!("{}{CLIENT}{}", self.before, self.after),
+            Subject::Client(name) => format!("{}{CLIENT}{name}{}", self.before, self.after),
+            Subject::Reader(name) => format!("{}{READER}{name}{}", self.before, self.after),
             Subject::Named(name) => format!("{}{name}{}", self.before, self.after),
             Subject::Operator => format!("{}{OPERATOR}{}", self.before, self.after),
         }
@@ -79,7 +81,8 @@ impl Uris {
     pub(super) fn subject(&self, uri: &str) -> Option<Subject> {
         let subject = match uri.strip_prefix(&*self.before)?.strip_suffix(&*self.after)? {
             OPERATOR => Subject::Operator,
-            CLIENT => Subject::Client,
+            client if let Some(name) = client.strip_prefix(CLIENT) => Subject::Client(ClientName::new(name)?),
+            reader if let Some(name) = reader.strip_prefix(READER) => Subject::Reader(ClientName::new(name)?),
             name if self.has_names
                 && let Some(name) = ServerName::new(name) =>
             {

@@ -123,7 +123,7 @@ pub(crate) fn may_hold_secret(text: &str) -> bool {
 /// The private certification authority of a cluster.
 pub(super) struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    certificate: CertificateDer<'static>,
+    certificate: rcgen::Certificate,
 }
 
 impl Authority {
@@ -137,25 +137,49 @@ impl Authority {
         let fingerprint = Sha256::digest(key.public_key_raw());
         let name: String = fingerprint.iter().take(8).map(|byte| format!("{byte:02x}")).collect();
         params.distinguished_name = named(&format!("libraft {name}"));
-        let certificate = params.self_signed(&key)?.der().clone();
+        let certificate = params.self_signed(&key)?;
         Ok(Self { issuer: Issuer::new(params, key), certificate })
     }
 
     /// Its own certificate, the same for every holder of the secret.
     pub(super) fn certificate(&self) -> &CertificateDer<'static> {
-        &self.certificate
+        self.certificate.der()
+    }
+
+    /// The same in PEM.
+    pub(super) fn pem(&self) -> String {
+        self.certificate.pem()
     }
 
     /// A certificate for the server with this URI, and its new private key.
     pub(super) fn issue(&self, uri: &str) -> Result<(CertificateDer<'static>, PrivateKeyDer<'static>), rcgen::Error> {
+        let (certificate, key) = self.sign(
+            uri,
+            "libraft server",
+            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],
+        )?;
+        Ok((certificate.der().clone(), PrivateKeyDer::Pkcs8(key.serialize_der().into())))
+    }
+
+    /// A certificate for the client with this URI, and its new private key, in PEM. No server can show it.
+    pub(super) fn issue_to_client(&self, uri: &str) -> Result<String, rcgen::Error> {
+        let (certificate, key) = self.sign(uri, "libraft client", vec![ExtendedKeyUsagePurpose::ClientAuth])?;
+        Ok(certificate.pem() + &key.serialize_pem())
+    }
+
+    fn sign(
+        &self,
+        uri: &str,
+        name: &str,
+        uses: Vec<ExtendedKeyUsagePurpose>,
+    ) -> Result<(rcgen::Certificate, KeyPair), rcgen::Error> {
         let key = KeyPair::generate_for(&PKCS_ED25519)?;
         let mut params = timeless();
         params.subject_alt_names = vec![SanType::URI(uri.try_into()?)];
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        params.distinguished_name = named("libraft server");
-        let certificate = params.signed_by(&key, &self.issuer)?;
-        Ok((certificate.der().clone(), PrivateKeyDer::Pkcs8(key.serialize_der().into())))
+        params.extended_key_usages = uses;
+        params.distinguished_name = named(name);
+        Ok((params.signed_by(&key, &self.issuer)?, key))
     }
 }
 

@@ -22,6 +22,8 @@ pub(super) enum Source {
     SecretFile(PathBuf),
     /// The settings `tls_ca`, `tls_certificate` and `tls_key` together.
     Certificates,
+    /// The setting `credentials_file` of a client: its certificate, its key, and then the authorities that it trusts.
+    Issued(PathBuf),
 }
 
 /// All settings that give credentials.
@@ -67,6 +69,11 @@ impl Sources {
         self.set(Source::SecretFile(path));
     }
 
+    /// Takes the path of a file with the credentials of a client.
+    pub(crate) fn set_issued(&mut self, path: PathBuf) {
+        self.set(Source::Issued(path));
+    }
+
     /// Takes the path of a PEM file with the certificates of the trusted authorities.
     pub(crate) fn set_authorities(&mut self, path: PathBuf) {
         self.authorities = Some(path);
@@ -97,6 +104,7 @@ impl Sources {
             match source {
                 Source::Secrets(secrets) => listed.push(("secret", format!("({}, not shown)", secrets.len()))),
                 Source::SecretFile(path) => listed.push(("secret_file", path.display().to_string())),
+                Source::Issued(path) => listed.push(("credentials_file", path.display().to_string())),
                 Source::Certificates => {
                     let files =
                         [("tls_ca", &self.authorities), ("tls_certificate", &self.certificate), ("tls_key", &self.key)];
@@ -144,7 +152,7 @@ impl Sources {
 
     fn secret_files(&self) -> impl Iterator<Item = &PathBuf> {
         self.order.iter().filter_map(|source| match source {
-            Source::SecretFile(path) => Some(path),
+            Source::SecretFile(path) | Source::Issued(path) => Some(path),
             _ => None,
         })
     }

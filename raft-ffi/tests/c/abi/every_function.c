@@ -16,7 +16,7 @@
 typedef enum expectation {
     RETURNS, /* it may succeed */
     FAILS,   /* it fails, if it has a handle */
-    FORKED   /* it fails, if it has the handle of a server, a group, a session or a client */
+    FORKED   /* it fails, if it has the handle of a server, a group, a session or a member's coordination */
 } expectation;
 
 /* Checks the end of a call that gives a status. `kind` is that of its first handle, or NULL. To ask an error
@@ -121,6 +121,7 @@ static void open_host(host *host) {
     CHECK(raft_session_new(good->group, &good->session, NULL) == RAFT_OK);
     start.group = 2;
     CHECK(raft_server_start_coordination(good->server, &start, NULL, 0, &good->kv, NULL) == RAFT_OK);
+    CHECK(raft_client_connect("every", "127.0.0.1:1", NULL, 0, &good->client, NULL) == RAFT_OK);
     CHECK(raft_kv_metrics(good->kv, 60000, &good->answer, NULL) == RAFT_OK);
     CHECK(raft_config_set(good->config, "colour", "red", &good->error) == RAFT_ERR_SETTING);
 }
@@ -151,6 +152,8 @@ int main(void) {
     propose(host.good.group);
     raft_result *answer = NULL;
     raft_error *error = NULL;
+    /* The first one has called raft_reply_wait, and may not wait. */
+    CHECK(raft_group_query(host.good.group, RAFT_READ_STALE, 0, NULL, 0, 60000, &answer, NULL) == RAFT_ERR_DEADLINE_EXCEEDED);
     raft_group_query(host.good.group, RAFT_READ_LINEARIZABLE, 0, NULL, 0, 60000, &answer, &error);
     if (error != NULL) fprintf(stderr, "query: %s\n", raft_error_message(error));
     CHECK(raft_result_length(answer) == 3);

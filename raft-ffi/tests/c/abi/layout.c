@@ -22,7 +22,7 @@ AT(raft_member, lag_ms, 56);
 AT(raft_member, is_alive, 64);
 AT(raft_member, reserved0, 68);
 
-SIZE(raft_command, 64);
+SIZE(raft_command, 72);
 AT(raft_command, revision, 0);
 AT(raft_command, term, 8);
 AT(raft_command, log_time, 16);
@@ -32,14 +32,19 @@ AT(raft_command, tag, 40);
 AT(raft_command, flags, 48);
 AT(raft_command, reserved0, 52);
 AT(raft_command, wall_time, 56);
+AT(raft_command, client, 64);
 
-SIZE(raft_query, 48);
+SIZE(raft_query, 72);
 AT(raft_query, size, 0);
 AT(raft_query, data, 8);
 AT(raft_query, length, 16);
 AT(raft_query, revision, 24);
 AT(raft_query, log_time, 32);
 AT(raft_query, wall_time, 40);
+AT(raft_query, client, 48);
+AT(raft_query, waited_through, 56);
+AT(raft_query, may_wait, 64);
+AT(raft_query, reserved0, 68);
 
 SIZE(raft_completion, 72);
 AT(raft_completion, tag, 0);
@@ -64,7 +69,7 @@ AT(raft_event, server, 32);
 AT(raft_event, message, 40);
 AT(raft_event, index, 48);
 
-SIZE(raft_state_machine, 128);
+SIZE(raft_state_machine, 136);
 AT(raft_state_machine, size, 0);
 AT(raft_state_machine, command_stride, 8);
 AT(raft_state_machine, completion_stride, 16);
@@ -81,6 +86,7 @@ AT(raft_state_machine, completed, 96);
 AT(raft_state_machine, event, 104);
 AT(raft_state_machine, digest, 112);
 AT(raft_state_machine, snapshot_files, 120);
+AT(raft_state_machine, check, 128);
 
 SIZE(raft_group_options, 88);
 AT(raft_group_options, size, 0);
@@ -142,7 +148,7 @@ AT(raft_server_info, disk, 44);
 AT(raft_server_info, ready, 48);
 AT(raft_server_info, stopped, 52);
 AT(raft_server_info, closed, 56);
-AT(raft_server_info, reserved0, 60);
+AT(raft_server_info, client_port, 60);
 AT(raft_server_info, queued_bytes, 64);
 AT(raft_server_info, connected_peers, 72);
 AT(raft_server_info, log_writes, 80);
@@ -207,7 +213,7 @@ AT(raft_item, lease, 40);
 AT(raft_item, is_lock, 48);
 AT(raft_item, is_deleted, 52);
 
-SIZE(raft_op, 48);
+SIZE(raft_op, 64);
 AT(raft_op, kind, 0);
 AT(raft_op, reserved0, 4);
 AT(raft_op, key, 8);
@@ -215,6 +221,8 @@ AT(raft_op, value, 16);
 AT(raft_op, value_length, 24);
 AT(raft_op, revision, 32);
 AT(raft_op, lease, 40);
+AT(raft_op, start_after, 48);
+AT(raft_op, limit, 56);
 
 SIZE(raft_directory_group, 136);
 AT(raft_directory_group, size, 0);
@@ -254,13 +262,13 @@ AT(raft_work_item, length, 56);
 AT(raft_work_item, status, 64);
 AT(raft_work_item, outcome, 68);
 AT(raft_work_item, rejection_code, 72);
-AT(raft_work_item, reserved0, 76);
+AT(raft_work_item, client_length, 76);
 AT(raft_work_item, wall_time, 80);
 
-SIZE(raft_work, 96);
+SIZE(raft_work, 112);
 AT(raft_work, size, 0);
 AT(raft_work, kind, 8);
-AT(raft_work, reserved0, 12);
+AT(raft_work, may_wait, 12);
 AT(raft_work, group, 16);
 AT(raft_work, items, 24);
 AT(raft_work, item_count, 32);
@@ -271,6 +279,8 @@ AT(raft_work, log_time, 64);
 AT(raft_work, event, 72);
 AT(raft_work, writer, 80);
 AT(raft_work, wall_time, 88);
+AT(raft_work, client, 96);
+AT(raft_work, waited_through, 104);
 
 SIZE(raft_work_result, 24);
 AT(raft_work_result, offset, 0);
@@ -278,7 +288,7 @@ AT(raft_work_result, length, 8);
 AT(raft_work_result, rejection_code, 16);
 AT(raft_work_result, is_rejected, 20);
 
-SIZE(raft_work_answer, 56);
+SIZE(raft_work_answer, 72);
 AT(raft_work_answer, size, 0);
 AT(raft_work_answer, results, 8);
 AT(raft_work_answer, result_count, 16);
@@ -286,6 +296,8 @@ AT(raft_work_answer, result_stride, 24);
 AT(raft_work_answer, data, 32);
 AT(raft_work_answer, length, 40);
 AT(raft_work_answer, failure, 48);
+AT(raft_work_answer, keys, 56);
+AT(raft_work_answer, key_count, 64);
 
 int main(void) {
     return 0;

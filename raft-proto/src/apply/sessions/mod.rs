@@ -31,6 +31,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
+pub use beginning::Beginning;
 pub use digests::consistency_check;
 pub use stored::{FrozenSessions, SessionsReader, StoredError};
 
@@ -42,8 +43,8 @@ use self::replies::Replies;
 use self::table::{Bounds, Classification, Table};
 use crate::codec;
 use crate::types::{
-    Ballot, ClusterId, Commands, Configuration, Entry, EntryKind, GroupClock, GroupId, GroupSettings, Index, LogTime,
-    PackedCommand, Reached, Revision, SessionId, SessionKey, Term, WallTime,
+    Ballot, ClientName, ClusterId, Commands, Configuration, Entry, EntryKind, GroupClock, GroupId, GroupSettings,
+    Index, LogTime, PackedCommand, Reached, Revision, SessionId, SessionKey, Term, WallTime,
 };
 
 /// The longest reply that is kept for retries, in bytes.
@@ -106,6 +107,8 @@ pub enum Decision {
     Abandoned,
     /// It is not applied. Whether it was applied before is unknown: it is too old, or its key is invalid.
     Ignored,
+    /// It is not applied now, because the command before it in the session of a client is still outstanding.
+    Early,
     /// Its session has ended, or never existed.
     Expired,
     /// It repeats a command, and its reply is known only after [`Sessions::keep_replies`].
@@ -130,6 +133,9 @@ pub struct Command<'a> {
     pub wall_time: WallTime,
     /// The bytes that were proposed.
     pub data: &'a [u8],
+    /// The name of the client that proposed it; `None` if the host of a member did. It is the same on every server. If the port of
+    /// clients has credentials, they prove the name.
+    pub client: Option<&'a str>,
 }
 
 /// Where a command is: its revision, the position of its entry in the batch, and the place of its bytes in the payload.
@@ -139,6 +145,8 @@ struct Place {
     entry: u32,
     start: u32,
     end: u32,
+    /// The position of its client's name, if it has one.
+    client: u32,
 }
 
 /// Committed entries, and what happens to the requests in them. Every request has a position, which counts the requests
@@ -151,6 +159,8 @@ pub struct Admitted {
     wall_times: Vec<WallTime>,
     /// The commands that the host must apply, in log order.
     commands: Vec<Place>,
+    /// The names of their clients.
+    clients: Vec<ClientName>,
     /// One for each request; empty if the host applies all of them.
     decisions: Vec<Decision>,
 }
@@ -185,7 +195,8 @@ impl Admitted {
         let entry = &self.entries[place.entry as usize];
         let data = &entry.payload[place.start as usize..place.end as usize];
         let wall_time = self.wall_times[place.entry as usize];
-        Command { revision: place.revision, term: entry.term, log_time: entry.log_time, wall_time, data }
+        let client = self.clients.get(place.client as usize).map(ClientName::as_str);
+        Command { revision: place.revision, term: entry.term, log_time: entry.log_time, wall_time, data, client }
     }
 
     /// How far the state is when the entries through `index` are applied.
@@ -340,12 +351,15 @@ impl Sessions {
             }
             EntryKind::SessionOpen => {
                 self.table.expire(ended);
-                let opened = self.table.open(revision, ended);
+                let opened = self.table.open(revision, ClientName::read(&entry.payload).flatten(), ended);
                 opened.map_or(Decision::Expired, |session| Decision::Opened { session, revision, term })
             }
             EntryKind::SessionRenewal => {
                 self.table.expire(ended);
-                let is_used = SessionId::read(&entry.payload).is_some_and(|id| self.table.touch(id, revision));
+                let is_used = SessionId::read_renewal(&entry.payload).is_some_and(|(id, client)| {
+                    // To a client with another name, the session does not exist.
+                    client.is_none_or(|it| self.table.client_of(id) == Some(&it)) && self.table.touch(id, revision)
+                });
                 if is_used { Decision::Done { revision, term } } else { Decision::Expired }
             }
             EntryKind::SessionClose => {
@@ -361,7 +375,7 @@ impl Sessions {
 
     fn admit_command(
         &mut self,
-        place: Place,
+        mut place: Place,
         term: Term,
         key: Option<SessionKey>,
         included: Revision,
@@ -379,13 +393,20 @@ impl Sessions {
                 Classification::Forgotten => return Decision::Forgotten,
                 Classification::Abandoned => return Decision::Abandoned,
                 Classification::Ignored => return Decision::Ignored,
+                Classification::Early => return Decision::Early,
                 Classification::Repeats { revision } => {
                     changes.0.push(ReplyChange::Repeat { position: admitted.decisions.len(), session, revision });
                     return Decision::Pending;
                 }
                 Classification::New if is_included => {}
                 Classification::New => {
-                    changes.0.push(ReplyChange::Keep { command: admitted.commands.len(), session, revision, term })
+                    changes.0.push(ReplyChange::Keep { command: admitted.commands.len(), session, revision, term });
+                    if let Some(client) = self.table.client_of(session) {
+                        if admitted.clients.last() != Some(client) {
+                            admitted.clients.push(*client);
+                        }
+                        place.client = admitted.clients.len() as u32 - 1;
+                    }
                 }
             }
         }
@@ -422,6 +443,11 @@ impl Sessions {
                 }
             }
         }
+    }
+
+    /// Where the lineage began, as far as the entries have come.
+    pub(super) fn beginning(&self) -> Beginning {
+        self.table.beginning
     }
 
     /// The revision at which the lineage began.
@@ -486,7 +512,7 @@ impl Sessions {
 impl Place {
     fn new(revision: Revision, entry: u32, command: &PackedCommand) -> Self {
         let within = |at: usize| u32::try_from(at).expect("an entry is shorter than 4 GiB");
-        Self { revision, entry, start: within(command.range.start), end: within(command.range.end) }
+        Self { revision, entry, start: within(command.range.start), end: within(command.range.end), client: u32::MAX }
     }
 }
 

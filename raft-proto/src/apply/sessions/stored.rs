@@ -16,7 +16,7 @@ use super::replies::{Kept, Replies};
 use super::table::{Bounds, MAX_ABANDONED, MAX_APPLIED, Session, Table};
 use super::{Answer, MAX_REPLY_BYTES, Reply, Sessions};
 use crate::codec::{self, CodecError};
-use crate::types::{GroupClock, Index, LogTime, Revision, SessionId, SessionKey, StateDigest};
+use crate::types::{ClientName, GroupClock, Index, LogTime, Revision, SessionId, SessionKey, StateDigest};
 
 /// The longest record in bytes. It holds a reply.
 const MAX_RECORD_BYTES: usize = MAX_REPLY_BYTES + 1024;
@@ -34,6 +34,7 @@ enum Record {
         applied: Vec<(u64, Revision)>,
         known_from: u64,
         abandoned: Vec<(u64, u64)>,
+        client: Option<ClientName>,
     },
     Reply(Reply),
     /// The digest of the state at the request at `index`. These records come last, in order of index, and the head does
@@ -121,8 +122,8 @@ impl FrozenSessions {
         self.current = self.replies.remove(&id).map(|kept| (kept, 0));
         let applied = session.applied.iter().map(|(&sequence, &revision)| (sequence, revision)).collect();
         let abandoned = session.abandoned.iter().copied().collect();
-        let &Session { used: (used_by, used_at), lowest, known_from, .. } = &*session;
-        Some(Record::Session { id, used_by, used_at, lowest, applied, known_from, abandoned })
+        let &Session { used: (used_by, used_at), lowest, known_from, client, .. } = &*session;
+        Some(Record::Session { id, used_by, used_at, lowest, applied, known_from, abandoned, client })
     }
 
     /// CRC32C of all bytes.
@@ -197,7 +198,7 @@ impl SessionsReader {
                 replies.bound = head.reply_bytes;
             }
             (
-                Record::Session { id, used_by, used_at, lowest, applied, known_from, abandoned },
+                Record::Session { id, used_by, used_at, lowest, applied, known_from, abandoned, client },
                 Some((missing @ 1.., _)),
             ) => {
                 *missing -= 1;
@@ -209,7 +210,7 @@ impl SessionsReader {
                 self.unanswered = applied.iter().map(|&(_, revision)| revision).collect();
                 let applied = applied.into_iter().collect();
                 let abandoned = abandoned.into();
-                table.insert(id, Session { used: (used_by, used_at), lowest, applied, abandoned, known_from });
+                table.insert(id, Session { client, used: (used_by, used_at), lowest, applied, abandoned, known_from });
             }
             (Record::Reply(Reply { revision, term, rejected, bytes }), Some((_, missing @ 1..))) => {
                 *missing -= 1;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::beginning::Beginning;
-use crate::types::{Entry, GroupSettings, LogTime, Revision, SessionId, SessionKey};
+use crate::types::{ClientName, Entry, GroupSettings, LogTime, Revision, SessionId, SessionKey};
 
 /// The most applied sequences that one session remembers. [`SessionKey::check`] refuses commands that need more.
 pub(super) const MAX_APPLIED: usize = SessionKey::WINDOW as usize;
@@ -43,6 +43,8 @@ pub(super) enum Classification {
     /// It is not applied. Whether it was applied before is unknown: it is too old, or its key is invalid
     /// ([`SessionKey::check`]; no server proposes such a command).
     Ignored,
+    /// It is not applied now, because the command before it in the session of a client is still outstanding.
+    Early,
     /// Its session does not exist.
     Unknown,
 }
@@ -50,6 +52,8 @@ pub(super) enum Classification {
 /// One session.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Session {
+    /// The client that it belongs to; `None` if a host opened it.
+    pub(super) client: Option<ClientName>,
     /// The last request that used the session, and its log time.
     pub(super) used: (Revision, LogTime),
     /// The client will not propose a sequence below this one again. No command with such a sequence is applied any
@@ -75,6 +79,8 @@ pub(super) struct Table {
     pub(super) sessions: BTreeMap<SessionId, Arc<Session>>,
     /// The sessions by the last entry that used them. The first one expires first, and is evicted first.
     by_use: BTreeMap<Revision, SessionId>,
+    /// How many sessions each name has.
+    counts: BTreeMap<Option<ClientName>, usize>,
     /// How many sessions expired, and how many were evicted, since this table was made.
     pub(super) expired: u64,
     pub(super) evicted: u64,
@@ -83,8 +89,8 @@ pub(super) struct Table {
 impl Default for Table {
     fn default() -> Self {
         let bounds = Bounds::from(&GroupSettings::default());
-        let (sessions, by_use) = (BTreeMap::new(), BTreeMap::new());
-        Self { bounds, beginning: Beginning::default(), now: LogTime(0), sessions, by_use, expired: 0, evicted: 0 }
+        let (beginning, sessions, by_use, counts) = Default::default();
+        Self { bounds, beginning, now: LogTime(0), sessions, by_use, counts, expired: 0, evicted: 0 }
     }
 }
 
@@ -103,14 +109,12 @@ impl Table {
     /// Ends the sessions that have expired. Call it before anything else for an entry that concerns sessions or their
     /// limits.
     pub(super) fn expire(&mut self, ended: &mut impl FnMut(SessionId)) {
-        while let Some(first) = self.by_use.first_entry() {
-            let id = *first.get();
+        while let Some((_, &id)) = self.by_use.first_key_value() {
             let (_, used_at) = self.sessions[&id].used;
             if used_at + self.bounds.expiry >= self.now {
                 return;
             }
-            first.remove();
-            self.sessions.remove(&id);
+            self.end(id);
             self.expired += 1;
             ended(id);
         }
@@ -120,17 +124,23 @@ impl Table {
     pub(super) fn begin(&mut self, entry: &Entry, ended: &mut impl FnMut(SessionId)) {
         self.beginning = Beginning::at(entry);
         self.by_use.clear();
+        self.counts.clear();
         std::mem::take(&mut self.sessions).into_keys().for_each(ended);
     }
 
-    /// The request with this revision opens a session. If there are too many, ends those that were used least recently.
+    /// The request with this revision opens a session. If there are too many, ends others.
     /// Returns `None` if the group allows no session.
-    pub(super) fn open(&mut self, revision: Revision, ended: &mut impl FnMut(SessionId)) -> Option<SessionId> {
+    pub(super) fn open(
+        &mut self,
+        revision: Revision,
+        client: Option<ClientName>,
+        ended: &mut impl FnMut(SessionId),
+    ) -> Option<SessionId> {
         let most = self.bounds.sessions as usize;
         while self.sessions.len() >= most.max(1)
-            && let Some((_, evicted)) = self.by_use.pop_first()
+            && let Some(evicted) = self.to_evict()
         {
-            self.sessions.remove(&evicted);
+            self.end(evicted);
             self.evicted += 1;
             ended(evicted);
         }
@@ -138,8 +148,19 @@ impl Table {
             return None;
         }
         let id = self.beginning.session(revision);
-        self.insert(id, Session::new((revision, self.now)));
+        self.insert(id, Session { client, ..Session::new((revision, self.now)) });
         Some(id)
+    }
+
+    /// The least recently used session of the names that have the most. So a client that opens many ends only its own.
+    fn to_evict(&self) -> Option<SessionId> {
+        let most = self.counts.values().max()?;
+        self.by_use.values().copied().find(|id| self.counts[&self.sessions[id].client] == *most)
+    }
+
+    /// The client that a session belongs to.
+    pub(super) fn client_of(&self, id: SessionId) -> Option<&ClientName> {
+        self.sessions.get(&id)?.client.as_ref()
     }
 
     /// Whether the last use of some session is by this request.
@@ -150,6 +171,7 @@ impl Table {
     /// Adds a session.
     pub(super) fn insert(&mut self, id: SessionId, session: Session) {
         self.by_use.insert(session.used.0, id);
+        *self.counts.entry(session.client).or_default() += 1;
         let former = self.sessions.insert(id, Arc::new(session));
         assert!(former.is_none(), "each session has its own id");
         assert_eq!(self.by_use.len(), self.sessions.len(), "each request uses at most one session");
@@ -169,6 +191,9 @@ impl Table {
     pub(super) fn end(&mut self, id: SessionId) -> bool {
         let Some(session) = self.sessions.remove(&id) else { return false };
         self.by_use.remove(&session.used.0);
+        if let Some(count @ 2..) = self.counts.remove(&session.client) {
+            self.counts.insert(session.client, count - 1);
+        }
         true
     }
 
@@ -198,7 +223,7 @@ impl Session {
     /// A session that was opened by this request.
     pub(super) fn new(used: (Revision, LogTime)) -> Self {
         // Sequences begin at 1.
-        Self { used, lowest: 1, applied: BTreeMap::new(), abandoned: VecDeque::new(), known_from: 1 }
+        Self { client: None, used, lowest: 1, applied: BTreeMap::new(), abandoned: VecDeque::new(), known_from: 1 }
     }
 
     fn classify(&self, sequence: u64) -> Classification {
@@ -211,6 +236,9 @@ impl Session {
             Classification::Repeats { revision }
         } else if sequence - self.lowest >= SessionKey::WINDOW {
             Classification::Ignored
+        } else if self.client.is_some() && sequence > self.lowest && !self.applied.contains_key(&(sequence - 1)) {
+            // A client's attempts go through many connections and members. Only here do they have one order.
+            Classification::Early
         } else {
             Classification::New
         }

@@ -36,6 +36,9 @@ const MOST_TAKING: usize = 4;
 /// and each segment a checkpoint. Then groups with little in the oldest segment are snapshotted, too.
 const MOST_FREED_IN_VAIN: u32 = 64;
 
+/// After that, a group whose snapshot is under way is copied at most so many bytes for each byte of new entries.
+const MOST_COPIED_IN_VAIN: u64 = 4;
+
 /// If nothing could be done, look again after this time.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
@@ -57,6 +60,10 @@ pub(crate) struct LogLength {
     oldest: Option<u32>,
     /// The oldest segment when the log became too long.
     too_long_since: Option<u32>,
+    /// Copying does not shorten the log: see [`MOST_FREED_IN_VAIN`].
+    is_in_vain: bool,
+    /// The [`Storage::appended_bytes`] that pay for the copies that were made then.
+    paid_at: u64,
     steps: VecDeque<Step>,
     /// A step has begun something.
     has_begun: bool,
@@ -98,6 +105,7 @@ impl LogLength {
             let storage = &shared.log.storage;
             let is_half_dead = 2 * storage.live_bytes() <= bytes_in_use(storage) && storage.has_capacity();
             let may_copy = oldest.saturating_sub(*self.too_long_since.get_or_insert(oldest)) < MOST_FREED_IN_VAIN;
+            self.is_in_vain = !may_copy;
             self.steps =
                 if is_half_dead { free_oldest(groups, shared, may_copy) } else { snapshot_longest(groups, shared) };
             if self.steps.is_empty() && !storage.has_capacity() {
@@ -152,6 +160,9 @@ impl LogLength {
                 if must_wait && !is_overdue(shared) {
                     return is_taken;
                 }
+                if is_taken && or_move && self.is_in_vain && !self.pay_for_copy(&shared.log.storage, group) {
+                    return false;
+                }
                 if !must_wait && take_snapshot(now, groups, shared, group) {
                     self.has_begun = true;
                     self.taking.push(group);
@@ -162,6 +173,16 @@ impl LogLength {
             }
         }
         true
+    }
+
+    /// Whether new entries have paid for the last copy. Without them, a slow snapshot would let the log be copied without end.
+    fn pay_for_copy(&mut self, storage: &Storage, group: GroupId) -> bool {
+        let is_paid = storage.appended_bytes() >= self.paid_at;
+        if is_paid {
+            let pinned = storage.groups_in_oldest_segment().into_iter().find(|pinned| pinned.group == group);
+            self.paid_at = storage.appended_bytes() + pinned.map_or(0, |pinned| pinned.bytes / MOST_COPIED_IN_VAIN);
+        }
+        is_paid
     }
 
     fn relocate(&mut self, shared: &mut Shared, id: GroupId) {

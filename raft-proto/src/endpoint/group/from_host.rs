@@ -179,6 +179,9 @@ impl Group {
                     cx.end(vec![request_id], outcome);
                 }
             }
+            Report::Began(beginning) => cx.common.machine.beginning = beginning,
+            Report::Waiting(until) => cx.wait_until(until),
+            Report::Answered(_) | Report::Checked { .. } => unreachable!("the endpoint takes what is for clients"),
             Report::Digested { index, digest } => self.digests.digested(cx, index, digest),
             Report::Stopped(stop) => {
                 let reason = stop.to_string();

@@ -477,6 +477,7 @@ impl Group {
         self.membership.end(cx, unknown, not_applied);
         self.digests.end(cx, unknown);
         cx.refuse(rest, not_applied.clone());
+        cx.end_waits(not_applied.clone());
         let (maybe_applied, refused) = cx.common.requests.end();
         cx.end(maybe_applied, Outcome::Unknown(unknown));
         cx.end(refused, Outcome::NotApplied(not_applied.clone()));

@@ -91,6 +91,8 @@ struct Stream {
     connection: Option<Connection>,
     /// Which peer this server dialled (`None`: a contact), and why. `None` if it accepted the connection.
     dialled: Option<(Option<ServerId>, Purpose)>,
+    /// It was accepted with a certificate of this subject, or with none, and nothing has come on it.
+    silent: Option<Option<Subject>>,
     /// When a dial that has no result times out.
     dial_deadline: Time,
     /// When the connection that was dialled was open.
@@ -465,7 +467,8 @@ impl Peers {
     pub(super) fn accepted(&mut self, now: Time, id: ConnectionId, local: Local, authenticated: Option<Subject>) {
         let challenge = challenge(local.incarnation, id);
         let connection = Connection::accept(local, authenticated, challenge, self.limits.clone(), now);
-        self.streams.insert(id, Stream { connection: Some(connection), ..Stream::default() });
+        self.streams
+            .insert(id, Stream { connection: Some(connection), silent: Some(authenticated), ..Stream::default() });
     }
 
     /// Takes bytes of a connection.
@@ -480,7 +483,8 @@ impl Peers {
             }
             _ => self.identities.registry(BTreeMap::new(), Vec::new()),
         };
-        if let Some(Stream { connection: Some(connection), statements, .. }) = self.streams.get_mut(&id) {
+        if let Some(Stream { connection: Some(connection), statements, silent, .. }) = self.streams.get_mut(&id) {
+            *silent = None;
             statements.heard.set(now);
             connection.receive(bytes, now, &registry, &mut events);
             self.to_send.push(id);
@@ -611,9 +615,22 @@ impl Peers {
         effects.push(Effect::Close { connection: id });
     }
 
-    /// Forgets a connection, because it is not that of a peer, but that of an operator. It stays open.
-    pub(super) fn release(&mut self, id: ConnectionId) {
+    /// Forgets an accepted connection on which nothing has come, because it is that of an operator. It stays open. Returns the
+    /// subject of its certificate.
+    pub(super) fn release_silent(&mut self, id: ConnectionId) -> Option<Option<Subject>> {
+        let authenticated = self.streams.get(&id)?.silent?;
         self.streams.remove(&id);
+        Some(authenticated)
+    }
+
+    /// Whether the peer dialled this connection.
+    pub(super) fn is_accepted(&self, id: ConnectionId) -> bool {
+        self.streams.get(&id).is_some_and(|stream| stream.dialled.is_none())
+    }
+
+    /// Whether a group names this server, or it is connected.
+    pub(super) fn is_known(&self, id: ServerId) -> bool {
+        self.named.contains(&id) || self.streams.values().filter_map(Stream::peer).any(|peer| peer.id == id)
     }
 
     fn close_where(&mut self, is_meant: impl Fn(&Stream) -> bool, effects: &mut Vec<Effect>) {

@@ -141,6 +141,8 @@ pub(crate) struct Requests {
     /// Reads that wait until the state machine gets what they must cover, with a deadline or without.
     reads: BTreeSet<(ReadPoint, RequestId)>,
     pub(super) sessions: Sessions,
+    /// The state machine may have queries that wait. None has a deadline before this.
+    pub(crate) waits_until: Option<Time>,
 }
 
 impl Requests {
@@ -161,7 +163,7 @@ impl Requests {
 
     /// The first deadline of a request.
     pub(crate) fn first_deadline(&self) -> Time {
-        self.deadlines.first().map_or(Time::NEVER, |(at, _)| *at)
+        self.deadlines.first().map_or(Time::NEVER, |(at, _)| *at).min(self.waits_until.unwrap_or(Time::NEVER))
     }
 
     /// Whether a request waits for its next attempt.

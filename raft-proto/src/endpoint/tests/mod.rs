@@ -312,7 +312,8 @@ impl Cluster {
         }
     }
 
-    /// Plays the host. Its commands have no results, and its snapshots no sessions.
+    /// Plays the host. Its commands have no results, and its snapshots no sessions. A query is its own answer, unless it
+    /// begins with `wait`. The check rejects `bad`.
     fn execute(&mut self, id: u64, group: GroupId, work: Work) {
         let server = self.servers.get_mut(&id).expect("a server");
         if let Work::Apply { entries, .. } = &work {
@@ -327,6 +328,17 @@ impl Cluster {
                 Task::Read { request_id, after, .. } => {
                     self.server(id).end(request_id, End::Read(after));
                     TaskResult::Read(Ok(Bytes::new()))
+                }
+                Task::Query { .. } => match executor.query().request.clone().unwrap_or_default() {
+                    request if request.starts_with(b"wait") => TaskResult::Wait(request),
+                    request => TaskResult::Read(Ok(request)),
+                },
+                Task::Check => {
+                    for command in executor.candidates().iter_mut().filter(|command| command.data == "bad") {
+                        command.refusal =
+                            Some(Completion::new(apply::Outcome::Rejected { rejection_code: 7 }, 0).into());
+                    }
+                    TaskResult::Check(Ok(true))
                 }
                 Task::BeginSnapshot { .. } => {
                     *self.snapshots.entry(group).or_default() += 1;

@@ -297,6 +297,11 @@ impl Storage {
         self.groups.values().map(|log| log.locations.bytes()).sum()
     }
 
+    /// The size of all entries that were appended since the start, in bytes. Copies do not count.
+    pub fn appended_bytes(&self) -> u64 {
+        self.appended_bytes
+    }
+
     /// The oldest segment with live entries, unless that is the active one. The next rotation removes all before it.
     pub fn oldest_segment_in_use(&self) -> Option<u32> {
         let mut numbers = self.manifest.segments.iter().map(|segment| segment.number);

@@ -97,6 +97,7 @@ impl Storage {
             panic!("these entries do not fit the log of group {group}: {what}");
         }
         for entry in entries {
+            self.appended_bytes += (crate::storage::format::batch::ROW_BYTES + entry.payload.len()) as u64;
             self.push_pending(Pending::Entry { group, entry });
         }
         self.last_record

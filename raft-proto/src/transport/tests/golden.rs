@@ -24,9 +24,9 @@ use crate::types::{
 const FRAMES: &[(&str, &str)] = &[
     (
         "Hello",
-        "726674 01 01 000000 0000000000000000 5d000000 00000000 2e6e2d0c 0100 0300 0400000000000000 \
+        "726674 01 01 000000 0000000000000000 5e000000 00000000 154b77a9 0100 0300 0400000000000000 \
          64656d6f 0200000000000000 0100000000000000 22222222222222222222222222222222 0600000000000000 \
-         efcdab0000000000 a2a2a2a2a2a2a2a2a2a2a2a2a2a2a2a2 01 0300000000000000 623a32 00",
+         efcdab0000000000 a2a2a2a2a2a2a2a2a2a2a2a2a2a2a2a2 01 0300000000000000 623a32 00 00",
     ),
     (
         "Welcome",
@@ -294,9 +294,9 @@ pub(crate) fn frames() -> impl Iterator<Item = (&'static str, Vec<u8>)> {
     FRAMES.iter().map(|(name, digits)| (*name, from_hex(digits)))
 }
 
-/// The digits of the frame with this name, from this table or from that of operators.
+/// The digits of the frame with this name.
 pub(super) fn pinned(name: &str) -> String {
-    let found = FRAMES.iter().chain(super::operators::FRAMES).find(|(known, _)| *known == name);
+    let found = FRAMES.iter().find(|(known, _)| *known == name);
     found.unwrap_or_else(|| panic!("no bytes are pinned for {name}")).1.replace(' ', "")
 }
 
@@ -486,8 +486,7 @@ fn every_kind_of_frame_is_pinned_and_has_its_own_number() {
     for kind in FrameKind::ALL {
         assert_eq!(FrameKind::from_number(kind as u8), Some(kind));
         let number = format!("{:02x}", kind as u8);
-        let is_pinned =
-            FRAMES.iter().chain(super::operators::FRAMES).any(|(_, frame)| frame.split(' ').nth(2) == Some(&number));
+        let is_pinned = FRAMES.iter().any(|(_, frame)| frame.split(' ').nth(2) == Some(&number));
         assert!(is_pinned || kind == FrameKind::Fragment, "{kind:?}");
     }
     assert_eq!(FrameKind::from_number(0), None);

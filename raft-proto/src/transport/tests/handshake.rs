@@ -7,7 +7,7 @@ use super::{
     Book, CHALLENGE, ConnectionEvent, NOW, Purpose, Refusal, RefusalKind, Side, Violation, exchange, heartbeat, limits,
     pair,
 };
-use crate::types::{ClusterId, Identity, Incarnation, ServerId, Subject, Time};
+use crate::types::{ClientName, ClusterId, Identity, Incarnation, ServerId, Subject, Time};
 
 fn meet(from: Book, to: Book) -> (Side, Side) {
     let mut dialler = Side::dial(from, 1, Purpose::Messages, limits());
@@ -364,4 +364,16 @@ fn a_reason_of_a_later_version_is_still_reported() {
     acceptor.connection.refuse(&Refusal::new(unknown, "new words"));
     exchange(&mut dialler, &mut acceptor);
     assert_eq!(refusal(&dialler).unwrap().1, &Refusal::new(unknown, "new words"));
+}
+
+#[test]
+fn only_the_certificate_of_a_server_makes_a_peer() {
+    for subject in [Subject::Operator, Subject::Client(ClientName::anonymous()), Subject::Server(ServerId(2))] {
+        let mut dialler = Side::dial(Book::new(2, 1), 1, Purpose::Messages, limits());
+        let mut acceptor = Side::accept(Book::new(1, 1), limits());
+        acceptor.connection = Connection::accept(acceptor.book.local.clone(), Some(subject), CHALLENGE, limits(), NOW);
+        acceptor.receive(dialler.take_bytes());
+        let is_refused = matches!(acceptor.events[..], [ConnectionEvent::Refused { .. }]);
+        assert_eq!(is_refused, subject != Subject::Server(ServerId(2)), "{subject}");
+    }
 }

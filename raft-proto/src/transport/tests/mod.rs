@@ -6,7 +6,6 @@ pub(super) mod golden;
 mod handshake;
 mod heartbeats;
 mod messages;
-pub(super) mod operators;
 mod queues;
 pub(crate) mod samples;
 mod stream;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::types::{
-    Commands, CommandsBuilder, Index, LogTime, Position, Revision, SessionId, SessionKey, Term, WallTime,
+    ClientName, Commands, CommandsBuilder, Index, LogTime, Position, Revision, SessionId, SessionKey, Term, WallTime,
 };
 
 /// The kind of an entry, which says what its payload is. The numbers are on disk and on the wire.
@@ -22,9 +22,9 @@ pub enum EntryKind {
     /// Commands for the host's state machine ([`crate::types::Commands`]). One that belongs to a session is applied unless the
     /// session has applied it before.
     Commands = 4,
-    /// Opens a session (dissertation §6.3). Empty.
+    /// Opens a session (dissertation §6.3). Empty, or the name of the client that it belongs to.
     SessionOpen = 5,
-    /// A [`crate::types::SessionId`]. Keeps the session from expiring.
+    /// A [`crate::types::SessionId`], and the name of the client if one made the request. Keeps the session from expiring.
     SessionRenewal = 6,
     /// A [`crate::types::SessionId`]. Ends the session.
     SessionClose = 7,
@@ -73,8 +73,9 @@ impl EntryKind {
             Self::NoOp => (matches!(payload, [] | Reading::RESET) || Reading::read(payload).is_some()) && count == 0,
             Self::DigestRequest => payload.is_empty() && count == 0,
             Self::Commands => Commands::read(payload).is_some_and(|commands| commands.count() == count),
-            Self::SessionOpen => payload.is_empty() && count == 1,
-            Self::SessionRenewal | Self::SessionClose => SessionId::read(payload).is_some() && count == 1,
+            Self::SessionOpen => ClientName::read(payload).is_some() && count == 1,
+            Self::SessionRenewal => SessionId::read_renewal(payload).is_some() && count == 1,
+            Self::SessionClose => SessionId::read(payload).is_some() && count == 1,
         }
     }
 }
@@ -156,6 +157,12 @@ impl NewEntry {
     /// Keeps a session from expiring.
     pub fn session_renewal(id: SessionId) -> Self {
         Self { kind: EntryKind::SessionRenewal, count: 1, payload: id.payload() }
+    }
+
+    /// Opens a session for a client; or, if it names one, renews that if it belongs to the client.
+    pub(crate) fn session_of(client: ClientName, id: Option<SessionId>) -> Self {
+        let entry = id.map_or_else(Self::session_open, Self::session_renewal);
+        Self { payload: [&entry.payload, client.as_str().as_bytes()].concat().into(), ..entry }
     }
 
     /// Ends a session.

@@ -184,13 +184,16 @@ NATIVE(jbyteArray, version)(JNIEnv *env, jclass class) {
 
 /* ---- Work ---- */
 
-/* Stores the work, its kind, the number of its items and its writer. Returns the items and the data, or NULL at the end. */
-NATIVE(jobjectArray, next)(JNIEnv *env, jclass class, jlong server, jlongArray into) {
+/* Stores the work and some of its fields. Returns the items and the data, or NULL at the end. */
+NATIVE(jobjectArray, next)(JNIEnv *env, jclass class, jlong handle, jboolean is_client, jlongArray into) {
     const raft_work *work = NULL;
     while (work == NULL) {
-        if (raft_server_poll((raft_server *)(intptr_t)server, sizeof(raft_work_item), -1, &work, NULL) != RAFT_OK) return NULL;
+        int32_t status = is_client ? raft_client_poll((raft_client *)(intptr_t)handle, sizeof(raft_work_item), -1, &work, NULL)
+                                   : raft_server_poll((raft_server *)(intptr_t)handle, sizeof(raft_work_item), -1, &work, NULL);
+        if (status != RAFT_OK) return NULL;
     }
-    jlong fields[] = {(jlong)(intptr_t)work, work->kind, (jlong)work->item_count, (jlong)(intptr_t)work->writer};
+    jlong fields[] = {(jlong)(intptr_t)work, work->kind, (jlong)work->item_count, (jlong)(intptr_t)work->writer,
+                      work->may_wait, (jlong)work->waited_through};
     (*env)->SetLongArrayRegion(env, into, 0, sizeof fields / sizeof *fields, fields);
     jobjectArray buffers = (*env)->NewObjectArray(env, 2, (*env)->FindClass(env, "java/nio/ByteBuffer"), NULL);
     if (buffers == NULL) return NULL;
@@ -213,8 +216,15 @@ NATIVE(jobjectArray, event)(JNIEnv *env, jclass class, jlong work) {
     return parts;
 }
 
+NATIVE(jbyteArray, clientOf)(JNIEnv *env, jclass class, jlong work) {
+    const char *client = ((const raft_work *)(intptr_t)work)->client;
+    return copy(env, client, client == NULL ? 0 : strlen(client));
+}
+
+/* The keys follow the results. */
 NATIVE(void, done)
-(JNIEnv *env, jclass class, jlong work, jbyteArray results, jint count, jbyteArray data, jint length, jbyteArray failure) {
+(JNIEnv *env, jclass class, jlong work, jbyteArray results, jint count, jint key_count, jbyteArray data, jint length,
+ jbyteArray failure) {
     bytes parts[] = {borrow(env, results), borrow(env, data), borrow(env, failure)};
     raft_work_answer answer = {
         .size = sizeof answer,
@@ -224,7 +234,9 @@ NATIVE(void, done)
         .data = (const uint8_t *)parts[1].data,
         .length = (size_t)length,
         .failure = text(parts[2]),
+        .key_count = (size_t)key_count,
     };
+    if (key_count > 0) answer.keys = answer.results + count;
     TRY(raft_work_done((const raft_work *)(intptr_t)work, &answer, &error));
     for (int i = 0; i < 3; i++) give_back(env, parts[i]);
 }
@@ -264,28 +276,32 @@ NATIVE(void, freeSession)(JNIEnv *env, jclass class, jlong session) {
 }
 
 NATIVE(void, propose)
-(JNIEnv *env, jclass class, jlong group, jlong session, jlong tag, jbyteArray data, jlongArray ends,
+(JNIEnv *env, jclass class, jlong handle, jboolean is_client, jlong session, jlong tag, jbyteArray data, jlongArray ends,
  jlong timeout_ms) {
     bytes commands = borrow(env, data);
     jsize count = (*env)->GetArrayLength(env, ends);
     jlong *places = (*env)->GetLongArrayElements(env, ends, NULL);
-    TRY(raft_group_propose_packed((raft_group *)(intptr_t)group, (raft_session *)(intptr_t)session, (uint64_t)tag,
-                                  (const uint8_t *)commands.data, (const uint64_t *)places, (size_t)count, timeout_ms,
-                                  &error));
+    const uint8_t *packed = (const uint8_t *)commands.data;
+    TRY(is_client ? raft_client_propose_packed((raft_client *)(intptr_t)handle, (uint64_t)tag, packed, (const uint64_t *)places,
+                                               (size_t)count, timeout_ms, &error)
+                  : raft_group_propose_packed((raft_group *)(intptr_t)handle, (raft_session *)(intptr_t)session, (uint64_t)tag,
+                                              packed, (const uint64_t *)places, (size_t)count, timeout_ms, &error));
     (*env)->ReleaseLongArrayElements(env, ends, places, JNI_ABORT);
     give_back(env, commands);
 }
 
 NATIVE(void, read)
-(JNIEnv *env, jclass class, jlong group, jlong tag, jint consistency, jlong revision, jbyteArray request,
+(JNIEnv *env, jclass class, jlong handle, jboolean is_client, jlong tag, jint consistency, jlong revision, jbyteArray request,
  jlong timeout_ms) {
     bytes query = borrow(env, request);
     raft_read read = {.tag = (uint64_t)tag, .consistency = (uint32_t)consistency, .revision = (uint64_t)revision};
-    if (request == NULL) {
-        TRY(raft_group_read_barrier_submit((raft_group *)(intptr_t)group, &read, 1, sizeof(raft_read), timeout_ms, &error));
+    if (query.length > 0) read.data = (const uint8_t *)query.data, read.length = (size_t)query.length;
+    if (is_client) {
+        TRY(raft_client_query_submit((raft_client *)(intptr_t)handle, &read, 1, sizeof(raft_read), timeout_ms, &error));
+    } else if (request == NULL) {
+        TRY(raft_group_read_barrier_submit((raft_group *)(intptr_t)handle, &read, 1, sizeof(raft_read), timeout_ms, &error));
     } else {
-        if (query.length > 0) read.data = (const uint8_t *)query.data, read.length = (size_t)query.length;
-        TRY(raft_group_query_submit((raft_group *)(intptr_t)group, &read, 1, sizeof(raft_read), timeout_ms, &error));
+        TRY(raft_group_query_submit((raft_group *)(intptr_t)handle, &read, 1, sizeof(raft_read), timeout_ms, &error));
     }
     give_back(env, query);
 }
@@ -356,21 +372,42 @@ NATIVE(jobjectArray, members)(JNIEnv *env, jclass class, jlong group) {
     return take_members(env, members);
 }
 
+/* ---- Clients ---- */
+
+NATIVE(jlong, connect)
+(JNIEnv *env, jclass class, jbyteArray cluster, jbyteArray addresses, jobjectArray settings, jboolean is_kv) {
+    bytes given[] = {borrow(env, cluster), borrow(env, addresses)};
+    list words = borrow_all(env, settings);
+    raft_kv *kv = NULL;
+    raft_client *client = NULL;
+    TRY(is_kv ? raft_kv_connect(text(given[0]), text(given[1]), SETTINGS(words), words.count / 2, &kv, &error)
+              : raft_client_connect(text(given[0]), text(given[1]), SETTINGS(words), words.count / 2, &client, &error));
+    give_back_all(env, words);
+    for (int i = 0; i < 2; i++) give_back(env, given[i]);
+    return is_kv ? (jlong)(intptr_t)kv : (jlong)(intptr_t)client;
+}
+
+NATIVE(void, cancel)(JNIEnv *env, jclass class, jlong client, jlong tag) {
+    raft_client_cancel((raft_client *)(intptr_t)client, (uint64_t)tag);
+}
+
+NATIVE(jlong, lineage)(JNIEnv *env, jclass class, jlong client) {
+    return (jlong)raft_client_lineage((raft_client *)(intptr_t)client);
+}
+
+NATIVE(void, closeClient)(JNIEnv *env, jclass class, jlong client) {
+    raft_client_close((raft_client *)(intptr_t)client);
+}
+
+NATIVE(void, freeClient)(JNIEnv *env, jclass class, jlong client) {
+    raft_client_free((raft_client *)(intptr_t)client);
+}
+
 /* ---- Coordination ---- */
 
 #define CLIENT ((raft_kv *)(intptr_t)client)
 
-NATIVE(jlong, connect)(JNIEnv *env, jclass class, jbyteArray cluster, jbyteArray addresses, jobjectArray settings) {
-    bytes given[] = {borrow(env, cluster), borrow(env, addresses)};
-    list words = borrow_all(env, settings);
-    raft_kv *client = NULL;
-    TRY(raft_kv_connect(text(given[0]), text(given[1]), SETTINGS(words), words.count / 2, &client, &error));
-    give_back_all(env, words);
-    for (int i = 0; i < 2; i++) give_back(env, given[i]);
-    return (jlong)(intptr_t)client;
-}
-
-NATIVE(void, freeClient)(JNIEnv *env, jclass class, jlong client) {
+NATIVE(void, freeKv)(JNIEnv *env, jclass class, jlong client) {
     raft_kv_free(CLIENT);
 }
 
@@ -391,20 +428,22 @@ static jobjectArray take_items(JNIEnv *env, raft_answer *answer) {
     return parts;
 }
 
-/* Each op has three numbers (kind, revision, lease), and two arrays (key, value). */
+/* Each op has four numbers (kind, revision, lease, limit), and three arrays (key, value, start_after). */
 NATIVE(jobjectArray, txn)(JNIEnv *env, jclass class, jlong client, jlongArray numbers, jobjectArray arrays, jlong timeout_ms) {
     list parts = borrow_all(env, arrays);
-    size_t count = parts.count / 2;
+    size_t count = parts.count / 3;
     jlong *given = (*env)->GetLongArrayElements(env, numbers, NULL);
     raft_op *ops = calloc(count + 1, sizeof *ops);
     for (size_t i = 0; i < count; i++) {
         ops[i] = (raft_op){
-            .kind = (uint32_t)given[3 * i],
-            .key = parts.texts[2 * i],
-            .value = (const uint8_t *)parts.arrays[2 * i + 1].data,
-            .value_length = (size_t)parts.arrays[2 * i + 1].length,
-            .revision = (uint64_t)given[3 * i + 1],
-            .lease = (uint64_t)given[3 * i + 2],
+            .kind = (uint32_t)given[4 * i],
+            .key = parts.texts[3 * i],
+            .value = (const uint8_t *)parts.arrays[3 * i + 1].data,
+            .value_length = (size_t)parts.arrays[3 * i + 1].length,
+            .revision = (uint64_t)given[4 * i + 1],
+            .lease = (uint64_t)given[4 * i + 2],
+            .start_after = parts.texts[3 * i + 2],
+            .limit = (uint64_t)given[4 * i + 3],
         };
     }
     raft_answer *answer = NULL;
@@ -415,21 +454,21 @@ NATIVE(jobjectArray, txn)(JNIEnv *env, jclass class, jlong client, jlongArray nu
     return take_items(env, answer);
 }
 
-NATIVE(jobjectArray, watch)(JNIEnv *env, jclass class, jlong client, jbyteArray prefix, jlong after, jlong timeout_ms) {
+NATIVE(jobjectArray, watch)(JNIEnv *env, jclass class, jlong client, jbyteArray prefix, jlong after, jint flags, jlong timeout_ms) {
     bytes given = borrow(env, prefix);
     raft_answer *answer = NULL;
-    TRY(raft_kv_watch(CLIENT, text(given), (uint64_t)after, timeout_ms, &answer, &error));
+    TRY(raft_kv_watch(CLIENT, text(given), (uint64_t)after, (uint32_t)flags, timeout_ms, &answer, &error));
     give_back(env, given);
     return take_items(env, answer);
 }
 
-NATIVE(jobjectArray, clientMetrics)(JNIEnv *env, jclass class, jlong client, jlong timeout_ms) {
+NATIVE(jobjectArray, kvMetrics)(JNIEnv *env, jclass class, jlong client, jlong timeout_ms) {
     raft_answer *answer = NULL;
     TRY(raft_kv_metrics(CLIENT, timeout_ms, &answer, &error));
     return take_items(env, answer);
 }
 
-NATIVE(jobjectArray, clientMembers)(JNIEnv *env, jclass class, jlong client, jlong timeout_ms) {
+NATIVE(jobjectArray, kvMembers)(JNIEnv *env, jclass class, jlong client, jlong timeout_ms) {
     raft_members *members = NULL;
     TRY(raft_kv_members(CLIENT, timeout_ms, &members, &error));
     return take_members(env, members);
@@ -437,15 +476,22 @@ NATIVE(jobjectArray, clientMembers)(JNIEnv *env, jclass class, jlong client, jlo
 
 /* Without a name, a lease that is no lock. */
 NATIVE(jlong, acquire)
-(JNIEnv *env, jclass class, jlong client, jbyteArray name, jbyteArray value, jlong ttl_ms, jint flags, jlong timeout_ms) {
+(JNIEnv *env, jclass class, jlong client, jbyteArray name, jbyteArray value, jlong ttl_ms, jint flags, jlong timeout_ms,
+ jlongArray waiter) {
     bytes key = borrow(env, name), data = borrow(env, value);
     uint64_t lease = 0;
+    jlong *place = (*env)->GetLongArrayElements(env, waiter, NULL);
     TRY(name == NULL ? raft_lease_grant(CLIENT, ttl_ms, (uint32_t)flags, timeout_ms, &lease, &error)
-                     : raft_lock_acquire(CLIENT, text(key), (const uint8_t *)data.data, (size_t)data.length, ttl_ms,
-                                         (uint32_t)flags, timeout_ms, &lease, &error));
+                     : raft_lock_wait(CLIENT, text(key), (const uint8_t *)data.data, (size_t)data.length, ttl_ms,
+                                      (uint32_t)flags, timeout_ms, (uint64_t *)place, &lease, &error));
+    (*env)->ReleaseLongArrayElements(env, waiter, place, 0);
     give_back(env, key);
     give_back(env, data);
     return (jlong)lease;
+}
+
+NATIVE(void, withdraw)(JNIEnv *env, jclass class, jlong client, jlong waiter) {
+    raft_lock_withdraw(CLIENT, (uint64_t)waiter);
 }
 
 NATIVE(void, renew)(JNIEnv *env, jclass class, jlong client, jlong lease, jlong timeout_ms) {

@@ -30,6 +30,9 @@ struct Side {
     rate_limited: Vec<ConnectionId>,
 }
 
+const LIMITS: Limits = Limits::of_servers(BOUND);
+const LISTENER: Token = Token(LIMITS.first_token);
+
 impl Side {
     fn new() -> Self {
         Self::with(Security::new(None, Plaintext::Loopback, 0))
@@ -42,7 +45,7 @@ impl Side {
         let (sender, resolved) = channel();
         let resolver = Resolver::new(Arc::new(move |resolved| drop(sender.send(resolved))));
         let registry = poll.registry().try_clone().unwrap();
-        let sockets = Sockets::new(registry, Unshared::new(listener), resolver, BOUND, security).unwrap();
+        let sockets = Sockets::new(registry, Some(Unshared::new(listener)), resolver, LIMITS, security).unwrap();
         Self {
             poll,
             sockets,
@@ -65,7 +68,7 @@ impl Side {
             self.sockets.accept(Time(0), &mut self.events);
         }
         polled.iter().filter(|event| event.token() != LISTENER).for_each(|event| {
-            self.sockets.ready(event, &mut self.events);
+            self.sockets.ready(Time(0), event, &mut self.events);
         });
         self.now = self.now + self.iteration_time;
         self.sockets.read(self.now, |id| self.rate_limited.contains(&id), &mut self.events);
@@ -286,7 +289,10 @@ fn members_do_not_wait_for_unknown_peers() {
     wait_until(&mut [&mut listening, one, two, three], |sides| sides[0].received(member).len() == LENGTH);
     let read = |side: &Side| unknown_peers.map(|id| side.received(id).len()).iter().sum::<usize>();
     let before = read(&listening);
-    assert!(before <= BUFFER_BYTES + (16 << 10), "{before} bytes of unknown peers were read, and no time has passed");
+    assert!(
+        before <= LIMITS.buffer_bytes + (16 << 10),
+        "{before} bytes of unknown peers were read, and no time has passed"
+    );
     assert!(!listening.sockets.is_busy(), "the loop does not spin while unknown peers wait");
     assert!(listening.sockets.deadline() > listening.now, "and the loop wakes up for them");
     assert!(listening.sockets.deadline() < listening.now + Duration::from_millis(20));
@@ -459,7 +465,7 @@ fn a_dial_of_a_silent_name_fails_after_a_second() {
 fn the_number_of_accepted_connections_is_limited() {
     let mut listening = Side::new();
     let mut streams = Vec::new();
-    for _ in 0..MAX_ACCEPTED + 8 {
+    for _ in 0..LIMITS.accepted + 8 {
         streams.push(std::net::TcpStream::connect(listening.address).unwrap());
         listening.iteration();
     }
@@ -467,7 +473,7 @@ fn the_number_of_accepted_connections_is_limited() {
     last.set_nonblocking(true).unwrap();
     wait_until(&mut [&mut listening], |_| matches!(last.peek(&mut [0]), Ok(0)));
     let accepted = listening.events.iter().filter(|event| matches!(event, Event::Accepted { .. }));
-    assert_eq!(accepted.count(), MAX_ACCEPTED);
+    assert_eq!(accepted.count(), LIMITS.accepted);
 }
 
 #[test]

@@ -103,8 +103,8 @@ fn sessions_have_the_documented_bytes() {
         "0000000000000000",
         "0000000000000000",
         // Length, session: id, used by, used at, lowest, one sequence applied: 9 as command 3; known from 1 on, one range
-        // abandoned: 1 to 7.
-        "5c000000",
+        // abandoned: 1 to 7; no client.
+        "5d000000",
         "01000000",
         "0200000000000000",
         "0300000000000000",
@@ -117,6 +117,7 @@ fn sessions_have_the_documented_bytes() {
         "0100000000000000",
         "0100000000000000",
         "0800000000000000",
+        "00",
         // Length, reply: command 3 of term 3, not rejected, three bytes.
         "20000000",
         "02000000",

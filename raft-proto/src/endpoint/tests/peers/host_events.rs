@@ -2,7 +2,7 @@
 
 use crate::endpoint::tests::*;
 use crate::transport::{
-    Connection, ConnectionLimits, Local, OperatorConnection, PeerMessage, Purpose, Refusal, RefusalKind, frame_of,
+    Connection, ConnectionLimits, Local, PeerMessage, Purpose, Refusal, RefusalKind, frame_of, refused_frame,
 };
 use crate::types::{Identity, Incarnation, Lineage, LogTime};
 
@@ -64,7 +64,7 @@ fn unknown_peers_use_up_no_event_about_members() {
     }
     cluster.take_complaints(1);
     cluster.kill(2);
-    let refusal = OperatorConnection::refuse(&Refusal::new(RefusalKind::Cluster, "the wrong cluster")).to_bytes();
+    let refusal = refused_frame(&Refusal::new(RefusalKind::Cluster, "the wrong cluster")).to_bytes();
     for _ in 0..20 {
         cluster.now = cluster.now + Duration::from_millis(100);
         for effect in cluster.flush(1) {

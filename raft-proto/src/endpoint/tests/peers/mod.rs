@@ -1,6 +1,7 @@
-//! What members, unknown peers and operators send, and what it may cost.
+//! What members, unknown peers, clients and operators send, and what it may cost.
 
 mod capacity;
+mod clients;
 mod greatest;
 mod host_events;
 mod operators;

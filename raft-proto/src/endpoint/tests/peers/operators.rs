@@ -2,60 +2,39 @@
 
 use std::time::Duration;
 
+use super::clients::Dialler;
+use crate::client::wire::{End, Party, Reply, Request};
+use crate::client::{Heard, OperatorAnswer, OperatorRequest};
 use crate::endpoint::NotApplied;
-use crate::endpoint::tests::{Cluster, ConnectionId, Event, GROUP, Outcome, cluster_id};
-use crate::transport::{OperatorAnswer, OperatorClient, OperatorReply, OperatorRequest, RefusalKind};
-use crate::types::{ClusterId, GroupId, MemberChange, MemberRole, ServerId, Subject, Unknown};
-
-/// An operator at a server.
-struct Operator {
-    server: u64,
-    connection: ConnectionId,
-    client: OperatorClient,
-}
+use crate::endpoint::tests::{Cluster, ConnectionId, Event, GROUP, Outcome};
+use crate::types::{GroupId, MemberChange, MemberRole, ServerId, Subject, Unknown};
 
 impl Cluster {
     /// An operator dials a server, and says hello. `number` tells the connections of a test apart.
-    fn operator(&mut self, server: u64, number: u64) -> Operator {
-        let connection = ConnectionId(2_000_001 + 2 * number);
-        let (client, hello) = OperatorClient::dial(&cluster_id(), Some(ServerId(server)), None);
-        self.handle(server, Event::Accepted { connection, authenticated: Some(Subject::Operator) });
-        self.handle(server, Event::Received { connection, bytes: hello.to_bytes() });
-        self.settle();
-        Operator { server, connection, client }
+    fn operator(&mut self, server: u64, number: u64) -> Dialler {
+        let party = Party::Operator { server: Some(ServerId(server)) };
+        self.say_hello(server, ConnectionId(2_000_001 + 2 * number), "test", party, Some(Subject::Operator))
     }
 
-    fn welcomed(&mut self, server: u64, number: u64) -> Operator {
+    fn welcomed(&mut self, server: u64, number: u64) -> Dialler {
         let mut operator = self.operator(server, number);
-        assert_eq!(self.replies(&mut operator), [Some(OperatorReply::Welcome(ServerId(server)))]);
+        assert_eq!(self.replies(&mut operator), [Some(Heard::Welcome { server: ServerId(server), view: None })]);
         operator
     }
 
-    /// What the server said since the last call. `None`: it closed the connection.
-    fn replies(&mut self, operator: &mut Operator) -> Vec<Option<OperatorReply>> {
-        let said = |(server, connection, _): &mut (u64, ConnectionId, _)| {
-            (*server, *connection) == (operator.server, operator.connection)
-        };
-        let said: Vec<_> = self.to_tests.extract_if(.., said).map(|(.., bytes)| bytes).collect();
-        said.into_iter().map(|bytes| bytes.map(|mut it| operator.client.receive(&mut it).unwrap().unwrap())).collect()
-    }
-
-    fn send_request(&mut self, operator: &Operator, group: GroupId, request: &OperatorRequest) {
-        let bytes = OperatorClient::request(group, request).unwrap().to_bytes();
-        self.handle(operator.server, Event::Received { connection: operator.connection, bytes });
-        self.settle();
+    fn send_request(&mut self, operator: &Dialler, group: GroupId, request: &OperatorRequest) {
+        self.call(operator, [(1, Request::Operate { group, request: request.clone() })]);
     }
 
     /// The answer to a request, which may take a second.
-    fn answer(&mut self, operator: &mut Operator, group: GroupId, request: &OperatorRequest) -> OperatorAnswer {
+    fn answer(&mut self, operator: &mut Dialler, group: GroupId, request: &OperatorRequest) -> OperatorAnswer {
         self.send_request(operator, group, request);
         for _ in 0..100 {
-            if let Some(reply) = self.replies(operator).pop() {
-                let Some(OperatorReply::Answer(about, answer)) = reply else { panic!("{reply:?}") };
-                assert_eq!(about, group);
-                return answer;
+            match self.ends(operator).pop() {
+                Some((1, End::Operated(answer))) => return *answer,
+                None => self.pass(10),
+                other => panic!("{other:?}"),
             }
-            self.pass(10);
         }
         panic!("no answer to {request:?}");
     }
@@ -152,8 +131,16 @@ fn operators_have_few_connections() {
     cluster.send_request(&newer, groups[1], &endless_change());
     let mut late = cluster.operator(1, 9);
     let replies = cluster.replies(&mut late);
-    let [Some(OperatorReply::Refused(refusal)), None] = &replies[..] else { panic!("{replies:?}") };
-    assert_eq!(refusal.kind, RefusalKind::OperatorsBusy);
+    assert!(matches!(replies[..], [Some(Heard::Refused { is_final: false, .. }), None]), "{replies:?}");
+}
+
+#[test]
+fn an_operator_has_few_open_calls() {
+    let mut cluster = Cluster::new(1);
+    let mut operator = cluster.welcomed(1, 0);
+    cluster
+        .call(&operator, (1..=5).map(|id| (id, Request::Operate { group: GROUP, request: OperatorRequest::Health })));
+    assert!(matches!(cluster.replies(&mut operator)[..], [Some(_), Some(_), Some(_), Some(_), None]));
 }
 
 #[test]
@@ -188,14 +175,15 @@ fn a_server_that_closes_answers_its_operators() {
     let mut operator = cluster.welcomed(1, 0);
     let changes = vec![MemberChange::SetPriority { id: ServerId(1), priority: 9 }];
     let request = OperatorRequest::ChangeMembers { changes, timeout: Duration::from_secs(5) };
-    let bytes = OperatorClient::request(GROUP, &request).unwrap().to_bytes();
+    let bytes = super::clients::frames([(1, Request::Operate { group: GROUP, request })]);
     cluster.handle(1, Event::Received { connection: operator.connection, bytes });
     cluster.handle(1, Event::Close);
     for effect in cluster.flush(1) {
         cluster.carry_out(1, effect);
     }
     let unknown = OperatorAnswer::Ended(Outcome::Unknown(Unknown::Closed));
-    assert_eq!(cluster.replies(&mut operator), [Some(OperatorReply::Answer(GROUP, unknown)), None]);
+    let answer = Reply::Answer { id: 1, end: End::Operated(unknown.into()) };
+    assert_eq!(cluster.replies(&mut operator), [Some(Heard::Reply(answer)), None]);
 }
 
 #[test]
@@ -224,22 +212,13 @@ fn a_stopped_server_admits_only_its_own_operators() {
     let mut cluster = Cluster::new(1);
     let now = cluster.now;
     cluster.endpoint(1).stop_server(now, "on purpose".into());
-    let dial = |cluster: &mut Cluster, number: u64, name: &str, authenticated, speaks: bool| {
-        let connection = ConnectionId(2_000_001 + 2 * number);
-        let (client, hello) = OperatorClient::dial(&ClusterId::new(name).unwrap(), None, None);
-        cluster.handle(1, Event::Accepted { connection, authenticated });
-        if speaks {
-            cluster.handle(1, Event::Received { connection, bytes: hello.to_bytes() });
-        }
-        cluster.settle();
-        Operator { server: 1, connection, client }
-    };
-    let mut member = dial(&mut cluster, 0, "test", Some(Subject::Server(ServerId(2))), true);
+    let (connection, party) = (|number: u64| ConnectionId(2_000_001 + 2 * number), Party::Operator { server: None });
+    let mut member = cluster.say_hello(1, connection(0), "test", party.clone(), Some(Subject::Server(ServerId(2))));
     assert_eq!(cluster.replies(&mut member), [None]);
-    let mut foreign = dial(&mut cluster, 1, "other", None, true);
-    assert!(matches!(cluster.replies(&mut foreign)[..], [Some(OperatorReply::Refused(_)), None]));
+    let mut foreign = cluster.say_hello(1, connection(1), "other", party, None);
+    assert!(matches!(cluster.replies(&mut foreign)[..], [Some(Heard::Refused { .. }), None]));
     // Silent connections have few places, and little time.
-    let mut silent: Vec<_> = (2..11).map(|number| dial(&mut cluster, number, "test", None, false)).collect();
+    let mut silent: Vec<_> = (2..11).map(|number| cluster.accept(1, connection(number), None)).collect();
     assert_eq!((cluster.replies(&mut silent[0]), cluster.replies(&mut silent[1])), (vec![None], vec![]));
     cluster.pass(2_100);
     assert!(silent[1..].iter_mut().all(|operator| cluster.replies(operator) == [None]));

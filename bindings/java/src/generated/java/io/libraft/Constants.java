@@ -7,6 +7,7 @@ final class Constants {
     static final int READ_AT_LEAST = 2;
     static final int READ_STALE = 3;
     static final int READ_LEASE = 4;
+    static final int READ_WAIT = 256;
     static final int START_BOOTSTRAP = 1;
     static final int START_RESTART = 2;
     static final int START_JOIN = 3;
@@ -26,6 +27,7 @@ final class Constants {
     static final int WORK_COMPLETIONS = 6;
     static final int WORK_EVENT = 7;
     static final int WORK_END = 8;
+    static final int WORK_CHECK = 9;
     static final int OP_GET = 1;
     static final int OP_LIST = 2;
     static final int OP_PUT = 3;
@@ -35,9 +37,11 @@ final class Constants {
     static final int OP_IF_EXISTS = 7;
     static final int OP_IF_VALUE = 8;
     static final int OP_IF_LEASE = 9;
+    static final int OP_PUT_KEEPING_LEASE = 10;
     static final int LEASE_MANUAL = 1;
     static final int LEASE_MAY_END_EARLY = 2;
     static final int LEASE_NO_WAIT = 4;
+    static final int WATCH_REQUIRE_LEADER = 1;
     static final int WORK_ITEM_REVISION = 0;
     static final int WORK_ITEM_TERM = 8;
     static final int WORK_ITEM_LOG_TIME = 16;
@@ -49,7 +53,7 @@ final class Constants {
     static final int WORK_ITEM_STATUS = 64;
     static final int WORK_ITEM_OUTCOME = 68;
     static final int WORK_ITEM_REJECTION_CODE = 72;
-    static final int WORK_ITEM_RESERVED0 = 76;
+    static final int WORK_ITEM_CLIENT_LENGTH = 76;
     static final int WORK_ITEM_WALL_TIME = 80;
     static final int WORK_ITEM_BYTES = 88;
     static final int WORK_RESULT_OFFSET = 0;

@@ -22,7 +22,7 @@ public enum Status {
     IN_CALLBACK(-7),
     /** The setting `dispatch` or the state machine does not allow this call. */
     MODE(-8),
-    /** The server is closed. */
+    /** The server or the client is closed. */
     CLOSED(-9),
     /** The operating system refused a file, a directory or a thread. */
     IO(-10),
@@ -82,7 +82,7 @@ public enum Status {
     OUTCOME_UNKNOWN(-24),
     /** The timeout is over. The request is not repeated any more, but it may still take effect. */
     TIMEOUT(-25),
-    /** The server is closed, and all its work was taken. There will be no more. */
+    /** The server or the client is closed, and all its work was taken. There will be no more. */
     END(-26),
     /** The library caught a defect of its own. The message says where. Please report it. */
     INTERNAL(-27),
@@ -115,7 +115,10 @@ public enum Status {
      * outcome is unknown: the command may have been applied before.
      */
     ABANDONED(-35),
-    /** The state machine rejected the command. The message is its reason. */
+    /**
+     * The state machine rejected the command. The message is its reason. If its `check` did so, the command is not
+     * applied.
+     */
     REJECTED(-36),
     /** This server was removed from the group, so it cannot serve the request. Ask another server. */
     REMOVED(-37),
@@ -149,7 +152,10 @@ public enum Status {
     QUOTA(-44),
     /** No member could serve the request of a client in time. It was not applied. The message has the last reason. */
     UNAVAILABLE(-45),
-    /** The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong. */
+    /**
+     * The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong. Or
+     * its credentials are read-only.
+     */
     AUTH(-46);
 
     final int number;

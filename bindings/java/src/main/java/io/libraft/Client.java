@@ -1,185 +1,88 @@
 package io.libraft;
 
 import java.time.Duration;
-import java.util.ArrayList;
-import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
-import java.util.Optional;
-import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.CompletableFuture;
 
 /**
- * The keys, watches, leases and locks of a group that runs the library's own state machine: coordination for programs that copy
- * their data themselves. All threads may use it. Reads and writes are linearizable.
+ * Uses the state machine of a group from a program that is no member. All threads may use it.
  *
- * <p>A request blocks for at most 10 seconds, or as {@link #withTimeout} says. It can throw a {@link RaftException} with {@link
- * Status#UNAVAILABLE}: there was no majority in time, and nothing is applied. A write can have the outcome {@link
- * Outcome#UNKNOWN}: it may be applied, now or later. Give it a condition, and it is safe to repeat.
+ * <p>It finds the leader, and leaves a member that fails. A request is tried again until its {@code timeout} is over: then it fails
+ * with {@link Status#UNAVAILABLE}, or with the outcome {@link Outcome#UNKNOWN} if a command was sent. Each command is applied at most
+ * once, and never after one that the client proposed later. If the members do not accept the credentials, requests fail with {@link
+ * Status#AUTH}.
+ *
+ * <p>Dependent stages without {@code Async} run on a thread of this package, and must not block it.
  */
 public final class Client implements AutoCloseable {
-    final long handle;
-    final long timeoutMs;
-    /** 0 if the client is no member. */
-    private final long server;
-    private final AtomicBoolean isClosed;
+    private final long handle;
+    private final Requests requests = new Requests(true);
+    private final Worker worker;
 
-    private Client(long handle, long server, AtomicBoolean isClosed, long timeoutMs) {
+    private Client(long handle) {
         this.handle = handle;
-        this.server = server;
-        this.isClosed = isClosed;
-        this.timeoutMs = timeoutMs;
+        requests.start(handle);
+        worker = new Worker(handle, requests, null);
+        worker.start();
     }
 
     /**
-     * Opens a server that is a member of the group. The first start needs all members; until then, requests wait.
+     * Returns a client, which begins to connect.
      *
-     * <p>Besides those of the engine, the settings may have {@code state_bytes}, {@code max_ttl_ms}, and those that begin with
-     * {@code client_}: {@code client_listen} opens an address for programs that are no members.
-     */
-    public static Client open(Config config) {
-        long server = config.openServer(key -> !isOwn(key));
-        try {
-            long handle = config.startGroup(server, Native.words(config.settings(), Client::isOwn));
-            return new Client(handle, server, new AtomicBoolean(), Wait.SLICE_MS);
-        } catch (RuntimeException failure) {
-            Native.free(server);
-            throw failure;
-        }
-    }
-
-    /**
-     * Returns a client that is no member. It dials with its first request, and goes to another member if one fails. If the members
-     * do not accept the credentials, requests fail with {@link Status#AUTH}.
-     *
-     * @param addresses the {@code client_listen} of one or more members
-     * @param settings the credentials of clients, such as {@code client_secret_file}
+     * @param addresses the {@code client_listen} of one member or more; the client learns the others
+     * @param settings those of {@code raft_client_connect} in {@code raft.h}, such as {@code credentials_file}
      */
     public static Client connect(String cluster, List<String> addresses, Map<String, String> settings) {
-        byte[][] words = Native.words(settings, key -> true);
-        long handle = Native.connect(Native.text(cluster), Native.text(String.join(",", addresses)), words);
-        return new Client(handle, 0, new AtomicBoolean(), Wait.SLICE_MS);
+        return new Client(Native.connect(cluster, addresses, settings, false));
     }
 
-    private static boolean isOwn(String key) {
-        return key.startsWith("client_") || key.equals("state_bytes") || key.equals("max_ttl_ms");
+    /** Proposes a command until it is applied. The client continues to do so if the caller stops waiting. */
+    public CompletableFuture<Applied> propose(byte[] data) {
+        return requests.propose(0, data, Requests.NEVER_MS);
     }
 
-    /** Returns the same client with another timeout for its requests. To close one of them closes both. */
-    public Client withTimeout(Duration timeout) {
-        return new Client(handle, server, isClosed, Wait.milliseconds(timeout));
-    }
-
-    // ---- Keys ----
-
-    /** Carries out up to 128 ops as one: all of them, or none. Throws a {@link ConditionException} if a condition does not hold. */
-    public Answer txn(Op... ops) {
-        long[] numbers = new long[3 * ops.length];
-        byte[][] texts = new byte[2 * ops.length][];
-        for (int i = 0; i < ops.length; i++) {
-            ops[i].write(numbers, 3 * i, texts, 2 * i);
-        }
-        return Answer.of(Native.txn(handle, numbers, texts, timeoutMs));
-    }
-
-    /** Returns a key, if it exists. For a lock, it shows the holder. */
-    public Optional<Item> get(String key) {
-        return txn(Op.get(key)).items().stream().findFirst();
-    }
-
-    /** Returns all keys that begin with a prefix, in ascending order, and the revision to watch from. */
-    public Answer list(String prefix) {
-        return txn(Op.list(prefix));
-    }
-
-    /** Sets a key if all conditions hold, and returns its new revision. */
-    public long put(String key, byte[] value, Op... conditions) {
-        return write(Op.put(key, value), conditions);
-    }
-
-    /** Deletes a key if all conditions hold, and returns the revision of this request. */
-    public long delete(String key, Op... conditions) {
-        return write(Op.delete(key), conditions);
-    }
-
-    private long write(Op op, Op[] conditions) {
-        Op[] ops = Arrays.copyOf(conditions, conditions.length + 1);
-        ops[conditions.length] = op;
-        return txn(ops).revision();
-    }
-
-    /** Returns the changes of the keys with a prefix after a revision, such as that of {@link #list}. */
-    public Watch watch(String prefix, long after) {
-        return new Watch(handle, Op.key(prefix), after);
-    }
-
-    // ---- Leases and locks ----
-
-    /** Returns a new lease. The keys that belong to it vanish when it ends: see {@link Op#put(String, byte[], long)}. */
-    public Lease grant(LeaseOptions options) {
-        return new Lease(this, Native.acquire(handle, null, null, options.ttl().toMillis(), options.flags(), timeoutMs));
+    /** As {@link #propose(byte[])}, but ends after this time. */
+    public CompletableFuture<Applied> propose(byte[] data, Duration timeout) {
+        return requests.propose(0, data, Requests.milliseconds(timeout));
     }
 
     /**
-     * Waits until a lock is free, and takes it. A lock also serves as an election.
-     *
-     * @param name the key of the lock; others see the holder by {@link #get} and {@link #watch}
-     * @param value what they see, such as the holder's address
+     * Returns the answer of a member's {@link StateMachine#query}. With {@link Consistency#waiting}, that may leave it open; if the
+     * member fails meanwhile, it continues at another one. To cancel the future ends the query.
      */
-    public Lease acquire(String name, byte[] value, LeaseOptions options) throws InterruptedException {
-        return acquire(name, value, options, Wait.FOR_EVER).orElseThrow();
+    public CompletableFuture<byte[]> query(byte[] request, Consistency consistency) {
+        return requests.read(request.clone(), consistency, Requests.NEVER_MS, Requests.End::result);
     }
 
-    /** As the other {@code acquire}, but returns nothing if another holder keeps the lock for this long. With zero, it asks once. */
-    public Optional<Lease> acquire(String name, byte[] value, LeaseOptions options, Duration longest) throws InterruptedException {
-        byte[] key = Op.key(name);
-        byte[] copy = value.clone();
-        int flags = options.flags() | (longest.isZero() ? Constants.LEASE_NO_WAIT : 0);
-        Wait wait = new Wait(longest);
-        // Such an attempt may still take the lock, whatever a later one says.
-        RaftException unknown = null;
-        while (true) {
-            long ms = longest.isZero() ? timeoutMs : wait.sliceMs();
-            try {
-                return Optional.of(Wait.interruptible(
-                        () -> new Lease(this, Native.acquire(handle, key, copy, options.ttl().toMillis(), flags, ms)), Lease::close));
-            } catch (RaftException failure) {
-                boolean isHeld = failure.status() == Status.HELD;
-                boolean mayPass = isHeld || failure.status() == Status.UNAVAILABLE || failure.outcome() == Outcome.UNKNOWN;
-                unknown = failure.outcome() == Outcome.UNKNOWN ? failure : unknown;
-                if (!mayPass || wait.isOver()) {
-                    if (mayPass && unknown != null) {
-                        throw unknown;
-                    }
-                    if (isHeld) {
-                        return Optional.empty();
-                    }
-                    throw failure;
-                }
-            }
-        }
-    }
-
-    // ---- The group ----
-
-    /** Returns the members, with their ids, addresses and roles, and whether the group sees them alive. */
-    public List<Member> members() {
-        return Group.membersOf(Native.clientMembers(handle, timeoutMs));
-    }
-
-    /** Returns the numbers of the keys, leases and clients, in the text format that Prometheus reads. */
-    public String metrics() {
-        return Native.text(Answer.of(Native.clientMetrics(handle, timeoutMs)).items().get(0).value());
+    /** As {@link #query(byte[], Consistency)}, but ends after this time. */
+    public CompletableFuture<byte[]> query(byte[] request, Consistency consistency, Duration timeout) {
+        return requests.read(request.clone(), consistency, Requests.milliseconds(timeout), Requests.End::result);
     }
 
     /**
-     * Closes the client, and its server if it is a member. Calls that wait fail with {@link Status#CLOSED}. It releases no lease:
-     * each ends with its time.
+     * Returns a number that changes when the group is recovered or bootstrapped anew; 0 until a member has answered. What the
+     * program has from before, such as a revision, means nothing then.
+     */
+    public long lineage() {
+        return Native.lineage(handle);
+    }
+
+    /**
+     * Ends the open requests with {@link Status#CLOSED}; commands that were sent, as unknown. It waits for their listeners, except on
+     * a thread of this package.
      */
     @Override
     public void close() {
-        if (!isClosed.getAndSet(true)) {
-            Native.freeClient(handle);
-            Native.free(server);
+        Native.closeClient(handle);
+        Runnable free = () -> {
+            worker.join();
+            requests.free(() -> Native.freeClient(handle));
+        };
+        if (Worker.isOnOwnThread()) {
+            Worker.thread("raft-close", free).start();
+        } else {
+            free.run();
         }
     }
 }

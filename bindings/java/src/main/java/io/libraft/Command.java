@@ -1,5 +1,7 @@
 package io.libraft;
 
+import java.util.function.Consumer;
+
 /**
  * One committed command.
  *
@@ -9,5 +11,12 @@ package io.libraft;
  * @param wallTime the time of day, in nanoseconds since 1970; it is the same on every server, goes back only if an
  *     operator resets it, and follows the median of the voters' clocks
  * @param data what was proposed; yours to keep
+ * @param client the name of the client that proposed it; empty if a member did
+ * @param woken gets the keys of {@link #wake}
  */
-public record Command(long revision, long term, long logTime, long wallTime, byte[] data) {}
+public record Command(long revision, long term, long logTime, long wallTime, byte[] data, String client, Consumer<String> woken) {
+    /** Says that this command has changed a key: the queries that wait for a prefix of it are asked again. Only in {@code apply}. */
+    public void wake(String key) {
+        woken.accept(key);
+    }
+}

@@ -21,4 +21,9 @@ public final class Consistency {
     public static Consistency atLeast(long revision) {
         return new Consistency(Constants.READ_AT_LEAST, revision);
     }
+
+    /** The same, for a query that the state machine may leave open until it has an answer: see {@link Query#waitFor}. */
+    public Consistency waiting() {
+        return new Consistency(kind | Constants.READ_WAIT, revision);
+    }
 }

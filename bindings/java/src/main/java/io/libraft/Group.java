@@ -1,20 +1,14 @@
 package io.libraft;
 
+import static io.libraft.Requests.NEVER_MS;
+import static io.libraft.Requests.milliseconds;
+
+import io.libraft.Requests.End;
 import java.lang.ref.Cleaner;
 import java.time.Duration;
 import java.util.ArrayList;
-import java.util.Arrays;
-import java.util.LinkedHashMap;
 import java.util.List;
-import java.util.Map;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.TimeUnit;
-import java.util.concurrent.atomic.AtomicLong;
-import java.util.concurrent.locks.ReadWriteLock;
-import java.util.concurrent.locks.ReentrantReadWriteLock;
-import java.util.function.Function;
-import java.util.function.LongConsumer;
 
 /**
  * One group of an open server. All threads may use it.
@@ -32,202 +26,27 @@ import java.util.function.LongConsumer;
 public class Group {
     private static final Cleaner CLEANER = Cleaner.create();
     private static final long TIMEOUT_MS = 60_000;
-    private static final long NEVER_MS = -1;
 
-    /** The end of one request. */
-    record End(byte[] result, long revision, long term, long index, RaftException failure) {}
+    final Requests requests = new Requests(false);
 
-    private final ReadWriteLock using = new ReentrantReadWriteLock();
-    private final ConcurrentHashMap<Long, CompletableFuture<End>> pending = new ConcurrentHashMap<>();
-    private final AtomicLong tags = new AtomicLong();
-    private long handle;
-    private boolean isFreed;
-
-    void start(long group) {
-        handle = group;
-    }
-
-    /** Lets no request use the handle any more. */
-    void free(long server) {
-        using.writeLock().lock();
-        try {
-            isFreed = true;
-            Native.free(server);
-        } finally {
-            using.writeLock().unlock();
-        }
-    }
-
-    // ---- Proposals that are made together ----
-
-    /** Commands with consecutive tags, which go to the library in one call. */
-    private static final class Run {
-        private final long session;
-        private final long first;
-        private final long timeoutMs;
-        private byte[] data;
-        private long[] ends;
-        private int count = 1;
-
-        /** Takes the array of the first command, and does not copy it. */
-        private Run(long session, long first, long timeoutMs, byte[] command) {
-            data = command;
-            ends = new long[] {command.length};
-            this.session = session;
-            this.first = first;
-            this.timeoutMs = timeoutMs;
-        }
-
-        private void add(byte[] command) {
-            int from = (int) ends[count - 1];
-            if (data.length - from < command.length) {
-                data = Arrays.copyOf(data, Math.max(2 * data.length, from + command.length));
-            }
-            if (count == ends.length) {
-                ends = Arrays.copyOf(ends, 2 * count);
-            }
-            System.arraycopy(command, 0, data, from, command.length);
-            ends[count++] = from + command.length;
-        }
-    }
-
-    /** What listeners have proposed, in order. A proposal of any other thread goes to the library behind it. */
-    private final List<Run> gathered = new ArrayList<>();
-    private final ThreadLocal<Boolean> isCompleting = ThreadLocal.withInitial(() -> false);
-
-    /** Runs a task that completes requests, and then proposes what their listeners proposed meanwhile. */
-    void completing(Runnable task) {
-        isCompleting.set(true);
-        try {
-            task.run();
-        } finally {
-            isCompleting.set(false);
-            sendGathered();
-        }
-    }
-
-    private void sendGathered() {
-        Map<Long, RaftException> refused = new LinkedHashMap<>();
-        synchronized (gathered) {
-            gathered.forEach(run -> send(run, refused));
-            gathered.clear();
-        }
-        // Listeners may propose again.
-        refused.forEach((tag, failure) -> complete(tag, new End(null, 0, 0, 0, failure)));
-    }
-
-    private void send(Run run, Map<Long, RaftException> refused) {
-        try {
-            call(group -> Native.propose(group, run.session, run.first, run.data, Arrays.copyOf(run.ends, run.count), run.timeoutMs));
-        } catch (RaftException failure) {
-            boolean isLongOne = run.count > 1 && failure.status() == Status.TOO_LARGE;
-            for (int i = 0; i < run.count; i++) {
-                if (isLongOne) {
-                    // It was refused with all others: each is on its own then.
-                    byte[] command = Arrays.copyOfRange(run.data, i == 0 ? 0 : (int) run.ends[i - 1], (int) run.ends[i]);
-                    send(new Run(run.session, run.first + i, run.timeoutMs, command), refused);
-                } else {
-                    refused.put(run.first + i, failure);
-                }
-            }
-        }
-    }
-
-    private void propose(long session, long tag, byte[] command, long timeoutMs) {
-        synchronized (gathered) {
-            Run last = gathered.isEmpty() ? null : gathered.get(gathered.size() - 1);
-            boolean isAlike = last != null && last.session == session && last.timeoutMs == timeoutMs;
-            if (isAlike && last.first + last.count == tag) {
-                last.add(command);
-            } else {
-                gathered.add(new Run(session, tag, timeoutMs, command));
-            }
-        }
-        if (!isCompleting.get()) {
-            sendGathered();
-        }
-    }
-
-    void complete(long tag, End end) {
-        CompletableFuture<End> waiting = pending.remove(tag);
-        if (waiting != null) {
-            waiting.complete(end);
-        }
-    }
-
-    /** Calls the library, unless the server is closed. */
-    <T> T use(Function<Long, T> call) {
-        using.readLock().lock();
-        try {
-            if (isFreed) {
-                throw new RaftException(Status.CLOSED, Outcome.NOT_APPLIED, 0, "the server is closed");
-            }
-            return call.apply(handle);
-        } finally {
-            using.readLock().unlock();
-        }
-    }
-
-    /** As {@link #use}, for a call without a result. */
-    void call(LongConsumer call) {
-        use(group -> {
-            call.accept(group);
-            return null;
-        });
-    }
-
-    private <T> CompletableFuture<T> ask(Function<End, T> convert, LongConsumer send) {
-        CompletableFuture<T> result = new CompletableFuture<>();
-        CompletableFuture<End> waiting = new CompletableFuture<>();
-        waiting.whenComplete((end, failure) -> {
-            RaftException refused = end == null ? (RaftException) failure : end.failure();
-            if (refused == null) {
-                result.complete(convert.apply(end));
-            } else {
-                result.completeExceptionally(refused);
-            }
-        });
-        long tag = tags.incrementAndGet();
-        pending.put(tag, waiting);
-        try {
-            send.accept(tag);
-        } catch (RaftException refused) {
-            pending.remove(tag);
-            waiting.completeExceptionally(refused);
-        }
-        return result;
-    }
-
-    /** A time that is over counts as 0: one attempt. */
-    private static long milliseconds(Duration timeout) {
-        return Math.max(0, TimeUnit.MILLISECONDS.convert(timeout));
-    }
-
-    private static Applied applied(End end) {
-        return new Applied(end.result(), end.revision(), end.term());
-    }
+    Group() {}
 
     /**
      * Proposes one command. The future completes when this server has applied it. If another server leads, this one forwards
      * the command.
      */
     public CompletableFuture<Applied> propose(byte[] data) {
-        return proposeWithin(NEVER_MS, data);
+        return requests.propose(0, data, NEVER_MS);
     }
 
     /** As {@link #propose(byte[])}, but ends after this time, unless the state machine has the command then. */
     public CompletableFuture<Applied> propose(byte[] data, Duration timeout) {
-        return proposeWithin(milliseconds(timeout), data);
-    }
-
-    private CompletableFuture<Applied> proposeWithin(long timeoutMs, byte[] data) {
-        byte[] copied = data.clone();
-        return ask(Group::applied, tag -> propose(0, tag, copied, timeoutMs));
+        return requests.propose(0, data, milliseconds(timeout));
     }
 
     /** Returns a session, which applies each command exactly once, also if the leader dies meanwhile. */
     public Session session() {
-        return new Session(this, use(Native::newSession));
+        return new Session(this, requests.use(Native::newSession));
     }
 
     /** Applies each command exactly once. Use one for many commands. It ends when nothing refers to it any more. */
@@ -252,9 +71,7 @@ public class Group {
         }
 
         private CompletableFuture<Applied> proposeWithin(long timeoutMs, byte[] data) {
-            byte[] copied = data.clone();
-            CompletableFuture<Applied> result =
-                    group.ask(Group::applied, tag -> group.propose(handle, tag, copied, timeoutMs));
+            CompletableFuture<Applied> result = group.requests.propose(handle, data, timeoutMs);
             // The session must not be cleaned before its command has ended.
             result.whenComplete((end, failure) -> java.lang.ref.Reference.reachabilityFence(this));
             return result;
@@ -263,16 +80,12 @@ public class Group {
 
     /** Returns the answer of this server's {@link StateMachine#query}. */
     public CompletableFuture<byte[]> query(byte[] request, Consistency consistency) {
-        return read(request.clone(), consistency, NEVER_MS, End::result);
+        return requests.read(request.clone(), consistency, NEVER_MS, End::result);
     }
 
     /** As {@link #query(byte[], Consistency)}, but ends after this time. */
     public CompletableFuture<byte[]> query(byte[] request, Consistency consistency, Duration timeout) {
-        return read(request.clone(), consistency, milliseconds(timeout), End::result);
-    }
-
-    private <T> CompletableFuture<T> read(byte[] request, Consistency consistency, long timeoutMs, Function<End, T> convert) {
-        return ask(convert, tag -> call(group -> Native.read(group, tag, consistency.kind, consistency.revision, request, timeoutMs)));
+        return requests.read(request.clone(), consistency, milliseconds(timeout), End::result);
     }
 
     /**
@@ -280,16 +93,16 @@ public class Group {
      * machine directly, under a lock of your own.
      */
     public CompletableFuture<Long> readBarrier(Consistency consistency) {
-        return read(null, consistency, NEVER_MS, End::revision);
+        return requests.read(null, consistency, NEVER_MS, End::revision);
     }
 
     /** As {@link #readBarrier(Consistency)}, but ends after this time. */
     public CompletableFuture<Long> readBarrier(Consistency consistency, Duration timeout) {
-        return read(null, consistency, milliseconds(timeout), End::revision);
+        return requests.read(null, consistency, milliseconds(timeout), End::revision);
     }
 
     private CompletableFuture<End> operate(int what, long to) {
-        return ask(end -> end, tag -> call(group -> Native.operate(group, tag, what, to, TIMEOUT_MS)));
+        return requests.ask(end -> end, tag -> requests.call(group -> Native.operate(group, tag, what, to, TIMEOUT_MS)));
     }
 
     /** Takes a snapshot on this server now. Completes with the revision of the last command that it covers. */
@@ -307,7 +120,7 @@ public class Group {
             addresses[i] = Native.text(changes[i].address);
             metadata[i] = changes[i].metadata;
         }
-        return ask(end -> null, tag -> call(group -> Native.change(group, tag, numbers, addresses, metadata, TIMEOUT_MS)));
+        return requests.ask(end -> null, tag -> requests.call(group -> Native.change(group, tag, numbers, addresses, metadata, TIMEOUT_MS)));
     }
 
     /** Cancels the membership change in progress, on the leader only. */
@@ -332,12 +145,12 @@ public class Group {
 
     /** Returns the state of the group. Does not wait. */
     public GroupStatus status() {
-        return GroupStatus.read(Native.struct(use(Native::status)));
+        return GroupStatus.read(Native.struct(requests.use(Native::status)));
     }
 
     /** Returns the members in force. Until the group is bootstrapped, this fails with {@link Status#BOOTSTRAPPING}. */
     public List<Member> members() {
-        return membersOf(use(Native::members));
+        return membersOf(requests.use(Native::members));
     }
 
     static List<Member> membersOf(byte[][] texts) {

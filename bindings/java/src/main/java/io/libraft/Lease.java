@@ -4,17 +4,17 @@ import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * A lease, from {@link Client#grant}; or a lock, from {@code Client.acquire}. All threads may use it.
+ * A lease, from {@link Kv#grant}; or a lock, from {@code Kv.acquire}. All threads may use it.
  *
  * <p>The library renews it until it is released, unless it is manual. The holder counts nine tenths of its time from before the last
  * renewal, and the group counts all of it. So the holder knows of the end before the group gives the lock away.
  */
 public final class Lease implements AutoCloseable {
-    private final Client client;
+    private final Kv client;
     private final long id;
     private CompletableFuture<Void> lost;
 
-    Lease(Client client, long id) {
+    Lease(Kv client, long id) {
         this.client = client;
         this.id = id;
     }
@@ -50,7 +50,7 @@ public final class Lease implements AutoCloseable {
         Native.renew(client.handle, id, client.timeoutMs);
     }
 
-    /** Ends the lease now: its keys are deleted, and its lock is free. After a failure, it ends with its time. */
+    /** Ends the lease now: its keys are deleted, and its lock is free. After a failure, the library repeats it. */
     public void release() {
         Native.release(client.handle, id, client.timeoutMs);
     }

@@ -103,11 +103,13 @@ final class Native {
 
     static native byte[] version();
 
-    static native ByteBuffer[] next(long server, long[] fields);
+    static native ByteBuffer[] next(long handle, boolean isClient, long[] fields);
+
+    static native byte[] clientOf(long work);
 
     static native byte[][] event(long work);
 
-    static native void done(long work, byte[] results, int count, byte[] data, int length, byte[] failure);
+    static native void done(long work, byte[] results, int count, int keyCount, byte[] data, int length, byte[] failure);
 
     static native int readSnapshot(long work, byte[] into, int offset, int length);
 
@@ -119,9 +121,9 @@ final class Native {
 
     static native void freeSession(long session);
 
-    static native void propose(long group, long session, long tag, byte[] data, long[] ends, long timeoutMs);
+    static native void propose(long handle, boolean isClient, long session, long tag, byte[] data, long[] ends, long timeoutMs);
 
-    static native void read(long group, long tag, int consistency, long revision, byte[] request, long timeoutMs);
+    static native void read(long handle, boolean isClient, long tag, int consistency, long revision, byte[] request, long timeoutMs);
 
     static native void operate(long group, long tag, int what, long to, long timeoutMs);
 
@@ -131,19 +133,34 @@ final class Native {
 
     static native byte[][] members(long group);
 
-    static native long connect(byte[] cluster, byte[] addresses, byte[][] settings);
+    /** Returns the handle of a {@link Client}, or of a {@link Kv}. */
+    static long connect(String cluster, List<String> addresses, Map<String, String> settings, boolean isKv) {
+        return connect(text(cluster), text(String.join(",", addresses)), words(settings, key -> true), isKv);
+    }
+
+    private static native long connect(byte[] cluster, byte[] addresses, byte[][] settings, boolean isKv);
+
+    static native void cancel(long client, long tag);
+
+    static native long lineage(long client);
+
+    static native void closeClient(long client);
 
     static native void freeClient(long client);
 
+    static native void freeKv(long client);
+
     static native byte[][] txn(long client, long[] numbers, byte[][] arrays, long timeoutMs);
 
-    static native byte[][] watch(long client, byte[] prefix, long after, long timeoutMs);
+    static native byte[][] watch(long client, byte[] prefix, long after, int flags, long timeoutMs);
 
-    static native byte[][] clientMetrics(long client, long timeoutMs);
+    static native byte[][] kvMetrics(long client, long timeoutMs);
 
-    static native byte[][] clientMembers(long client, long timeoutMs);
+    static native byte[][] kvMembers(long client, long timeoutMs);
 
-    static native long acquire(long client, byte[] name, byte[] value, long ttlMs, int flags, long timeoutMs);
+    static native long acquire(long client, byte[] name, byte[] value, long ttlMs, int flags, long timeoutMs, long[] waiter);
+
+    static native void withdraw(long client, long waiter);
 
     static native void renew(long client, long lease, long timeoutMs);
 

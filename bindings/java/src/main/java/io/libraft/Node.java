@@ -8,7 +8,7 @@ public final class Node extends Group implements AutoCloseable {
 
     private Node(long server, StateMachine machine) {
         this.server = server;
-        this.worker = new Worker(server, this, machine);
+        this.worker = new Worker(server, requests, machine);
     }
 
     /**
@@ -20,7 +20,7 @@ public final class Node extends Group implements AutoCloseable {
         Node node = new Node(server, machine);
         node.worker.start();
         try {
-            node.start(config.startGroup(server, null));
+            node.requests.start(config.startGroup(server, null));
         } catch (RuntimeException failure) {
             node.closeAndWait();
             throw failure;
@@ -33,12 +33,12 @@ public final class Node extends Group implements AutoCloseable {
      * file has changed: this call tells whether it worked.
      */
     public void reloadCredentials() {
-        call(group -> Native.reloadCredentials(server));
+        requests.call(group -> Native.reloadCredentials(server));
     }
 
     /** Returns the numbers of the server and of its group, in the text format that Prometheus reads. */
     public String metrics() {
-        return use(group -> Native.text(Native.metrics(server)));
+        return requests.use(group -> Native.text(Native.metrics(server)));
     }
 
     /** Returns a new secret for a cluster: the value of the setting {@code secret}, or the content of a {@code secret_file}. */
@@ -72,7 +72,7 @@ public final class Node extends Group implements AutoCloseable {
             isClosed = true;
             Native.close(server);
             worker.join();
-            free(server);
+            requests.free(() -> Native.free(server));
         }
     }
 }

@@ -1,7 +1,7 @@
 package io.libraft;
 
 /**
- * A condition, a read or a write of {@link Client#txn}. Conditions and reads see the state before the writes of the same
+ * A condition, a read or a write of {@link Kv#txn}. Conditions and reads see the state before the writes of the same
  * transaction. A key is a text of 1 to 1,024 bytes in UTF-8, without a zero. Values are copied.
  */
 public final class Op {
@@ -12,13 +12,21 @@ public final class Op {
     private final byte[] value;
     private final long revision;
     private final long lease;
+    private final byte[] startAfter;
+    private final long limit;
 
     private Op(int kind, String key, byte[] value, long revision, long lease) {
+        this(kind, key, value, revision, lease, "", 0);
+    }
+
+    private Op(int kind, String key, byte[] value, long revision, long lease, String startAfter, long limit) {
         this.kind = kind;
         this.key = key(key);
         this.value = value.clone();
         this.revision = revision;
         this.lease = lease;
+        this.startAfter = startAfter.isEmpty() ? null : key(startAfter);
+        this.limit = limit;
     }
 
     /** Reads a key. */
@@ -31,6 +39,14 @@ public final class Op {
         return new Op(Constants.OP_LIST, prefix, NOTHING, 0, 0);
     }
 
+    /** Reads those behind a key, such as the last one of the page before. It reads at most {@code limit}, unless that is 0. */
+    public static Op list(String prefix, String startAfter, long limit) {
+        if (limit < 0) {
+            throw new IllegalArgumentException("a limit must not be negative");
+        }
+        return new Op(Constants.OP_LIST, prefix, NOTHING, 0, 0, startAfter, limit);
+    }
+
     /** Sets a key, which stays until it is deleted. */
     public static Op put(String key, byte[] value) {
         return put(key, value, 0);
@@ -39,6 +55,11 @@ public final class Op {
     /** Sets a key that ends when the lease with this {@link Lease#token} ends. */
     public static Op put(String key, byte[] value, long lease) {
         return new Op(Constants.OP_PUT, key, value, 0, lease);
+    }
+
+    /** Sets a key, which keeps its lease. It is also the condition that the key exists. */
+    public static Op putKeepingLease(String key, byte[] value) {
+        return new Op(Constants.OP_PUT_KEEPING_LEASE, key, value, 0, 0);
     }
 
     /** Deletes a key, if it exists. */
@@ -83,7 +104,9 @@ public final class Op {
         numbers[number] = kind;
         numbers[number + 1] = revision;
         numbers[number + 2] = lease;
+        numbers[number + 3] = limit;
         texts[text] = key;
         texts[text + 1] = value;
+        texts[text + 2] = startAfter;
     }
 }

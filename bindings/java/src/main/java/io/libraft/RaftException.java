@@ -21,7 +21,7 @@ public class RaftException extends RuntimeException {
     /** The native part calls this. */
     static RaftException make(int status, int outcome, long leader, int code, byte[] message) {
         if (status == Status.REJECTED.number) {
-            return new RejectedException(Native.text(message), code);
+            return new RejectedException(Native.text(message), code, Outcome.of(outcome));
         }
         if (status == Status.CONDITION.number) {
             return new ConditionException(Native.text(message), code);

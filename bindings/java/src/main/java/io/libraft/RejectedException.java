@@ -2,7 +2,8 @@ package io.libraft;
 
 /**
  * The state machine rejected a command, because the present state does not allow it. {@link StateMachine#apply} throws it
- * before it changes anything, and the proposer gets it with the same reason and code.
+ * before it changes anything, and the proposer gets it with the same reason and code. If {@link StateMachine#check} has thrown
+ * it, the outcome is {@link Outcome#NOT_APPLIED}.
  */
 public final class RejectedException extends RaftException {
     private static final long serialVersionUID = 1;
@@ -14,7 +15,11 @@ public final class RejectedException extends RaftException {
     }
 
     public RejectedException(String reason, int rejectionCode) {
-        super(Status.REJECTED, Outcome.APPLIED, 0, reason == null ? "" : reason);
+        this(reason, rejectionCode, Outcome.APPLIED);
+    }
+
+    RejectedException(String reason, int rejectionCode, Outcome outcome) {
+        super(Status.REJECTED, outcome, 0, reason == null ? "" : reason);
         this.rejectionCode = rejectionCode;
     }
 

@@ -31,10 +31,17 @@ public interface StateMachine {
     /** Replaces the whole state by a snapshot. */
     void restore(InputStream snapshot) throws Exception;
 
-    /** Answers a question about the state, for {@link Group#query}. */
-    default byte[] query(byte[] request) throws Exception {
+    /** Answers a question about the state, for {@link Group#query} and {@link Client#query}. */
+    default byte[] query(Query query) throws Exception {
         throw new UnsupportedOperationException("the state machine answers no queries");
     }
+
+    /**
+     * Checks the command of a client before it is appended. Throw a {@link RejectedException} to keep it out of the log: if {@link
+     * #apply} cannot bear its bytes, or if this client may not make it. It runs at one member, perhaps more than once, and must not
+     * change the state. That may be older than the one to which the command is applied.
+     */
+    default void check(String client, byte[] data) throws Exception {}
 
     /** Returns a hash of the state, at most 32 bytes, for {@link Group#checkConsistency}; null if it has none. */
     default byte[] digest() throws Exception {

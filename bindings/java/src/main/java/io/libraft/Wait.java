@@ -10,7 +10,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 
-/** A long wait of a {@link Client}: for a lock, or for a change. */
+/** A long wait of a {@link Kv}: for a lock, or for a change. */
 final class Wait {
     /** Bounds one native call. So a wait that was interrupted gives its thread back. */
     static final long SLICE_MS = 10_000;
@@ -24,7 +24,7 @@ final class Wait {
     });
 
     private final long began = System.nanoTime();
-    private final long longestMs;
+    private volatile long longestMs;
 
     Wait(Duration longest) {
         longestMs = milliseconds(longest);
@@ -40,6 +40,11 @@ final class Wait {
     /** Returns for how many milliseconds the next native call may block. */
     long sliceMs() {
         return Math.max(0, Math.min(longestMs - (System.nanoTime() - began) / 1_000_000, SLICE_MS));
+    }
+
+    /** Makes the present native call the last one. */
+    void end() {
+        longestMs = 0;
     }
 
     boolean isOver() {

@@ -15,12 +15,24 @@ public final class Watch {
     private final long client;
     private final byte[] prefix;
     private final Queue<Item> taken = new ArrayDeque<>();
+    private final int flags;
     private long after;
 
-    Watch(long client, byte[] prefix, long after) {
+    Watch(long client, byte[] prefix, long after, int flags) {
         this.client = client;
         this.prefix = prefix;
         this.after = after;
+        this.flags = flags;
+    }
+
+    /**
+     * Returns a watch that continues this one, and fails with {@link Status#UNAVAILABLE} within three seconds if no member that it
+     * reaches has a leader.
+     */
+    public Watch requireLeader() {
+        Watch watch = new Watch(client, prefix, after, Constants.WATCH_REQUIRE_LEADER);
+        watch.taken.addAll(taken);
+        return watch;
     }
 
     /** Waits for the next change. Fails with {@link Status#COMPACTED} if the group has forgotten it: then list the keys again. */
@@ -41,7 +53,7 @@ public final class Watch {
                     break;
                 }
             } catch (RaftException failure) {
-                if (failure.status() != Status.UNAVAILABLE || wait.isOver()) {
+                if (failure.status() != Status.UNAVAILABLE || flags != 0 || wait.isOver()) {
                     throw failure;
                 }
             }
@@ -50,7 +62,7 @@ public final class Watch {
     }
 
     private void ask(long from, long timeoutMs) throws InterruptedException {
-        Answer answer = Wait.interruptible(() -> Answer.of(Native.watch(client, prefix, from, timeoutMs)), unseen -> {});
+        Answer answer = Wait.interruptible(() -> Answer.of(Native.watch(client, prefix, from, flags, timeoutMs)), unseen -> {});
         taken.addAll(answer.items());
         after = answer.revision();
     }

@@ -1,6 +1,7 @@
 package io.libraft;
 
 import static io.libraft.Constants.*;
+import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.io.BufferedInputStream;
 import java.io.BufferedOutputStream;
@@ -9,35 +10,39 @@ import java.io.InputStream;
 import java.io.OutputStream;
 import java.nio.ByteBuffer;
 import java.nio.ByteOrder;
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.LinkedHashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.function.Consumer;
 
 /**
- * Polls the library for the work of a server. One thread passes completions and events on, and another one calls the state
- * machine. The library itself calls no method of Java.
+ * Polls the library for the work of a server or a client. One thread passes completions and events on, and another one calls
+ * the state machine, if there is one. The library itself calls no method of Java.
  */
 final class Worker {
     private static final int SNAPSHOT_BYTES = 256 << 10;
     private static final System.Logger LOGGER = System.getLogger("io.libraft");
 
     /** A piece of work. An event has gone back to the library already. */
-    private record Work(long handle, int kind, int count, long writer, ByteBuffer items, byte[] data, Event event) {}
+    private record Work(long handle, int kind, int count, long writer, boolean mayWait, long waitedThrough, ByteBuffer items,
+            byte[] data, Event event) {}
 
-    private static final Work END = new Work(0, WORK_END, 0, 0, null, null, null);
+    private static final Work END = new Work(0, WORK_END, 0, 0, false, 0, null, null, null);
 
-    private final long server;
-    private final Group group;
+    private final long handle;
+    private final Requests requests;
     private final StateMachine machine;
     private final BlockingQueue<Work> work = new LinkedBlockingQueue<>();
     private final Thread polls = thread("raft-work", this::poll);
     private final Thread calls = thread("raft-machine", this::call);
 
-    Worker(long server, Group group, StateMachine machine) {
-        this.server = server;
-        this.group = group;
+    Worker(long handle, Requests requests, StateMachine machine) {
+        this.handle = handle;
+        this.requests = requests;
         this.machine = machine;
     }
 
@@ -60,7 +65,9 @@ final class Worker {
 
     void start() {
         polls.start();
-        calls.start();
+        if (!requests.isClient) {
+            calls.start();
+        }
     }
 
     void join() {
@@ -80,9 +87,9 @@ final class Worker {
     }
 
     private void poll() {
-        long[] fields = new long[4];
+        long[] fields = new long[6];
         try {
-            for (ByteBuffer[] buffers = Native.next(server, fields); buffers != null; buffers = Native.next(server, fields)) {
+            for (ByteBuffer[] buffers; (buffers = Native.next(handle, requests.isClient, fields)) != null; ) {
                 take(buffers, fields);
             }
         } finally {
@@ -99,9 +106,9 @@ final class Worker {
                 buffers[1].get(data);
             }
             ByteBuffer items = buffers[0] == null ? null : buffers[0].order(ByteOrder.nativeOrder());
-            Work piece = new Work(fields[0], (int) fields[1], (int) fields[2], fields[3], items, data, null);
+            Work piece = new Work(fields[0], (int) fields[1], (int) fields[2], fields[3], fields[4] != 0, fields[5], items, data, null);
             switch (piece.kind()) {
-                case WORK_COMPLETIONS -> group.completing(() -> complete(piece));
+                case WORK_COMPLETIONS -> requests.completing(() -> complete(piece));
                 case WORK_EVENT -> work.add(event(piece));
                 case WORK_END -> {}
                 default -> {
@@ -112,7 +119,7 @@ final class Worker {
         } catch (Throwable thrown) {
             failure = logged("a piece of work failed", thrown);
         }
-        Native.done(fields[0], null, 0, null, 0, Native.text(failure));
+        Native.done(fields[0], null, 0, 0, null, 0, Native.text(failure));
     }
 
     private void complete(Work piece) {
@@ -126,7 +133,7 @@ final class Worker {
                     ? null
                     : RaftException.make(status, items.getInt(at + WORK_ITEM_OUTCOME),
                             items.getLong(at + WORK_ITEM_LEADER), items.getInt(at + WORK_ITEM_REJECTION_CODE), result);
-            group.complete(items.getLong(at + WORK_ITEM_TAG), new Group.End(result, items.getLong(at + WORK_ITEM_REVISION),
+            requests.complete(items.getLong(at + WORK_ITEM_TAG), new Requests.End(result, items.getLong(at + WORK_ITEM_REVISION),
                     items.getLong(at + WORK_ITEM_TERM), items.getLong(at + WORK_ITEM_INDEX), failure));
         }
     }
@@ -141,7 +148,7 @@ final class Worker {
             default -> System.Logger.Level.DEBUG;
         };
         LOGGER.log(level, event.message());
-        return new Work(0, WORK_EVENT, 0, 0, null, null, event);
+        return new Work(0, WORK_EVENT, 0, 0, false, 0, null, null, event);
     }
 
     // ---- The state machine ----
@@ -153,9 +160,13 @@ final class Worker {
         private int count;
         private int length;
         /** The ends of the commands that were proposed here, by their tags. */
-        private final Map<Long, Group.End> ends = new LinkedHashMap<>();
+        private final Map<Long, Requests.End> ends = new LinkedHashMap<>();
+
+        /** What the state machine has woken, or what a query waits for. They follow the results. */
+        private final List<String> keys = new ArrayList<>();
 
         private void clear() {
+            keys.clear();
             results.clear();
             ends.clear();
             count = 0;
@@ -163,7 +174,7 @@ final class Worker {
         }
 
         private void add(byte[] result, RejectedException rejected) {
-            byte[] bytes = rejected != null ? rejected.getMessage().getBytes(java.nio.charset.StandardCharsets.UTF_8)
+            byte[] bytes = rejected != null ? rejected.getMessage().getBytes(UTF_8)
                     : result != null ? result : new byte[0];
             if (results.remaining() < WORK_RESULT_BYTES) {
                 results = ByteBuffer.allocate(2 * results.capacity()).order(ByteOrder.nativeOrder()).put(results.flip());
@@ -203,7 +214,7 @@ final class Worker {
             }
             if (done(piece, answer, failure) && !answer.ends.isEmpty()) {
                 // The answer is the completion of these commands.
-                group.completing(() -> answer.ends.forEach(group::complete));
+                requests.completing(() -> answer.ends.forEach(requests::complete));
             }
         }
     }
@@ -238,43 +249,57 @@ final class Worker {
 
     /** Gives a piece of work back, and returns whether the library took the answer. */
     private boolean done(Work piece, Answer answer, String failure) {
+        int count = answer.count;
+        answer.keys.forEach(key -> answer.add(key.getBytes(UTF_8), null));
         try {
-            Native.done(piece.handle(), answer.results.array(), answer.count, answer.data, answer.length, Native.text(failure));
+            Native.done(piece.handle(), answer.results.array(), count, answer.count - count, answer.data, answer.length,
+                    Native.text(failure));
             return failure == null;
         } catch (RaftException wrong) {
             logged("the state machine gave a wrong answer", wrong);
-            Native.done(piece.handle(), null, 0, null, 0, Native.text(wrong.getMessage()));
+            Native.done(piece.handle(), null, 0, 0, null, 0, Native.text(wrong.getMessage()));
             return false;
+        }
+    }
+
+    /** Adds what {@code apply} or {@code check} says of each command. */
+    private void answerEach(Work piece, Answer answer) throws Exception {
+        ByteBuffer items = piece.items();
+        Consumer<String> woken = piece.mayWait() ? answer.keys::add : key -> {};
+        for (int at = 0; at < piece.count() * WORK_ITEM_BYTES; at += WORK_ITEM_BYTES) {
+            int from = (int) items.getLong(at + WORK_ITEM_OFFSET);
+            int length = (int) items.getLong(at + WORK_ITEM_LENGTH);
+            int named = items.getInt(at + WORK_ITEM_CLIENT_LENGTH);
+            Command command = new Command(items.getLong(at + WORK_ITEM_REVISION), items.getLong(at + WORK_ITEM_TERM),
+                    items.getLong(at + WORK_ITEM_LOG_TIME), items.getLong(at + WORK_ITEM_WALL_TIME),
+                    Arrays.copyOfRange(piece.data(), from, from + length),
+                    named == 0 ? "" : new String(piece.data(), from - named, named, UTF_8), woken);
+            int begin = answer.length;
+            RejectedException failure = null;
+            try {
+                if (piece.kind() == WORK_CHECK) {
+                    machine.check(command.client(), command.data());
+                }
+                answer.add(piece.kind() == WORK_APPLY ? machine.apply(command) : null, null);
+            } catch (RejectedException rejected) {
+                answer.add(null, rejected);
+                failure = rejected;
+            }
+            if (items.getInt(at + WORK_ITEM_OUTCOME) == Outcome.APPLIED.number) {
+                // A copy: the state machine may change what it returned.
+                byte[] result = Arrays.copyOfRange(answer.data, begin, answer.length);
+                answer.ends.put(items.getLong(at + WORK_ITEM_TAG), new Requests.End(result, command.revision(), command.term(), 0, failure));
+            }
         }
     }
 
     private void carryOut(Work piece, Answer answer) throws Exception {
         switch (piece.kind()) {
-            case WORK_APPLY -> {
-                ByteBuffer items = piece.items();
-                for (int at = 0; at < piece.count() * WORK_ITEM_BYTES; at += WORK_ITEM_BYTES) {
-                    int from = (int) items.getLong(at + WORK_ITEM_OFFSET);
-                    int length = (int) items.getLong(at + WORK_ITEM_LENGTH);
-                    Command command = new Command(items.getLong(at + WORK_ITEM_REVISION),
-                            items.getLong(at + WORK_ITEM_TERM), items.getLong(at + WORK_ITEM_LOG_TIME),
-                            items.getLong(at + WORK_ITEM_WALL_TIME),
-                            Arrays.copyOfRange(piece.data(), from, from + length));
-                    int begin = answer.length;
-                    RejectedException failure = null;
-                    try {
-                        answer.add(machine.apply(command), null);
-                    } catch (RejectedException rejected) {
-                        answer.add(null, rejected);
-                        failure = rejected;
-                    }
-                    if (items.getInt(at + WORK_ITEM_OUTCOME) == Outcome.APPLIED.number) {
-                        // A copy: the state machine may change what it returned.
-                        byte[] result = Arrays.copyOfRange(answer.data, begin, answer.length);
-                        answer.ends.put(items.getLong(at + WORK_ITEM_TAG), new Group.End(result, command.revision(), command.term(), 0, failure));
-                    }
-                }
+            case WORK_APPLY, WORK_CHECK -> answerEach(piece, answer);
+            case WORK_QUERY -> {
+                String client = Native.text(Native.clientOf(piece.handle()));
+                answer.append(machine.query(new Query(piece.data(), client, piece.mayWait(), piece.waitedThrough(), answer.keys::add)));
             }
-            case WORK_QUERY -> answer.append(machine.query(piece.data()));
             case WORK_DIGEST -> {
                 byte[] digest = machine.digest();
                 answer.append(digest == null ? new byte[0] : digest);

@@ -1,42 +1,77 @@
 package io.libraft;
 
-import static org.junit.jupiter.api.Assertions.assertArrayEquals;
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
-import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
+import java.io.InputStream;
 import java.net.ServerSocket;
 import java.nio.file.Path;
-import java.time.Duration;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.Optional;
+import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.LinkedBlockingQueue;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
-import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.api.io.TempDir;
 
 @Timeout(60)
 class ClientTest {
-    private static final LeaseOptions LONG = LeaseOptions.of(Duration.ofMinutes(5));
-    private static final byte[] EMPTY = {};
+    /** Remembers who proposed each command. A query waits for the command that it names. */
+    private static final class Board implements StateMachine {
+        private final Map<String, String> clients = new HashMap<>();
+        /** Gets the client of each query that begins to wait. */
+        private final BlockingQueue<String> waits = new LinkedBlockingQueue<>();
+
+        @Override
+        public byte[] apply(Command command) {
+            clients.put(new String(command.data()), command.client());
+            command.wake(new String(command.data()));
+            return command.client().getBytes();
+        }
+
+        @Override
+        public void check(String client, byte[] data) {
+            if (data[0] == '!') {
+                throw new RejectedException(client + " may not", 7);
+            }
+        }
+
+        @Override
+        public byte[] query(Query query) {
+            String text = new String(query.data());
+            if (clients.containsKey(text)) {
+                return clients.get(text).getBytes();
+            }
+            if (query.mayWait()) {
+                waits.add(query.client());
+            }
+            return query.waitFor(text);
+        }
+
+        @Override
+        public Snapshot snapshot() {
+            throw new UnsupportedOperationException();
+        }
+
+        @Override
+        public void restore(InputStream snapshot) {
+            throw new UnsupportedOperationException();
+        }
+    }
 
     @TempDir
     Path folder;
 
-    private Client member;
-    /** It is no member. */
+    private final Board board = new Board();
+    private Node node;
     private Client client;
-
-    private Config.Builder config(String name) {
-        return Config.of("test", 1, folder.resolve(name)).member(1, "127.0.0.1:1").listen("127.0.0.1:0")
-                .set("segment_bytes", 1 << 20).set("log_bytes", 16 << 20);
-    }
 
     @BeforeEach
     void open() throws IOException {
@@ -44,90 +79,54 @@ class ClientTest {
         try (ServerSocket free = new ServerSocket(0)) {
             address = "127.0.0.1:" + free.getLocalPort();
         }
-        String secret = Node.generateSecret();
-        member = Client.open(config("member").set("client_listen", address).set("client_secret", secret).build());
-        client = Client.connect("test", List.of(address), Map.of("client_secret", secret));
+        node = Node.open(Config.of("test", 1, folder.resolve("member")).member(1, "127.0.0.1:1").listen("127.0.0.1:0")
+                .set("segment_bytes", 1 << 20).set("log_bytes", 16 << 20).set("client_listen", address).build(), board);
+        client = Client.connect("test", List.of(address), Map.of("name", "shop"));
     }
 
     @AfterEach
     void close() {
         client.close();
-        member.close();
+        node.close();
     }
 
-    private static void assertFails(Status status, Executable call) {
-        assertEquals(status, assertThrows(RaftException.class, call).status());
+    private static RaftException failureOf(CompletableFuture<?> request) {
+        return (RaftException) assertThrows(ExecutionException.class, request::get).getCause();
     }
 
-    @Test
-    void aTransactionHasAllEffectsOrNone() {
-        long lease = client.grant(LONG).token();
-        long created = client.put("a/ключ", EMPTY, Op.ifRevision("a/ключ", 0));
-        long changed = client.txn(Op.put("a/ключ", new byte[] {0, -1}, lease), Op.put("b", "x".getBytes())).revision();
-        Item item = member.get("a/ключ").orElseThrow();
-        assertEquals(List.of("a/ключ", changed, created, lease), List.of(item.key(), item.revision(), item.created(), item.lease()));
-        assertArrayEquals(new byte[] {0, -1}, item.value());
-        Executable refused = () -> client.delete("b", Op.ifExists("b"), Op.ifValue("b", "y".getBytes()));
-        assertEquals(1, assertThrows(ConditionException.class, refused).op());
-        assertEquals(2, client.txn(Op.ifLease(lease), Op.list(""), Op.deletePrefix("a/"), Op.delete("b")).items().size());
-        assertEquals(List.of(), client.list("").items());
-        var members = client.members().stream().map(it -> List.of(it.id(), it.address(), it.role(), it.isAlive()));
-        assertEquals(List.of(List.of(1L, "127.0.0.1:1", MemberRole.VOTER, true)), members.toList());
-        assertTrue(member.metrics().contains("raft_"));
-        assertThrows(IllegalArgumentException.class, () -> client.get("cut\0here"));
+    private CompletableFuture<byte[]> waitFor(String text) throws InterruptedException {
+        CompletableFuture<byte[]> answer = client.query(text.getBytes(), Consistency.LINEARIZABLE.waiting());
+        assertEquals("shop", board.waits.take());
+        return answer;
     }
 
     @Test
-    void aWatchHasEveryChangeOnce() throws InterruptedException {
-        Watch watch = client.watch("jobs/", member.put("jobs/old", EMPTY));
-        assertEquals(Optional.empty(), watch.next(Duration.ofMillis(20)));
-        member.txn(Op.put("jobs/1", EMPTY), Op.put("other", EMPTY), Op.put("jobs/2", EMPTY));
-        member.delete("jobs/1");
-        assertEquals(List.of("jobs/1", "jobs/2"), List.of(watch.next().key(), watch.next().key()));
-        assertTrue(watch.next().isDeleted());
-        member.close();
-        assertFails(Status.UNAVAILABLE, () -> watch.next(Duration.ofMillis(20)));
+    void aCheckKeepsCommandsOutOfTheLog() throws Exception {
+        CompletableFuture<Applied> rejected = client.propose("!".getBytes());
+        CompletableFuture<Applied> unbearable = client.propose(new byte[0]);
+        assertEquals("shop", new String(client.propose("a".getBytes()).get().result()));
+        assertEquals("shop may not", failureOf(rejected).getMessage());
+        assertEquals(Outcome.NOT_APPLIED, failureOf(rejected).outcome());
+        assertEquals(Status.CALLBACK, failureOf(unbearable).status());
+        assertNotEquals(0, client.lineage());
     }
 
     @Test
-    void aLockPassesOnWithAHigherToken() throws Exception {
-        Lease first = member.acquire("primary", "a".getBytes(), LONG);
-        assertTrue(first.isHeld());
-        assertTrue(client.get("primary").orElseThrow().isLock());
-        assertEquals(Optional.empty(), client.acquire("primary", EMPTY, LONG, Duration.ZERO));
-        Thread.currentThread().interrupt();
-        assertThrows(InterruptedException.class, () -> client.acquire("primary", EMPTY, LONG));
-        first.close();
-        first.lost().get();
-        // The abandoned attempt has time to win, and must give the lock back.
-        client.watch("primary", client.list("").revision()).next(Duration.ofMillis(300));
-        assertTrue(client.acquire("primary", EMPTY, LONG).token() > first.token());
-        assertFalse(first.isHeld());
-    }
+    void aQueryWaitsUntilACommandWakesIt() throws Exception {
+        assertEquals(Status.DEADLINE_EXCEEDED, failureOf(client.query("a".getBytes(), Consistency.STALE)).status());
+        CompletableFuture<byte[]> answer = waitFor("a");
+        node.propose("a".getBytes());
+        assertEquals("", new String(answer.get()));
 
-    @Test
-    void aManualLeaseEndsWithoutRenewals() throws Exception {
-        Lease lease = client.grant(new LeaseOptions(Duration.ofSeconds(1), true, false));
-        lease.lost().get();
-        assertFails(Status.LEASE_ENDED, lease::renew);
-    }
+        waitFor("b").cancel(false);
+        // The member has forgotten that query: this command does not ask it again.
+        client.propose("b-".getBytes()).get();
+        assertEquals("shop", new String(client.query("b-".getBytes(), Consistency.LINEARIZABLE).get()));
+        assertEquals(0, board.waits.size());
 
-    @Test
-    void closeEndsAllWaitsAndReleasesNothing() throws Exception {
-        Lease lock = client.acquire("primary", EMPTY, LONG);
-        CompletableFuture<Void> lost = lock.lost();
-        var waiting = CompletableFuture.runAsync(() -> assertFails(Status.CLOSED, client.watch("other", lock.token())::next));
-        lock.renew();
-        client.withTimeout(Duration.ofSeconds(1)).close();
-        CompletableFuture.allOf(lost, waiting).get();
-        assertFails(Status.CLOSED, () -> client.get("primary"));
-        assertFalse(lock.isHeld());
-        assertEquals(lock.token(), member.get("primary").orElseThrow().lease());
-    }
-
-    @Test
-    void aWrongSettingLeavesTheDirectoryFree() {
-        assertFails(Status.SETTING, () -> Client.open(config("other").set("client_lisen", "127.0.0.1:0").build()));
-        Client.open(config("other").build()).close();
+        answer = waitFor("c");
+        client.close();
+        assertEquals(Status.CLOSED, failureOf(answer).status());
+        assertEquals(Status.CLOSED, failureOf(client.propose("d".getBytes())).status());
     }
 }

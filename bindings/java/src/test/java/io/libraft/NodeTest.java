@@ -77,7 +77,8 @@ class NodeTest {
         }
 
         @Override
-        public byte[] query(byte[] request) {
+        public byte[] query(Query query) {
+            byte[] request = query.data();
             return request.length > 0 ? request : Integer.toString(applied.size()).getBytes();
         }
 

@@ -1,0 +1,236 @@
+// Keys, watches, leases and locks. kv.d.ts documents every class and method.
+'use strict';
+
+const { RaftError, call, copyOf, limitOf, openServer, startGroup, translated, wordsOf } = require('./native');
+const { ERR, LEASE, OUTCOME, OP, WATCH: WATCH_FLAG, readItem, readMember } = require('./types');
+
+// src/kv.c has the same numbers.
+const [TXN, WATCH, MEMBERS, METRICS, GRANT, ACQUIRE, RENEW, RELEASE, WAIT_LOST, CLOSE] = Array(10).keys();
+
+// The default timeout. It also bounds one call of a long wait, so that a wait that was aborted gives its thread back.
+const TIMEOUT_MS = 10_000;
+// An aborted wait for a lock leaves the queue after so long.
+const LOCK_STEP_MS = 2000;
+// Each call takes a thread. Further requests wait for one of these.
+const MAX_REQUESTS = 64;
+
+function keyOf(key) {
+  if (typeof key !== 'string' || key.includes('\0')) throw new TypeError('a key is a string without a zero');
+  return key;
+}
+
+function whole(name, value) {
+  if (Number.isSafeInteger(value) && value >= 0) return value;
+  throw new TypeError(`\`${name}\` must be a whole number, and not ${value}`);
+}
+
+const leaseOf = (lease) => (lease instanceof Lease ? lease.token : whole('lease', lease));
+
+function rowOf(op) {
+  if ('get' in op) return [OP.GET, keyOf(op.get)];
+  if ('list' in op) return [OP.LIST, keyOf(op.list), undefined, 0, 0, keyOf(op.startAfter ?? ''), whole('limit', op.limit ?? 0)];
+  if ('put' in op && op.keepLease) return [OP.PUT_KEEPING_LEASE, keyOf(op.put), copyOf(op.value), 0, leaseOf(op.lease ?? 0)];
+  if ('put' in op) return [OP.PUT, keyOf(op.put), copyOf(op.value), 0, leaseOf(op.lease ?? 0)];
+  if ('delete' in op) return [OP.DELETE, keyOf(op.delete)];
+  if ('deletePrefix' in op) return [OP.DELETE_PREFIX, keyOf(op.deletePrefix)];
+  if ('if' in op && 'revision' in op) return [OP.IF_REVISION, keyOf(op.if), undefined, whole('revision', op.revision)];
+  if ('if' in op && 'value' in op) return [OP.IF_VALUE, keyOf(op.if), copyOf(op.value)];
+  if ('ifExists' in op) return [OP.IF_EXISTS, keyOf(op.ifExists)];
+  if ('ifLease' in op) return [OP.IF_LEASE, '', undefined, 0, leaseOf(op.ifLease)];
+  throw new TypeError('an op has get, list, put, delete, deletePrefix, ifExists, ifLease, or `if` with a revision or a value');
+}
+
+function answerOf(parts) {
+  const items = [];
+  for (let i = 1; i < parts.length; i += 3) items.push(readItem(parts[i], parts[i + 1], parts[i + 2]));
+  return { revision: parts[0], items };
+}
+
+const flagsOf = ({ manual, mayEndEarly }) => (manual ? LEASE.MANUAL : 0) | (mayEndEarly ? LEASE.MAY_END_EARLY : 0);
+const conditionOf = (key, revision) => (revision === undefined ? [] : [{ if: key, revision }]);
+const isOwn = ([key]) => key === 'state_bytes' || key === 'max_ttl_ms';
+const endOf = (timeoutMs) => performance.now() + limitOf(timeoutMs);
+const msUntil = (end) => limitOf(Math.max(end - performance.now(), 0));
+
+/** Makes a call, and ends the wait for it when the signal is aborted. If it succeeds after that, `undo` gets its result. */
+function abortable(signal, begin, undo = () => {}) {
+  return new Promise((resolve, reject) => {
+    signal?.throwIfAborted();
+    const onAbort = () => reject(signal.reason);
+    signal?.addEventListener('abort', onAbort, { once: true });
+    begin()
+      .then((result) => (signal?.aborted ? undo(result) : resolve(result)))
+      .catch(reject)
+      .finally(() => signal?.removeEventListener('abort', onAbort));
+  });
+}
+
+class Lease {
+  constructor(client, token) {
+    this._client = client;
+    this.token = token;
+  }
+
+  remainingMs() {
+    return this._client._closing ? 0 : call('remaining', this._client._handle, this.token);
+  }
+
+  isHeld() {
+    return this.remainingMs() > 0;
+  }
+
+  get signal() {
+    if (this._lost === undefined) {
+      this._lost = new AbortController();
+      const abort = () => this._lost.abort(new RaftError(`the lease ${this.token} has ended`, ERR.LEASE_ENDED, OUTCOME.NOT_APPLIED));
+      if (this.isHeld()) this._client._ask(WAIT_LOST, [], this.token).then(abort, abort);
+      else abort();
+    }
+    return this._lost.signal;
+  }
+
+  // These two do not queue behind other requests: the lease could end meanwhile.
+  async renew({ timeoutMs = TIMEOUT_MS } = {}) {
+    await this._client._ask(RENEW, [], this.token, 0, msUntil(endOf(timeoutMs)));
+  }
+
+  async release({ timeoutMs = TIMEOUT_MS } = {}) {
+    await this._client._ask(RELEASE, [], this.token, 0, msUntil(endOf(timeoutMs)));
+  }
+}
+
+class Kv {
+  static async open(config) {
+    const server = await openServer(config, (setting) => !isOwn(setting));
+    try {
+      return new Kv(startGroup(server, config, wordsOf(config.settings, isOwn)), server);
+    } catch (error) {
+      await freeServer(server);
+      throw error;
+    }
+  }
+
+  static connect(cluster, addresses, settings = {}) {
+    return new Kv(call('connectKv', cluster, addresses.join(','), wordsOf(settings)));
+  }
+
+  constructor(handle, server) {
+    this._handle = handle;
+    this._server = server;
+    this._keepAlive = server && setInterval(() => {}, 1 << 30); // The others need this member.
+    this._requests = 0;
+    this._queue = [];
+  }
+
+  async _ask(what, rows, number = 0, flags = 0, timeoutMs = 0, waiter = 0) {
+    try {
+      return await call('ask', this._handle, what, rows, number, flags, timeoutMs, waiter);
+    } catch (error) {
+      // The handle of a client is invalid only after `close`.
+      if (error.status === ERR.HANDLE) throw new RaftError('the client is closed', ERR.CLOSED, OUTCOME.NOT_APPLIED);
+      throw Object.defineProperty(translated(error), 'waiter', { value: error.waiter });
+    }
+  }
+
+  async _request({ timeoutMs = TIMEOUT_MS } = {}, what, rows = [], number = 0, flags = 0) {
+    const end = endOf(timeoutMs);
+    if (this._requests++ >= MAX_REQUESTS) await new Promise((resolve) => this._queue.push(resolve));
+    try {
+      return await this._ask(what, rows, number, flags, msUntil(end));
+    } finally {
+      this._requests--;
+      this._queue.shift()?.();
+    }
+  }
+
+  // ---- Keys ----
+
+  async txn(ops, options) {
+    return answerOf(await this._request(options, TXN, ops.map(rowOf)));
+  }
+
+  async get(key, options) {
+    return (await this.txn([{ get: key }], options)).items[0];
+  }
+
+  list(prefix = '', options = {}) {
+    return this.txn([{ list: prefix, startAfter: options.startAfter, limit: options.limit }], options);
+  }
+
+  async put(key, value, options = {}) {
+    const ops = [...conditionOf(key, options.ifRevision), { put: key, value, lease: options.lease, keepLease: options.keepLease }];
+    return (await this.txn(ops, options)).revision;
+  }
+
+  async delete(key, options = {}) {
+    return (await this.txn([...conditionOf(key, options.ifRevision), { delete: key }], options)).revision;
+  }
+
+  async *watch(prefix, after, { signal, requireLeader } = {}) {
+    const [rows, flags] = [[[0, keyOf(prefix)]], requireLeader ? WATCH_FLAG.REQUIRE_LEADER : 0];
+    for (let from = whole('after', after); ; ) {
+      let answer;
+      try {
+        answer = answerOf(await abortable(signal, () => this._ask(WATCH, rows, from, flags, TIMEOUT_MS)));
+      } catch (error) {
+        if (error?.code === 'unavailable' && !requireLeader && !signal?.aborted) continue;
+        throw error;
+      }
+      from = answer.revision;
+      yield* answer.items;
+    }
+  }
+
+  // ---- Leases and locks ----
+
+  async grant(options) {
+    return new Lease(this, await this._request(options, GRANT, [], whole('ttlMs', options.ttlMs), flagsOf(options)));
+  }
+
+  async acquire(name, value, { ttlMs = 10_000, timeoutMs = Infinity, signal, ...options } = {}) {
+    const [rows, end] = [[[0, keyOf(name), copyOf(value)]], endOf(timeoutMs)];
+    const [ttl, flags] = [whole('ttlMs', ttlMs), flagsOf(options) | (timeoutMs === 0 ? LEASE.NO_WAIT : 0)];
+    // Each step of the wait continues at the place in the queue that the step before had.
+    const wait = async () => {
+      for (let waiter = 0; ; ) {
+        try {
+          const ms = timeoutMs === 0 ? TIMEOUT_MS : Math.min(msUntil(end), LOCK_STEP_MS);
+          return new Lease(this, await this._ask(ACQUIRE, rows, ttl, flags, ms, waiter));
+        } catch (error) {
+          waiter = error.waiter;
+          const mayPass = error.code === 'held' || error.code === 'unavailable' || error.outcome === 'unknown';
+          if (mayPass && !signal?.aborted && msUntil(end) > 0) continue;
+          call('withdraw', this._handle, waiter);
+          throw error;
+        }
+      }
+    };
+    return await abortable(signal, wait, (lock) => lock.release());
+  }
+
+  // ---- The group ----
+
+  async members(options) {
+    return (await this._request(options, MEMBERS)).map((parts) => readMember(...parts));
+  }
+
+  async metrics(options) {
+    return answerOf(await this._request(options, METRICS)).items[0].value.toString();
+  }
+
+  close() {
+    this._closing ??= (async () => {
+      await this._ask(CLOSE, []);
+      clearInterval(this._keepAlive);
+      if (this._server) await freeServer(this._server);
+    })();
+    return this._closing;
+  }
+}
+
+async function freeServer(server) {
+  await call('close', server);
+  call('free', server);
+}
+
+module.exports = { Kv };

@@ -1,0 +1,142 @@
+// What a node and a client share: requests that go to the library with a tag, and end by a completion.
+'use strict';
+
+const { NOTHING, RaftError, call, copyOf, errorOf, limitOf } = require('./native');
+const { ERR, OUTCOME, READ, WORK_ITEM } = require('./types');
+
+/** Reads a number of 64 bits. None that the library gives is as long as 2^53, except times. */
+const read64 = (words, at) => words[at] + words[at + 1] * 0x1_0000_0000;
+
+/** The 32-bit words of the items of a piece of work. */
+const wordsOf = (items) => new Uint32Array(items.buffer, items.byteOffset, items.length / 4);
+
+/** Proposals that are made in one iteration of the event loop, and go to the library together. */
+class Gathering {
+  constructor(owner, method, session) {
+    this.owner = owner;
+    this.method = method;
+    this.session = session;
+    this.commands = [];
+  }
+
+  async propose(data, { timeoutMs = Infinity, signal } = {}) {
+    const [copied, limit] = [copyOf(data), limitOf(timeoutMs)];
+    return await this.owner._ask((settle) => this.add(copied, limit, settle), signal);
+  }
+
+  add(data, timeoutMs, settle) {
+    if (this.commands.length > 0 && this.timeoutMs !== timeoutMs) this.flush();
+    if (this.commands.length === 0) queueMicrotask(() => this.flush());
+    this.timeoutMs = timeoutMs;
+    this.commands.push({ data, settle });
+  }
+
+  flush() {
+    const { commands, timeoutMs } = this;
+    if (commands.length === 0) return;
+    this.commands = [];
+    const ends = Buffer.allocUnsafe(8 * commands.length);
+    let end = 0;
+    commands.forEach(({ data }, i) => ends.writeBigUInt64LE(BigInt((end += data.length)), 8 * i));
+    const first = this.owner._register(commands.map(({ settle }) => settle));
+    try {
+      this.owner._check();
+      const data = Buffer.concat(commands.map((command) => command.data), end);
+      call(this.method, this.owner._handle, this.session, first, data, ends, timeoutMs);
+    } catch (error) {
+      // One that is too long is refused with all others: each is on its own then.
+      const isBatch = commands.length > 1 && error.code === 'too-large';
+      commands.forEach(({ data, settle }, i) => {
+        this.owner._pending.delete(first + i);
+        if (!isBatch) return settle(error);
+        this.add(data, timeoutMs, settle);
+        this.flush();
+      });
+    }
+  }
+}
+
+class Requests {
+  constructor(what) {
+    this._what = what;
+    this._pending = new Map();
+    this._tag = 0;
+    this._isFreed = false;
+  }
+
+  _check() {
+    if (this._isFreed) throw new RaftError(`the ${this._what} is closed`, ERR.CLOSED, OUTCOME.NOT_APPLIED);
+  }
+
+  /** Gives waiting requests consecutive tags, and returns the first of them. */
+  _register(settles) {
+    const first = this._tag + 1;
+    for (const settle of settles) this._pending.set(++this._tag, settle);
+    return first;
+  }
+
+  /** Makes a request, and returns its end. `send` may return a function that cancels it. */
+  _ask(send, signal = undefined) {
+    return new Promise((resolve, reject) => {
+      signal?.throwIfAborted();
+      const onAbort = () => {
+        reject(signal.reason);
+        cancel?.();
+      };
+      signal?.addEventListener('abort', onAbort, { once: true });
+      const cancel = send((error, end) => {
+        signal?.removeEventListener('abort', onAbort);
+        if (error) reject(error);
+        else resolve(end);
+      });
+    });
+  }
+
+  _call(method, ...given) {
+    return (settle) => {
+      const tag = this._register([settle]);
+      try {
+        this._check();
+        call(method, this._handle, tag, ...given);
+      } catch (error) {
+        this._pending.delete(tag);
+        settle(error);
+      }
+      return () => this._cancel?.(tag);
+    };
+  }
+
+  _read(method, request, { consistency = 'linearizable', atLeast = 0, wait = false, timeoutMs = Infinity, signal } = {}) {
+    const flags = consistencyOf(consistency, atLeast) | (wait ? READ.WAIT : 0);
+    return this._ask(this._call(method, flags, atLeast, request, limitOf(timeoutMs)), signal);
+  }
+
+  _complete({ count, items, data }) {
+    const words = wordsOf(items);
+    for (let i = 0, at = 0; i < count; i++, at += WORK_ITEM.WORDS) {
+      const tag = read64(words, at + WORK_ITEM.TAG);
+      const settle = this._pending.get(tag);
+      if (settle === undefined) continue;
+      this._pending.delete(tag);
+      const [from, length] = [read64(words, at + WORK_ITEM.OFFSET), read64(words, at + WORK_ITEM.LENGTH)];
+      const [status, code] = [words[at + WORK_ITEM.STATUS] | 0, words[at + WORK_ITEM.REJECTION_CODE] | 0];
+      const result = length === 0 ? NOTHING : data.subarray(from, from + length);
+      if (status === 0) {
+        const [revision, term] = [read64(words, at + WORK_ITEM.REVISION), read64(words, at + WORK_ITEM.TERM)];
+        settle(undefined, { result, revision, term });
+      } else {
+        const leader = read64(words, at + WORK_ITEM.LEADER);
+        settle(errorOf(result.toString(), status, words[at + WORK_ITEM.OUTCOME], leader, code));
+      }
+    }
+  }
+}
+
+function consistencyOf(name, atLeast) {
+  if (atLeast > 0) return READ.AT_LEAST;
+  const found = { linearizable: READ.LINEARIZABLE, lease: READ.LEASE, stale: READ.STALE }[name];
+  if (found === undefined) throw new TypeError(`consistency is linearizable, lease or stale, and not ${name}`);
+  return found;
+}
+
+module.exports = { Gathering, Requests, read64, wordsOf };

@@ -1,0 +1,132 @@
+/*
+ * client.hpp: uses a group from a program that is no member, for C++17 and later.
+ *
+ * SPDX-License-Identifier: Apache-2.0 OR MIT
+ *
+ *   auto client = raft::client::connect("example", {"127.0.0.1:7201"});
+ *   std::cout << client.propose("+").data << std::endl;
+ *   std::future<raft::answer> changed = client.async_query("above 7", raft::waiting());
+ *
+ * Each function does what raft_client_... of the same name does in raft.h, which is the manual. Errors, timeouts, futures
+ * and callbacks are as in raft.hpp. docs/clients.md has a guide.
+ */
+#ifndef RAFT_CLIENT_HPP
+#define RAFT_CLIENT_HPP
+
+#include <raft/raft.hpp>
+
+#include <mutex>
+#include <thread>
+#include <unistd.h>
+
+namespace raft {
+#ifdef RAFT_NO_EXCEPTIONS
+inline namespace returning {
+#else
+inline namespace throwing {
+#endif
+
+namespace detail {
+
+/// A client of the C interface, and the thread that runs its callbacks.
+class open_client {
+public:
+    explicit open_client(raft_client *given) : handle_(given, raft_client_free) {}
+
+    ~open_client() {
+        raft_client_close(handle_.get());
+        if (!has_thread()) return;
+        const std::unique_ptr<std::thread> thread(thread_);
+        thread->get_id() == std::this_thread::get_id() ? thread->detach() : thread->join();
+    }
+
+    raft_client *get() const { return handle_.get(); }
+
+    /// Starts the thread, unless this process has it. That of a parent process can be neither joined nor destroyed.
+    void start_thread() {
+        const std::lock_guard lock(starting_);
+        if (has_thread()) return;
+        thread_ = new std::thread([handle = handle_] {
+            while (raft_client_dispatch(handle.get(), complete, nullptr, sizeof(raft_completion), -1, nullptr) == RAFT_OK) {}
+        });
+        process_ = getpid();
+    }
+
+private:
+    bool has_thread() const { return process_ == getpid(); }
+
+    std::shared_ptr<raft_client> handle_;
+    std::mutex starting_;
+    std::thread *thread_ = nullptr;
+    pid_t process_ = 0;
+};
+
+} // namespace detail
+
+/// A client of a group. Each command is applied at most once, in the order of the calls. Several threads may use it.
+///
+/// Callbacks run one at a time, on a thread that the first `async_` call starts. They may make waiting calls, but must
+/// not wait for a future of this client. The destructor ends the open calls, and waits for their callbacks.
+class client {
+public:
+    client() = default;
+
+    /// Makes a client, which begins to connect. `addresses` are the `client_listen` of one member or more.
+    static returned<client> connect(const std::string &cluster, const std::vector<std::string> &addresses,
+                                    const setting_list &settings = {}) {
+        const detail::native_settings native(settings);
+        return detail::fetch<raft_client *>([](raft_client *made) { return client(made); }, raft_client_connect,
+                                            cluster.c_str(), detail::joined(addresses).c_str(), native.all.data(),
+                                            native.all.size());
+    }
+
+    /// Proposes a command until it is applied, and returns what `apply` answers.
+    returned<answer> propose(bytes_view command, milliseconds timeout = forever) const {
+        return detail::call<answer, raft_result *>(raft_client_propose, get(), command.data(), command.size(),
+                                                   detail::limit(timeout));
+    }
+    /// Ends with an answer.
+    template <class... Last> auto async_propose(bytes_view command, Last... last) const {
+        const auto send = detail::alone(raft_client_propose_submit, delivering(), detail::native(command, {}));
+        return detail::submit<answer>(detail::as_answer, send, std::move(last)...);
+    }
+
+    /// Asks the state machine, by its function `query`. With raft::waiting(), that may leave the query open.
+    returned<answer> query(bytes_view request, consistency freshness = linearizable, milliseconds timeout = forever) const {
+        return detail::call<answer, raft_result *>(raft_client_query, get(), freshness.kind, freshness.revision,
+                                                   request.data(), request.size(), detail::limit(timeout));
+    }
+    /// Ends with an answer.
+    template <class... Last> auto async_query(bytes_view request, consistency freshness = linearizable, Last... last) const {
+        const auto send = detail::alone(raft_client_query_submit, delivering(), detail::native(freshness, request));
+        return detail::submit<answer>(detail::as_answer, send, std::move(last)...);
+    }
+    template <class Callback, detail::if_callback<Callback, answer> = 0>
+    auto async_query(bytes_view request, Callback callback) const {
+        return async_query(request, linearizable, std::move(callback));
+    }
+
+    /// A number that changes when the group is recovered or bootstrapped anew; 0 until a member has answered.
+    std::uint64_t lineage() const { return raft_client_lineage(get()); }
+
+    /// Ends the open calls with errc::closed. Another thread may call it, to end calls that wait.
+    void close() const { raft_client_close(get()); }
+
+private:
+    explicit client(raft_client *handle) : opened_(new detail::open_client(handle)) {}
+
+    raft_client *get() const { return opened_ ? opened_->get() : nullptr; }
+
+    /// The handle, for a call whose completion needs the thread.
+    raft_client *delivering() const {
+        if (opened_) opened_->start_thread();
+        return get();
+    }
+
+    std::unique_ptr<detail::open_client> opened_;
+};
+
+} // namespace throwing or returning
+} // namespace raft
+
+#endif // RAFT_CLIENT_HPP

@@ -1,0 +1,76 @@
+//! The engine's client. Each call has a tag, and a Python thread takes the completions.
+
+use std::time::Duration;
+
+use pyo3::prelude::*;
+use pyo3::types::{PyBytes, PyList, PyTuple};
+use raft_engine::{ClientConfig, DispatchError, Proposal};
+
+use crate::change::duration;
+use crate::command::bytes_of;
+use crate::group::query_request;
+use crate::{error, outcome};
+
+/// A program that is no member. It works in a forked child, too.
+#[pyclass(frozen, module = "raft_engine._native")]
+pub(crate) struct Client(raft_engine::Client);
+
+#[pymethods]
+impl Client {
+    #[staticmethod]
+    fn connect(py: Python<'_>, cluster: &str, addresses: Vec<String>, words: Vec<(String, String)>) -> PyResult<Self> {
+        let config = config(cluster, addresses, &words)?;
+        py.detach(|| raft_engine::Client::connect(config)).map(Self).map_err(error::open)
+    }
+
+    /// Submits commands under consecutive tags.
+    fn propose(&self, first_tag: u64, proposals: &Bound<'_, PyList>, timeout: Option<f64>) -> PyResult<()> {
+        let commands = proposals.iter().map(bytes_of).collect::<PyResult<Vec<_>>>()?;
+        let proposals = (first_tag..).zip(&commands).map(|(tag, command)| Proposal::new(tag, command.as_bytes()));
+        self.0.propose_submit(proposals, duration(timeout)?).map_err(error::refused)
+    }
+
+    fn query(
+        &self,
+        tag: u64,
+        request: Bound<'_, PyAny>,
+        how: (String, u64, bool),
+        timeout: Option<f64>,
+    ) -> PyResult<()> {
+        self.0.query_submit([query_request(tag, request, how)?], duration(timeout)?).map_err(error::refused)
+    }
+
+    fn cancel(&self, tag: u64) {
+        self.0.cancel(tag);
+    }
+
+    /// Waits for completions, and returns the arguments of `Bridge.completed`. `None`: the client is closed.
+    fn poll<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyTuple>>> {
+        match py.detach(|| self.0.poll(Duration::MAX)) {
+            Ok(completions) => outcome::columns(py, &completions).map(Some),
+            Err(DispatchError::Closed) => Ok(None),
+            Err(failure) => Err(error::dispatch(failure)),
+        }
+    }
+
+    fn lineage<'py>(&self, py: Python<'py>) -> Option<Bound<'py, PyBytes>> {
+        self.0.lineage().map(|lineage| PyBytes::new(py, &lineage.0))
+    }
+
+    fn close(&self, py: Python<'_>) {
+        py.detach(|| self.0.close());
+    }
+}
+
+pub(crate) fn config(cluster: &str, addresses: Vec<String>, words: &[(String, String)]) -> PyResult<ClientConfig> {
+    let mut config = ClientConfig::new(cluster, addresses);
+    words.iter().try_for_each(|(key, value)| config.set(key, value)).map_err(error::config)?;
+    Ok(config)
+}
+
+/// Makes the credentials of a client.
+#[pyfunction]
+pub(crate) fn issue_credentials(cluster: &str, secret: &str, name: &str, is_read_only: bool) -> PyResult<String> {
+    let issued = raft_engine::issue_credentials(cluster, secret, name, is_read_only);
+    issued.map_err(|message| error::config(raft_engine::ConfigError::Credentials { message }))
+}

@@ -1,0 +1,195 @@
+"""`connect`, `@query` and `serve`: replicated objects in programs that are no members."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import sys
+
+import msgspec
+import pytest
+import raft_engine
+from cluster import SECONDS, Process, until
+from raft_engine import Dict, Lock, Queue, Rejected, Replicated, command, query
+from support import SETTINGS, in_child, started
+
+
+class Shop(Replicated):
+    stock: Dict[str, int]
+    jobs: Queue[tuple[str, int]]
+    nightly: Lock
+
+    @command
+    def deliver(self, sku: str, count: int) -> int:
+        self.stock[sku] = self.left(sku) + count
+        return self.stock[sku]
+
+    @command
+    def share(self, sku: str, people: int) -> int:
+        return self.stock[sku] // people
+
+    @command
+    def order(self, sku: str) -> str:
+        self.jobs.put((sku, 1))
+        return self.client_name or "member"
+
+    @query
+    def left(self, sku: str) -> int:
+        return self.stock.get(sku, 0)
+
+    @query
+    def only(self, name: str) -> dict[str, int]:
+        if self.client_name != name:
+            raise Rejected("not for you", 403)
+        return dict(self.stock)
+
+    @query
+    def steal(self) -> None:
+        self.stock.clear()
+
+    @query(waits=True)
+    def arrived(self, sku: str) -> int:
+        ASKED.append(sku)
+        return self.stock[sku] if sku in self.stock else self.stock.wait_for_change(sku)
+
+
+class NewShop(Shop):
+    @command(version=2)
+    def deliver(self, sku: str, count: int, note: str = "") -> int:
+        return -1
+
+    @deliver.earlier(version=1)
+    def _deliver_1(self, sku: str, count: int) -> int:
+        return 0
+
+
+ASKED: list[str] = []
+
+
+def open_member(cluster, kind=Shop, port="127.0.0.1:0"):
+    settings = {**SETTINGS, "client_listen": port}
+    config = raft_engine.Config("shop", 1, cluster.folder / "1", {1: "127.0.0.1:1"}, "127.0.0.1:0", settings=settings)
+    return cluster.enter_context(raft_engine.open(kind, config))
+
+
+def connect(cluster, member, kind=Shop):
+    address = member.node.server.status().client_listen
+    return cluster.enter_context(raft_engine.connect(kind, [address], cluster="shop", settings={"name": "web"}))
+
+
+@pytest.fixture(params=["client", "member", "memory"])
+def shop(request, cluster):
+    ASKED.clear()
+    if request.param == "memory":
+        return Shop()
+    member = open_member(cluster)
+    return member if request.param == "member" else connect(cluster, member)
+
+
+def test_commands_and_queries_are_the_same_everywhere(shop):
+    assert [shop.deliver("a", 2, timeout=SECONDS), shop.deliver("a", count=3), shop.left("a"), shop.left("b")] == [2, 5, 5, 0]
+    with pytest.raises(Rejected) as rejected:
+        shop.only("boss")
+    assert (rejected.value.reason, rejected.value.rejection_code) == ("not for you", 403)
+    for call in (lambda: shop.left(7), lambda: shop.deliver("a", "many")):
+        with pytest.raises(TypeError):
+            call()
+    with pytest.raises(raft_engine.RaftError, match="only in a command"):
+        shop.steal()
+
+
+def test_a_query_waits_for_its_key(shop):
+    wait = started(lambda: shop.arrived("a", timeout=SECONDS))
+    until(lambda: ASKED, "the query waits")
+    with pytest.raises(raft_engine.DeadlineExceededError):
+        shop.arrived("b", timeout=0.05)
+    shop.deliver("a", 4)
+    assert wait.result(SECONDS) == 4
+
+
+def test_each_item_of_a_queue_goes_to_one_caller_that_waits(shop):
+    takers = [started(lambda: shop.jobs.get(timeout=SECONDS)) for _ in range(4)]
+    for sku in "abcd":
+        shop.order(sku)
+    assert sorted(taker.result(SECONDS) for taker in takers) == [(sku, 1) for sku in "abcd"]
+    with pytest.raises(raft_engine.DeadlineExceededError):
+        shop.jobs.get(timeout=0.05)
+
+
+async def test_tasks_keep_their_order(shop):
+    job = asyncio.ensure_future(shop.jobs.get_async(timeout=SECONDS))
+    assert await asyncio.gather(*(shop.deliver.aio("a", 1, timeout=SECONDS) for _ in range(100))) == list(range(1, 101))
+    await shop.order.aio("a")
+    assert [await shop.left.aio("a"), await shop.arrived.aio("a"), await job] == [100, 100, ("a", 1)]
+
+
+def test_those_who_wait_write_nothing_and_sleep_through_other_keys(cluster):
+    member = open_member(cluster)
+    client, _ = connect(cluster, member), ASKED.clear()
+    with member.nightly.hold(ttl=5 * SECONDS) as first:
+        waits = [started(lambda: client.jobs.get(timeout=SECONDS)), started(lambda: client.arrived("a", timeout=SECONDS))]
+        lock = started(lambda: cluster.enter_context(client.nightly.hold(timeout=SECONDS)))
+        until(lambda: ASKED and member.revision > first, "all wait")
+        before = member.revision
+        member.deliver("b", 1)
+        assert client.left("b") == 1 and ASKED == ["a"] and member.revision == before + 1
+    assert lock.result(SECONDS) > first and not any(wait.done() for wait in waits)
+
+
+def test_a_client_has_a_name_and_no_state(cluster):
+    member = open_member(cluster)
+    client = connect(cluster, member)
+    assert [client.order("a"), member.order("a"), client.only("web")] == ["web", "member", {}]
+    for read in (lambda: client.stock["a"], lambda: len(client.jobs), client.stock.watch, lambda: client.now):
+        with pytest.raises(raft_engine.RaftError, match="@query"):
+            read()
+    in_child(lambda: client.deliver("a", 1, timeout=SECONDS))
+    assert client.left("a") == 1
+
+
+def test_no_bytes_of_a_client_stop_the_group(cluster):
+    member = open_member(cluster)
+    client = connect(cluster, member)
+    client.deliver("a", 6)
+    with pytest.raises(raft_engine.StateMachineError, match="ZeroDivisionError"):
+        client.share("a", 0)
+    raw = cluster.enter_context(raft_engine.Client("shop", [member.node.server.status().client_listen]))
+    hostile = [("sell", 1, []), ("deliver", 2, ["a", 1]), ("deliver", 1, [1]), ("deliver", 1, 7), (".use", 1, [{"deliver": 9}]), ("left", 0, ["a"])]
+    hostile += [("nightly.take", 1, [1, ttl, ""]) for ttl in (float("inf"), float("nan"), -1.0)]
+    for data in (b"", b"\xc1", b"\x91" * 10_000, b"\x93\xa1\xff\x01\x90", *map(msgspec.msgpack.encode, hostile)):
+        before = member.revision
+        with pytest.raises((Rejected, raft_engine.StateMachineError)):
+            raw.propose(data, SECONDS)
+        assert member.revision == before
+    assert client.share("a", 2) == 3
+
+
+async def test_a_sum_beyond_64_bits_stops_no_member(cluster):
+    client = connect(cluster, open_member(cluster))
+    ends = await asyncio.gather(*(client.deliver.aio("a", 2**63, timeout=SECONDS) for _ in range(4)), return_exceptions=True)
+    assert ends[0] == 2**63 and all(isinstance(end, Rejected) for end in ends[1:])
+
+
+def test_a_client_uses_the_version_that_the_members_take(cluster):
+    port = cluster.address()
+    member = open_member(cluster, port=port)
+    old, new = connect(cluster, member), connect(cluster, member, NewShop)
+    assert [old.deliver("a", 1), new.deliver("a", 1)] == [1, 2]
+    with pytest.raises(raft_engine.InvalidRequestError, match="version 2 of the command deliver"):
+        new.deliver("a", 1, "urgent")
+    member.close()
+    open_member(cluster, NewShop, port).deliver("a", 1, "waits for version 2", timeout=SECONDS)
+    assert [old.deliver("a", 1), new.deliver("a", 1, "urgent")] == [0, -1]
+
+
+def test_serve_runs_a_member_until_a_signal(cluster):
+    (cluster.folder / "shop.py").write_text(f"import sys\nsys.path[:0] = {sys.path!r}\nfrom {__name__} import Shop\n")
+    members, port = cluster.address(), cluster.address()
+    command = [sys.executable, "-m", "raft_engine", "serve", "shop:Shop", "--members", members, "--client-listen", port]
+    with raft_engine.connect(Shop, [port]) as shop:
+        for total in (1, 2):
+            member = Process(cluster, f"member-{total}", *command, "--set", "segment_bytes=1048576", talks=True)
+            assert member.line() == f"member 1 of shop takes clients at {port}"
+            assert shop.deliver("a", 1, timeout=SECONDS) == total
+            member.send_signal(signal.SIGTERM)
+            assert member.wait(SECONDS) == 0

@@ -1,0 +1,162 @@
+"""Programs that are no members, with a state machine in bytes."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import runpy
+import threading
+from pathlib import Path
+
+import pytest
+import raft_engine
+from cluster import SECONDS, until
+from raft_engine import Client, Rejected, Wait
+from support import Journal, Replicas, find_leader, in_child, open_leader, started
+
+SECRET = raft_engine.generate_secret()
+PORT = {"client_listen": "127.0.0.1:0"}
+
+
+class Guarded(Journal):
+    """Keeps from the log what `apply` cannot bear. A query waits until its bytes were applied."""
+
+    def __init__(self):
+        super().__init__()
+        self.clients, self.asked = [], []
+
+    def check(self, client, data):
+        if data == b"fail":
+            raise Rejected(f"not for {client}", 7)
+        if data == b"defect":
+            raise KeyError("in the check")
+
+    def apply(self, commands):
+        for command in commands:
+            self.clients.append(command.client)
+            self.wake(command.data)
+        return super().apply(commands)
+
+    def query(self, request):
+        self.asked.append(bytes(request))
+        return (request.client or "member").encode() if request in self.applied else Wait(request)
+
+
+def connect(cluster, *nodes, **settings) -> Client:
+    return cluster.enter_context(Client("test", [node.server.status().client_listen for node in nodes], settings))
+
+
+def credentials(cluster, name, **arguments):
+    file = cluster.folder / f"{name}.pem"
+    file.touch(0o600)
+    file.write_text(raft_engine.issue_credentials("test", SECRET, name, **arguments))
+    return str(file)
+
+
+def test_commands_are_applied_once_and_in_order_while_leaders_die(cluster):
+    replicas = Replicas(cluster, **PORT)
+    replicas.leader()
+    client, commands = connect(cluster, *replicas.nodes.values()), [b"%d" % number for number in range(3000)]
+    futures = []
+    for part in range(3):
+        futures += [client.propose_submit(data, SECONDS) for data in commands[part * 1000 :][:1000]]
+        futures[-990].result(SECONDS)
+        leader = find_leader(replicas.nodes)
+        replicas.nodes[leader].close()
+        replicas.start(leader)
+    assert [future.result(SECONDS).result for future in futures] == [b"%d" % count for count in range(1, 3001)]
+    until(lambda: all(machine.applied == commands for machine in replicas.machines.values()), "all replicas agree")
+
+
+def test_a_client_that_follows_only_the_page_works(cluster):
+    file = Path(__file__).parents[2] / "examples" / "plain_client.py"
+    assert len(file.read_text().splitlines()) <= 200
+    plain, replicas = runpy.run_path(str(file)), Replicas(cluster, Guarded, **PORT)
+    client = plain["Client"]("test", [replicas.leader().server.status().client_listen], "plain")
+    cluster.callback(client.close)
+    with pytest.raises(plain["Rejected"], match="not for plain"):
+        client.propose(b"fail", SECONDS)
+    proposing = started(lambda: [client.propose(b"%d" % number, SECONDS) for number in range(1, 301)])
+    until(lambda: len(replicas.machines[1].applied) > 20, "it proposes")
+    replicas.nodes[find_leader(replicas.nodes)].close()
+    assert proposing.result(SECONDS) == [b"%d" % number for number in range(1, 301)]
+    assert client.query(b"300", SECONDS, wait=True) == b"plain"
+
+
+def test_the_check_keeps_commands_from_the_log(cluster):
+    machine = Guarded()
+    client = connect(cluster, open_leader(cluster, machine, **PORT), name="web")
+    first, refused, failed, last = client.propose_many([b"a", b"fail", b"defect", b"b"], SECONDS)
+    assert (refused.reason, refused.rejection_code, refused.is_applied) == ("not for web", 7, False)
+    assert isinstance(failed, raft_engine.StateMachineError) and "in the check" in str(failed)
+    assert (first.result, last.result, machine.clients) == (b"1", b"2", ["web", "web"])
+
+
+def test_credentials_give_a_name_and_rights(cluster):
+    node = open_leader(cluster, Guarded(), client_secret=SECRET, **PORT)
+    writer = connect(cluster, node, credentials_file=credentials(cluster, "web"))
+    reader = connect(cluster, node, credentials_file=credentials(cluster, "report", read_only=True))
+    writer.propose(b"a", SECONDS)
+    assert [each.query(b"a", timeout=SECONDS) for each in (writer, reader, node)] == [b"web", b"report", b"member"]
+    assert reader.lineage == writer.lineage is not None
+    for refused in (reader, connect(cluster, node), connect(cluster, node, credentials_file=credentials(cluster, "web"), name="boss")):
+        with pytest.raises(raft_engine.AuthError):
+            refused.propose(b"b", SECONDS)
+
+
+def test_a_change_wakes_only_the_queries_that_it_concerns(cluster):
+    machine = Guarded()
+    node = open_leader(cluster, machine, **PORT)
+    client = connect(cluster, node, name="web")
+    waits = [client.wait_submit(b"a", timeout=SECONDS), node.wait_submit(b"a", timeout=SECONDS)]
+    other = client.wait_submit(b"b")
+    until(lambda: len(machine.asked) == 3, "all wait")
+    client.propose(b"a", SECONDS)
+    assert [wait.result(SECONDS) for wait in waits] == [b"web", b"member"]
+    assert machine.asked.count(b"b") == 1
+    for call in (lambda: client.query(b"c", timeout=SECONDS), lambda: client.wait(b"c", timeout=0.05)):
+        with pytest.raises(raft_engine.DeadlineExceededError):
+            call()
+    client.close()
+    assert isinstance(other.exception(SECONDS), raft_engine.ClosedError)
+
+
+async def test_a_cancelled_wait_ends_at_the_member(cluster):
+    machine = Guarded()
+    node = open_leader(cluster, machine, **PORT)
+    client = connect(cluster, node).aio
+    wait = asyncio.ensure_future(client.wait(b"a"))
+    await asyncio.to_thread(until, lambda: machine.asked, "it waits")
+    wait.cancel()
+    await asyncio.to_thread(until, lambda: 'raft_client_bytes{server="1"} 0\n' in node.server.metrics(), "it has ended")
+    assert (await client.propose(b"a", SECONDS)).result == b"1" and machine.asked == [b"a"]
+
+
+def test_a_forked_child_connects_anew(cluster):
+    machine = Guarded()
+    client = connect(cluster, open_leader(cluster, machine, **PORT))
+    client.propose(b"before", SECONDS)
+    wait = started(lambda: client.wait(b"grandchild", timeout=SECONDS))
+
+    def child():
+        client.propose(b"child", SECONDS)
+        in_child(lambda: client.propose(b"grandchild", SECONDS))
+        client.close()
+
+    in_child(child)
+    client.propose(b"after", SECONDS)
+    assert wait.result(SECONDS) and machine.applied == [b"before", b"child", b"grandchild", b"after"]
+
+
+def test_without_members_nothing_is_applied(cluster):
+    with Client("test", [cluster.address()]) as client, pytest.raises(raft_engine.UnavailableError, match="127.0.0.1"):
+        client.propose(b"a", timeout=0.2)
+    for arguments, error in [(["127.0.0.1:1"], TypeError), ([[]], raft_engine.ConfigError), ([["a:1"], {"secret": SECRET}], raft_engine.ConfigError)]:
+        with pytest.raises(error):
+            Client("test", *arguments)
+
+
+def test_a_client_that_is_dropped_ends_its_thread(cluster):
+    Client("test", [cluster.address()])
+    gc.collect()
+    until(lambda: all(thread.name != "raft-client" for thread in threading.enumerate()), "the thread has ended")

@@ -1,0 +1,132 @@
+//! Opens a port of a server.
+
+use std::io;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::os::fd::AsFd;
+use std::sync::Arc;
+
+use mio::Registry;
+use mio::net::TcpListener;
+
+use crate::config::ConfigError;
+use crate::error::OpenError;
+use crate::net::plaintext::Plaintext;
+use crate::net::ports::Port;
+use crate::net::resolve::Resolver;
+use crate::net::sockets::{Limits, Security, Sockets};
+use crate::net::tls::{Credentials, Loaded};
+use crate::os::forks::Unshared;
+use crate::os::sys;
+
+/// How many clients may wait in the system to be accepted. All clients of a member that has died come at once.
+const CLIENT_BACKLOG: i32 = 4096;
+
+/// A port that is bound, and its credentials.
+pub(super) struct Listener {
+    listener: Unshared<TcpListener>,
+    pub(super) address: SocketAddr,
+    /// The host as it was given, and the port that it got.
+    pub(super) named_address: String,
+    credentials: Option<Arc<Credentials>>,
+    plaintext: Plaintext,
+}
+
+impl Listener {
+    /// Listens on `host:port`. Blocks while it looks up the name.
+    pub(super) fn bind(
+        named: &str,
+        plaintext: Plaintext,
+        loaded: Option<&Loaded>,
+        port: Port,
+    ) -> Result<Self, OpenError> {
+        let failed = |message: String| OpenError::Listen { address: named.into(), message };
+        let mut message = "the name has no address".to_owned();
+        for address in named.to_socket_addrs().map_err(|error| failed(error.to_string()))? {
+            if loaded.is_none() && !plaintext.allows(&address) {
+                return Err(unencrypted(address, port).into());
+            }
+            match TcpListener::bind(address).and_then(|listener| Ok((listener.local_addr()?, listener))) {
+                Ok((address, listener)) => {
+                    // The side that dials speaks first, with and without encryption.
+                    sys::wait_for_first_bytes(listener.as_fd());
+                    if port == Port::Clients {
+                        let _ = rustix::net::listen(&listener, CLIENT_BACKLOG);
+                    }
+                    let named_address =
+                        format!("{}:{}", named.rsplit_once(':').map_or(named, |(host, _)| host), address.port());
+                    let (listener, credentials) = (Unshared::new(listener), loaded.map(Loaded::credentials));
+                    return Ok(Self { listener, address, named_address, credentials, plaintext });
+                }
+                Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+                    message = format!("{error}; does this server run already?");
+                }
+                Err(error) => message = error.to_string(),
+            }
+        }
+        Err(failed(message))
+    }
+
+    pub(super) fn into_sockets(
+        self,
+        registry: &Registry,
+        resolver: Resolver,
+        limits: Limits,
+    ) -> Result<Sockets, OpenError> {
+        let seed = getrandom::u64().map_err(OpenError::system("drawing a seed"))?;
+        let security = Security::new(self.credentials, self.plaintext, seed);
+        let registry = registry.try_clone().map_err(OpenError::system("making a poll"))?;
+        Sockets::new(registry, Some(self.listener), resolver, limits, security)
+            .map_err(OpenError::system("polling the listener"))
+    }
+}
+
+fn unencrypted(address: SocketAddr, port: Port) -> ConfigError {
+    let remedy = match port {
+        Port::Servers => {
+            "Give every server of the cluster the same secret (secret_file or secret; `raftctl secret` and \
+             raft_secret_generate make one), or certificates (tls_ca, tls_certificate, tls_key). Or listen on a loopback \
+             address; or set plaintext=anywhere"
+        }
+        Port::Clients => {
+            "The port of clients has credentials of its own: client_secret_file, or client_tls_ca, client_tls_certificate and \
+             client_tls_key. Or listen on a loopback address; or set client_plaintext=anywhere"
+        }
+    };
+    let message = format!(
+        "listening on {address} would send and accept unencrypted data beyond this machine. {remedy}, if only you can reach \
+         that network"
+    );
+    ConfigError::Conflict { message }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+    use std::time::Duration;
+
+    use super::*;
+
+    const BOUND: Duration = Duration::from_secs(30);
+
+    #[test]
+    #[allow(clippy::disallowed_methods, reason = "the system counts real time")]
+    fn silent_connections_stay_in_the_system() {
+        let listener = Listener::bind("127.0.0.1:0", Plaintext::Loopback, None, Port::Servers).unwrap().listener;
+        let connect = || std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let accept = || match listener.accept() {
+            Ok((_, address)) => Some(address),
+            Err(error) => {
+                assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
+                None
+            }
+        };
+        let begun = std::time::Instant::now();
+        let (_silent, mut speaking) = (connect(), connect());
+        // After a second, the system gives a silent connection away all the same.
+        assert!(accept().is_none() || begun.elapsed() > Duration::from_millis(900));
+        speaking.write_all(b"x").unwrap();
+        while accept() != speaking.local_addr().ok() {
+            assert!(begun.elapsed() < BOUND);
+        }
+    }
+}

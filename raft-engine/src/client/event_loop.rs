@@ -1,0 +1,397 @@
+//! The event loop of a client: moves bytes between its sockets and [`raft_proto::client::Client`], which decides.
+//!
+//! One thread at a time *runs* the loop. A thread that waits for its own call runs it if no other does, so such a call changes no
+//! threads. Otherwise it writes its call itself, and the running thread wakes it. The client's own thread runs the loop for calls
+//! that were submitted, and while the client is idle, so that it keeps learning of the members.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use mio::{Events, Poll, Token, Waker};
+use raft_proto::apply::{Completion, Unknown};
+use raft_proto::client::{self, Effect, Options, Tag};
+use raft_proto::endpoint::{Event, Frame};
+use raft_proto::types::Time;
+
+use super::config::ClientConfig;
+use crate::config::load_credentials;
+use crate::error::{OpenError, Refused};
+use crate::net::resolve::{Resolved, Resolver};
+use crate::net::sockets::{Limits, Security, Sockets};
+use crate::net::tls::{Credentials, Loaded};
+use crate::os::clock::Clock;
+use crate::os::sync::{Condvar, Mutex, MutexGuard, lock, wait};
+use crate::os::sys;
+use crate::runtime::signal::{Reason, Signal};
+
+/// After a waiting call, the client's own thread leaves the loop to further ones for this time.
+const STEP_BACK: Duration = Duration::from_secs(2);
+/// If the sockets were not looked at for so long, a call does that first. It would be sent into a connection that has ended, and
+/// its outcome could be unknown for that.
+const LOOK_AFTER: Duration = Duration::from_millis(5);
+/// The longest sleep: the system counts milliseconds in 32 bits.
+const LONGEST_SLEEP: Duration = Duration::from_secs(3600);
+
+/// What the threads of one client share, in one process.
+pub(super) struct EventLoop {
+    state: Mutex<State>,
+    pub(super) clock: Clock,
+    pub(super) signal: Signal,
+    waker: Arc<Waker>,
+    /// Completions are there to be polled, or the loop needs a thread.
+    polling: Condvar,
+    /// The client's own thread is needed.
+    own: Condvar,
+    thread: Mutex<Option<JoinHandle<()>>>,
+}
+
+pub(super) struct State {
+    pub(super) client: client::Client,
+    /// `None` once the client is closed.
+    sockets: Option<Sockets>,
+    config: ClientConfig,
+    /// `None` while a thread sleeps in it.
+    poll: Option<(Poll, Events)>,
+    /// When that thread wakes by itself.
+    sleeps_until: Time,
+    looked_at: Time,
+    /// The client has calls that it has not looked at.
+    needs_step: bool,
+    events: Vec<Event>,
+    resolved: Arc<Mutex<Vec<Resolved>>>,
+    /// The threads that wait for calls of their own, and the ends of those that have ended.
+    waiting: BTreeMap<u64, Arc<Condvar>>,
+    answers: BTreeMap<u64, Completion>,
+    waiting_calls: u64,
+    /// How many submitted calls are open, and the completions of others that the program has not taken.
+    submitted: usize,
+    completions: Vec<Completion>,
+    /// What those hold, in bytes.
+    completion_bytes: usize,
+    /// How many threads poll.
+    pollers: usize,
+}
+
+/// The two kinds of calls. Each may hold `queue_bytes`, so that queries which wait keep no command out.
+#[derive(Clone, Copy)]
+pub(super) enum Cost {
+    Commands(usize),
+    Queries(usize),
+}
+
+impl EventLoop {
+    /// Reads the credentials, and starts the client's thread, which dials.
+    pub(super) fn start(config: &ClientConfig, options: Options) -> Result<Arc<Self>, OpenError> {
+        let credentials = read_credentials(config)?;
+        let poll = Poll::new().map_err(OpenError::system("making a poll"))?;
+        let waker = Arc::new(Waker::new(poll.registry(), Token(0)).map_err(OpenError::system("making a waker"))?);
+        let (resolved, for_resolver) = (Arc::<Mutex<Vec<_>>>::default(), waker.clone());
+        let results = resolved.clone();
+        let resolver = Resolver::new(Arc::new(move |result| {
+            lock(&results).push(result);
+            let _ = for_resolver.wake();
+        }));
+        let seed = getrandom::u64().map_err(OpenError::system("drawing a seed"))?;
+        let security = Security::new(credentials, config.plaintext, seed);
+        let sockets =
+            poll.registry().try_clone().and_then(|it| Sockets::new(it, None, resolver, Limits::CLIENT, security));
+        let state = State {
+            client: client::Client::new(options, seed),
+            sockets: Some(sockets.map_err(OpenError::system("making a poll"))?),
+            config: config.clone(),
+            poll: Some((poll, Events::with_capacity(8))),
+            sleeps_until: Time(0),
+            looked_at: Time(0),
+            needs_step: true,
+            events: Vec::new(),
+            resolved,
+            waiting: BTreeMap::new(),
+            answers: BTreeMap::new(),
+            waiting_calls: 0,
+            submitted: 0,
+            completions: Vec::new(),
+            completion_bytes: 0,
+            pollers: 0,
+        };
+        let signal = Signal::new().map_err(OpenError::system("making a descriptor"))?;
+        let (state, clock, (polling, own, thread)) = (Mutex::new(state), Clock::new(), Default::default());
+        let this = Arc::new(Self { state, clock, signal, waker, polling, own, thread });
+        let for_thread = this.clone();
+        let thread = sys::spawn("raft-client", move || for_thread.run_own_thread());
+        *lock(&this.thread) = Some(thread.map_err(OpenError::system("starting raft-client"))?);
+        Ok(this)
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        lock(&self.state)
+    }
+
+    /// The addresses that the client has learned, unless another thread is busy with it. In a forked child, that one never ends.
+    pub(super) fn try_addresses(&self) -> Vec<String> {
+        self.state.try_lock().map(|state| state.client.addresses()).unwrap_or_default()
+    }
+
+    fn run_own_thread(&self) {
+        let mut state = self.state();
+        while !state.is_closed() {
+            if state.poll.is_some() {
+                let calls = state.waiting_calls;
+                state =
+                    self.run_until(state, Time::NEVER, &self.own, |it| it.waiting_calls != calls && it.submitted == 0);
+            }
+            if !state.is_closed() {
+                state = wait(&self.own, state, Some(STEP_BACK));
+            }
+        }
+    }
+
+    /// Makes a call, and waits for its end. `latest` is when that comes at the latest.
+    pub(super) fn call(
+        &self,
+        cost: Cost,
+        (deadline, latest): (Time, Time),
+        begin: impl FnOnce(&mut client::Client, Tag),
+    ) -> Result<Completion, Refused> {
+        let mut state = self.state();
+        if state.check_room(cost).is_err() {
+            state.pollers += 1;
+            state = self.run_until(state, deadline, &self.polling, |state| state.has_room(cost));
+            state.pollers -= 1;
+        }
+        state.check_room(cost)?;
+        if self.clock.now().since(state.looked_at) > LOOK_AFTER {
+            state = self.look(state, Time(0));
+        }
+        state.check_room(cost)?;
+        state.waiting_calls += 1;
+        let (number, ended) = (state.waiting_calls, Arc::new(Condvar::new()));
+        state.waiting.insert(number, ended.clone());
+        begin(&mut state.client, Tag::Waiting(number));
+        self.step(&mut state);
+        // Only after a defect does the loop not end the call by itself.
+        state = self.run_until(state, latest + STEP_BACK, &ended, |state| !state.waiting.contains_key(&number));
+        state.waiting.remove(&number);
+        Ok(state.answers.remove(&number).unwrap_or_else(|| Completion::unknown(Unknown::TimedOut)))
+    }
+
+    /// Adds `count` calls. The thread that runs the loop sends all that have gathered until it wakes.
+    pub(super) fn submit(
+        &self,
+        cost: Cost,
+        count: usize,
+        begin: impl FnOnce(&mut client::Client),
+    ) -> Result<(), Refused> {
+        let mut state = self.state();
+        state.check_room(cost)?;
+        if state.completion_bytes > state.config.queue_bytes {
+            return Err(Refused::Full { limit_bytes: state.config.queue_bytes });
+        }
+        state.submitted += count;
+        begin(&mut state.client);
+        state.needs_step = true;
+        self.wake(&mut state);
+        Ok(())
+    }
+
+    /// Ends the submitted calls with this tag.
+    pub(super) fn cancel(&self, tag: u64) {
+        let mut state = self.state();
+        state.client.cancel(Tag::Submitted(tag));
+        self.step(&mut state);
+    }
+
+    /// Takes the completions, and waits until `deadline` if there are none. `None`: the client is closed, and none is left.
+    pub(super) fn poll(&self, deadline: Time) -> Option<Vec<Completion>> {
+        let mut state = self.state();
+        if state.completions.is_empty() && deadline > self.clock.now() {
+            state.pollers += 1;
+            state = self.run_until(state, deadline, &self.polling, |state| !state.completions.is_empty());
+            state.pollers -= 1;
+        }
+        self.signal.set(Reason::Poll, false);
+        state.completion_bytes = 0;
+        Some(std::mem::take(&mut state.completions)).filter(|taken| !taken.is_empty() || !state.is_closed())
+    }
+
+    /// Ends all calls, the connections and the thread.
+    pub(super) fn close(&self) {
+        let mut state = self.state();
+        if !state.is_closed() {
+            state.client.close();
+            self.step(&mut state);
+            state.sockets = None;
+            self.signal.set(Reason::Closed, true);
+            let _ = self.waker.wake();
+            self.polling.notify_all();
+            self.own.notify_all();
+        }
+        drop(state);
+        lock(&self.thread).take().map(JoinHandle::join);
+    }
+
+    /// Makes a thread run an iteration soon.
+    fn wake(&self, state: &mut State) {
+        if state.poll.is_some() {
+            self.own.notify_one();
+        } else if std::mem::take(&mut state.sleeps_until) != Time(0) {
+            let _ = self.waker.wake();
+        }
+    }
+
+    /// Runs the loop, or waits while another thread does: until `is_done`, until the deadline, or until the client is closed.
+    fn run_until<'a>(
+        &'a self,
+        mut state: MutexGuard<'a, State>,
+        deadline: Time,
+        changed: &Condvar,
+        is_done: impl Fn(&State) -> bool,
+    ) -> MutexGuard<'a, State> {
+        while !is_done(&state) && !state.is_closed() {
+            let now = self.clock.now();
+            if now >= deadline {
+                break;
+            }
+            state = match state.poll {
+                Some(_) if state.needs_step => {
+                    self.step(&mut state);
+                    state
+                }
+                Some(_) => self.look(state, deadline),
+                None => wait(changed, state, (deadline != Time::NEVER).then(|| deadline.since(now))),
+            };
+        }
+        if state.poll.is_some() {
+            // The calls of others need the loop, too.
+            match state.waiting.values().next() {
+                Some(other) => other.notify_one(),
+                None if state.submitted > 0 => self.own.notify_one(),
+                None => {}
+            }
+        }
+        state
+    }
+
+    /// One iteration, unless another thread sleeps in one: sleeps until something happens or until `until`, and takes it.
+    fn look<'a>(&'a self, mut state: MutexGuard<'a, State>, until: Time) -> MutexGuard<'a, State> {
+        let Some(deadline) = state.sockets.as_ref().map(|it| if it.is_busy() { Time(0) } else { it.deadline() }) else {
+            return state;
+        };
+        let Some((mut poll, mut polled)) = state.poll.take() else { return state };
+        state.sleeps_until = until.min(deadline).min(state.client.deadline());
+        let timeout = state.sleeps_until.since(self.clock.now()).min(LONGEST_SLEEP);
+        drop(state);
+        let result = poll.poll(&mut polled, Some(timeout));
+        debug_assert!(result.as_ref().err().is_none_or(|error| error.kind() == io::ErrorKind::Interrupted));
+        let mut guard = self.state();
+        let (state, now) = (&mut *guard, self.clock.now());
+        if let Some(sockets) = &mut state.sockets {
+            polled.iter().for_each(|event| sockets.ready(now, event, &mut state.events));
+            sockets.tick(now, &mut state.events);
+            lock(&state.resolved).drain(..).for_each(|resolved| sockets.resolved(resolved, &mut state.events));
+            sockets.read(now, |_| false, &mut state.events);
+        }
+        (state.poll, state.looked_at) = (Some((poll, polled)), now);
+        self.step(state);
+        guard
+    }
+
+    /// Gives the client what has happened, carries out its effects, and hands out its completions.
+    fn step(&self, state: &mut State) {
+        state.needs_step = false;
+        state.exchange(self.clock.now());
+        let mut has_ended = false;
+        for (tag, completion) in state.client.take_completions() {
+            has_ended = true;
+            match tag {
+                Tag::Waiting(number) => {
+                    if let Some(ended) = state.waiting.remove(&number) {
+                        state.answers.insert(number, completion);
+                        ended.notify_one();
+                    }
+                }
+                Tag::Submitted(tag) => {
+                    state.submitted -= 1;
+                    state.completion_bytes += client::CALL_BYTES + completion.result.len();
+                    state.completions.push(completion.with_tag(tag));
+                }
+            }
+        }
+        if has_ended && !state.completions.is_empty() {
+            self.signal.set(Reason::Poll, true);
+        }
+        if has_ended && state.pollers > 0 {
+            self.polling.notify_all();
+        }
+        if state.poll.is_none() && state.client.deadline() < state.sleeps_until {
+            self.wake(state);
+        }
+    }
+}
+
+impl State {
+    pub(super) fn is_closed(&self) -> bool {
+        self.sockets.is_none()
+    }
+
+    /// A call that is longer than the limit fits if it is alone.
+    fn has_room(&self, cost: Cost) -> bool {
+        let (held_bytes, bytes) = match cost {
+            Cost::Commands(bytes) => (self.client.held_bytes().0, bytes),
+            Cost::Queries(bytes) => (self.client.held_bytes().1, bytes),
+        };
+        held_bytes == 0 || held_bytes + bytes <= self.config.queue_bytes
+    }
+
+    fn check_room(&self, cost: Cost) -> Result<(), Refused> {
+        match () {
+            () if self.is_closed() => Err(Refused::Closed),
+            () if self.has_room(cost) => Ok(()),
+            () => Err(Refused::Full { limit_bytes: self.config.queue_bytes }),
+        }
+    }
+
+    fn exchange(&mut self, now: Time) {
+        let Self { client, sockets: Some(sockets), events, config, .. } = self else { return };
+        loop {
+            for event in events.drain(..) {
+                match event {
+                    Event::Dialled { connection, authenticated } => client.dialled(connection, authenticated),
+                    Event::Received { connection, bytes } => client.received(now, connection, bytes),
+                    Event::Sent { connection, bytes } => client.sent(now, connection, bytes),
+                    Event::Closed { connection, refused } => {
+                        let (is_final, text) = sockets.why_closed(connection, refused);
+                        client.closed(now, connection, is_final, &text);
+                    }
+                    _ => unreachable!("sockets without a listener say nothing else"),
+                }
+            }
+            client.flush(now);
+            for effect in client.take_effects() {
+                match effect {
+                    Effect::Dial { connection, address } => {
+                        // If the files cannot be used now, the earlier credentials stay.
+                        read_credentials(config).into_iter().flatten().for_each(|new| sockets.dial_with(new));
+                        sockets.tick(now, events);
+                        sockets.dial(connection, address, false, events);
+                    }
+                    Effect::Send { connection, bytes } => {
+                        sockets.send(connection, Frame { head: bytes, payloads: Vec::new() })
+                    }
+                    Effect::Close { connection } => sockets.close(connection),
+                }
+            }
+            sockets.write(now, events);
+            sockets.take_host_events();
+            if events.is_empty() {
+                return;
+            }
+        }
+    }
+}
+
+fn read_credentials(config: &ClientConfig) -> Result<Option<Arc<Credentials>>, OpenError> {
+    Ok(load_credentials(&config.sources, &config.owner())?.as_ref().map(Loaded::credentials))
+}

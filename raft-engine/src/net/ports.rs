@@ -1,0 +1,100 @@
+//! The two ports of a server: that of servers and operators, and that of clients. Each has sockets, credentials and limits of its
+//! own, and both share one poll.
+
+use raft_proto::endpoint::{ConnectionId, Event, HostEvent};
+use raft_proto::types::{Certificates, Time};
+
+use super::sockets::Sockets;
+use super::tls::Update;
+
+/// One of the two.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Port {
+    Servers,
+    Clients,
+}
+
+/// What a text about the port of clients begins with. Its settings have the same names as those of the other port, behind a prefix.
+pub(crate) const AT_CLIENT_PORT: &str = "the port of clients (settings client_...)";
+
+/// The methods are those of [`Sockets`], for both. The port of the servers comes first.
+pub(crate) struct Ports {
+    pub(crate) servers: Sockets,
+    pub(crate) clients: Option<Box<Sockets>>,
+}
+
+impl Ports {
+    fn both(&self) -> impl Iterator<Item = &Sockets> {
+        std::iter::once(&self.servers).chain(self.clients.as_deref())
+    }
+
+    fn both_mut(&mut self) -> impl Iterator<Item = &mut Sockets> {
+        std::iter::once(&mut self.servers).chain(self.clients.as_deref_mut())
+    }
+
+    /// The port of a connection.
+    pub(crate) fn of(&mut self, id: ConnectionId) -> &mut Sockets {
+        self.clients.as_deref_mut().filter(|_| id.is_of_client()).unwrap_or(&mut self.servers)
+    }
+
+    pub(crate) fn ready(&mut self, now: Time, event: &mio::event::Event, events: &mut Vec<Event>) {
+        self.both_mut().for_each(|sockets| sockets.ready(now, event, events));
+    }
+
+    pub(crate) fn tick(&mut self, now: Time, events: &mut Vec<Event>) {
+        self.both_mut().for_each(|sockets| sockets.tick(now, events));
+    }
+
+    pub(crate) fn read(&mut self, now: Time, can_wait: impl Fn(ConnectionId) -> bool, events: &mut Vec<Event>) {
+        self.servers.read(now, can_wait, events);
+        self.clients.iter_mut().for_each(|sockets| sockets.read(now, |_| false, events));
+    }
+
+    pub(crate) fn write(&mut self, now: Time, events: &mut Vec<Event>) {
+        self.both_mut().for_each(|sockets| sockets.write(now, events));
+    }
+
+    pub(crate) fn is_busy(&self) -> bool {
+        self.both().any(Sockets::is_busy)
+    }
+
+    pub(crate) fn deadline(&self) -> Time {
+        self.both().map(Sockets::deadline).fold(Time::NEVER, Time::min)
+    }
+
+    pub(crate) fn stop_listening(&self) {
+        self.both().for_each(Sockets::stop_listening);
+    }
+
+    pub(crate) fn accept_error(&self) -> Option<&str> {
+        self.both().find_map(Sockets::accept_error)
+    }
+
+    /// Takes what a look at the files of a port's credentials has found.
+    pub(crate) fn update(&mut self, port: Port, update: Update, events: &mut Vec<Event>) {
+        let sockets = self.clients.as_deref_mut().filter(|_| port == Port::Clients).unwrap_or(&mut self.servers);
+        match update {
+            Update::Credentials(new) => sockets.use_credentials(new, events),
+            Update::Warning(message) => sockets.warn(message),
+        }
+    }
+
+    /// When the certificates expire, in seconds since 1970.
+    pub(crate) fn certificates(&self) -> Certificates<u64> {
+        Certificates {
+            servers: self.servers.certificate_end(),
+            clients: self.clients.as_deref().and_then(Sockets::certificate_end),
+        }
+    }
+
+    pub(crate) fn take_host_events(&mut self) -> Vec<HostEvent> {
+        let mut all = self.servers.take_host_events();
+        for mut event in self.clients.iter_mut().flat_map(|sockets| sockets.take_host_events()) {
+            if let HostEvent::Warning { message: text, .. } | HostEvent::Refused { reason: text, .. } = &mut event {
+                *text = format!("{AT_CLIENT_PORT}: {text}");
+            }
+            all.push(event);
+        }
+        all
+    }
+}

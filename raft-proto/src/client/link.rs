@@ -1,0 +1,106 @@
+//! One connection to a server, at the side that dialled: a client or an operator.
+
+use bytes::Bytes;
+
+use super::wire::{
+    Call, Cutter, End, Greeting, Hello, MAX_FRAME_BYTES, MAX_GREETING_BYTES, PREFACE, Party, Reply, Request, VERSION,
+    View, Violation, read_frame, write_frame,
+};
+use crate::types::{ClusterId, ServerId, Subject, is_plain, received};
+
+/// What a server said. No text in it controls a terminal.
+#[allow(missing_docs, reason = "the text of each variant describes its fields")]
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Heard {
+    /// This `server` takes calls. A client gets a `view`.
+    Welcome { server: ServerId, view: Option<View> },
+    /// One side does not accept the other, and the connection is over. `is_final`: that lasts until a setting changes.
+    Refused { is_final: bool, text: String },
+    /// A frame after the welcome.
+    Reply(Reply),
+}
+
+/// A connection: calls go in, and bytes come out; bytes go in, and replies come out.
+#[derive(Debug)]
+pub struct Link {
+    /// The subject of the server's certificate; `None` if the stream is not encrypted.
+    authenticated: Option<Subject>,
+    cutter: Cutter,
+    is_welcome: bool,
+    output: Vec<u8>,
+}
+
+impl Link {
+    /// Begins with the hello.
+    pub fn new(cluster: &ClusterId, party: Party, authenticated: Option<Subject>) -> Self {
+        let mut output = PREFACE.to_vec();
+        write_frame(&Hello { versions: (VERSION, VERSION), cluster: cluster.as_str().into(), party }, &mut output);
+        Self { authenticated, cutter: Cutter::default(), is_welcome: false, output }
+    }
+
+    /// Adds a call to the output.
+    pub fn call(&mut self, id: u64, request: Request) {
+        write_frame(&Call { id, request }, &mut self.output);
+    }
+
+    /// Takes the bytes to send, if there are any.
+    pub fn take_output(&mut self) -> Option<Bytes> {
+        (!self.output.is_empty()).then(|| std::mem::take(&mut self.output).into())
+    }
+
+    /// Whether a frame is incomplete.
+    pub fn is_inside_frame(&self) -> bool {
+        self.cutter.is_inside_frame()
+    }
+
+    /// Takes bytes from the front of `input`, until a frame is complete or more bytes are needed.
+    ///
+    /// # Errors
+    /// The server broke the protocol.
+    pub fn receive(&mut self, input: &mut Bytes) -> Result<Option<Heard>, Violation> {
+        let limit = if self.is_welcome { MAX_FRAME_BYTES } else { MAX_GREETING_BYTES };
+        let Some(frame) = self.cutter.next(input, limit)? else { return Ok(None) };
+        if !self.is_welcome {
+            return self.greeted(read_frame(&frame)?).map(Some);
+        }
+        let mut reply = read_frame(&frame)?;
+        match &mut reply {
+            Reply::View(view) => check(view)?,
+            Reply::Answer { end: End::Operated(answer), .. } => answer.make_plain(),
+            Reply::Answer { end: End::Retry(reason) | End::Failed(reason), .. } => {
+                reason.text_mut().into_iter().for_each(|text| *text = received(std::mem::take(text)));
+            }
+            Reply::Answer { .. } => {}
+        }
+        Ok(Some(Heard::Reply(reply)))
+    }
+
+    fn greeted(&mut self, greeting: Greeting) -> Result<Heard, Violation> {
+        let (server, view) = match greeting {
+            Greeting::Refused { is_final, text } => return Ok(Heard::Refused { is_final, text: received(text) }),
+            Greeting::Welcome { version: VERSION, server, view } => (server, view),
+            Greeting::Welcome { .. } => return Err(Violation::Rule("the server chose a version that was not offered")),
+        };
+        view.iter().try_for_each(check)?;
+        match self.authenticated {
+            // The certificate of a named server says nothing about its id.
+            None | Some(Subject::Named(_)) => {}
+            Some(Subject::Server(id)) if id == server => {}
+            Some(other) => {
+                let text =
+                    format!("server {server} shows the certificate of {other}: give it one that names its own id");
+                return Ok(Heard::Refused { is_final: true, text });
+            }
+        }
+        self.is_welcome = true;
+        Ok(Heard::Welcome { server, view })
+    }
+}
+
+fn check(view: &View) -> Result<(), Violation> {
+    let is_address = |(_, address): &(ServerId, String)| address.len() <= 512 && is_plain(address);
+    match view.members.len() <= crate::types::Configuration::MAX_MEMBERS && view.members.iter().all(is_address) {
+        true => Ok(()),
+        false => Err(Violation::Rule("a view has too many members, or an address that is none")),
+    }
+}

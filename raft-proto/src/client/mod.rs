@@ -1,0 +1,532 @@
+//! Programs that are no members: the protocol of clients and operators, and a client as a state machine.
+//!
+//! A [`Client`] proposes and queries through one member of a group, with many calls in flight on one connection. Calls and
+//! network events go in; [`Effect`]s and completions come out. Time is an argument. The real client and the simulator run this
+//! code, and `endpoint/clients/` is the other side.
+//!
+//! | question | file |
+//! |---|---|
+//! | which bytes are sent? | `wire.rs`, `link.rs`; for operators also `operator.rs` |
+//! | how is a command applied once, and in order? | `commands.rs` |
+//! | when is a query asked again? | `queries.rs` |
+//! | which members are there, of which lineage, and which is dialled next? | `members.rs` |
+//! | when is a member left? | `progress.rs` |
+//! | how does the client change to another member? | this one |
+//!
+//! The client keeps a connection until the next one is welcome. So a leader that it cannot reach, or a round of members that are
+//! down, costs it nothing.
+
+mod commands;
+pub mod fuzz;
+mod link;
+mod members;
+mod operator;
+mod progress;
+mod queries;
+#[cfg(test)]
+mod tests;
+pub mod wire;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use self::commands::{Commands, SESSION_CALL};
+pub use self::link::{Heard, Link};
+use self::members::Members;
+pub use self::operator::{OperatorAnswer, OperatorRequest};
+use self::progress::Progress;
+use self::queries::{Queries, Query};
+use self::wire::{End, Party, Reply, Request, View, Violation};
+use crate::apply::Completion;
+use crate::types::{
+    ClientName, ClusterId, ConnectionId, Consistency, GroupId, Lineage, NotApplied, ServerId, Subject, Time,
+};
+
+/// What a call holds besides its bytes.
+pub const CALL_BYTES: usize = 128;
+/// After its wait is over, a query has so long for its last answer.
+pub const WAIT_GRACE: Duration = Duration::from_secs(1);
+/// The id of the probe's call.
+const PROBE_CALL: u64 = 0;
+/// So many bytes of a frame that is not complete are a sign of progress: the link is slow, and not the member.
+const LONG_BYTES: usize = 64 << 10;
+
+/// What a client is a client of.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Options {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// The group.
+    pub group: GroupId,
+    /// The name that it gives. A certificate has one of its own.
+    pub name: Option<ClientName>,
+    /// The addresses for clients of some members; at least one.
+    pub contacts: Vec<String>,
+}
+
+/// What a client wants done. Effects are carried out in order.
+#[allow(missing_docs, reason = "the text of each variant describes its fields")]
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Effect {
+    /// Open a connection to `address`, and say [`Client::dialled`] or [`Client::closed`].
+    Dial { connection: ConnectionId, address: String },
+    /// Send these bytes.
+    Send { connection: ConnectionId, bytes: Bytes },
+    /// Close a connection once everything given to it is sent.
+    Close { connection: ConnectionId },
+}
+
+/// Where the completion of a call goes. Many calls may have the same one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Tag {
+    /// To the program, which has submitted the call with this number.
+    Submitted(u64),
+    /// To the thread that waits under this number.
+    Waiting(u64),
+}
+
+/// The calls that have ended.
+type Ended = Vec<(Tag, Completion)>;
+
+/// Says why a call was not served in time, from its last refusal.
+type Explain<'a> = &'a dyn Fn(Option<&NotApplied>) -> NotApplied;
+
+/// The pause before refused calls are sent again. It doubles while they are refused.
+#[derive(Debug, Default)]
+struct Pause {
+    length: Duration,
+    until: Time,
+}
+
+impl Pause {
+    fn begin(&mut self, now: Time) {
+        if self.is_over(now) {
+            self.length = (2 * self.length).clamp(Duration::from_millis(2), Duration::from_millis(50));
+            self.until = now + self.length;
+        }
+    }
+
+    fn is_over(&self, now: Time) -> bool {
+        now >= self.until
+    }
+
+    fn end(&self, now: Time) -> Time {
+        if self.is_over(now) { Time::NEVER } else { self.until }
+    }
+}
+
+/// The connection that carries the calls.
+#[derive(Debug)]
+struct Present {
+    connection: ConnectionId,
+    address: String,
+    link: Link,
+    server: ServerId,
+    /// What the system has not taken yet.
+    unsent_bytes: usize,
+    /// What was moved of long frames since the last sign.
+    moved_bytes: usize,
+}
+
+/// The connection that will take its place.
+#[derive(Debug)]
+struct Next {
+    connection: ConnectionId,
+    address: String,
+    /// `None` until the connection is open.
+    link: Option<Link>,
+    welcome: Option<(ServerId, View)>,
+    /// When it fails, unless it is welcome.
+    until: Time,
+}
+
+/// A client of one group. Every call has exactly one completion.
+#[derive(Debug)]
+pub struct Client {
+    options: Options,
+    commands: Commands,
+    queries: Queries,
+    members: Members,
+    progress: Progress,
+    present: Option<Present>,
+    next: Option<Next>,
+    /// The member has said that only the leader can serve a call.
+    needs_leader: bool,
+    last_id: u64,
+    dials: u64,
+    /// No call ends for lack of time before this.
+    first_deadline: Time,
+    /// When [`Client::flush`] was last called.
+    now: Time,
+    is_closed: bool,
+    effects: Vec<Effect>,
+    ended: Ended,
+}
+
+impl Client {
+    /// It dials at the first [`Client::flush`]. `seed` spreads the dials of many clients.
+    ///
+    /// # Panics
+    /// If there is no contact.
+    pub fn new(options: Options, seed: u64) -> Self {
+        Self {
+            members: Members::new(options.contacts.clone(), seed),
+            options,
+            commands: Commands::default(),
+            queries: Queries::default(),
+            progress: Progress::default(),
+            present: None,
+            next: None,
+            needs_leader: false,
+            last_id: SESSION_CALL,
+            dials: 0,
+            first_deadline: Time::NEVER,
+            now: Time(0),
+            is_closed: false,
+            effects: Vec::new(),
+            ended: Vec::new(),
+        }
+    }
+
+    // ---- calls ----
+
+    /// Proposes a command. It is applied at most once, and never after one that is proposed later.
+    pub fn propose(&mut self, tag: Tag, command: Bytes, deadline: Time) {
+        let id = self.begin(deadline);
+        self.commands.push(id, tag, command, deadline);
+    }
+
+    /// Asks the state machine. If the query `waits`, that may leave it open until the deadline, and then has [`WAIT_GRACE`] to
+    /// answer.
+    pub fn query(&mut self, tag: Tag, request: Bytes, consistency: Consistency, deadline: Time, waits: bool) {
+        let (wait_until, deadline) = if waits { (Some(deadline), deadline + WAIT_GRACE) } else { (None, deadline) };
+        let id = self.begin(deadline);
+        self.queries.push(id, Query { tag: Some(tag), request, consistency, wait_until, deadline });
+    }
+
+    fn begin(&mut self, deadline: Time) -> u64 {
+        assert!(!self.is_closed, "a closed client takes no call");
+        self.first_deadline = self.first_deadline.min(deadline);
+        self.last_id += 1;
+        self.last_id
+    }
+
+    /// Ends the calls with this tag now. A command that was sent ends as unknown.
+    pub fn cancel(&mut self, tag: Tag) {
+        self.commands.cancel(tag, &mut self.ended);
+        self.queries.cancel(tag, &mut self.ended);
+    }
+
+    /// Ends all calls, the session and the connections.
+    pub fn close(&mut self) {
+        self.is_closed = true;
+        self.end_all(&NotApplied::Closed);
+        if let Some(present) = &mut self.present {
+            self.commands.close_session(&mut present.link);
+        }
+        self.send_output();
+        let connections =
+            self.present.take().map(|it| it.connection).into_iter().chain(self.next.take().map(|it| it.connection));
+        self.effects.extend(connections.map(|connection| Effect::Close { connection }));
+    }
+
+    fn end_all(&mut self, reason: &NotApplied) {
+        self.commands.end_all(reason, &mut self.ended);
+        self.queries.end_all(reason, &mut self.ended);
+    }
+
+    /// What the open commands hold, and what the open queries hold, in bytes.
+    pub fn held_bytes(&self) -> (usize, usize) {
+        (self.commands.bytes, self.queries.bytes)
+    }
+
+    /// The lineage of the group, once a member has answered.
+    pub fn lineage(&self) -> Option<Lineage> {
+        self.members.lineage()
+    }
+
+    /// The member that the client uses.
+    pub fn server(&self) -> Option<ServerId> {
+        self.present.as_ref().map(|present| present.server)
+    }
+
+    /// All addresses that the client knows. The one that it uses comes first.
+    pub fn addresses(&self) -> Vec<String> {
+        let present = self.present.as_ref().map(|present| &present.address);
+        present.into_iter().chain(self.members.addresses().iter().filter(|it| Some(*it) != present)).cloned().collect()
+    }
+
+    // ---- the network ----
+
+    /// A connection is open. `authenticated` is the subject of the server's certificate, if it is encrypted.
+    pub fn dialled(&mut self, connection: ConnectionId, authenticated: Option<Subject>) {
+        let Some(next) = self.next.as_mut().filter(|next| next.connection == connection) else { return };
+        let Options { cluster, group, name, .. } = &self.options;
+        let writes = !self.commands.is_empty() || self.commands.has_session();
+        let link =
+            next.link.insert(Link::new(cluster, Party::Client { group: *group, name: *name, writes }, authenticated));
+        self.effects.extend(link.take_output().map(|bytes| Effect::Send { connection, bytes }));
+    }
+
+    /// Takes bytes of a connection, in order.
+    pub fn received(&mut self, now: Time, connection: ConnectionId, mut bytes: Bytes) {
+        let length = bytes.len();
+        while let Some(heard) = self.link_of(connection).and_then(|link| link.receive(&mut bytes).transpose()) {
+            if let Err(violation) = heard.and_then(|heard| self.hear(now, connection, heard)) {
+                // Before its welcome, this may be any program.
+                let is_foreign =
+                    self.next.as_ref().is_some_and(|it| it.connection == connection && it.welcome.is_none());
+                let text = match is_foreign {
+                    true => "this is not the `client_listen` of a member, or only the member uses TLS".into(),
+                    false => format!("the member broke the protocol: {violation}"),
+                };
+                return self.fail(now, connection, is_foreign, &text);
+            }
+        }
+        if self.present.as_ref().is_some_and(|it| it.connection == connection && it.link.is_inside_frame()) {
+            self.moved(now, length);
+        }
+    }
+
+    /// The system took this many bytes of a connection.
+    pub fn sent(&mut self, now: Time, connection: ConnectionId, bytes: usize) {
+        let Some(present) = self.present.as_mut().filter(|present| present.connection == connection) else { return };
+        present.unsent_bytes = present.unsent_bytes.saturating_sub(bytes);
+        if present.unsent_bytes > 0 {
+            self.moved(now, bytes);
+        }
+    }
+
+    fn moved(&mut self, now: Time, bytes: usize) {
+        let Some(present) = &mut self.present else { return };
+        present.moved_bytes += bytes;
+        if present.moved_bytes >= LONG_BYTES {
+            present.moved_bytes = 0;
+            self.progress.sign(now);
+        }
+    }
+
+    /// A connection has ended, or a dial has failed, for this reason. `is_final`: the two sides do not trust each other.
+    pub fn closed(&mut self, now: Time, connection: ConnectionId, is_final: bool, text: &str) {
+        let address = if let Some(next) = self.next.take_if(|next| next.connection == connection) {
+            next.address
+        } else if let Some(present) = self.present.take_if(|present| present.connection == connection) {
+            self.leave(now, &present);
+            present.address
+        } else {
+            return;
+        };
+        if self.present.is_some() && !self.progress.is_overdue(now) {
+            // It was the leader, and the present member goes on.
+            self.members.avoid(now, &address);
+        } else if self.members.failed(now, &address, is_final, text) && self.present.is_none() {
+            self.end_all(&self.members.obstacle.clone());
+        }
+    }
+
+    fn fail(&mut self, now: Time, connection: ConnectionId, is_final: bool, text: &str) {
+        self.effects.push(Effect::Close { connection });
+        self.closed(now, connection, is_final, text);
+    }
+
+    fn link_of(&mut self, connection: ConnectionId) -> Option<&mut Link> {
+        match (&mut self.present, &mut self.next) {
+            (Some(present), _) if present.connection == connection => Some(&mut present.link),
+            (_, Some(next)) if next.connection == connection => next.link.as_mut(),
+            _ => None,
+        }
+    }
+
+    fn hear(&mut self, now: Time, connection: ConnectionId, heard: Heard) -> Result<(), Violation> {
+        match (heard, self.next.as_mut().filter(|next| next.connection == connection)) {
+            (Heard::Refused { is_final, text }, _) => self.fail(now, connection, is_final, &text),
+            (Heard::Welcome { server, view: Some(view) }, Some(next)) => match self.members.check(&view) {
+                Ok(()) => next.welcome = Some((server, view)),
+                Err(text) => self.fail(now, connection, true, &text),
+            },
+            (Heard::Reply(Reply::View(new)), Some(Next { welcome: Some((_, view)), .. }))
+                if new.lineage == view.lineage =>
+            {
+                *view = new;
+            }
+            (Heard::Reply(Reply::View(view)), None) if Some(view.lineage) == self.members.lineage() => {
+                self.members.learn(view)
+            }
+            (Heard::Reply(Reply::Answer { id, end }), None) => self.answered(now, id, end)?,
+            _ => return Err(Violation::Rule("a frame is out of place")),
+        }
+        Ok(())
+    }
+
+    fn answered(&mut self, now: Time, id: u64, end: End) -> Result<(), Violation> {
+        let is_command = self.commands.has(id);
+        let mut is_sign = false;
+        match &end {
+            End::Done { revision, .. } | End::Rejected { revision: revision @ 1.., .. } => {
+                self.members.see(*revision);
+                is_sign = is_command || id == PROBE_CALL || self.queries.is_linearizable(id);
+            }
+            End::Session { .. } | End::ResultLost { .. } => is_sign = true,
+            End::Retry(reason) => {
+                use NotApplied::{Closed, DiskFull, DiskStalled, NotLeader, Removed, Stopped};
+                self.needs_leader |= matches!(reason, NotLeader { leader: Some(_) });
+                self.progress.refused(now, matches!(reason, Closed | Stopped | Removed | DiskStalled | DiskFull));
+            }
+            _ => {}
+        }
+        let is_served = !matches!(end, End::Retry(_) | End::Unknown(_));
+        let is_expected = match id {
+            PROBE_CALL => self.progress.end_probe(now),
+            _ if is_command => self.commands.answered(now, id, end, &mut self.ended),
+            _ => self.queries.answered(now, id, end, &mut self.ended),
+        };
+        if is_sign || is_served && !self.has_calls() {
+            self.progress.sign(now);
+            self.members.succeeded();
+        }
+        if is_expected { Ok(()) } else { Err(Violation::Rule("an answer fits no call")) }
+    }
+
+    // ---- the end of an iteration ----
+
+    /// Acts on deadlines that have passed, and sends what has gathered.
+    pub fn flush(&mut self, now: Time) {
+        self.now = now;
+        if self.is_closed {
+            return;
+        }
+        if self.first_deadline <= now {
+            let explain = &|it: Option<&NotApplied>| {
+                it.filter(|_| self.present.is_some()).unwrap_or(&self.members.obstacle).clone()
+            };
+            let of_commands = self.commands.end_late(now, explain, &mut self.ended);
+            self.first_deadline = of_commands.min(self.queries.end_late(now, explain, &mut self.ended));
+        }
+        self.change_member(now);
+        let has_calls = self.has_calls();
+        let Some(Present { link, .. }) = &mut self.present else { return };
+        // The commands that are sent must end before the next connection takes over.
+        let is_changing = self.next.as_ref().is_some_and(|next| next.welcome.is_some());
+        let deadline = if is_changing { None } else { self.commands.send(now, link) };
+        self.queries.send(now, link);
+        if has_calls {
+            self.progress.expect(now, deadline);
+        }
+        if has_calls && self.progress.begin_probe(now) {
+            link.call(PROBE_CALL, Request::Query { consistency: Consistency::Linearizable, wait_ms: 0, request: None });
+        }
+        self.send_output();
+    }
+
+    fn has_calls(&self) -> bool {
+        !self.commands.is_empty() || !self.queries.is_empty()
+    }
+
+    fn send_output(&mut self) {
+        if let Some(Present { connection, link, unsent_bytes, .. }) = &mut self.present
+            && let Some(bytes) = link.take_output()
+        {
+            *unsent_bytes += bytes.len();
+            self.effects.push(Effect::Send { connection: *connection, bytes });
+        }
+    }
+
+    /// Whether the client needs another member, whichever that is.
+    fn is_stranded(&self, now: Time) -> bool {
+        self.present.is_none() || self.progress.is_overdue(now)
+    }
+
+    fn change_member(&mut self, now: Time) {
+        if let Some(late) = self.next.as_ref().filter(|next| next.welcome.is_none() && next.until <= now) {
+            self.fail(now, late.connection, false, "it did not answer in time");
+        }
+        if self.is_stranded(now) || !self.commands.are_sent() {
+            self.take_over(now);
+        }
+        if self.next.is_some() {
+            return;
+        }
+        let address = match &self.present {
+            Some(present) if !self.is_stranded(now) => {
+                let wants_leader = self.needs_leader || !self.commands.is_empty();
+                wants_leader.then(|| self.members.other_leader(now, present.server)).flatten()
+            }
+            _ if now < self.members.dial_at(self.has_calls()) => None,
+            present => {
+                present.iter().for_each(|present| avoid(&mut self.members, now, present));
+                Some(self.members.take_next())
+            }
+        };
+        if let Some(address) = address {
+            self.dials += 1;
+            let (connection, until) = (ConnectionId(2 * self.dials), now + self.members.dial_time());
+            self.effects.push(Effect::Dial { connection, address: address.clone() });
+            self.next = Some(Next { connection, address, link: None, welcome: None, until });
+        }
+    }
+
+    /// The next connection becomes the present one, if it is welcome.
+    fn take_over(&mut self, now: Time) {
+        let Some(Next { connection, address, link: Some(link), welcome: Some((server, view)), .. }) =
+            self.next.take_if(|next| next.welcome.is_some())
+        else {
+            return;
+        };
+        if let Some(present) = self.present.take() {
+            self.effects.push(Effect::Close { connection: present.connection });
+            if self.progress.is_overdue(now) {
+                self.members.failed(now, &present.address, false, "the member made no progress");
+            } else if server == present.server {
+                // The address of the leader leads elsewhere, as through a load balancer.
+                self.members.avoid(now, &address);
+            }
+            self.leave(now, &present);
+        }
+        if self.lineage().is_some_and(|before| before != view.lineage) {
+            self.commands.end_session(&mut self.ended);
+        }
+        self.members.learn(view);
+        self.members.welcomed();
+        self.present = Some(Present { connection, address, link, server, unsent_bytes: 0, moved_bytes: 0 });
+    }
+
+    /// The calls that a connection carried are sent again on the next one.
+    fn leave(&mut self, now: Time, present: &Present) {
+        if self.progress.is_overdue(now) {
+            avoid(&mut self.members, now, present);
+        }
+        self.commands.lose_connection();
+        self.queries.lose_connection();
+        self.progress.begin_anew(now);
+        self.needs_leader = false;
+    }
+
+    /// When [`Client::flush`] must be called at the latest, even if nothing happens.
+    pub fn deadline(&self) -> Time {
+        let dial_at = match &self.next {
+            _ if self.is_closed => return Time::NEVER,
+            Some(next) if next.welcome.is_none() => next.until,
+            None if self.is_stranded(self.now) => self.members.dial_at(self.has_calls()),
+            _ => Time::NEVER,
+        };
+        let pauses = self.commands.deadline(self.now).min(self.queries.deadline(self.now));
+        dial_at.min(pauses).min(self.progress.deadline(self.now)).min(self.first_deadline)
+    }
+
+    /// Takes the effects since the last call.
+    pub fn take_effects(&mut self) -> Vec<Effect> {
+        std::mem::take(&mut self.effects)
+    }
+
+    /// Takes the completions since the last call.
+    pub fn take_completions(&mut self) -> std::vec::Drain<'_, (Tag, Completion)> {
+        self.ended.drain(..)
+    }
+}
+
+/// The member may have another address in the view than the one that was dialled.
+fn avoid(members: &mut Members, now: Time, present: &Present) {
+    let named = members.address_of(present.server).cloned();
+    named.iter().chain([&present.address]).for_each(|address| members.avoid(now, address));
+}

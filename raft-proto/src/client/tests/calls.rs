@@ -1,0 +1,193 @@
+//! What a client does with its calls when members refuse, fail or fall silent.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::{GROUP, cluster, frame, view, welcome};
+use crate::apply::Outcome;
+use crate::client::wire::{Call, Cutter, End, Greeting, Reply, Request, View, read_frame};
+use crate::client::{Client, Effect, Options, Tag};
+use crate::types::{ConnectionId, Consistency, Lineage, NotApplied, SessionId, Time, Unknown};
+
+const SESSION: SessionId = SessionId(9);
+
+/// A client, and the connection that it has dialled last.
+struct Scene {
+    client: Client,
+    now: Time,
+    connection: ConnectionId,
+    address: String,
+}
+
+fn done(revision: u64) -> End {
+    End::Done { revision, term: 1, result: Bytes::new() }
+}
+
+impl Scene {
+    /// It knows only member 1, which has welcomed it.
+    fn new() -> Self {
+        let options = Options { cluster: cluster(), group: GROUP, name: None, contacts: vec!["a:1".into()] };
+        let mut scene =
+            Self { client: Client::new(options, 1), now: Time(0), connection: ConnectionId(0), address: String::new() };
+        scene.greet(welcome(1, Some(view())));
+        scene
+    }
+
+    /// Lets time pass, and returns the calls that the client sends then.
+    fn after(&mut self, milliseconds: u64) -> Vec<Call> {
+        self.now = self.now + Duration::from_millis(milliseconds);
+        self.client.flush(self.now);
+        let mut calls = Vec::new();
+        for effect in self.client.take_effects() {
+            match effect {
+                Effect::Dial { connection, address } => (self.connection, self.address) = (connection, address),
+                Effect::Send { mut bytes, .. } if !bytes.starts_with(b"RAFT") => {
+                    let frames = std::iter::from_fn(|| Cutter::default().next(&mut bytes, usize::MAX).unwrap());
+                    calls.extend(frames.map(|frame| read_frame::<Call>(&frame).unwrap()));
+                }
+                _ => {}
+            }
+        }
+        calls
+    }
+
+    fn greet(&mut self, greeting: Bytes) {
+        self.after(0);
+        self.client.dialled(self.connection, None);
+        self.client.received(self.now, self.connection, greeting);
+    }
+
+    fn answer(&mut self, call: &Call, end: End) {
+        self.client.received(self.now, self.connection, frame(&Reply::Answer { id: call.id, end }));
+    }
+
+    /// The connection breaks, and the next member greets with this view.
+    fn change_member(&mut self, view: View) {
+        self.client.closed(self.now, self.connection, false, "reset");
+        self.greet(welcome(2, Some(view)));
+    }
+
+    /// The client must ask for this session. Returns the commands that follow.
+    fn attach(&mut self, session: Option<SessionId>) -> Vec<Call> {
+        let [call] = &self.after(0)[..] else { panic!("expected one call") };
+        assert_eq!(call.request, Request::Session(session));
+        self.answer(call, End::Session { session: SESSION, expiry_ms: 60_000 });
+        self.after(0)
+    }
+
+    fn propose(&mut self, tag: u64) {
+        self.client.propose(Tag::Submitted(tag), tag.to_string().into(), Time::NEVER);
+    }
+
+    fn outcomes(&mut self) -> Vec<Outcome> {
+        self.client.take_completions().map(|(_, completion)| completion.outcome).collect()
+    }
+}
+
+#[test]
+fn a_command_goes_to_the_next_member_with_its_sequence() {
+    let mut scene = Scene::new();
+    (1..=2).for_each(|tag| scene.propose(tag));
+    let sent = scene.attach(None);
+    scene.change_member(view());
+    assert_eq!(scene.address, "b:2", "it has learned this address");
+    assert_eq!((scene.attach(Some(SESSION)), scene.outcomes()), (sent.clone(), vec![]));
+    sent.iter().for_each(|call| scene.answer(call, done(call.id)));
+    assert_eq!(scene.outcomes(), [Outcome::Applied, Outcome::Applied]);
+}
+
+#[test]
+fn a_refused_retry_stays_unknown() {
+    let check = End::Rejected { revision: 0, term: 0, code: 0, reason: Bytes::new() };
+    for refusal in [check, End::Failed(NotApplied::TooLarge)] {
+        let mut scene = Scene::new();
+        scene.propose(1);
+        scene.attach(None);
+        scene.change_member(view());
+        let again = scene.attach(Some(SESSION));
+        scene.answer(&again[0], refusal);
+        assert_eq!(scene.outcomes(), [Outcome::Unknown(Unknown::RetryRefused)]);
+    }
+}
+
+#[test]
+fn the_commands_of_an_ended_session_are_not_sent_again() {
+    let mut scene = Scene::new();
+    scene.propose(1);
+    scene.attach(None);
+    scene.change_member(view());
+    scene.propose(2);
+    let asked = scene.after(0);
+    scene.answer(&asked[0], End::SessionEnded);
+    assert_eq!(scene.outcomes(), [Outcome::Unknown(Unknown::SessionExpired)]);
+    let requests: Vec<_> = scene.attach(None).into_iter().map(|call| call.request).collect();
+    assert_eq!(requests, [Request::Propose { sequence: 1, lowest_outstanding: 1, command: "2".into() }]);
+}
+
+#[test]
+fn a_session_does_not_continue_in_another_lineage() {
+    let mut scene = Scene::new();
+    scene.propose(1);
+    scene.attach(None);
+    scene.change_member(View { lineage: Lineage([0x22; 32]), first_revision: 100, ..view() });
+    assert_eq!((scene.after(0), scene.outcomes()), (vec![], vec![Outcome::Unknown(Unknown::SessionExpired)]));
+    assert_eq!(scene.client.lineage(), Some(Lineage([0x22; 32])));
+}
+
+#[test]
+fn a_lineage_whose_revisions_went_back_is_refused() {
+    let mut scene = Scene::new();
+    scene.propose(1);
+    let sent = scene.attach(None);
+    scene.answer(&sent[0], done(100));
+    scene.change_member(View { lineage: Lineage([0x22; 32]), first_revision: 100, ..view() });
+    scene.after(0);
+    assert_eq!((scene.client.server(), scene.client.lineage()), (None, Some(view().lineage)));
+}
+
+#[test]
+fn a_wait_leaves_a_member_that_gives_no_sign() {
+    let mut scene = Scene::new();
+    scene.client.query(Tag::Submitted(1), "x".into(), Consistency::Stale, Time(60_000_000_000), true);
+    scene.after(0);
+    for _ in 0..5 {
+        let probe = scene.after(1_000);
+        scene.answer(&probe[0], done(1));
+        scene.after(0);
+    }
+    scene.after(1_999);
+    assert_eq!(scene.address, "a:1");
+    scene.after(1);
+    assert_eq!(scene.address, "b:2");
+    scene.greet(welcome(2, Some(view())));
+    assert!(matches!(scene.after(0)[..], [Call { request: Request::Query { wait_ms: 53_000, .. }, .. }]));
+}
+
+#[test]
+fn a_cancelled_wait_ends_at_the_member() {
+    let mut scene = Scene::new();
+    scene.client.query(Tag::Submitted(1), "x".into(), Consistency::Stale, Time(60_000_000_000), true);
+    let wait = scene.after(0).remove(0);
+    scene.client.cancel(Tag::Submitted(1));
+    assert_eq!(scene.after(0), [Call { id: wait.id, request: Request::Cancel }]);
+    scene.answer(&wait, End::Failed(NotApplied::Cancelled));
+    assert_eq!(
+        (scene.outcomes(), scene.client.held_bytes()),
+        (vec![Outcome::NotApplied(NotApplied::Cancelled)], (0, 0))
+    );
+}
+
+#[test]
+fn calls_end_when_all_members_refuse_for_good() {
+    let mut scene = Scene::new();
+    scene.after(0);
+    scene.client.closed(scene.now, scene.connection, false, "reset");
+    scene.propose(1);
+    for _ in 0..2 {
+        assert_eq!(scene.outcomes(), []);
+        scene.after(500);
+        scene.greet(frame(&Greeting::Refused { is_final: true, text: "no".into() }));
+    }
+    assert!(matches!(scene.outcomes()[..], [Outcome::NotApplied(NotApplied::Denied(_))]));
+}

@@ -1,0 +1,40 @@
+//! The client's side. The tests play the members. `endpoint/tests/peers/clients.rs` has the other side, and the simulator has both.
+
+mod calls;
+pub(super) mod operators;
+pub(super) mod wire;
+
+use bytes::Bytes;
+
+use super::Link;
+use super::wire::{Greeting, Party, VERSION, View, write_frame};
+use crate::types::{ClusterId, GroupId, Lineage, ServerId};
+
+const GROUP: GroupId = GroupId(7);
+
+fn cluster() -> ClusterId {
+    ClusterId::new("demo").unwrap()
+}
+
+pub(super) fn frame(value: &impl serde::Serialize) -> Bytes {
+    let mut bytes = Vec::new();
+    write_frame(value, &mut bytes);
+    bytes.into()
+}
+
+/// A group of two members, of which the first leads.
+pub(super) fn view() -> View {
+    let members = vec![(ServerId(1), "a:1".into()), (ServerId(2), "b:2".into())];
+    View { lineage: Lineage([0x11; 32]), first_revision: 0, leader: Some(ServerId(1)), members }
+}
+
+pub(super) fn welcome(server: u64, view: Option<View>) -> Bytes {
+    frame(&Greeting::Welcome { version: VERSION, server: ServerId(server), view })
+}
+
+/// The connection of an operator, after its welcome.
+fn welcomed() -> Link {
+    let mut link = Link::new(&cluster(), Party::Operator { server: None }, None);
+    link.receive(&mut welcome(1, None)).unwrap();
+    link
+}

@@ -1,0 +1,123 @@
+//! What operators may ask of this server, and what they get.
+//!
+//! An operator may ask a group for everything that a host may, except proposals and reads. Its requests go the same way through
+//! the group, and end in the same way. They have a limit of their own, so clients never keep an operator out.
+
+use std::time::Duration;
+
+use super::Clients;
+use super::calls::Pending;
+use super::connection::{Caller, Kind};
+use crate::client::wire::{self, Call, End, Violation};
+use crate::client::{OperatorAnswer, OperatorRequest};
+use crate::endpoint::Endpoint;
+use crate::endpoint::event::{Effect, Question, Request};
+use crate::types::{ConnectionId, GroupId, GroupSummary, NotApplied, Outcome, RequestId, Time};
+
+/// The most requests of operators that are in progress. Some may be those of connections that have ended.
+const MAX_REQUESTS: usize = 16;
+/// The most calls of one operator whose answers it has not taken.
+const MAX_CALLS: usize = 4;
+/// The most groups in one answer.
+const GROUPS_PER_ANSWER: usize = 256;
+
+/// What an operator may ask of a group, and its timeout if it has one. `None`: the server itself answers.
+fn request_to_group(request: OperatorRequest) -> Option<(Request, Option<Duration>)> {
+    Some(match request {
+        OperatorRequest::ServerStatus { .. }
+        | OperatorRequest::GroupStatus
+        | OperatorRequest::Health
+        | OperatorRequest::Events { .. }
+        | OperatorRequest::Metrics
+        | OperatorRequest::Settings => return None,
+        OperatorRequest::ChangeMembers { changes, timeout } => (Request::ChangeMembers { changes }, Some(timeout)),
+        OperatorRequest::CancelChange => (Request::CancelChange, None),
+        OperatorRequest::TransferLeadership { to, timeout } => (Request::TransferLeadership { to }, Some(timeout)),
+        OperatorRequest::CancelTransfer => (Request::CancelTransfer, None),
+        OperatorRequest::CheckConsistency { timeout } => (Request::CheckConsistency, Some(timeout)),
+        OperatorRequest::Snapshot => (Request::Snapshot, None),
+    })
+}
+
+fn end_with(mut answer: OperatorAnswer) -> End {
+    answer.shorten();
+    End::Operated(Box::new(answer))
+}
+
+impl Clients {
+    /// The I/O layer has answered a question.
+    pub(in crate::endpoint) fn answered(&mut self, request_id: RequestId, answer: OperatorAnswer) {
+        if let Some(Pending::Other(caller)) = self.pending.remove(&request_id) {
+            self.answer(caller, end_with(answer));
+        }
+    }
+}
+
+impl Endpoint {
+    pub(super) fn on_operator_call(&mut self, now: Time, id: ConnectionId, call: Call) -> Result<(), Violation> {
+        let wire::Request::Operate { group, request } = call.request else {
+            return Err(Violation::Rule("an operator asks for what only clients get"));
+        };
+        if self.clients.connections.get(&id).is_some_and(|connection| connection.calls() >= MAX_CALLS) {
+            return Err(Violation::Rule("it has too many calls whose answers it has not taken"));
+        }
+        let caller = self.clients.caller(id, call.id, Kind::Other, 0);
+        self.on_operator_request(now, caller, group, request);
+        Ok(())
+    }
+
+    fn on_operator_request(&mut self, now: Time, caller: Caller, group: GroupId, request: OperatorRequest) {
+        let me = self.shared.server.me.id;
+        let refused = |reason| OperatorAnswer::Ended(Outcome::NotApplied(reason));
+        let answer = match request {
+            OperatorRequest::Events { least } => return self.ask(caller, group, Question::Events { least }),
+            OperatorRequest::Metrics => return self.ask(caller, group, Question::Metrics),
+            OperatorRequest::Settings => return self.ask(caller, group, Question::Settings),
+            OperatorRequest::ServerStatus { from } => self.status_for_operator(from),
+            OperatorRequest::Health => OperatorAnswer::Health(self.health()),
+            _ => match (self.group_status(group), request_to_group(request)) {
+                (None, _) => refused(NotApplied::Invalid(format!("group {group} is not started on server {me}"))),
+                (Some(status), None) => OperatorAnswer::GroupStatus(Box::new(status)),
+                _ if self.clients.operations >= MAX_REQUESTS => refused(NotApplied::Overloaded),
+                (Some(_), Some((request, timeout))) => {
+                    self.clients.operations += 1;
+                    let request_id = self.clients.begin(Pending::Operation(caller));
+                    return self.request(now, group, request_id, request, timeout.map(|timeout| now + timeout));
+                }
+            },
+        };
+        self.clients.answer(caller, end_with(answer));
+    }
+
+    /// Asks what only the I/O layer knows.
+    fn ask(&mut self, caller: Caller, group: GroupId, question: Question) {
+        let request_id = self.clients.begin(Pending::Other(caller));
+        self.shared.effects.push(Effect::Ask { request_id, group, question });
+    }
+
+    fn status_for_operator(&self, from: GroupId) -> OperatorAnswer {
+        let mut ids = self.groups.ids_from(from);
+        let statuses = ids.by_ref().take(GROUPS_PER_ANSWER).filter_map(|id| Some((id, self.group_status(id)?)));
+        let groups = statuses.map(|(id, status)| GroupSummary {
+            id,
+            role: status.role,
+            term: status.term,
+            leader: status.leader,
+            commit: status.commit,
+            applied: status.applied,
+            is_stopped: status.stopped.is_some(),
+        });
+        let groups = groups.collect();
+        OperatorAnswer::ServerStatus { server: self.server_status(), groups, next: ids.next() }
+    }
+
+    /// Tells the operator where the leader is, if only a leader can serve the request.
+    pub(super) fn end_for_operator(&self, outcome: Outcome) -> End {
+        if let Outcome::NotApplied(NotApplied::NotLeader { leader: Some(leader) }) = outcome
+            && let Some(address) = self.shared.peers.address_of(leader)
+        {
+            return end_with(OperatorAnswer::AskLeader { leader, address });
+        }
+        end_with(OperatorAnswer::Ended(outcome))
+    }
+}

@@ -1,0 +1,259 @@
+//! What clients may do, and that they take nothing from each other or from operators.
+
+use bytes::Bytes;
+
+use crate::client::wire::{Call, End, Hello, MAX_CALLS, MAX_WAITS, PREFACE, Party, Reply, Request, write_frame};
+use crate::client::{Heard, Link, OperatorRequest};
+use crate::endpoint::tests::{Cluster, ConnectionId, Event, GROUP, cluster_id};
+use crate::types::{ClientName, Consistency, NotApplied, ServerId, SessionId, Subject};
+
+/// A client or an operator at a server.
+pub(super) struct Dialler {
+    server: u64,
+    pub(super) connection: ConnectionId,
+    link: Link,
+}
+
+pub(super) fn frames(calls: impl IntoIterator<Item = (u64, Request)>) -> Bytes {
+    let mut bytes = Vec::new();
+    calls.into_iter().for_each(|(id, request)| write_frame(&Call { id, request }, &mut bytes));
+    bytes.into()
+}
+
+fn name(text: &str) -> ClientName {
+    ClientName::new(text).unwrap()
+}
+
+fn at_client_port(number: u64) -> ConnectionId {
+    ConnectionId(ConnectionId::FIRST_OF_CLIENTS.0 + 2 * number)
+}
+
+fn propose(sequence: u64, command: impl Into<Bytes>) -> (u64, Request) {
+    (sequence, Request::Propose { sequence, lowest_outstanding: 1, command: command.into() })
+}
+
+fn query(id: u64, wait_ms: u64, request: impl Into<Bytes>) -> (u64, Request) {
+    (id, Request::Query { consistency: Consistency::Linearizable, wait_ms, request: Some(request.into()) })
+}
+
+impl Cluster {
+    pub(super) fn accept(&mut self, server: u64, connection: ConnectionId, authenticated: Option<Subject>) -> Dialler {
+        self.handle(server, Event::Accepted { connection, authenticated });
+        self.settle();
+        Dialler { server, connection, link: Link::new(&cluster_id(), Party::Operator { server: None }, None) }
+    }
+
+    pub(super) fn say_hello(
+        &mut self,
+        server: u64,
+        connection: ConnectionId,
+        cluster: &str,
+        party: Party,
+        authenticated: Option<Subject>,
+    ) -> Dialler {
+        let (dialler, mut bytes) = (self.accept(server, connection, authenticated), PREFACE.to_vec());
+        write_frame(&Hello { versions: (1, 1), cluster: cluster.into(), party }, &mut bytes);
+        self.send_bytes(&dialler, bytes.into());
+        dialler
+    }
+
+    fn send_bytes(&mut self, dialler: &Dialler, bytes: Bytes) {
+        self.handle(dialler.server, Event::Received { connection: dialler.connection, bytes });
+        self.settle();
+    }
+
+    pub(super) fn call(&mut self, dialler: &Dialler, calls: impl IntoIterator<Item = (u64, Request)>) {
+        self.send_bytes(dialler, frames(calls));
+    }
+
+    /// What the server said since the last call. `None`: it closed the connection.
+    pub(super) fn replies(&mut self, dialler: &mut Dialler) -> Vec<Option<Heard>> {
+        let mut replies = Vec::new();
+        for (.., bytes) in self.to_tests.extract_if(.., |it| (it.0, it.1) == (dialler.server, dialler.connection)) {
+            match bytes {
+                Some(mut it) => replies.extend(std::iter::from_fn(|| dialler.link.receive(&mut it).unwrap()).map(Some)),
+                None => replies.push(None),
+            }
+        }
+        replies
+    }
+
+    /// The answers among that. The connection must be open.
+    pub(super) fn ends(&mut self, dialler: &mut Dialler) -> Vec<(u64, End)> {
+        let end = |heard: Option<Heard>| match heard.expect("the connection is open") {
+            Heard::Reply(Reply::Answer { id, end }) => Some((id, end)),
+            _ => None,
+        };
+        self.replies(dialler).into_iter().filter_map(end).collect()
+    }
+
+    /// A client with this certificate. `number` tells the connections of a test apart.
+    fn client(&mut self, server: u64, number: u64, subject: Subject, writes: bool) -> Dialler {
+        let party = Party::Client { group: GROUP, name: None, writes };
+        self.say_hello(server, at_client_port(number), "test", party, Some(subject))
+    }
+
+    /// A client with a new session.
+    fn writer(&mut self, server: u64, number: u64, own: &str) -> (Dialler, SessionId) {
+        let mut client = self.client(server, number, Subject::Client(name(own)), true);
+        self.call(&client, [(0, Request::Session(None))]);
+        self.pass(200);
+        let [(0, End::Session { session, .. })] = self.ends(&mut client)[..] else { panic!("no session") };
+        (client, session)
+    }
+
+    fn held_bytes(&mut self, server: u64) -> u64 {
+        self.endpoint(server).server_status().clients.held_bytes
+    }
+}
+
+#[test]
+fn a_certificate_is_good_for_one_role_and_one_port() {
+    let (mut cluster, shop) = (Cluster::new(1), name("shop"));
+    let (operator, client) =
+        (Party::Operator { server: None }, Party::Client { group: GROUP, name: Some(shop), writes: true });
+    let subjects =
+        [Subject::Operator, Subject::Client(shop), Subject::Client(name("other")), Subject::Server(ServerId(2))];
+    let mut admitted = Vec::new();
+    for (number, subject) in (0..).zip(subjects) {
+        for (number, party) in (2 * number..).zip([&operator, &client]) {
+            for connection in [ConnectionId(2_000_001 + 2 * number), at_client_port(number)] {
+                let mut dialler = cluster.say_hello(1, connection, "test", party.clone(), Some(subject));
+                // A server's handshake may answer, in its own frames.
+                let is_closed = cluster.to_tests.contains(&(1, connection, None));
+                if !is_closed && matches!(cluster.replies(&mut dialler)[..], [Some(Heard::Welcome { .. })]) {
+                    admitted.push((subject, party, connection.is_of_client()));
+                }
+            }
+        }
+    }
+    assert_eq!(admitted, [(Subject::Operator, &operator, false), (Subject::Client(shop), &client, true)]);
+}
+
+#[test]
+fn a_dialler_finds_only_its_own_cluster_server_and_version() {
+    let mut cluster = Cluster::new(1);
+    let client = Party::Client { group: GROUP, name: None, writes: true };
+    let foreign = cluster.say_hello(1, at_client_port(0), "other", client, None);
+    let lost =
+        cluster.say_hello(1, ConnectionId(2_000_001), "test", Party::Operator { server: Some(ServerId(2)) }, None);
+    let newer = cluster.accept(1, at_client_port(1), None);
+    cluster.send_bytes(&newer, Bytes::from_static(b"RAFT\x05\0\0\0\x02\0\x03\0?"));
+    for (mut dialler, word) in [(foreign, "another cluster"), (lost, "another server"), (newer, "upgrade")] {
+        let replies = cluster.replies(&mut dialler);
+        assert!(matches!(&replies[..], [Some(Heard::Refused { is_final: true, text }), None] if text.contains(word)));
+    }
+}
+
+#[test]
+fn a_client_cannot_operate() {
+    let mut cluster = Cluster::new(1);
+    let (mut client, _) = cluster.writer(1, 0, "shop");
+    cluster.call(&client, [(1, Request::Operate { group: GROUP, request: OperatorRequest::Settings })]);
+    assert_eq!(cluster.replies(&mut client), [None]);
+}
+
+#[test]
+fn a_session_belongs_to_one_name() {
+    let mut cluster = Cluster::new(1);
+    let (_, session) = cluster.writer(1, 0, "shop");
+    let subjects = [Subject::Client(name("other")), Subject::Reader(name("shop")), Subject::Client(name("shop"))];
+    for (number, subject) in (1..).zip(subjects) {
+        let mut client = cluster.client(1, number, subject, true);
+        cluster.call(&client, [(0, Request::Session(Some(session)))]);
+        cluster.call(&client, [propose(1, subject.to_string())]);
+        match &cluster.ends(&mut client)[..] {
+            [(_, End::SessionEnded), (_, End::Failed(_))] => assert_eq!(number, 1),
+            [(_, End::Failed(NotApplied::Denied(_))), (_, End::Failed(NotApplied::Denied(_)))] => assert_eq!(number, 2),
+            [(_, End::Session { .. }), (_, End::Done { .. })] => assert_eq!(number, 3),
+            other => panic!("{other:?}"),
+        }
+    }
+    assert_eq!(cluster.applied(1).len(), 1);
+}
+
+#[test]
+fn a_follower_checks_before_it_forwards() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, _) = cluster.roles();
+    let (mut client, _) = cluster.writer(follower, 0, "shop");
+    cluster.call(&client, [propose(1, "good")]);
+    cluster.pass(200);
+    cluster.call(&client, [propose(2, "bad"), propose(3, "behind")]);
+    let ends = cluster.ends(&mut client);
+    assert!(
+        matches!(
+            ends[..],
+            [(1, End::Done { .. }), (2, End::Rejected { revision: 0, code: 7, .. }), (3, End::Retry(_))]
+        ),
+        "{ends:?}"
+    );
+    assert_eq!(cluster.applied(leader), [b"good"]);
+}
+
+#[test]
+fn waits_leave_room_for_a_short_command() {
+    let mut cluster = Cluster::with_settings(1, |_, settings| settings.client_bytes = 64 << 10);
+    let mut clients: Vec<_> = (0..8).map(|number| cluster.writer(1, number, "shop").0).collect();
+    for client in &mut clients {
+        cluster.call(client, (10..).take(MAX_WAITS).map(|id| query(id, 60_000, "wait")));
+        let refused = cluster.ends(client);
+        assert!(refused.len() > 2_000 && refused.iter().all(|(_, end)| *end == End::Retry(NotApplied::Overloaded)));
+    }
+    assert!(cluster.held_bytes(1) > 64 << 10);
+    for client in &mut clients {
+        cluster.call(client, [propose(1, "renew")]);
+        assert!(matches!(cluster.ends(client)[..], [(1, End::Done { .. })]));
+        cluster.handle(1, Event::Closed { connection: client.connection, refused: false });
+    }
+    cluster.settle();
+    assert_eq!(cluster.held_bytes(1), 0);
+}
+
+#[test]
+fn a_wait_ends_by_its_time_or_by_its_client() {
+    let mut cluster = Cluster::new(1);
+    let mut client = cluster.client(1, 0, Subject::Reader(name("shop")), false);
+    cluster.call(&client, [query(1, 100, "wait"), query(2, 100, "wait"), query(3, 100, "now")]);
+    cluster.call(&client, [(2, Request::Cancel)]);
+    assert!(matches!(cluster.ends(&mut client)[..], [(3, End::Done { .. }), (2, End::Failed(NotApplied::Cancelled))]));
+    cluster.pass(110);
+    assert!(matches!(cluster.ends(&mut client)[..], [(1, End::Failed(NotApplied::DeadlineExceeded(_)))]));
+    assert_eq!(cluster.held_bytes(1), 0);
+}
+
+#[test]
+fn a_long_call_is_refused_before_it_has_arrived() {
+    let mut cluster = Cluster::with_settings(1, |_, settings| settings.client_bytes = 64 << 10);
+    let (mut client, _) = cluster.writer(1, 0, "shop");
+    let mut bytes = frames([propose(1, vec![0; 100_000]), query(2, 0, "x")]);
+    cluster.send_bytes(&client, bytes.split_to(12));
+    assert_eq!((cluster.ends(&mut client), cluster.held_bytes(1)), (vec![(1, End::Failed(NotApplied::TooLarge))], 0));
+    cluster.send_bytes(&client, bytes);
+    assert!(matches!(cluster.ends(&mut client)[..], [(2, End::Done { .. })]));
+}
+
+#[test]
+fn a_client_that_takes_no_answers_is_closed() {
+    let mut cluster = Cluster::new(1);
+    let [slow, greedy] = [0, 1].map(|number| cluster.writer(1, number, "shop").0);
+    cluster.link_bytes = Some(0);
+    cluster.call(&slow, [query(1, 0, "x")]);
+    cluster.call(&greedy, (0..=MAX_CALLS as u64).map(|id| query(id, 0, "x")));
+    let is_closed = |cluster: &Cluster| [&slow, &greedy].map(|it| cluster.to_tests.contains(&(1, it.connection, None)));
+    assert_eq!(is_closed(&cluster), [false, true]);
+    cluster.pass(11_000);
+    assert_eq!((is_closed(&cluster), cluster.held_bytes(1)), ([true, true], 0));
+}
+
+#[test]
+fn a_client_that_writes_takes_the_place_of_one_that_waits() {
+    let mut cluster = Cluster::with_settings(1, |_, settings| settings.client_connections = 1);
+    let subject = Subject::Client(name("shop"));
+    let mut watcher = cluster.client(1, 0, subject, false);
+    cluster.call(&watcher, [query(1, 60_000, "wait")]);
+    let mut late = cluster.client(1, 1, subject, false);
+    assert!(matches!(cluster.replies(&mut late)[..], [Some(Heard::Refused { is_final: false, .. }), None]));
+    cluster.writer(1, 2, "shop");
+    assert_eq!(cluster.replies(&mut watcher).last(), Some(&None));
+}

@@ -1,0 +1,59 @@
+//! Attacks on the port of clients, by programs that it admits.
+
+use std::io::Write;
+use std::net::TcpStream;
+
+use raft_proto::client::Link;
+use raft_proto::client::wire::{MAX_FRAME_BYTES, Party, Request};
+use raft_proto::types::{ClusterId, Consistency, GroupId};
+use raft_tests::wait::pause;
+
+use super::siege::Targets;
+use super::unknown_peers::connect;
+
+/// Says hello to a random server, and sends these calls and then these bytes. It never reads.
+fn send(targets: &Targets, calls: impl IntoIterator<Item = Request>, rest: &[u8]) -> Option<TcpStream> {
+    let party = Party::Client { group: GroupId(1), name: None, writes: fastrand::bool() };
+    let mut link = Link::new(&ClusterId::new("test").expect("a name"), party, None);
+    (1..).zip(calls).for_each(|(id, request)| link.call(id, request));
+    let mut stream = connect(targets.for_clients[fastrand::usize(..targets.for_clients.len())])?;
+    // The server may close the connection, or stop reading.
+    let _ = stream.write_all(&[&link.take_output()?[..], rest].concat());
+    Some(stream)
+}
+
+/// Keeps the latest connections that `open` makes.
+fn keep(targets: &Targets, open: impl Fn() -> Option<TcpStream>) {
+    let mut streams = std::collections::VecDeque::new();
+    while !targets.is_over() {
+        streams.extend(open());
+        streams.drain(..streams.len().saturating_sub(100));
+        pause();
+    }
+}
+
+/// Frames of random bytes behind a good hello.
+pub(crate) fn garbage(targets: &Targets) {
+    keep(targets, || {
+        let length = fastrand::u32(..200);
+        let bytes: Vec<_> = length.to_le_bytes().into_iter().chain((0..length).map(|_| fastrand::u8(..6))).collect();
+        send(targets, [], &bytes)
+    });
+}
+
+/// More queries than a connection may have, of which some wait for a revision that never comes.
+pub(crate) fn unread_answers(targets: &Targets) {
+    let query = |_| {
+        let consistency = if fastrand::bool() { Consistency::AtLeast(u64::MAX) } else { Consistency::Linearizable };
+        Request::Query { consistency, wait_ms: [0, u64::MAX][fastrand::usize(..2)], request: None }
+    };
+    keep(targets, || send(targets, (0..fastrand::usize(..5_000)).map(query), &[]));
+}
+
+/// Calls that say that they are long, and stop after a part.
+pub(crate) fn endless_calls(targets: &Targets) {
+    keep(targets, || {
+        let length = fastrand::u32(256 << 10..=MAX_FRAME_BYTES as u32) >> fastrand::u32(..12);
+        send(targets, [], &[&length.to_le_bytes()[..], &vec![0; (length as usize / 2).min(64 << 10)]].concat())
+    });
+}

@@ -1,0 +1,192 @@
+//! The credentials and the limits of the port of clients.
+
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::time::Duration;
+
+use raft_coordination::{Client, Error, Op, Settings};
+use raft_engine::operator::{Credentials, Operator};
+use raft_engine::{ClientConfig, Server, generate_secret, issue_credentials};
+use tempfile::NamedTempFile;
+
+use super::{LONG, Members, put};
+use crate::{BOUND, poll, retry, until};
+
+fn credentials(cluster: &str, secret: &str, is_read_only: bool) -> NamedTempFile {
+    let file = NamedTempFile::new().unwrap();
+    std::fs::write(&file, issue_credentials(cluster, secret, "shop", is_read_only).unwrap()).unwrap();
+    file
+}
+
+fn connect(cluster: &str, address: String, credentials: Option<&NamedTempFile>) -> Client {
+    let mut config = ClientConfig::new(cluster, [address]);
+    credentials.iter().for_each(|file| config.set("credentials_file", file.path().to_str().unwrap()).unwrap());
+    Client::connect(config).unwrap()
+}
+
+#[test]
+fn only_the_credentials_of_the_port_open_it() {
+    let [secret, other] = [0, 1].map(|_| generate_secret().unwrap());
+    let (secured, plain) = (Members::start(1, &[("client_secret", &secret)]), Members::start(1, &[]));
+    let first_call = |members: &Members, cluster, secret: Option<&str>| {
+        let file = secret.map(|secret| credentials(cluster, secret, false));
+        connect(cluster, members.client_address(1), file.as_ref()).get("k", BOUND)
+    };
+    first_call(&secured, "test", Some(&secret)).unwrap();
+    let wrong = [
+        first_call(&secured, "test", None),
+        first_call(&secured, "test", Some(&other)),
+        first_call(&secured, "other", Some(&secret)),
+        first_call(&plain, "test", Some(&secret)),
+        first_call(&plain, "other", None),
+    ];
+    assert!(wrong.iter().all(|result| matches!(result, Err(Error::Auth(_)))), "{wrong:#?}");
+}
+
+#[test]
+fn read_only_credentials_read_and_watch() {
+    let secret = generate_secret().unwrap();
+    let (members, file) = (Members::start(1, &[("client_secret", &secret)]), credentials("test", &secret, true));
+    let (reader, revision) = (connect("test", members.client_address(1), Some(&file)), put(&members.own(1), "k", b""));
+    assert!(matches!(reader.put("k", b"x", BOUND), Err(Error::Auth(_))));
+    assert!(matches!(reader.try_acquire("boss", b"", LONG, BOUND), Err(Error::Auth(_))));
+    assert_eq!(reader.watch_once("k", revision - 1, BOUND).unwrap().items, reader.list("", BOUND).unwrap().items);
+}
+
+#[test]
+fn a_certificate_opens_only_the_port_of_its_role() {
+    // One secret stands for one authority that issues the certificates of servers, operators and clients.
+    let secret = generate_secret().unwrap();
+    let mut members = Members::start(1, &[("client_secret", &secret)]);
+    let mut config = members.config(1);
+    config.set("secret", &secret).unwrap();
+    members.open_with(1, config);
+    let (mut operator, file) = (Credentials::new("test"), credentials("test", &secret, false));
+    operator.set("secret", &secret).unwrap();
+    connect("test", members.client_address(1), Some(&file)).get("k", BOUND).unwrap();
+    assert!(Operator::connect(members.address(1), &operator, BOUND).is_ok());
+    assert!(Operator::connect(members.client_address(1), &operator, BOUND).is_err());
+    assert!(matches!(connect("test", members.address(1), Some(&file)).get("k", BOUND), Err(Error::Auth(_))));
+}
+
+#[test]
+fn a_secret_that_is_removed_ends_its_connections() {
+    let (file, [before, after]) = (NamedTempFile::new().unwrap(), [0, 1].map(|_| generate_secret().unwrap()));
+    std::fs::write(&file, &before).unwrap();
+    let members = Members::start(1, &[("client_secret_file", file.path().to_str().unwrap())]);
+    let files = [0, 1].map(|_| credentials("test", &before, false));
+    let [old, renewed] = files.each_ref().map(|file| connect("test", members.client_address(1), Some(file)));
+    put(&old, "k", b"");
+    std::fs::write(&files[1], issue_credentials("test", &after, "shop", false).unwrap()).unwrap();
+    std::fs::write(&file, after).unwrap();
+    assert!(matches!(poll("a refusal", || old.get("k", BOUND).err()), Error::Auth(_)));
+    retry(|| renewed.get("k", BOUND));
+}
+
+#[test]
+fn the_port_is_not_opened_to_other_machines_unencrypted() {
+    let mut members = Members::start(1, &[]);
+    members.stop(1);
+    let mut config = members.config(1);
+    config.set("client_listen", "0.0.0.0:0").unwrap();
+    assert!(Server::open(config).is_err_and(|error| error.to_string().contains("client_secret_file")));
+}
+
+#[test]
+fn a_wrong_setting_is_refused_and_not_repeated() {
+    let secret = generate_secret().unwrap();
+    for name in ["state_bytes", "credentials_file_", "plaintext", "name", "secret", "client_secret", &secret] {
+        let of_client = ClientConfig::new("test", ["a:1"]).set(name, &secret).unwrap_err().to_string();
+        for message in [Settings::default().set(name, &secret).unwrap_err().to_string(), of_client] {
+            assert!(!message.contains(&secret[20..40]), "{message}");
+        }
+    }
+}
+
+#[test]
+fn unknown_clients_take_no_place_of_a_client() {
+    let members = Members::start(1, &[("client_connections", "1")]);
+    let client = members.remote();
+    put(&client, "k", b"");
+    let unknown_clients: Vec<_> = (0..100).map(|_| TcpStream::connect(members.client_address(1)).unwrap()).collect();
+    let mut liar = TcpStream::connect(members.client_address(1)).unwrap();
+    liar.write_all(&[0xff; 8]).unwrap();
+    put(&client, "k", b"");
+    let is_full = |result| matches!(result, Err(Error::Unavailable(message)) if message.contains("client_connections"));
+    until("a refusal", || is_full(members.remote().get("k", Duration::from_millis(200))));
+    for mut unknown_client in unknown_clients.into_iter().chain([liar]) {
+        unknown_client.set_read_timeout(Some(BOUND)).unwrap();
+        let end = unknown_client.read_to_end(&mut Vec::new());
+        assert!(!end.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock));
+    }
+    client.close();
+    assert!(members.remote().get("k", BOUND).unwrap().is_some());
+}
+
+#[test]
+fn watches_leave_a_place_for_other_requests() {
+    let members = Members::start(1, &[("client_connections", "1")]);
+    let (first, second) = (members.remote(), members.remote());
+    let after = put(&members.own(1), "k", b"");
+    std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| first.watch_once("k", after, BOUND));
+        until("a wait", || {
+            !members.cluster.nodes[0].server().metrics().to_string().contains("raft_client_bytes{server=\"1\"} 0\n")
+        });
+        let revision = put(&second, "k", b"");
+        second.close();
+        assert_eq!(waiting.join().unwrap().unwrap().revision, revision);
+    });
+}
+
+#[test]
+fn an_attempt_that_comes_after_a_failed_call_takes_no_lock() {
+    let members = Members::start(1, &[]);
+    let (holder, slow) = (members.own(1), TcpListener::bind("127.0.0.1:0").unwrap());
+    let token = holder.acquire("boss", b"", LONG, BOUND).unwrap();
+    let client = connect("test", slow.local_addr().unwrap().to_string(), None);
+    let frame_of = |stream: &mut TcpStream| {
+        let mut length = [0; 4];
+        stream.read_exact(&mut length).unwrap();
+        let mut value = vec![0; u32::from_le_bytes(length) as usize];
+        stream.read_exact(&mut value).unwrap();
+        [&length[..], &value].concat()
+    };
+    // The first address leads to the member, too. The command stays in the network there.
+    let mut member = TcpStream::connect(members.client_address(1)).unwrap();
+    let late = std::thread::scope(|scope| {
+        let call = scope.spawn(|| client.try_acquire("boss", b"", LONG, BOUND));
+        let mut near = slow.accept().unwrap().0;
+        std::io::copy(&mut (&near).take(4), &mut member).unwrap();
+        let late = loop {
+            let frame = frame_of(&mut near);
+            if frame.windows(4).any(|it| it == b"boss") && frame[12] == 1 {
+                break frame;
+            }
+            member.write_all(&frame).unwrap();
+            near.write_all(&frame_of(&mut member)).unwrap();
+        };
+        drop((near, slow));
+        assert!(matches!(call.join().unwrap(), Err(Error::Held(_))));
+        late
+    });
+    holder.release(token, BOUND).unwrap();
+    member.write_all(&late).unwrap();
+    frame_of(&mut member);
+    assert_eq!(holder.get("boss", BOUND), Ok(None));
+}
+
+#[test]
+fn long_values_meet_their_limits() {
+    let members = Members::start(1, &[("client_bytes", "4194304"), ("state_bytes", "6000000")]);
+    let (client, value) = (members.remote(), vec![7; Op::MAX_TRANSACTION_BYTES - 1]);
+    for key in ["1", "2", "3", "4", "5"] {
+        put(&client, key, &value);
+    }
+    assert!(matches!(client.put("6", &value, BOUND), Err(Error::Quota(_))));
+    assert!(matches!(client.list("", BOUND), Err(Error::TooLarge(message)) if message.contains("client_bytes")));
+    assert_eq!(members.own(1).list("", BOUND).unwrap().items.len(), 5);
+    assert!(matches!(client.watch_once("", 0, BOUND), Err(Error::Compacted { .. })));
+    let taken = client.txn(&[Op::Get { key: "1".into() }, Op::Delete { key: "1".into() }], BOUND).unwrap();
+    assert_eq!(taken.items[0].value, value);
+}
