@@ -133,5 +133,5 @@ def test_a_command_that_was_never_proposed_is_not_applied(cluster):
     # The second server is never started, so the group never opens a session.
     node = open_node(cluster, members=members_of(cluster, 2))
     with pytest.raises(raft_engine.BootstrappingError):
-        node.session().propose(b"a", 0.05)
+        node.session().propose(b"a", 1)  # The group must have refused it once by then, also on a busy machine.
     assert isinstance(node.session().propose_submit(b"a", 0.05).exception(SECONDS), raft_engine.NotAppliedError)

@@ -26,6 +26,12 @@ impl Rng {
         usize::try_from(self.0.u64((start, end))).expect("the range has an end")
     }
 
+    /// One of the items, if there are any.
+    pub(crate) fn choice<I: ExactSizeIterator>(&mut self, mut items: I) -> Option<I::Item> {
+        let length = Some(items.len()).filter(|length| *length > 0)?;
+        items.nth(self.usize(..length))
+    }
+
     /// Whole microseconds below twice the mean.
     pub(crate) fn delay(&mut self, mean: Duration) -> Duration {
         Duration::from_micros(self.0.u64(..2 * mean.as_micros() as u64))
