@@ -1,6 +1,6 @@
 #!/bin/sh
-# Builds what the page needs beside its sources, into lab/built/: the engine for WebAssembly, one more build for each rule
-# that the page breaks, and the files that the page quotes. Afterwards lab/ can be served by any web server.
+# Builds what the page needs beside its sources, into lab/built/: the engine for WebAssembly, one more build that runs
+# seeds, one for each rule that the page breaks, and the files that the page quotes. Afterwards any web server can serve lab/.
 #
 # The mutants are applied to a copy of the sources in build/lab/. `tests/tools.sh wasm32` gets the standard library.
 set -eu
@@ -22,10 +22,10 @@ if ! has_target; then
     exit 0
 fi
 
-# Builds the copy as it is, under a name.
+# Builds the copy as it is, under a name, with these features.
 build() {
-    (cd "$work/tree" && CARGO_TARGET_DIR=$work/target cargo rustc --quiet -p raft-lab --profile lab --target $target -- \
-        -C link-arg=--compress-relocations)
+    (cd "$work/tree" && CARGO_TARGET_DIR=$work/target cargo rustc --quiet -p raft-lab --profile lab --target $target \
+        --features "$2" -- -C link-arg=--compress-relocations)
     cp "$work/target/$target/lab/raft_lab.wasm" "$built/$1.wasm"
 }
 
@@ -42,12 +42,13 @@ cp -R Cargo.lock raft-proto raft-sim "$work/tree"
 cp -R lab/wasm "$work/tree/lab"
 sed 's|^members = .*|members = ["raft-proto", "raft-sim", "lab/wasm"]|' Cargo.toml >"$work/tree/Cargo.toml"
 
-build engine
+build engine ''
+build seeds seeds
 for mutant in $mutants; do
     python3 tests/mutants/run.py --patch "$mutant" >"$built/$mutant.patch.txt"
     # Outside of any repository, git takes the paths of a patch as they are.
     GIT_CEILING_DIRECTORIES=$work git -C "$work/tree" apply "$built/$mutant.patch.txt"
-    build "$mutant"
+    build "$mutant" seeds
     GIT_CEILING_DIRECTORIES=$work git -C "$work/tree" apply --reverse "$built/$mutant.patch.txt"
 done
 for file in raft-proto/src/raft/*.rs; do

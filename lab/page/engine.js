@@ -20,9 +20,9 @@ export class Engine {
   #exports;
   #answer;
 
-  /** Loads the engine as it is, or its build with the patch of this mutant. */
-  static async load(mutant) {
-    const build = mutant ?? "engine";
+  /** Loads the engine that a person steers, or a larger build that also runs seeds: "seeds", or the name of a mutant. */
+  static async load(name) {
+    const build = name ?? "engine";
     const module = modules.get(build) ?? (await compile(build));
     modules.set(build, module);
     return new Engine(module);

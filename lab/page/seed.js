@@ -42,7 +42,7 @@ export async function playSeed(page) {
   const { player, query } = page;
   const mutant = mutantOf(query, "mutant");
   const [seed, scale, without] = ["seed", "scale", "without"].map((name) => query.get(name));
-  const run = new Run(await Engine.load(mutant), { seed, scale, without, group: Number(query.get("group") ?? 1) });
+  const run = new Run(await Engine.load(mutant ?? "seeds"), { seed, scale, without, group: Number(query.get("group") ?? 1) });
   const result = html("div", { class: "panel", "aria-live": "polite" }, html("p", { class: "faint" }, "The seed runs to its end first…"));
   const guide = html("div", { class: "panel" }, form(page, run.scene.groups), mutantNote(mutant), result,
     html("p", { class: "faint" }, `This is how libraft is tested. A seed is one number that decides a whole run: the servers, the clients,

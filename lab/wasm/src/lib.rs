@@ -46,6 +46,14 @@ impl Opening {
     fn interactive(self) -> Result<InteractiveRun, String> {
         let seed =
             self.seed.parse().map_err(|_| format!("a seed is a whole number below 2^64, not {:?}", self.seed))?;
+        match self.servers {
+            Some(servers) => InteractiveRun::by_hand(seed, servers),
+            None if cfg!(feature = "seeds") => self.of_seed(seed),
+            None => Err("this module runs no seeds: load seeds.wasm".into()),
+        }
+    }
+
+    fn of_seed(self, seed: u64) -> Result<InteractiveRun, String> {
         let scale = match self.scale.as_deref() {
             None => Scale::Usual,
             Some("many-groups") => Scale::ManyGroups,
@@ -54,8 +62,8 @@ impl Opening {
         };
         let names = self.without.iter().flat_map(|list| list.split(','));
         let reductions = names.map(str::parse).collect::<Result<_, _>>()?;
-        let options = Options { seed, scale, reductions, by_hand: self.servers, ..Options::default() };
-        InteractiveRun::new(&options, self.group.unwrap_or(1).wrapping_sub(1))
+        let options = Options { seed, scale, reductions, ..Options::default() };
+        InteractiveRun::of_seed(&options, self.group.unwrap_or(1).wrapping_sub(1))
     }
 }
 

@@ -157,6 +157,9 @@ pub(crate) struct World {
     /// The places of named servers, if this run has them.
     pub(crate) volumes: Option<Volumes>,
     pub(crate) queue: Queue<Scheduled>,
+    /// Takes the steps of the faults, the clients and the operator. It is a pointer so that a program which only has
+    /// worlds without them, as the first module of the page in `lab/`, links none of their code.
+    script: fn(&mut Self, Scheduled) -> Checked,
     pub(crate) trace: Trace,
     pub(crate) coverage: Coverage,
     pub(crate) exemptions: Exemptions,
@@ -237,6 +240,13 @@ pub(crate) const MAX_STEPS: u64 = 400_000;
 impl World {
     /// The world of a seed, before anything happens.
     pub(crate) fn new(options: &Options, keep: usize) -> Self {
+        let mut world = Self::without_script(options, keep);
+        world.begin();
+        world
+    }
+
+    /// A world in which nothing is scheduled.
+    pub(crate) fn without_script(options: &Options, keep: usize) -> Self {
         let stream = |name: u64| Rng::with_seed(options.seed ^ name);
         let mut rng = Rng::with_seed(options.seed);
         let mut attack_rng = stream(0x6174_7461_636b);
@@ -281,7 +291,7 @@ impl World {
         let is_scripted = options.records_calls || options.has_workload || options.by_hand.is_some();
         let may_have_clients = is_usual && !is_scripted && !options.reductions.contains(&Reduction::RemoteClients);
         let limits = memory_limits(&profile);
-        let mut world = Self {
+        Self {
             network: Network::new(profile.network.clone()),
             servers: (0..profile.servers).map(|_| Server::new(&profile)).collect(),
             invariants: (0..profile.groups)
@@ -305,6 +315,7 @@ impl World {
             calls: options.records_calls.then(Calls::default),
             wire: None,
             queue: Queue::new(),
+            script: |_, _| unreachable!("only the script of a seed schedules this"),
             trace: Trace::new(keep, options.trace),
             coverage: Coverage::default(),
             exemptions: Exemptions::default(),
@@ -319,14 +330,11 @@ impl World {
             volumes: profile.attacks.volume_interval.map(|_| Volumes::new(profile.initial, volume_rng)),
             wall_clocks: WallClocks::new(options.seed ^ 0x7761_6c6c, &profile, options.records_calls),
             profile,
-        };
-        if options.by_hand.is_none() {
-            world.begin();
         }
-        world
     }
 
-    pub(crate) fn begin(&mut self) {
+    fn begin(&mut self) {
+        self.script = Self::scripted_step;
         if self.volumes.is_some() {
             // The other servers come when volumes are lost.
             self.profile.servers = self.profile.initial;
@@ -472,8 +480,20 @@ impl World {
                 let arrivals = self.network.happen(event, &mut self.queue, &mut self.rng);
                 arrivals.into_iter().try_for_each(|(place, arrival)| self.arrive(place, arrival))?;
             }
-            Scheduled::Remote(due) => self.remote_step(due)?,
             Scheduled::Start { server, epoch } => self.start(server, epoch)?,
+            _ => (self.script)(self, what)?,
+        }
+        Ok(())
+    }
+
+    fn scripted_step(&mut self, what: Scheduled) -> Checked {
+        match what {
+            Scheduled::InProcess { .. }
+            | Scheduled::DialArrives { .. }
+            | Scheduled::DialFails { .. }
+            | Scheduled::Stream(_)
+            | Scheduled::Start { .. } => unreachable!("every world takes this step"),
+            Scheduled::Remote(due) => self.remote_step(due)?,
             Scheduled::PowerCut { server } => self.power_cut(server),
             Scheduled::Restart { server, .. } => self.kill(server),
             Scheduled::DiskHeals { server } => self.disk_heals(server),

@@ -48,28 +48,38 @@ pub struct InteractiveRun {
 }
 
 impl InteractiveRun {
-    /// The world of these options at time zero. `group` is the one to show, counted from 0.
+    /// The world of a seed at time zero. `group` is the one to show, counted from 0.
     ///
     /// # Errors
-    /// There is no such group, or a cluster cannot have so many servers.
-    pub fn new(options: &Options, group: usize) -> Result<Self, String> {
-        if let Some(servers) = options.by_hand.filter(|servers| !(1..=MOST_INITIAL).contains(servers)) {
-            return Err(format!("a cluster has 1 to {MOST_INITIAL} servers, and not {servers}"));
-        }
-        let mut world = World::new(options, TAIL_LINES);
+    /// There is no such group.
+    pub fn of_seed(options: &Options, group: usize) -> Result<Self, String> {
+        let world = World::new(options, TAIL_LINES);
         if group >= world.profile.groups {
             return Err(format!("seed {} has the groups 1 to {}", options.seed, world.profile.groups));
         }
-        let is_by_hand = options.by_hand.is_some();
-        world.wire = Some(Wire::new(group, is_by_hand));
-        let (client, journal) = (Client::default(), Journal::default());
-        let mut interactive = Self { world, group, is_by_hand, client, journal, violation: None };
-        if let Some(servers) = options.by_hand {
-            interactive.world.wall_clocks.set_right();
-            interactive.world.invariants[group].waits_for_harm = true;
-            (1..=servers).try_for_each(|server| interactive.act(Act::Start { server }))?;
+        Ok(Self::new(world, group, false))
+    }
+
+    /// A calm cluster of one group at time zero, which a person steers. The seed decides only delays and timeouts.
+    ///
+    /// # Errors
+    /// A cluster cannot have so many servers.
+    pub fn by_hand(seed: u64, servers: usize) -> Result<Self, String> {
+        if !(1..=MOST_INITIAL).contains(&servers) {
+            return Err(format!("a cluster has 1 to {MOST_INITIAL} servers, and not {servers}"));
         }
+        let options = Options { seed, by_hand: Some(servers), ..Options::default() };
+        let mut world = World::without_script(&options, TAIL_LINES);
+        world.wall_clocks.set_right();
+        world.invariants[0].waits_for_harm = true;
+        let mut interactive = Self::new(world, 0, true);
+        (1..=servers).try_for_each(|server| interactive.act(Act::Start { server }))?;
         Ok(interactive)
+    }
+
+    fn new(mut world: World, group: usize, is_by_hand: bool) -> Self {
+        world.wire = Some(Wire::new(group, is_by_hand));
+        Self { world, group, is_by_hand, client: Client::default(), journal: Journal::default(), violation: None }
     }
 
     /// Takes every step up to and at this time, unless the run is over before.

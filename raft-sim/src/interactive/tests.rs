@@ -7,7 +7,7 @@ use crate::random::Rng;
 use crate::run::report::run;
 
 fn by_hand(seed: u64, servers: usize) -> InteractiveRun {
-    InteractiveRun::new(&Options { seed, by_hand: Some(servers), ..Options::default() }, 0).unwrap()
+    InteractiveRun::by_hand(seed, servers).unwrap()
 }
 
 fn pass(interactive: &mut InteractiveRun, millis: u64) {
@@ -45,7 +45,7 @@ fn any_act(interactive: &mut InteractiveRun, rng: &mut Rng) -> Act {
 fn a_seed_that_is_watched_takes_its_usual_course() {
     for seed in 1..3 {
         let options = Options { seed, ..Options::default() };
-        let mut interactive = InteractiveRun::new(&options, 0).unwrap();
+        let mut interactive = InteractiveRun::of_seed(&options, 0).unwrap();
         while !interactive.is_over() {
             pass(&mut interactive, 7);
             interactive.scene();
@@ -90,7 +90,7 @@ fn an_impossible_act_is_refused_with_its_reason() {
     let mut interactive = by_hand(1, 3);
     assert!(interactive.act(Act::Kill { server: 0 }).unwrap_err().contains("ids 1 to 8"));
     assert!(interactive.act(Act::Pause { server: 4 }).unwrap_err().contains("does not run"));
-    assert!(InteractiveRun::new(&Options::default(), 0).unwrap().act(write(1, 1)).is_err());
-    assert!(InteractiveRun::new(&Options::default(), 5).is_err());
-    assert!(InteractiveRun::new(&Options { by_hand: Some(8), ..Options::default() }, 0).is_err());
+    assert!(InteractiveRun::of_seed(&Options::default(), 0).unwrap().act(write(1, 1)).is_err());
+    assert!(InteractiveRun::of_seed(&Options::default(), 5).is_err());
+    assert!(InteractiveRun::by_hand(0, 8).is_err());
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::wire::Topic;
-use super::{Act, InteractiveRun, Options};
+use super::{Act, InteractiveRun};
 
 const SEEDS: u64 = 400;
 
@@ -123,7 +123,7 @@ impl Player {
 /// The script with what it prints for this seed.
 fn play(script: &str, seed: u64) -> Result<String, Missed> {
     let servers = script.lines().find_map(|line| line.strip_prefix("> servers ")?.parse().ok());
-    let run = InteractiveRun::new(&Options { seed, by_hand: servers, ..Options::default() }, 0).unwrap();
+    let run = InteractiveRun::by_hand(seed, servers.expect("a script says how many servers it has")).unwrap();
     let mut player = Player { run, shows_members: script.contains("\n> add ") };
     let mut played = String::new();
     for line in script.lines().filter(|line| !line.starts_with("  ")) {
