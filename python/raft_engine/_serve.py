@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import dataclasses
 import importlib
 import logging
 import os
@@ -11,13 +12,14 @@ import signal
 import sys
 import threading
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Optional
 
 from . import replicated
 from .config import Config
-from .errors import RaftError
+from .errors import ConfigError, RaftError
 from .machine import StateMachine
 from .server import Node
+from .types import GroupSettings
 
 _EXAMPLE = """\
 one member on this machine:
@@ -57,7 +59,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--data-dir", metavar="DIRECTORY", help="for the log (default: CLUSTER-ID)")
     add("--secret-file", metavar="FILE", help="the secret of the members, from `raftctl secret`")
     add("--client-secret-file", metavar="FILE", help="another secret, for the credentials of clients")
-    add("--set", type=_setting, action="append", default=[], metavar="NAME=VALUE", help="any other setting")
+    add("--set", type=_setting, action="append", default=[], metavar="NAME=VALUE", help="any other setting, such as max_sessions")
     return parser
 
 
@@ -75,10 +77,25 @@ def _load(parser: argparse.ArgumentParser, name: str) -> Any:
     return kind
 
 
+def _take_group_settings(settings: dict[str, str]) -> Optional[GroupSettings]:
+    """Remove the settings of a new group from those of the server, and return them."""
+    values: dict[str, Any] = {}
+    for field in dataclasses.fields(GroupSettings):
+        if field.name in settings:
+            text, kind = settings.pop(field.name), float if isinstance(field.default, float) else int
+            try:
+                values[field.name] = kind(text)
+            except ValueError:
+                raise ConfigError(f"{field.name} must be a number, such as {field.default}, and not {text!r}") from None
+    return GroupSettings(**values) if values else None
+
+
 def _config(given: argparse.Namespace, kind: type) -> Config:
     cluster = given.cluster or kind.__name__.lower()
     members = given.members or (None if given.join else ["127.0.0.1:7101"])
     files = {"secret_file": given.secret_file, "client_secret_file": given.client_secret_file}
+    settings = {"client_listen": given.client_listen, **{key: it for key, it in files.items() if it}, **dict(given.set)}
+    group_settings = _take_group_settings(settings)
     return Config(
         cluster=cluster,
         id=given.id,
@@ -86,7 +103,8 @@ def _config(given: argparse.Namespace, kind: type) -> Config:
         members=members and dict(enumerate(members, 1)),
         listen=given.listen,
         join=given.join,
-        settings={"client_listen": given.client_listen, **{key: it for key, it in files.items() if it}, **dict(given.set)},
+        group_settings=group_settings,
+        settings=settings,
     )
 
 

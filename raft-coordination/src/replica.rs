@@ -143,10 +143,11 @@ impl Replica {
     }
 
     /// The intervals double, so a run of any length records about half of its time or more. They grow to half of the ttl, so
-    /// a lease that is renewed in time soon needs no record.
+    /// a lease that is renewed in time soon needs no record. The times are rounded down, so that many leases share one command.
     fn next_record(&mut self, ttl: Duration, now: Duration) -> Duration {
         let counted = now.saturating_sub(*self.began.get_or_insert(now));
-        now + counted.max(FIRST_RECORD).min(ttl / 2)
+        let at = now + counted.max(FIRST_RECORD).min(ttl / 2);
+        at - Duration::from_nanos((at.as_nanos() % (ttl / 20).min(FIRST_RECORD / 2).as_nanos().max(1)) as u64)
     }
 
     pub(crate) fn duties(&mut self, view: &View, now: Duration) -> Duties {

@@ -156,6 +156,20 @@ fn a_lease_that_is_renewed_in_time_soon_needs_no_record() {
 }
 
 #[test]
+fn leases_that_were_granted_close_together_share_a_record() {
+    let (mut replica, mut commands) = (Replica::default(), 0);
+    let Command::Grant(first) = grant(None) else { unreachable!() };
+    for millis in 1..=1000 {
+        let grant = encode(&Command::Grant(Grant { call: millis, ..first.clone() }));
+        replica.take(&grant, millis, LogTime(0), Duration::from_millis(millis)).unwrap();
+    }
+    while let Some(now) = replica.duties(&leader(&[], &[]), at(0)).next.filter(|next| *next <= at(2)) {
+        commands += lead(&mut replica, now).len();
+    }
+    assert!((1..=4).contains(&commands), "{commands}");
+}
+
+#[test]
 fn only_leases_of_dead_processes_end_early() {
     let mut replica = Replica::default();
     let processes = [(1, 4), (1, 5), (2, 1), (3, 1)].map(|(server, incarnation)| Some(Process { server, incarnation }));

@@ -151,10 +151,10 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    /// A network without streams.
     /// The time that a frame usually takes at most.
     pub(crate) const SLOW: Duration = Duration::from_millis(110);
 
+    /// A network without streams.
     pub(crate) fn new(profile: NetworkProfile) -> Self {
         Self { profile, ..Self::default() }
     }

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import copy
+import os
 import threading
 import traceback
 from collections.abc import Callable, Iterable, Iterator
@@ -80,14 +81,14 @@ def _task(method: _Function) -> _Function:
 
 
 def describe(error: BaseException) -> str:
-    """Return an exception as one line of text, with the place where it was raised."""
+    """Return an exception as one line of text, with the place where it was raised. Clients may see it: it has no folder."""
     if isinstance(error, errors.Rejected):
         return error.reason
     text = "".join(traceback.format_exception_only(type(error), error)).strip().replace("\n", "; ")
     frames = traceback.extract_tb(error.__traceback__)
     if not frames:
         return text
-    return f"{text} ({frames[-1].filename}:{frames[-1].lineno})"
+    return f"{text} ({os.path.basename(frames[-1].filename)}:{frames[-1].lineno})"
 
 
 class Bridge:

@@ -225,8 +225,8 @@ class Version:
             if not self.number:
                 raise TypeError(f"{self.name}(): {error}") from None
             raise TypeError(
-                f"the log has a command {self.name}, version {self.number}, with other arguments: {error}. Give the "
-                f"changed command a new version, and keep the earlier one: @{self.name}.earlier(version={self.number})"
+                f"version {self.number} of the command {self.name} got other arguments than it takes: {error}. If you have "
+                f"changed it, give it a new version, and keep the earlier one: @{self.name}.earlier(version={self.number})"
             ) from None
         if self._keywords:
             places = len(values) - len(self._keywords)

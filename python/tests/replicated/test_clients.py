@@ -11,6 +11,7 @@ import pytest
 import raft_engine
 from cluster import SECONDS, Process, until
 from raft_engine import Dict, Lock, Queue, Rejected, Replicated, command, query
+from raft_engine.operator import Operator
 from support import SETTINGS, in_child, started
 
 
@@ -151,7 +152,7 @@ def test_no_bytes_of_a_client_stop_the_group(cluster):
     member = open_member(cluster)
     client = connect(cluster, member)
     client.deliver("a", 6)
-    with pytest.raises(raft_engine.StateMachineError, match="ZeroDivisionError"):
+    with pytest.raises(raft_engine.StateMachineError, match=r"ZeroDivisionError.* \(test_clients.py:\d+\)"):
         client.share("a", 0)
     raw = cluster.enter_context(raft_engine.Client("shop", [member.node.server.status().client_listen]))
     hostile = [("sell", 1, []), ("deliver", 2, ["a", 1]), ("deliver", 1, [1]), ("deliver", 1, 7), (".use", 1, [{"deliver": 9}]), ("left", 0, ["a"])]
@@ -186,10 +187,12 @@ def test_serve_runs_a_member_until_a_signal(cluster):
     (cluster.folder / "shop.py").write_text(f"import sys\nsys.path[:0] = {sys.path!r}\nfrom {__name__} import Shop\n")
     members, port = cluster.address(), cluster.address()
     command = [sys.executable, "-m", "raft_engine", "serve", "shop:Shop", "--members", members, "--client-listen", port]
+    command += ["--set", "max_sessions=9"]
     with raft_engine.connect(Shop, [port]) as shop:
         for total in (1, 2):
             member = Process(cluster, f"member-{total}", *command, "--set", "segment_bytes=1048576", talks=True)
             assert member.line() == f"member 1 of shop takes clients at {port}"
             assert shop.deliver("a", 1, timeout=SECONDS) == total
+            assert Operator(members, cluster="shop").group_status().settings.max_sessions == 9
             member.send_signal(signal.SIGTERM)
             assert member.wait(SECONDS) == 0

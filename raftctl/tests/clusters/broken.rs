@@ -11,6 +11,7 @@ use raft_engine::Config;
 use raft_tests::wait::retry;
 
 use crate::cluster::{Cluster, PRIVATE, Ran, raftctl};
+use crate::company::Company;
 
 const ACCEPT: &str = "--i-accept-that-data-may-be-lost";
 
@@ -397,4 +398,20 @@ fn silent_members_are_not_waited_for() {
     let began = Instant::now();
     Ran::of(&mut cluster.command(3, "status --timeout 0.5")).says(3, &[]);
     assert!(began.elapsed() >= Duration::from_millis(500), "a timeout of the user holds for all");
+}
+
+#[test]
+fn an_expired_certificate_is_named_until_it_is_replaced() {
+    let (mut cluster, company) = (Cluster::without(&[1]), Company::new());
+    company.issue("member", &["raft://test/1"], 2020);
+    let mut config = cluster.config(1);
+    config.set("client_listen", "127.0.0.1:0").unwrap();
+    for (key, file) in [("ca", "ca.pem"), ("certificate", "member.pem"), ("key", "member.key")] {
+        config.set(&format!("client_tls_{key}"), company.path(file).to_str().unwrap()).unwrap();
+    }
+    cluster.start_with(config);
+    let status = cluster.until_problems(2, &[("certificate-expires", Some(1))]);
+    status.says(1, &["at the port of clients has expired", "client_tls_certificate"]);
+    company.issue("member", &["raft://test/1"], 3000);
+    cluster.until_healthy(2);
 }

@@ -7,6 +7,8 @@
 mod broken;
 mod cluster;
 mod commands;
+#[path = "../../../raft-engine/src/net/tls/tests/company.rs"]
+mod company;
 mod disks;
 mod keys;
 mod named;
