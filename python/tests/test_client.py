@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import gc
 import runpy
+import socket
+import ssl
 import threading
 from pathlib import Path
 
@@ -15,6 +17,7 @@ from raft_engine import Client, Rejected, Wait
 from support import Journal, Replicas, find_leader, in_child, open_leader, started
 
 SECRET = raft_engine.generate_secret()
+PLAIN_CLIENT = Path(__file__).parents[2] / "examples" / "plain_client.py"
 PORT = {"client_listen": "127.0.0.1:0"}
 
 
@@ -69,9 +72,8 @@ def test_commands_are_applied_once_and_in_order_while_leaders_die(cluster):
 
 
 def test_a_client_that_follows_only_the_page_works(cluster):
-    file = Path(__file__).parents[2] / "examples" / "plain_client.py"
-    assert len(file.read_text().splitlines()) <= 200
-    plain, replicas = runpy.run_path(str(file)), Replicas(cluster, Guarded, **PORT)
+    assert len(PLAIN_CLIENT.read_text().splitlines()) <= 200
+    plain, replicas = runpy.run_path(str(PLAIN_CLIENT)), Replicas(cluster, Guarded, **PORT)
     client = plain["Client"]("test", [replicas.leader().server.status().client_listen], "plain")
     cluster.callback(client.close)
     with pytest.raises(plain["Rejected"], match="not for plain"):
@@ -81,6 +83,21 @@ def test_a_client_that_follows_only_the_page_works(cluster):
     replicas.nodes[find_leader(replicas.nodes)].close()
     assert proposing.result(SECONDS) == [b"%d" % number for number in range(1, 301)]
     assert client.query(b"300", SECONDS, wait=True) == b"plain"
+
+
+def test_credentials_work_with_openssl(cluster):
+    host, port = open_leader(cluster, Guarded(), client_secret=SECRET, **PORT).server.status().client_listen.split(":")
+    file, context = credentials(cluster, "web"), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_flags |= ssl.VERIFY_X509_STRICT
+    context.load_verify_locations(file)
+    context.load_cert_chain(file)
+    context.set_alpn_protocols(["libraft"])
+    client = runpy.run_path(str(PLAIN_CLIENT))["Client"]("test", [f"{host}:{port}"], "web")
+    with context.wrap_socket(socket.create_connection((host, int(port)), SECONDS)) as connection:
+        assert connection.getpeercert()["subjectAltName"] == (("URI", "raft://test/1"),)
+        connection.sendall(b"RAFT" + len(client._hello).to_bytes(4, "little") + client._hello)
+        assert connection.makefile("rb").read(8)[4:] == bytes(4), "a greeting that accepts"
 
 
 def test_the_check_keeps_commands_from_the_log(cluster):

@@ -128,8 +128,7 @@ pub(super) struct Authority {
 
 impl Authority {
     fn new(key: &[u8; 32]) -> Result<Self, rcgen::Error> {
-        let pkcs8 = [&PKCS8_ED25519[..], key].concat();
-        let key = KeyPair::from_pkcs8_der_and_sign_algo(&PrivatePkcs8KeyDer::from(pkcs8), &PKCS_ED25519)?;
+        let key = key_pair(key)?;
         let mut params = timeless();
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
@@ -173,8 +172,11 @@ impl Authority {
         name: &str,
         uses: Vec<ExtendedKeyUsagePurpose>,
     ) -> Result<(rcgen::Certificate, KeyPair), rcgen::Error> {
-        let key = KeyPair::generate_for(&PKCS_ED25519)?;
-        let mut params = timeless();
+        let mut key = [0; 32];
+        getrandom::fill(&mut key).map_err(|_| rcgen::Error::KeyGenerationUnavailable)?;
+        let (key, mut params) = (key_pair(&key)?, timeless());
+        // Strict checks, as those of Python's `ssl`, demand it.
+        params.use_authority_key_identifier_extension = true;
         params.subject_alt_names = vec![SanType::URI(uri.try_into()?)];
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = uses;
@@ -189,6 +191,12 @@ fn timeless() -> CertificateParams {
     let mut params = CertificateParams::default();
     (params.not_before, params.not_after) = (date_time_ymd(1970, 1, 1), date_time_ymd(9999, 12, 31));
     params
+}
+
+/// A key in the first version of PKCS #8. ring would write the second, which OpenSSL 3.0 cannot read.
+fn key_pair(key: &[u8; 32]) -> Result<KeyPair, rcgen::Error> {
+    let pkcs8 = PrivatePkcs8KeyDer::from([&PKCS8_ED25519[..], key].concat());
+    KeyPair::from_pkcs8_der_and_sign_algo(&pkcs8, &PKCS_ED25519)
 }
 
 fn named(name: &str) -> DistinguishedName {
