@@ -58,6 +58,7 @@ func (c *Client) poll() {
 }
 
 // Propose proposes a command until it is applied. If the context is cancelled, the client continues until its deadline.
+// [ErrOverloaded] says that the open commands hold queue_bytes already, and that this one was not taken.
 func (c *Client) Propose(ctx context.Context, data []byte) (Applied, error) {
 	return one(c.proposeMany(ctx, nil, [][]byte{data}))
 }

@@ -73,7 +73,7 @@ impl Holder {
         self.next().filter(|at| *at <= now)?;
         let mut renewal = Renewal { leases: Vec::new(), timeout: Duration::MAX };
         // Leases that are due a little later come along. So many leases soon share one command.
-        let is_due = |(at, lease): &&(Duration, u64)| *at <= now + self.leases[lease].options.ttl / 25;
+        let is_due = |(at, lease): &&(Duration, u64)| *at <= now + self.leases[lease].options.ttl / 6;
         let due: Vec<_> = self.agenda.iter().take_while(is_due).take(MAX_LEASES).map(|(_, lease)| *lease).collect();
         for lease in due {
             let held = self.leases[&lease];

@@ -61,7 +61,7 @@ fn a_late_renewal_brings_no_lost_lease_back() {
 #[test]
 fn leases_that_are_due_close_together_share_a_renewal() {
     let mut holder = Holder::default();
-    (0..10).for_each(|lease| holder.granted(lease, LeaseOptions::new(TTL), Duration::from_millis(100 * lease)));
+    (0..10).for_each(|lease| holder.granted(lease, LeaseOptions::new(TTL), Duration::from_millis(400 * lease)));
     assert_eq!(holder.due(TTL / 3).unwrap().leases, [0, 1, 2, 3, 4]);
 }
 

@@ -100,8 +100,8 @@ pub enum Refused {
         /// What is wrong, and what to do.
         error: SessionKeyError,
     },
-    /// The server is closed or closing.
-    #[error("the server is closed")]
+    /// The server or the client is closed or closing.
+    #[error("the server or client is closed")]
     Closed,
     /// The server stopped because of a failure. Its status says why.
     #[error("the server stopped: its status says why")]

@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
+import os
 import queue
 import secrets
 import threading
@@ -219,7 +220,8 @@ class Election(_Lease):
 class Hold:
     """Takes a lock at the beginning of a `with` or `async with` block, renews it, and releases it at the end.
 
-    It serves one block. A second one gets a `RuntimeError`: it would have the same token.
+    It serves one block. A second one gets a `RuntimeError`: it would have the same token. A child that is forked in the
+    block does not hold the lock, and leaves the block without releasing it.
     """
 
     def __init__(self, lease: _Lease, ttl: float, name: str, timeout: Optional[float]) -> None:
@@ -238,6 +240,7 @@ class Hold:
     def _begin(self) -> Deadline:
         if not self._used.acquire(blocking=False):
             raise RuntimeError(f"this holding of {self._lease.name} is used already: call `hold` or `lead` for each block")
+        self._process = os.getpid()
         return Deadline(self._timeout)
 
     def _left(self, deadline: Deadline, attempt: Attempt) -> float:
@@ -294,6 +297,8 @@ class Hold:
                 self._held_until = until
 
     def __exit__(self, kind: object, error: Optional[BaseException], trace: object) -> None:
+        if self._process != os.getpid():
+            return
         try:
             self._ended.put(None)
             was_held = time.monotonic() < self._held_until
@@ -335,6 +340,8 @@ class Hold:
                 self._held_until = until
 
     async def __aexit__(self, kind: object, error: Optional[BaseException], trace: object) -> None:
+        if self._process != os.getpid():
+            return
         was_held = time.monotonic() < self._held_until
         try:
             self._stop()

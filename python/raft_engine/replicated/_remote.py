@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Iterable, Mapping
 from typing import Any, Optional
@@ -64,6 +65,17 @@ class RemoteCore(Core):
             )
         return chosen
 
+    def _ask_usable(self, deadline: Deadline) -> Any:
+        """Only a group that has just begun needs a wait. Without a member, that would end a second after the deadline."""
+        with contextlib.suppress(DeadlineExceededError):
+            return self.ask(".usable", (), {}, False, deadline.left())
+        return self.ask(".usable", (), {}, not deadline.is_over(), deadline.left())
+
+    async def _ask_usable_async(self, deadline: Deadline) -> Any:
+        with contextlib.suppress(DeadlineExceededError):
+            return await self.ask_async(".usable", (), {}, False, deadline.left())
+        return await self.ask_async(".usable", (), {}, not deadline.is_over(), deadline.left())
+
     def _is_outdated(self, rejected: Rejected, deadline: Deadline) -> bool:
         """Return whether the check has refused the version. The command is not in the log then."""
         if rejected.rejection_code != OTHER_VERSION or rejected.is_applied or deadline.is_over():
@@ -77,7 +89,7 @@ class RemoteCore(Core):
         while True:
             if (chosen := self._best(name, args, kwargs, is_fresh=False)) is None:
                 try:
-                    chosen = self._learn(self.ask(".usable", (), {}, True, deadline.left()), name, args, kwargs)
+                    chosen = self._learn(self._ask_usable(deadline), name, args, kwargs)
                 except RequestTimeoutError:
                     raise _not_proposed(name) from None
             try:
@@ -107,7 +119,7 @@ class RemoteCore(Core):
         try:
             if (chosen := self._best(name, args, kwargs, is_fresh=False)) is not None:
                 return chosen
-            return self._learn(await self.ask_async(".usable", (), {}, True, deadline.left()), name, args, kwargs)
+            return self._learn(await self._ask_usable_async(deadline), name, args, kwargs)
         except RequestTimeoutError:
             raise _not_proposed(name) from None
         finally:

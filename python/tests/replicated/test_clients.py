@@ -148,6 +148,21 @@ def test_a_client_has_a_name_and_no_state(cluster):
     assert client.left("a") == 1
 
 
+def test_a_forked_child_does_not_release_the_lock_of_its_parent(cluster):
+    client = connect(cluster, open_member(cluster))
+    hold = client.nightly.hold(SECONDS)
+    with hold:
+        in_child(lambda: hold.__exit__(None, None, None))
+        with pytest.raises(raft_engine.LockTimeoutError), client.nightly.hold(timeout=0):
+            pass
+
+
+def test_a_command_without_members_ends_at_its_timeout(cluster, monkeypatch):
+    monkeypatch.setattr(raft_engine.Client, "wait", lambda *_, **__: pytest.fail("a wait ends a second later"))
+    with raft_engine.connect(Shop, [cluster.address()]) as shop, pytest.raises(raft_engine.RequestError):
+        shop.deliver("a", 1, timeout=0.1)
+
+
 def test_no_bytes_of_a_client_stop_the_group(cluster):
     member = open_member(cluster)
     client = connect(cluster, member)

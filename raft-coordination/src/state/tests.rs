@@ -419,6 +419,7 @@ fn a_repeated_request_finds_its_lock_and_renews_it() {
     let token = state.grants(0, 1, Some("boss"));
     assert_eq!(state.grants(9, 1, Some("boss")), token);
     assert_eq!(state.leases[&token].renewed, state.revision);
+    assert!(matches!(state.at(9, grant(2, Some("boss"), None)), Err(Error::Held(_))), "another owner's call");
 }
 
 #[test]

@@ -188,7 +188,7 @@ impl fmt::Display for NotApplied {
             }
             Self::DiskFull => "the log cannot grow: the disk is full, or a warning names another cause",
             Self::DiskStalled => "the disk of this server does not answer: ask another server, or try again later",
-            Self::Closed => "the server is closed, or the group is not started on it",
+            Self::Closed => "the server or client is closed, or the group is not started on the server",
             Self::Stopped => "the group or the server stopped because of a failure: its status says why",
             Self::Busy => "another such request is in progress (wait for it, or cancel it), or there is nothing to do",
             Self::Bootstrapping => "the group is not bootstrapped yet",
@@ -219,7 +219,7 @@ impl fmt::Display for Unknown {
             Self::Stopped => "the group stopped on this server: its status says why",
             Self::DiskStalled => "the disk of this server does not answer, and the group may have applied the request",
             Self::TimedOut => "the timeout is over, and the request may still take effect",
-            Self::SessionExpired => "the session has ended; the command was not applied now, but may have been before",
+            Self::SessionExpired => "the session has ended; an earlier attempt of the command may have been applied",
             Self::Abandoned => "the client abandoned this command long ago, and it may have been applied before that",
             Self::RetryRefused => "a member refused a retry of the command, and the attempt before may be applied",
         })
