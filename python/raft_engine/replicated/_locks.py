@@ -232,6 +232,7 @@ class Hold:
         self._name = name
         self._timeout = timeout
         self._owner = secrets.randbits(63)
+        self._process = 0  # The one that began the block.
         self._used = threading.Lock()  # The first block takes it for ever.
         self._held_until = 0.0  # By `time.monotonic`. It counts from before the last request that succeeded.
         self._ended: queue.SimpleQueue[None] = queue.SimpleQueue()  # Unlike that of an Event, its code cannot be interrupted.

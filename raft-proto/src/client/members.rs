@@ -132,9 +132,10 @@ impl Members {
         self.obstacle = NotApplied::Unavailable("no member has answered in time".into());
     }
 
-    /// The member at this address is left, or was not reached.
-    pub(super) fn avoid(&mut self, now: Time, address: &str) {
-        self.failed_at.insert(address.into(), now);
+    /// The member at this address is left, or was not reached, at this time. Its latest failure counts.
+    pub(super) fn avoid(&mut self, at: Time, address: &str) {
+        let failed_at = self.failed_at.entry(address.into()).or_default();
+        *failed_at = at.max(*failed_at);
     }
 
     /// A connection has failed. Returns whether all addresses in a row have refused the client for good.

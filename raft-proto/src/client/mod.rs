@@ -454,7 +454,9 @@ impl Client {
             }
             _ if now < self.members.dial_at(self.has_calls()) => None,
             present => {
-                present.iter().for_each(|present| avoid(&mut self.members, now, present));
+                // The member has its turn again when all others have failed since: only its connection may be dead.
+                let since = self.progress.overdue_since(now);
+                present.iter().for_each(|present| avoid(&mut self.members, since, present));
                 Some(self.members.take_next())
             }
         };
@@ -526,7 +528,7 @@ impl Client {
 }
 
 /// The member may have another address in the view than the one that was dialled.
-fn avoid(members: &mut Members, now: Time, present: &Present) {
+fn avoid(members: &mut Members, since: Time, present: &Present) {
     let named = members.address_of(present.server).cloned();
-    named.iter().chain([&present.address]).for_each(|address| members.avoid(now, address));
+    named.iter().chain([&present.address]).for_each(|address| members.avoid(since, address));
 }

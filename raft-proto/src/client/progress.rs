@@ -79,6 +79,11 @@ impl Progress {
         self.due.is_some_and(|due| due.leave_at <= now)
     }
 
+    /// Since when it has been overdue.
+    pub(super) fn overdue_since(&self, now: Time) -> Time {
+        self.due.map_or(now, |due| due.leave_at.min(now))
+    }
+
     /// The client goes to another member.
     pub(super) fn begin_anew(&mut self, now: Time) {
         let was_slow = self.is_overdue(now) && !self.has_refused;

@@ -165,6 +165,19 @@ fn a_wait_leaves_a_member_that_gives_no_sign() {
 }
 
 #[test]
+fn a_silent_member_is_dialled_again_if_no_other_answers() {
+    let mut scene = Scene::new();
+    scene.propose(1);
+    scene.after(0);
+    scene.after(2_000);
+    assert_eq!(scene.address, "b:2");
+    scene.after(10);
+    scene.client.closed(scene.now, scene.connection, false, "no program listens there");
+    scene.after(10);
+    assert_eq!(scene.address, "a:1", "only the connection may be dead");
+}
+
+#[test]
 fn a_cancelled_wait_ends_at_the_member() {
     let mut scene = Scene::new();
     scene.client.query(Tag::Submitted(1), "x".into(), Consistency::Stale, Time(60_000_000_000), true);
