@@ -35,7 +35,7 @@ DECODERS ?= $(notdir $(wildcard fuzz/corpus/*))
 
 .DEFAULT_GOAL := help
 .PHONY: help test test-all check demo build sim exhaustive torture bench bench-languages kills locks losses kubernetes large-state fuzz hostile mutants fmt lint header library install uninstall abi \
-    deny kv-c examples python wheel wheels mypy pytests gunicorn fragments patroni patroni-behaviours patroni-failovers bindings \
+    deny kv-c examples python wheel wheels mypy pytests gunicorn scheduler churn fragments patroni patroni-behaviours patroni-failovers bindings \
     lab wasm picture browser lab-budgets runtimes venv tools clean
 
 help: ## Lists the targets
@@ -174,6 +174,12 @@ pytests: python ## Tests the Python package and its example
 
 gunicorn: python ## Kills workers, members and machines of a web application, 50 times
 	@$(PYTEST) examples/test_gunicorn.py
+
+scheduler: python ## Hands out 10,000 jobs of the example while its leader is killed, and measures how late jobs are
+	@$(PYTEST) -s examples/test_scheduler.py
+
+churn: ## Makes and deletes 10,000 groups, ten times over, and measures what they leave
+	@RAFT_TEST_CHURN=10000 cargo test --release -p raft-tests --test groups -- --nocapture a_deleted_group_leaves
 
 fragments: library $(VENV)/ready ## Compiles or runs the code in the documents; `make bindings` does so for its languages
 	@$(CARGO) build --quiet $(if $(filter checked,$(PROFILE)),$(BUILD_CHECKED),--profile $(PROFILE) -p libraft-engine)

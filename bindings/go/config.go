@@ -139,12 +139,15 @@ func (c *Config) start(frees *[]unsafe.Pointer) *C.raft_group_options {
 }
 
 // startGroup starts the group, with a state machine in Go.
-func (c *Config) startGroup(server *C.raft_server) (*C.raft_group, error) {
+func (c *Config) startGroup(server *C.raft_server, deadline C.raft_time) (*C.raft_group, error) {
 	var frees []unsafe.Pointer
 	defer func() { free(frees) }()
 	var group *C.raft_group
 	var failure *C.raft_error
-	if C.raft_server_start_polled_group(server, c.start(&frees), &group, &failure) != C.RAFT_OK {
+	start := c.start(&frees)
+	start.deadline = &array[C.raft_time](&frees, 1)[0]
+	*start.deadline = deadline
+	if C.raft_server_start_polled_group(server, start, &group, &failure) != C.RAFT_OK {
 		return nil, take(failure)
 	}
 	return group, nil

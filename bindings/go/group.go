@@ -7,6 +7,7 @@ import "C"
 
 import (
 	"context"
+	"errors"
 	"runtime"
 	"time"
 )
@@ -131,6 +132,18 @@ func (g *Group) Snapshot(ctx context.Context) (uint64, error) {
 		return C.raft_group_snapshot_submit(g.handle, tag, limit(ctx), failure)
 	}))
 	return end.Revision, err
+}
+
+// Delete deletes the group on all its members, for ever, and returns when that is committed. It needs a quorum, and fails as
+// [Group.Propose] does. It can always be repeated. Each member frees its log and its snapshots, and gets [EventDeleted].
+func (g *Group) Delete(ctx context.Context) error {
+	_, err := one(g.try(ctx, func(tag C.uint64_t, failure **C.raft_error) C.int32_t {
+		return C.raft_group_delete_submit(g.handle, tag, limit(ctx), failure)
+	}))
+	if errors.Is(err, ErrDeleted) {
+		return nil
+	}
+	return err
 }
 
 // WaitForLeader returns when this server knows the leader, with its id.

@@ -86,6 +86,8 @@ type Command struct {
 	Data []byte
 	// Client is the name of the client that proposed it; empty if a member did.
 	Client string
+	// IsTick says that the leader made it, because the deadline of a [Scheduler] has come. It has no data, and its result is dropped.
+	IsTick bool
 
 	woken *[]string // nil if no query waits
 }

@@ -8,6 +8,7 @@ import "C"
 import (
 	"log/slog"
 	"sync"
+	"unsafe"
 )
 
 // Node is an open server with one group. It has all methods of [Group].
@@ -26,6 +27,7 @@ func Open(config Config, machine StateMachine) (*Node, error) {
 	if logger == nil {
 		logger, least = slog.Default(), slog.LevelWarn
 	}
+	deadline := deadlineOf(machine)
 	server, err := config.open()
 	if err != nil {
 		return nil, err
@@ -36,12 +38,22 @@ func Open(config Config, machine StateMachine) (*Node, error) {
 	C.raft_server_status(server, &info, nil)
 	worker := &worker{group: group, machine: machine, logger: logger.With("server", uint64(info.id)), least: least}
 	go worker.run(server, node.ended)
-	group.handle, err = config.startGroup(server)
+	group.handle, err = config.startGroup(server, deadline)
 	if err != nil {
 		node.Close()
 		return nil, err
 	}
 	return node, nil
+}
+
+// Set changes timeouts and limits until the server is closed, with the names of [Config.Settings]: all of them, or none. Others
+// fail with [ErrSetting], and the reason. The election timeout of every member must stay three times as long as the heartbeat
+// interval of any: raise timeouts first, and lower them last.
+func (n *Node) Set(settings map[string]string) error {
+	var frees []unsafe.Pointer
+	defer func() { free(frees) }()
+	all, count := chosen(&frees, settings, func(string) bool { return true })
+	return n.ask(func(failure **C.raft_error) C.int32_t { return C.raft_server_set(n.server, all, count, failure) })
 }
 
 // Close closes the server: it completes every pending request, and ends all goroutines and threads. Nothing that was

@@ -23,7 +23,8 @@ const (
 	// The `size` of a struct is not that of any version of this header, or the struct uses fields that this library
 	// does not know.
 	ErrStructSize Status = C.RAFT_ERR_STRUCT_SIZE
-	// There is no setting of this name, its value is invalid, or two settings contradict each other.
+	// There is no setting of this name, its value is invalid, or two settings contradict each other. Or the setting
+	// does not change while the server runs.
 	ErrSetting Status = C.RAFT_ERR_SETTING
 	// There is not enough memory for a buffer.
 	ErrMemory Status = C.RAFT_ERR_MEMORY
@@ -68,7 +69,7 @@ const (
 	ErrBusy Status = C.RAFT_ERR_BUSY
 	// The group is not bootstrapped yet: its initial members have not all connected to each other.
 	ErrBootstrapping Status = C.RAFT_ERR_BOOTSTRAPPING
-	// The group or the server stopped because of a failure. Its status says why.
+	// The group or the server has stopped, by a failure or by a request. Its status says why.
 	ErrStopped Status = C.RAFT_ERR_STOPPED
 	// A callback of the state machine reported a failure, or a snapshot could not be written. The message says why.
 	ErrCallback Status = C.RAFT_ERR_CALLBACK
@@ -130,6 +131,8 @@ const (
 	// The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong. Or
 	// its credentials are read-only.
 	ErrAuth Status = C.RAFT_ERR_AUTH
+	// The group is deleted. No server starts a group with its id again.
+	ErrDeleted Status = C.RAFT_ERR_DELETED
 )
 
 // Error returns the name.
@@ -215,7 +218,7 @@ const (
 	// The members or their roles, priorities, addresses or metadata changed, or the group's settings; Members has them.
 	// Adding a voter gives two events: it is a learner until it has caught up.
 	EventMembers EventKind = C.RAFT_EVENT_MEMBERS
-	// The group stopped on this server until the server is opened again; `message` says why.
+	// A failure or an operator has stopped the group on this server; `message` says why. See Stop.
 	EventGroupStopped EventKind = C.RAFT_EVENT_GROUP_STOPPED
 	// The server stopped: its log failed, or it may not take part. `message` says why.
 	EventServerStopped EventKind = C.RAFT_EVENT_SERVER_STOPPED
@@ -235,6 +238,8 @@ const (
 	EventSnapshot EventKind = C.RAFT_EVENT_SNAPSHOT
 	// Requests were refused with [ErrOverloaded], and now the server takes requests again.
 	EventWritable EventKind = C.RAFT_EVENT_WRITABLE
+	// The group is deleted, and this server never starts it again. Remove what you keep of it. `destroy` follows.
+	EventDeleted EventKind = C.RAFT_EVENT_DELETED
 )
 
 func (v EventKind) String() string { return C.GoString(C.raft_name(C.RAFT_ENUM_EVENT, C.int64_t(v))) }
@@ -333,7 +338,7 @@ type GroupStatus struct {
 	Group uint64
 	// What this server does in the group.
 	Role Role
-	// Whether the group stopped on this server because of a failure.
+	// Whether the group has stopped on this server, or is deleted.
 	Stopped bool
 	// The current term.
 	Term uint64

@@ -7,8 +7,9 @@ package raft
 // Go may not pass memory that points to other memory of Go. So the parts of an answer are arguments.
 static int32_t raft_go_done(const raft_work *work, const raft_work_result *results, size_t count, const uint8_t *data,
                             size_t length, const char *failure, const raft_work_result *keys, size_t key_count,
-                            raft_error **error) {
+                            bool is_changed, raft_time deadline, raft_error **error) {
     raft_work_answer answer = {sizeof answer, results, count, sizeof *results, data, length, failure, keys, key_count};
+    if (is_changed) answer.deadline = &deadline;
     return raft_work_done(work, &answer, error);
 }
 */
@@ -85,6 +86,9 @@ type answer struct {
 	keys    []C.raft_work_result
 	data    []byte
 	err     error
+	// The state has changed, and has this deadline.
+	isChanged bool
+	deadline  C.raft_time
 }
 
 func (a *answer) addKey(key string) {
@@ -108,6 +112,7 @@ func (a *answer) addEach(work *C.raft_work, method func(Command) ([]byte, error)
 		command.Data = append([]byte{}, data[item.offset:item.offset+item.length]...)
 		command.Revision, command.Term = uint64(item.revision), uint64(item.term)
 		command.LogTime, command.WallTime = uint64(item.log_time), int64(item.wall_time)
+		command.IsTick = item.flags&C.RAFT_COMMAND_TICK != 0
 		result, err := method(command)
 		var rejected *Rejected
 		if err != nil && !errors.As(err, &rejected) {
@@ -156,7 +161,8 @@ func (w *worker) done(work *C.raft_work, answer answer) bool {
 	}
 	var failure *C.raft_error
 	status := C.raft_go_done(work, unsafe.SliceData(answer.results), C.size_t(len(answer.results)), pointer(answer.data),
-		C.size_t(len(answer.data)), message, unsafe.SliceData(answer.keys), C.size_t(len(answer.keys)), &failure)
+		C.size_t(len(answer.data)), message, unsafe.SliceData(answer.keys), C.size_t(len(answer.keys)),
+		C.bool(answer.isChanged), answer.deadline, &failure)
 	if status != C.RAFT_OK {
 		err := take(failure)
 		w.log(slog.LevelError, "the state machine gave a wrong answer", "error", err)
@@ -224,6 +230,9 @@ func (w *worker) ask(work *C.raft_work) (answer answer) {
 			return answerOf(err)
 		}
 		write = taken
+	}
+	if answer.err == nil && (work.kind == C.RAFT_WORK_APPLY || work.kind == C.RAFT_WORK_RESTORE) {
+		answer.deadline, answer.isChanged = deadlineOf(w.machine), true
 	}
 	return
 }

@@ -29,8 +29,16 @@ export interface Command {
   data: Buffer;
   /** The name of the client that proposed it. It is empty if a member did. */
   client: string;
+  /** The leader made it, because `StateMachine.deadline` has come. It has no data, and its result is dropped. */
+  isTick: boolean;
   /** Says that the command has changed a key. The queries that wait for a prefix of it are asked again. */
   wake(key: Bytes): void;
+}
+
+/** A moment by both clocks of a group, as in a `Command`. */
+export interface GroupTime {
+  logTime: bigint;
+  wallTime: bigint;
 }
 
 /** What a state machine knows about a query, besides its bytes. */
@@ -75,6 +83,16 @@ export interface StateMachine {
   snapshot(): Bytes | Iterable<Bytes> | AsyncIterable<Bytes>;
   /** Replaces the whole state by a snapshot. */
   restore(pieces: Iterable<Buffer>): void;
+  /**
+   * Returns when the state next has work to do without a command: when the first of these times has come. It is called at the
+   * start, and after `apply` and `restore`. It must depend only on the state, and be fast.
+   *
+   * When the deadline has come, the leader appends a tick. Every server gets it through `apply`, as a command with `isTick`, and
+   * with the same revision and times. Do all that is due at those times then. So a timer in your state fires exactly once, whatever
+   * fails. A tick may find nothing to do, if a command has just cancelled the timer. Ticks are a millisecond apart at least. While
+   * they leave the deadline in the past, the pause grows to a second.
+   */
+  deadline?(): Partial<GroupTime> | undefined;
   /** Answers a question about the state, for `Node.query` and `Client.query`. */
   query?(request: Buffer, query: Query): Bytes | Wait;
   /**
@@ -218,6 +236,22 @@ export class Node {
   cancelTransfer(): Promise<void>;
   /** Compares the states of all replicas, on the leader only. */
   checkConsistency(): Promise<CheckResult>;
+  /**
+   * Deletes the group on all its members, for ever, and waits until that is committed. It needs a quorum, and can always be repeated.
+   * Each member frees its log and its snapshots, and gets the event `deleted`.
+   */
+  delete(): Promise<void>;
+  /**
+   * Returns the group's time now: what a command would get at this moment. It is this server's estimate, so a state machine must not
+   * use it. It throws `not-leader` until this server has applied an entry of a leader that it heard.
+   */
+  time(): GroupTime;
+  /**
+   * Changes timeouts and limits until the server is closed: all of them, or none. Other settings throw `setting`, with the reason.
+   * The election timeout of every member must stay three times as long as the heartbeat interval of any: raise timeouts first, and
+   * lower them last.
+   */
+  set(settings: Record<string, string | number>): void;
   status(): GroupStatus;
   members(): Member[];
   /**

@@ -3,11 +3,11 @@
 
 const { Client } = require('./client');
 const { Kv } = require('./kv');
-const { RaftError, Rejected, bytes, call, copyOf, errorOf, native, openServer, startGroup, translated } = require('./native');
+const { RaftError, Rejected, bytes, call, copyOf, errorOf, native, openServer, startGroup, translated, wordsOf: settingsOf } = require('./native');
 const { Gathering, Requests, read64, wordsOf } = require('./requests');
 const types = require('./types');
 
-const { ERR, OUTCOME, CHANGE, MEMBER, WORK, WORK_ITEM, WORK_RESULT } = types;
+const { COMMAND, ERR, OUTCOME, CHANGE, MEMBER, WORK, WORK_ITEM, WORK_RESULT } = types;
 
 const SNAPSHOT_BYTES = 256 << 10;
 const TIMEOUT_MS = 60_000;
@@ -21,6 +21,7 @@ class Command {
     this.term = read64(words, at + WORK_ITEM.TERM);
     this.data = data;
     this.client = client;
+    this.isTick = (words[at + WORK_ITEM.FLAGS] & COMMAND.TICK) !== 0;
     this._woken = woken;
     const log = at + WORK_ITEM.LOG_TIME;
     const wall = at + WORK_ITEM.WALL_TIME;
@@ -74,6 +75,17 @@ function ended(method, value) {
 
 const answerOf = (method, value) => copyOf(ended(method, value));
 
+/** Returns the deadline of a state machine as the library takes it; undefined if it has none. */
+function deadlineOf(machine) {
+  const deadline = ended('deadline', machine.deadline?.());
+  if (deadline === undefined || deadline === null) return undefined;
+  const [times, never] = [[deadline.logTime, deadline.wallTime], 2n ** 64n - 1n];
+  if (typeof deadline !== 'object' || !times.every((time) => time === undefined || typeof time === 'bigint')) {
+    throw new TypeError('deadline must return nothing, or an object whose logTime or wallTime is a bigint');
+  }
+  return Buffer.from(BigUint64Array.from(times, (time = never) => (time < 0n ? 0n : time > never ? never : time)).buffer);
+}
+
 class Session {
   constructor(node) {
     this._gathering = new Gathering(node, 'propose', call('newSession', node._handle));
@@ -89,7 +101,7 @@ class Node extends Requests {
     for (const method of ['apply', 'snapshot', 'restore']) {
       if (typeof machine[method] !== 'function') throw new TypeError(`the state machine has no method ${method}`);
     }
-    const node = new Node();
+    const [node, deadline] = [new Node(), deadlineOf(machine)];
     node._server = await openServer(config);
     node._machine = machine;
     node._log = guarded('log', config.log ?? ((level, message) => level !== 'info' && console.error(`libraft: ${message}`)));
@@ -97,7 +109,7 @@ class Node extends Requests {
       node._poller = native.poll(node._server, 0, (work) => (work ? node._take(work) : resolve()));
     });
     try {
-      node._handle = startGroup(node._server, config);
+      node._handle = startGroup(node._server, config, undefined, deadline);
     } catch (error) {
       await node.close();
       throw error;
@@ -154,6 +166,23 @@ class Node extends Requests {
     return this.status().checkResult;
   }
 
+  async delete() {
+    await this._ask(this._call('operate', 5, 0, TIMEOUT_MS)).catch((error) => {
+      if (error.code !== 'deleted') throw error;
+    });
+  }
+
+  time() {
+    this._check();
+    const now = call('time', this._handle);
+    return { logTime: now.readBigUInt64LE(0), wallTime: now.readBigUInt64LE(8) };
+  }
+
+  set(settings) {
+    this._check();
+    call('set', this._server, settingsOf(settings));
+  }
+
   status() {
     this._check();
     return types.readGroupStatus(call('status', this._handle));
@@ -201,6 +230,7 @@ class Node extends Requests {
     const answer = { results: [], keys: [], data: [], owns: [], failure: undefined };
     try {
       this._carryOut(work, answer);
+      if (work.kind === WORK.APPLY || work.kind === WORK.RESTORE) answer.deadline = deadlineOf(this._machine);
     } catch (error) {
       this._log('error', `the state machine failed: ${textOf(error, 'stack')}`);
       answer.failure = textOf(error);
@@ -208,7 +238,7 @@ class Node extends Requests {
     this._done(work, answer);
   }
 
-  _done(work, { results, keys, data, owns, failure }) {
+  _done(work, { results, keys, data, owns, failure, deadline }) {
     const words = new Uint32Array(WORK_RESULT.WORDS * (results.length + keys.length));
     let offset = 0;
     [...results, ...keys].forEach(({ length, rejected }, i) => {
@@ -222,7 +252,7 @@ class Node extends Requests {
     const table = Buffer.from(words.buffer);
     const all = Buffer.concat([...data, ...keys]);
     try {
-      call('done', work.handle, table, results.length, all, failure, keys.length);
+      call('done', work.handle, table, results.length, all, failure, keys.length, deadline);
       if (failure === undefined) owns.forEach((own) => this._answer(own, words, all));
     } catch (error) {
       this._log('error', `the state machine gave a wrong answer: ${error.message}`);

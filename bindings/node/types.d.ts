@@ -11,7 +11,10 @@ export type Status =
    * not know.
    */
   | 'struct-size'
-  /** There is no setting of this name, its value is invalid, or two settings contradict each other. */
+  /**
+   * There is no setting of this name, its value is invalid, or two settings contradict each other. Or the setting does
+   * not change while the server runs.
+   */
   | 'setting'
   /** There is not enough memory for a buffer. */
   | 'memory'
@@ -69,7 +72,7 @@ export type Status =
   | 'busy'
   /** The group is not bootstrapped yet: its initial members have not all connected to each other. */
   | 'bootstrapping'
-  /** The group or the server stopped because of a failure. Its status says why. */
+  /** The group or the server has stopped, by a failure or by a request. Its status says why. */
   | 'stopped'
   /** A callback of the state machine reported a failure, or a snapshot could not be written. The message says why. */
   | 'callback'
@@ -152,7 +155,9 @@ export type Status =
    * The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong. Or its
    * credentials are read-only.
    */
-  | 'auth';
+  | 'auth'
+  /** The group is deleted. No server starts a group with its id again. */
+  | 'deleted';
 
 /** What became of a request. */
 export type Outcome =
@@ -215,7 +220,7 @@ export type EventKind =
    * Adding a voter gives two events: it is a learner until it has caught up.
    */
   | 'members'
-  /** The group stopped on this server until the server is opened again; `message` says why. */
+  /** A failure or an operator has stopped the group on this server; `message` says why. See `stop`. */
   | 'group-stopped'
   /** The server stopped: its log failed, or it may not take part. `message` says why. */
   | 'server-stopped'
@@ -242,7 +247,9 @@ export type EventKind =
    */
   | 'snapshot'
   /** Requests were refused with `overloaded`, and now the server takes requests again. */
-  | 'writable';
+  | 'writable'
+  /** The group is deleted, and this server never starts it again. Remove what you keep of it. `destroy` follows. */
+  | 'deleted';
 
 /** The result of a consistency check. */
 export type CheckResult =
@@ -319,7 +326,7 @@ export interface GroupStatus {
   group: number;
   /** What this server does in the group. */
   role: Role;
-  /** Whether the group stopped on this server because of a failure. */
+  /** Whether the group has stopped on this server, or is deleted. */
   stopped: boolean;
   /** The current term. */
   term: number;

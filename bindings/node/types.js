@@ -62,6 +62,7 @@ const ERR = Object.freeze({
   QUOTA: -44,
   UNAVAILABLE: -45,
   AUTH: -46,
+  DELETED: -47,
 });
 exports.ERR = ERR;
 
@@ -107,6 +108,7 @@ const EVENT = Object.freeze({
   DIVERGED: 9,
   SNAPSHOT: 10,
   WRITABLE: 11,
+  DELETED: 12,
 });
 exports.EVENT = EVENT;
 
@@ -159,6 +161,12 @@ const WORK = Object.freeze({
 });
 exports.WORK = WORK;
 
+const COMMAND = Object.freeze({
+  PROPOSED_HERE: 1,
+  TICK: 2,
+});
+exports.COMMAND = COMMAND;
+
 const OP = Object.freeze({
   GET: 1,
   LIST: 2,
@@ -201,7 +209,9 @@ exports.WORK_ITEM = Object.freeze({
   REJECTION_CODE: 18,
   CLIENT_LENGTH: 19,
   WALL_TIME: 20,
-  WORDS: 22,
+  FLAGS: 22,
+  RESERVED0: 23,
+  WORDS: 24,
 });
 
 exports.WORK_RESULT = Object.freeze({

@@ -8,7 +8,7 @@
 
 #include "api.h"
 
-enum { TIMEOUT_MS = 5000, TICK_MS = 100, MOST_COMMAND_BYTES = 8 << 20, MOST_GATHERED = 512 };
+enum { TIMEOUT_MS = 5000, MOST_COMMAND_BYTES = 8 << 20, MOST_GATHERED = 512 };
 
 static raft_server *server;
 static raft_group *group;
@@ -52,8 +52,8 @@ static bool is(const String *word, const char *names) {
 /* ---- Keys that expire. Valkey must never expire one by its own clock. So it gets each deadline FAR later. ---- */
 
 static const long long FAR = 1LL << 52, MOST_MS = 1LL << 50;
-/* The wall time of the present command, and a time before which no key expires; in milliseconds since 1970. */
-static long long now, nothing_due_before = INT64_MAX;
+/* The wall time of the present command, and the first of the deadlines; in milliseconds since 1970. */
+static long long now, first_due = INT64_MAX;
 
 static long long integer(Reply *reply) {
     long long value = vk.CallReplyInteger(reply);
@@ -66,11 +66,20 @@ static void note_deadline(String *key) {
     long long deadline = integer(vk.Call(data, "PEXPIRETIME", "s", key));
     if (deadline < 0) return;
     vk.FreeCallReply(vk.Call(own, "ZADD", "cls", "deadlines", deadline - FAR, key));
-    if (deadline - FAR < nothing_due_before) nothing_due_before = deadline - FAR;
+    if (deadline - FAR < first_due) first_due = deadline - FAR;
+}
+
+static void find_first_due(void) {
+    Reply *first = vk.Call(own, "ZRANGE", "cllc", "deadlines", 0LL, 0LL, "WITHSCORES");
+    size_t length;
+    /* The digits end at the protocol's line break. */
+    const char *score = vk.CallReplyLength(first) ? vk.CallReplyStringPtr(vk.CallReplyArrayElement(first, 1), &length) : NULL;
+    first_due = score ? (long long)strtod(score, NULL) : INT64_MAX;
+    vk.FreeCallReply(first);
 }
 
 static void expire_keys(void) {
-    if (now < nothing_due_before) return;
+    if (now < first_due) return;
     Reply *due = vk.Call(own, "ZRANGEBYSCORE", "ccl", "deadlines", "-inf", now);
     for (size_t i = 0, length; i < vk.CallReplyLength(due); i++) {
         const char *key = vk.CallReplyStringPtr(vk.CallReplyArrayElement(due, i), &length);
@@ -79,7 +88,7 @@ static void expire_keys(void) {
     }
     vk.FreeCallReply(due);
     vk.FreeCallReply(vk.Call(own, "ZREMRANGEBYSCORE", "ccl", "deadlines", "-inf", now));
-    nothing_due_before = integer(vk.Call(own, "EXISTS", "c", "deadlines")) ? now + 1 : INT64_MAX;
+    find_first_due();
 }
 
 static void replace(String **word, String *by) {
@@ -207,22 +216,26 @@ static bool run(const char *names, const uint8_t *bytes, size_t length, uint64_t
 
 /* ---- The state machine ---- */
 
-static bool is_leader, has_time_passed;
+static bool is_leader;
 
-/* An empty command only lets time pass. No result is stored: the server that the client asked answers it from here. */
+/* A tick only lets time pass. No result is stored: the server that the client asked answers it from here. */
 static size_t apply(void *user, const raft_command *commands, size_t count, raft_results *results) {
     for (size_t i = 0; i < count; i++) {
         const raft_command *it = &commands[i];
         request *asker = it->flags & RAFT_COMMAND_PROPOSED_HERE ? (request *)it->tag : NULL;
         now = (long long)(it->wall_time / 1000000);
         expire_keys();
-        if (it->length > 0 && !run(WRITES, it->data, it->length, it->revision, asker)) {
+        if (!(it->flags & RAFT_COMMAND_TICK) && !run(WRITES, it->data, it->length, it->revision, asker)) {
             raft_results_reject(results, i, 1, "this is no command of the Valkey module");
         }
         expire_keys();
     }
-    has_time_passed = true;
     return count;
+}
+
+/* Keys must also expire while no client writes. */
+static void deadline(void *user, raft_time *next) {
+    if ((uint64_t)first_due < UINT64_MAX / 1000000) next->wall_time = (uint64_t)first_due * 1000000;
 }
 
 /* Ends requests. A write that was applied has its answer already. A read may run now. What is left is RAFT DIGESTS. */
@@ -316,7 +329,7 @@ static int32_t restore(void *user, raft_snapshot_reader *reader) {
     }
     is_whole = is_whole && with_rdb(vk.RdbLoad, file) == 0;
     if (file >= 0) close(file);
-    nothing_due_before = 0;
+    find_first_due();
     return is_whole ? 0 : raft_fail("the snapshot was not copied to Valkey's directory, or not loaded: see Valkey's log");
 }
 
@@ -398,15 +411,6 @@ static void before_sleep(Context *context, Event event, uint64_t subevent, void 
 /* After 5 ms Valkey serves its clients again. While `restore` loads, Valkey calls this again, and the library refuses. */
 static void dispatch(int descriptor, void *user, int mask) { raft_server_dispatch(server, 0, 5, 0, NULL, NULL); }
 
-/* Keys must also expire while no client writes. */
-static void tick(Context *context, void *user) {
-    if (is_leader && !has_time_passed && nothing_due_before != INT64_MAX) {
-        raft_group_propose_submit(group, &(raft_proposal){0}, 1, sizeof(raft_proposal), TIMEOUT_MS, NULL);
-    }
-    has_time_passed = false;
-    vk.CreateTimer(context, TICK_MS, tick, NULL);
-}
-
 /* Valkey loads its RDB file after its modules. Only now can the module see that it begins with the empty state. */
 static void begin(Context *context, void *user) {
     int32_t descriptor = -1;
@@ -414,7 +418,6 @@ static void begin(Context *context, void *user) {
     bool is_empty = integer(vk.Call(data, "DBSIZE", "")) + integer(vk.Call(own, "DBSIZE", "")) == 0;
     if (!is_empty) vk.Log(context, "warning", "Valkey has loaded keys that the group lacks: move its RDB file away");
     if (!is_empty || vk.EventLoopAdd(descriptor, READABLE, dispatch, NULL) != 0) exit(1);
-    tick(context, user);
 }
 
 /* The words are: ID ADDRESS bootstrap|join ADDRESS,ADDRESS,... [SETTING VALUE]... */
@@ -429,9 +432,9 @@ static int32_t open_group(uint64_t id, String **words, int count, raft_error **e
     raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .mode = RAFT_START_BOOTSTRAP, .members = members, .member_count = size};
     if (is(words[2], " join ")) start = (raft_group_options){RAFT_GROUP_OPTIONS_INIT, .mode = RAFT_START_JOIN, .contacts = addresses, .contact_count = size};
     start.group = 1;
-    raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .apply = apply, .completed = completed, .event = on_event,
-                                  .digest = digest, .snapshot_begin = snapshot_begin, .snapshot_write = snapshot_write,
-                                  .snapshot_release = snapshot_release, .restore = restore};
+    raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .apply = apply, .deadline = deadline, .completed = completed,
+                                  .event = on_event, .digest = digest, .snapshot_begin = snapshot_begin,
+                                  .snapshot_write = snapshot_write, .snapshot_release = snapshot_release, .restore = restore};
     raft_config *config = NULL;
     int32_t status = raft_config_new("valkey", id, "raft", text(words[1]), &config, error);
     for (int i = 4; i < count && status == RAFT_OK; i += 2) {

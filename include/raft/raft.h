@@ -230,7 +230,10 @@ enum {
      * does not know.
      */
     RAFT_ERR_STRUCT_SIZE = -3,
-    /** There is no setting of this name, its value is invalid, or two settings contradict each other. */
+    /**
+     * There is no setting of this name, its value is invalid, or two settings contradict each other. Or the setting
+     * does not change while the server runs.
+     */
     RAFT_ERR_SETTING = -4,
     /** There is not enough memory for a buffer. */
     RAFT_ERR_MEMORY = -5,
@@ -289,7 +292,7 @@ enum {
     RAFT_ERR_BUSY = -20,
     /** The group is not bootstrapped yet: its initial members have not all connected to each other. */
     RAFT_ERR_BOOTSTRAPPING = -21,
-    /** The group or the server stopped because of a failure. Its status says why. */
+    /** The group or the server has stopped, by a failure or by a request. Its status says why. */
     RAFT_ERR_STOPPED = -22,
     /** A callback of the state machine reported a failure, or a snapshot could not be written. The message says why. */
     RAFT_ERR_CALLBACK = -23,
@@ -375,6 +378,8 @@ enum {
      * its credentials are read-only.
      */
     RAFT_ERR_AUTH = -46,
+    /** The group is deleted. No server starts a group with its id again. */
+    RAFT_ERR_DELETED = -47,
 };
 
 enum {
@@ -529,6 +534,7 @@ int32_t raft_config_new(const char *cluster,
  * | balance_leaders           | on         | "on": with 16 groups or more, spread their leaders over the servers     |
  * | forwarding                | on         | "on": send requests to the leader; "off": only name the leader          |
  * | forward_bytes             | 8388608    | proposals sent to the leader and not answered yet; more are refused     |
+ * | log_level                 | info       | what the log of raft_config_set_log gets: "error", "warning" or "info"  |
  * | id                        |            | replaces the id of raft_config_new: a number, or "auto"                 |
  * | name                      |            | with the id "auto": the name of this server, such as shop-2             |
  * | initial_members           |            | NAME=host:port[/metadata],...: they bootstrap a group                   |
@@ -642,6 +648,19 @@ int32_t raft_server_reload_credentials(raft_server *server,
                                        raft_error **error);
 
 /**
+ * Changes timeouts, limits or `log_level` while the server runs, with the names and values of raft_config_set. All of
+ * them change together, or none does. They hold for every request that comes later, until the server is closed.
+ *
+ * The election timeout of every member must stay three times as long as the heartbeat interval of any: raise timeouts
+ * first, and lower them last.
+ * Errors: RAFT_ERR_SETTING (also for any other setting; the message has the reason).
+ */
+int32_t raft_server_set(raft_server *server,
+                        const raft_setting *settings,
+                        size_t count,
+                        raft_error **error);
+
+/**
  * Closes a server and ends every open request.
  *
  * It makes raft_server_dispatch return and waits for the callback in progress. Then it completes the open requests:
@@ -690,7 +709,7 @@ enum {
 /**
  * A group on one server: one Raft log and the state machine that it drives.
  *
- * The handle belongs to the server and ends with raft_server_free. Like a server's, it is a number, not an address.
+ * The handle ends with raft_group_free or raft_server_free. Like a server's, it is a number, not an address.
  */
 typedef struct raft_group raft_group;
 
@@ -780,6 +799,11 @@ enum {
      * of waiting calls and of sessions never have it.
      */
     RAFT_COMMAND_PROPOSED_HERE = 1,
+    /**
+     * The command is a tick: the leader made it, because the `deadline` of the state machine has come. It has no bytes,
+     * and its result is dropped. Unlike the other flag, this one is the same on every server.
+     */
+    RAFT_COMMAND_TICK = 2,
 };
 
 enum {
@@ -792,7 +816,7 @@ enum {
      * raft_group_members has them. Adding a voter gives two events: it is a learner until it has caught up.
      */
     RAFT_EVENT_MEMBERS = 3,
-    /** The group stopped on this server until the server is opened again; `message` says why. */
+    /** A failure or an operator has stopped the group on this server; `message` says why. See raft_group_stop. */
     RAFT_EVENT_GROUP_STOPPED = 4,
     /** The server stopped: its log failed, or it may not take part. `message` says why. */
     RAFT_EVENT_SERVER_STOPPED = 5,
@@ -821,6 +845,8 @@ enum {
     RAFT_EVENT_SNAPSHOT = 10,
     /** Requests were refused with RAFT_ERR_OVERLOADED, and now the server takes requests again. */
     RAFT_EVENT_WRITABLE = 11,
+    /** The group is deleted, and this server never starts it again. Remove what you keep of it. `destroy` follows. */
+    RAFT_EVENT_DELETED = 12,
 };
 
 /** Where `query` stores its answer, and `save` the state. Lives until the callback returns. */
@@ -859,8 +885,8 @@ typedef struct raft_command {
     /** With RAFT_COMMAND_PROPOSED_HERE, the `tag` of the proposal; else 0. */
     uint64_t tag;
     /**
-     * RAFT_COMMAND_PROPOSED_HERE, or 0. Test the bit: later versions may set others. The flags and the tag differ
-     * between servers, so the state and the results must not depend on them.
+     * RAFT_COMMAND_..., or 0. Test the bits: later versions may set others. RAFT_COMMAND_PROPOSED_HERE and the tag
+     * differ between servers, so the state and the results must not depend on them.
      */
     uint32_t flags;
     /** Zero. */
@@ -892,12 +918,12 @@ typedef struct raft_query {
     uint64_t revision;
     /**
      * The group's time at the last entry in the state, as raft_command.log_time. While nothing is proposed, it moves
-     * once an hour: to find out whether something has expired, propose a command.
+     * once an hour: to let something expire, name a `deadline`.
      */
     uint64_t log_time;
     /**
-     * The raft_command.wall_time of the last command in the state; 0 before the first. Only commands move it: so what
-     * has expired for one read has expired for all later ones, on every server.
+     * The raft_command.wall_time of the last command in the state; 0 before the first. Only commands and ticks
+     * move it: so what has expired for one read has expired for all later ones, on every server.
      */
     uint64_t wall_time;
     /** The name of the client that asks; NULL if this member's program does. */
@@ -976,12 +1002,24 @@ typedef struct raft_event {
 } raft_event;
 
 /**
+ * A moment by both clocks of a group, or a deadline by either of them. UINT64_MAX is a time that never comes. This
+ * struct never grows.
+ */
+typedef struct raft_time {
+    /** As raft_command.log_time. */
+    uint64_t log_time;
+    /** As raft_command.wall_time. */
+    uint64_t wall_time;
+} raft_time;
+
+/**
  * Your state machine: a table of callbacks. Begin with RAFT_STATE_MACHINE_INIT, and set `apply` and what else you need.
  *
  * The library calls the callbacks of a group one at a time and in the order of the log, on a thread of its own.
  * Which thread that is can change from one call to the next. The exceptions are:
  * - `snapshot_write`, `snapshot_files` and `snapshot_release` run on the thread "raft-snapshot", at the same time as
  *   the others. Protect what they share with `apply`, such as a reference count.
+ * - `deadline` is first called by raft_server_start_group, on its thread.
  * - `completed`, `event` and `destroy` also run on the thread that calls raft_server_close. If that interrupts a
  *   snapshot, `destroy` runs on "raft-snapshot".
  *
@@ -1001,8 +1039,9 @@ typedef struct raft_state_machine {
     /** Passed to every callback. The library does not read what it points to. */
     void *user;
     /**
-     * Called exactly once, after all other callbacks: in raft_server_close, or in raft_server_start_group if that
-     * fails. But it is not called if `state_machine` is NULL or its own `size` is wrong. May be NULL.
+     * Called exactly once, after all other callbacks: when the group is stopped or deleted, in raft_server_close, or in
+     * raft_server_start_group if that fails. But it is not called if `state_machine` is NULL or its own `size` is
+     * wrong. May be NULL.
      */
     void (*destroy)(void *user);
     /**
@@ -1105,6 +1144,19 @@ typedef struct raft_state_machine {
                   const raft_command *commands,
                   size_t count,
                   raft_results *results);
+    /**
+     * Says when the state next has work to do without a command. `next` comes with UINT64_MAX in both fields: set one,
+     * or both for whichever comes first. Called at the start, and after each `apply` and `restore`. It must depend only
+     * on the state, and be fast. May be NULL.
+     *
+     * When the deadline has come, the leader appends a tick. Every server gets it through `apply`, as a command with
+     * RAFT_COMMAND_TICK, and with the same revision and times. `apply` then does all that is due at those times. So a
+     * timer in your state fires exactly once, whatever fails. Without a deadline, no tick comes.
+     *
+     * A tick may find nothing to do, if a command has just cancelled the timer. Ticks are a millisecond apart at least.
+     * While they leave the deadline in the past, the pause grows to a second.
+     */
+    void (*deadline)(void *user, raft_time *next);
 } raft_state_machine;
 
 /**
@@ -1303,6 +1355,10 @@ typedef struct raft_group_options {
     const char *const *contacts;
     /** How many addresses there are. */
     size_t contact_count;
+    /**
+     * In poll mode, the deadline of the state at the start, as `deadline` of raft_state_machine; NULL if it has none.
+     */
+    const raft_time *deadline;
 } raft_group_options;
 
 /**
@@ -1311,12 +1367,12 @@ typedef struct raft_group_options {
  * - `start`: which group, and how.
  * - `state_machine`: copied. What its `user` points to must live until `destroy` is called. That also happens if this
  *   call fails, before it returns: give each call a `user` of its own.
- * - `out`: receives the group, which belongs to the server.
+ * - `out`: receives the group. It belongs to the server, unless you release it earlier (raft_group_free).
  *
  * Returns before the group is bootstrapped or has a leader; `event` and raft_group_status tell when. Callbacks may
  * run before it returns. Blocks for some milliseconds. Not in a callback.
- * Errors: RAFT_ERR_STRUCT_SIZE, RAFT_ERR_SETTING, RAFT_ERR_GROUP_EXISTS, RAFT_ERR_GROUP_START, RAFT_ERR_STOPPED,
- * RAFT_ERR_OVERLOADED (too many requests of other groups wait: try again, with a new state machine).
+ * Errors: RAFT_ERR_STRUCT_SIZE, RAFT_ERR_SETTING, RAFT_ERR_GROUP_EXISTS, RAFT_ERR_GROUP_START, RAFT_ERR_DELETED,
+ * RAFT_ERR_STOPPED, RAFT_ERR_OVERLOADED (too many requests of other groups wait: try again, with a new state machine).
  */
 int32_t raft_server_start_group(raft_server *server,
                                 const raft_group_options *start,
@@ -2057,6 +2113,56 @@ int32_t raft_group_cancel_transfer_submit(raft_group *group,
                                           int64_t timeout_ms,
                                           raft_error **error);
 
+/* ---- Stopping and deleting a group ------------------------------------------------------------------------------- */
+
+/**
+ * Waiting. Stops a group on this server, as raft_server_close would. It keeps its log and its snapshots, and stays a
+ * member: to the others it is down. A leader hands over first.
+ *
+ * The state machine gets what was on its way to it, and the completions of all open requests. Then `destroy` is called,
+ * and this call returns. raft_server_start_group can start the group again, also one that a failure had stopped. The
+ * old handle keeps its last status, and refuses requests with RAFT_ERR_STOPPED. Stopping again does nothing.
+ *
+ * Errors: RAFT_ERR_TIMEOUT (a callback or the disk is still busy. The group takes no part any more: call this again to
+ * wait for the rest).
+ */
+int32_t raft_group_stop(raft_group *group,
+                        int64_t timeout_ms,
+                        raft_error **error);
+
+/**
+ * Submitting. As raft_group_stop. `destroy` comes soon after the completion. A group that has ended already refuses it.
+ */
+int32_t raft_group_stop_submit(raft_group *group,
+                               uint64_t tag,
+                               int64_t timeout_ms,
+                               raft_error **error);
+
+/**
+ * Waiting. Deletes a group on all its members, and returns when that is committed. Any member takes the call. It needs
+ * a quorum, and fails as a proposal does. You may repeat it after any outcome.
+ *
+ * On each member, the group's log and snapshots are freed, `event` gets RAFT_EVENT_DELETED, and the group ends as by
+ * raft_group_stop. This call waits for that here, too, as far as its time allows. A member that is down, or has not
+ * started the group, learns of it when it is connected to another one. Members keep 40 bytes of the group for ever, and
+ * refuse its id with RAFT_ERR_DELETED.
+ */
+int32_t raft_group_delete(raft_group *group,
+                          int64_t timeout_ms,
+                          raft_error **error);
+
+/** Submitting. As raft_group_delete. A group that has ended here already refuses it. */
+int32_t raft_group_delete_submit(raft_group *group,
+                                 uint64_t tag,
+                                 int64_t timeout_ms,
+                                 raft_error **error);
+
+/**
+ * Releases the handle of a group, which takes a few kilobytes. Do so after the group is stopped or deleted: a group
+ * that runs goes on. NULL is allowed. Also in a callback.
+ */
+void raft_group_free(raft_group *group);
+
 /* ---- Consistency checks ------------------------------------------------------------------------------------------ */
 
 enum {
@@ -2253,7 +2359,7 @@ typedef struct raft_group_info {
     uint64_t group;
     /** What this server does in the group: RAFT_ROLE_... */
     uint32_t role;
-    /** 1 if the group stopped on this server because of a failure; else 0. */
+    /** 1 if the group has stopped on this server, or is deleted; else 0. */
     uint32_t stopped;
     /** The current term. */
     uint64_t term;
@@ -2338,6 +2444,19 @@ int32_t raft_server_status(raft_server *server, raft_server_info *info, raft_err
  */
 int32_t raft_group_status(raft_group *group, raft_group_info *info, raft_error **error);
 
+/**
+ * Tells the group's time now: what a command would get that the leader appends at this moment. It writes nothing to
+ * the log.
+ *
+ * It is this server's estimate. A follower is behind by the delay of a heartbeat, and the next call may give a little
+ * less. So a state machine must not use it: it has the times of its commands.
+ *
+ * Errors: RAFT_ERR_NOT_LEADER (since the group started here, it has applied no entry of a leader that it heard).
+ */
+int32_t raft_group_time(raft_group *group,
+                        raft_time *now,
+                        raft_error **error);
+
 /* ---- Watching ---------------------------------------------------------------------------------------------------- */
 
 enum {
@@ -2390,7 +2509,7 @@ typedef struct raft_metrics {
 /**
  * Sends the events of a server to the log of your program.
  *
- * - `level`: RAFT_LOG_...: events of this level and more important ones.
+ * - `level`: RAFT_LOG_...: events of this level and more important ones. This is the setting `log_level`.
  * - `log`: called with the event's level, its group (0 if it is about the server), and a sentence that lives until it
  *   returns. Threads of the library call it, one at a time or several at once. It must be quick, because heartbeats
  *   wait for it, and must not call the library. NULL for no log.
@@ -3007,7 +3126,10 @@ void raft_simulation_report_free(raft_simulation_report *report);
 /* ---- Poll mode --------------------------------------------------------------------------------------------------- */
 
 enum {
-    /** Apply the commands in `items`. Answer with a result for each, and with the keys that have changed. */
+    /**
+     * Apply the commands in `items`. Answer with a result for each, with the keys that have changed, and with the next
+     * deadline.
+     */
     RAFT_WORK_APPLY = 1,
     /**
      * Answer the query in `data`. `revision`, `log_time`, `wall_time`, `client`, `waited_through` and `may_wait` are as
@@ -3020,8 +3142,8 @@ enum {
      */
     RAFT_WORK_SNAPSHOT = 3,
     /**
-     * Replace the state by a snapshot, which raft_work_read reads, and answer. `revision` is that of the last command
-     * in it.
+     * Replace the state by a snapshot, which raft_work_read reads, and answer with its deadline. `revision` is that of
+     * the last command in it.
      */
     RAFT_WORK_RESTORE = 4,
     /** Answer with a digest of the state, at most 32 bytes; without bytes if the state machine has no digests. */
@@ -3031,8 +3153,8 @@ enum {
     /** An event, in `event`. Needs no answer. */
     RAFT_WORK_EVENT = 7,
     /**
-     * The state machine of the group is not used any more. This comes once for each group that was started. Needs no
-     * answer.
+     * The state machine of the group is not used any more. This comes once for each start of a group: when it is
+     * stopped or deleted, or when the server is closed. Needs no answer.
      */
     RAFT_WORK_END = 8,
     /**
@@ -3083,6 +3205,10 @@ typedef struct raft_work_item {
     uint32_t client_length;
     /** As raft_command.wall_time; 0 for a completion. */
     uint64_t wall_time;
+    /** RAFT_COMMAND_TICK, or 0. */
+    uint32_t flags;
+    /** Zero. */
+    uint32_t reserved0;
 } raft_work_item;
 
 /** A piece of work. Everything that it points to lives until raft_work_done. */
@@ -3165,6 +3291,11 @@ typedef struct raft_work_answer {
     const raft_work_result *keys;
     /** How many keys there are. */
     size_t key_count;
+    /**
+     * With RAFT_WORK_APPLY and RAFT_WORK_RESTORE, the next deadline, as `deadline` of raft_state_machine; NULL if the
+     * state has none.
+     */
+    const raft_time *deadline;
 } raft_work_answer;
 
 /**

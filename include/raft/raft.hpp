@@ -334,6 +334,22 @@ enum class log_level : std::uint32_t { error = RAFT_LOG_ERROR, warning = RAFT_LO
 /// A time of day that all servers agree on.
 using wall_time = std::chrono::time_point<std::chrono::system_clock, std::chrono::nanoseconds>;
 
+/// A moment by both clocks of a group, as in a command.
+struct group_time {
+    std::chrono::nanoseconds log_time{};
+    raft::wall_time wall_time{};
+};
+
+/// When a state machine next has work to do without a command: when the first of these times has come. By default never.
+struct deadline {
+    deadline() = default;
+    deadline(std::chrono::nanoseconds at) : log_time(at) {}
+    deadline(raft::wall_time at) : wall_time(at) {}
+
+    std::optional<std::chrono::nanoseconds> log_time;
+    std::optional<raft::wall_time> wall_time;
+};
+
 /// One committed command.
 struct command {
     /// Unique and ascending in the group, and the same on every server: a revision, or a fencing token.
@@ -353,6 +369,8 @@ struct command {
     std::string_view client = {};
     /// For `wake`.
     raft_results *results = nullptr;
+    /// The leader made it, because state_machine::deadline has come. It has no data, and its result is dropped.
+    bool is_tick = false;
 
     /// Says that this command has changed `key`: the queries that wait for a prefix of it are asked again.
     void wake(bytes_view key) const { raft_results_wake(results, key.data(), key.size()); }
@@ -362,7 +380,7 @@ struct command {
 struct query {
     /// The revision of the last command in the state.
     std::uint64_t revision = 0;
-    /// The group's time at the last entry in the state. To find out whether something has expired, propose a command.
+    /// The group's time at the last entry in the state. To let something expire, name a state_machine::deadline.
     std::chrono::nanoseconds log_time{};
     /// The wall time of the last command in the state.
     raft::wall_time wall_time{};
@@ -533,7 +551,8 @@ public:
                 {reinterpret_cast<const char *>(given.data), given.length},
                 (given.flags & RAFT_COMMAND_PROPOSED_HERE) != 0,
                 given.client == nullptr ? "" : given.client,
-                results_};
+                results_,
+                (given.flags & RAFT_COMMAND_TICK) != 0};
     }
 
     /// Stores the result of a command. Answer the commands in their order.
@@ -559,7 +578,7 @@ private:
 /// Your replicated state. Derive from it, and write `apply`, `save` and `restore`.
 ///
 /// The library calls the functions one at a time, on a thread of its own. None of them may wait for a request. The
-/// state machine belongs to its group, and is destroyed when the server is closed.
+/// state machine belongs to its group, and is destroyed when that is stopped or deleted, or when the server is closed.
 class state_machine {
 public:
     state_machine() = default;
@@ -584,6 +603,10 @@ public:
 
     /// Replaces the whole state by that of a snapshot. If it throws, the group stops on this server.
     virtual returned<void> restore(snapshot_reader &reader) = 0;
+
+    /// When the state next has work to do without a command; by default never. `apply` then gets a command with `is_tick`,
+    /// on every server. Called at the start, and after each batch and `restore`. It must not throw.
+    virtual raft::deadline deadline() const { return {}; }
 
     /// Answers a query. If it throws, as the default does, the caller gets errc::callback with the text.
     virtual returned<bytes> query(const raft::query &) const {
@@ -980,9 +1003,13 @@ struct open_server {
     ~open_server() { raft_server_free(handle, nullptr); }
 };
 
-/// Releases no group: it belongs to its server.
+/// Releases a group only if it has ended: requests in progress may need the handle of one that runs.
 struct end_handle {
-    void operator()(raft_group *) const {}
+    void operator()(raft_group *group) const {
+        raft_group_info info{};
+        info.size = sizeof info;
+        if (raft_group_status(group, &info, nullptr) == RAFT_OK && info.stopped != 0) raft_group_free(group);
+    }
     void operator()(raft_session *session) const { raft_session_free(session); }
 };
 
@@ -1082,6 +1109,7 @@ struct callbacks {
         table.check = check;
         table.completed = complete;
         table.event = event;
+        table.deadline = deadline;
         const auto digested = attempt<std::optional<raft::digest>>([&] { return machine->digest(); });
         if (!digested || digested->has_value()) table.digest = digest;
         table.user = machine.release();
@@ -1100,6 +1128,13 @@ struct callbacks {
         raft_fail(applied.error().what());
         // All commands may have answers. But the failure must be seen.
         return batch.answered() < count ? batch.answered() : count - 1;
+    }
+
+    static void deadline(void *user, raft_time *next) noexcept {
+        const raft::deadline given = machine(user).deadline();
+        const auto count = [](std::chrono::nanoseconds at) { return static_cast<std::uint64_t>(at.count() < 0 ? 0 : at.count()); };
+        if (given.log_time) next->log_time = count(*given.log_time);
+        if (given.wall_time) next->wall_time = count(given.wall_time->time_since_epoch());
     }
 
     static std::int32_t query(void *user, const raft_query *given, raft_reply *reply) noexcept {
@@ -1264,6 +1299,13 @@ public:
     returned<std::vector<member>> members() const {
         return detail::call<std::vector<member>, raft_members *>(raft_group_members, get());
     }
+    /// The group's time now, as this server estimates it. A state machine must not use it.
+    returned<group_time> time() const {
+        const auto convert = [](raft_time now) {
+            return group_time{std::chrono::nanoseconds(now.log_time), wall_time(std::chrono::nanoseconds(now.wall_time))};
+        };
+        return detail::fetch<raft_time>(convert, raft_group_time, get());
+    }
     /// One of the settings that all members share. raft_group_setting in raft.h lists them.
     returned<std::string> setting(const std::string &key) const {
         return detail::fetch<raft_result *>(detail::take_text, raft_group_setting, get(), key.c_str());
@@ -1297,6 +1339,22 @@ public:
     template <class... Last> auto async_snapshot(Last... last) {
         const auto send = detail::by(raft_group_snapshot_submit, get());
         return detail::submit<std::uint64_t>(detail::as_revision, send, std::move(last)...);
+    }
+
+    /// Stops the group on this server, and destroys its state machine. The server can start it again.
+    returned<void> stop(milliseconds timeout = forever) {
+        return detail::call<void>(raft_group_stop, get(), detail::limit(timeout));
+    }
+    template <class... Last> auto async_stop(Last... last) {
+        return detail::submit<void>(detail::as_nothing, detail::by(raft_group_stop_submit, get()), std::move(last)...);
+    }
+
+    /// Deletes the group on all its members, for ever. It is raft_group_delete.
+    returned<void> delete_group(milliseconds timeout = forever) {
+        return detail::call<void>(raft_group_delete, get(), detail::limit(timeout));
+    }
+    template <class... Last> auto async_delete_group(Last... last) {
+        return detail::submit<void>(detail::as_nothing, detail::by(raft_group_delete_submit, get()), std::move(last)...);
     }
 
     // ---- Operation, at the leader
@@ -1496,6 +1554,12 @@ public:
     /// The numbers of the server and of all its groups as text, in the format that Prometheus reads.
     returned<std::string> metrics() const {
         return detail::fetch<raft_result *>(detail::take_text, raft_server_metrics, get());
+    }
+
+    /// Changes timeouts, limits or `log_level` while the server runs: all of them, or none.
+    returned<void> set(const raft::setting_list &settings) {
+        const detail::native_settings native(settings);
+        return detail::call<void>(raft_server_set, get(), native.all.data(), native.all.size());
     }
 
     /// Reads the files with secrets or certificates again.

@@ -26,7 +26,8 @@ enum class errc : std::int32_t {
     /// The `size` of a struct is not that of any version of this header, or the struct uses fields that this library
     /// does not know.
     struct_size = RAFT_ERR_STRUCT_SIZE,
-    /// There is no setting of this name, its value is invalid, or two settings contradict each other.
+    /// There is no setting of this name, its value is invalid, or two settings contradict each other. Or the setting
+    /// does not change while the server runs.
     setting = RAFT_ERR_SETTING,
     /// There is not enough memory for a buffer.
     memory = RAFT_ERR_MEMORY,
@@ -71,7 +72,7 @@ enum class errc : std::int32_t {
     busy = RAFT_ERR_BUSY,
     /// The group is not bootstrapped yet: its initial members have not all connected to each other.
     bootstrapping = RAFT_ERR_BOOTSTRAPPING,
-    /// The group or the server stopped because of a failure. Its status says why.
+    /// The group or the server has stopped, by a failure or by a request. Its status says why.
     stopped = RAFT_ERR_STOPPED,
     /// A callback of the state machine reported a failure, or a snapshot could not be written. The message says why.
     callback = RAFT_ERR_CALLBACK,
@@ -134,6 +135,8 @@ enum class errc : std::int32_t {
     /// The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong. Or
     /// its credentials are read-only.
     auth = RAFT_ERR_AUTH,
+    /// The group is deleted. No server starts a group with its id again.
+    deleted = RAFT_ERR_DELETED,
 };
 
 /// What became of a request.
@@ -196,7 +199,7 @@ enum class event_kind : std::uint32_t {
     /// The members or their roles, priorities, addresses or metadata changed, or the group's settings; `members` has
     /// them. Adding a voter gives two events: it is a learner until it has caught up.
     members = RAFT_EVENT_MEMBERS,
-    /// The group stopped on this server until the server is opened again; `message` says why.
+    /// A failure or an operator has stopped the group on this server; `message` says why. See `stop`.
     group_stopped = RAFT_EVENT_GROUP_STOPPED,
     /// The server stopped: its log failed, or it may not take part. `message` says why.
     server_stopped = RAFT_EVENT_SERVER_STOPPED,
@@ -217,6 +220,8 @@ enum class event_kind : std::uint32_t {
     snapshot = RAFT_EVENT_SNAPSHOT,
     /// Requests were refused with errc::overloaded, and now the server takes requests again.
     writable = RAFT_EVENT_WRITABLE,
+    /// The group is deleted, and this server never starts it again. Remove what you keep of it. `destroy` follows.
+    deleted = RAFT_EVENT_DELETED,
 };
 
 /// The result of a consistency check.
@@ -416,7 +421,7 @@ struct group_status {
     std::uint64_t group = 0;
     /// What this server does in the group.
     raft::role role{};
-    /// Whether the group stopped on this server because of a failure.
+    /// Whether the group has stopped on this server, or is deleted.
     bool stopped = false;
     /// The current term.
     std::uint64_t term = 0;

@@ -17,7 +17,7 @@
 
 Where to read on, with `help(raft_engine.Replicated)` and so on:
 
-    Replicated, command, query, open     a class with dicts, lists, queues, locks and commands
+    Replicated, command, query, open     a class with dicts, lists, queues, locks, timers and commands
     connect                              the same class in a program that is no member, such as a web worker
     StateMachine, Node, Client           a state machine of your own, in bytes
     Config                               members, directories, settings
@@ -57,6 +57,7 @@ from .replicated import PriorityQueue as PriorityQueue
 from .replicated import Queue as Queue
 from .replicated import Replicated as Replicated
 from .replicated import Set as Set
+from .replicated import Timer as Timer
 from .replicated import command as command
 from .replicated import connect as connect
 from .replicated import query as query

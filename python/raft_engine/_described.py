@@ -47,7 +47,8 @@ class EventKind(enum.Enum):
         ROLE: This server's role in the group, the term or the leader changed.
         MEMBERS: The members or their roles, priorities, addresses or metadata changed, or the group's settings;
             `members` has them. Adding a voter gives two events: it is a learner until it has caught up.
-        GROUP_STOPPED: The group stopped on this server until the server is opened again; `message` says why.
+        GROUP_STOPPED: A failure or an operator has stopped the group on this server; `message` says why. See
+            `stop`.
         SERVER_STOPPED: The server stopped: its log failed, or it may not take part. `message` says why.
         REFUSED: This server refused a peer, or a peer refused this server. `server` is the peer's id, if it is
             known; `message` has the reason and the remedy.
@@ -60,6 +61,8 @@ class EventKind(enum.Enum):
         SNAPSHOT: This server has a snapshot: taken here, received from the leader, or found at the start. `message`
             names its last command.
         WRITABLE: Requests were refused with `OVERLOADED`, and now the server takes requests again.
+        DELETED: The group is deleted, and this server never starts it again. Remove what you keep of it. `destroy`
+            follows.
     """
 
     BOOTSTRAPPED = "bootstrapped"
@@ -73,6 +76,7 @@ class EventKind(enum.Enum):
     DIVERGED = "diverged"
     SNAPSHOT = "snapshot"
     WRITABLE = "writable"
+    DELETED = "deleted"
 
 
 class CheckResult(enum.Enum):

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Optional
 
-from . import _native
+from . import _native, errors
 from ._edge.calls import Bytes, Calls, Keys
 from ._edge.requester import Requester
+from ._edge.requests import timeout_error
 from ._process import OfOneProcess
 from .types import (
     LINEARIZABLE,
@@ -103,6 +104,15 @@ class AsyncGroup(OfOneProcess):
     async def check_consistency(self, timeout: Optional[float] = 10.0) -> ConsistencyCheck:
         """As `Group.check_consistency`."""
         return await self._requester.wait_async(self._calls.check_consistency(), timeout)
+
+    async def stop(self, timeout: Optional[float] = 10.0) -> None:
+        """As `Group.stop`."""
+        if not await self._requester.end_group_async(self._calls.stop(), (errors.StoppedError, errors.DeletedError), timeout):
+            raise timeout_error()
+
+    async def delete(self, timeout: Optional[float] = 10.0) -> None:
+        """As `Group.delete`."""
+        await self._requester.end_group_async(self._calls.delete(), (errors.DeletedError,), timeout)
 
     async def wait_for_leader(self, timeout: Optional[float] = None) -> int:
         """As `Group.wait_for_leader`."""

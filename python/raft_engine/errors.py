@@ -18,6 +18,7 @@
           |    +-- BootstrappingError
           |    +-- BusyError
           |    +-- ClosedError
+          |    |    +-- DeletedError
           |    |    +-- StoppedError
           |    +-- CompactedError
           |    +-- ConditionError
@@ -68,6 +69,7 @@ __all__ = [
     "ConfigError",
     "ConnectionLostError",
     "DeadlineExceededError",
+    "DeletedError",
     "DirectoryLockedError",
     "DiskFullError",
     "DiskStalledError",
@@ -223,7 +225,11 @@ class ClosedError(NotAppliedError):
 
 
 class StoppedError(ClosedError):
-    """The group or the server stopped because of a failure. Its status says why, and the cause of this exception too."""
+    """The group or the server has stopped, by a request or by a failure. Its status says why, and so does the cause of this exception."""
+
+
+class DeletedError(ClosedError):
+    """The group is deleted. No server starts a group with its id again."""
 
 
 class BusyError(NotAppliedError):
@@ -339,7 +345,7 @@ class ClosedWhilePendingError(UnknownOutcomeError):
 
 
 class StoppedWhilePendingError(UnknownOutcomeError):
-    """The group or the server stopped before it had applied the command. Its status says why."""
+    """The group or the server stopped, or the group was deleted, before the server had applied the command."""
 
 
 class RequestTimeoutError(UnknownOutcomeError, TimeoutError):

@@ -9,6 +9,7 @@ from typing import Optional
 from . import _native, errors
 from ._edge.calls import Bytes, Calls, Keys
 from ._edge.requester import Requester
+from ._edge.requests import timeout_error
 from ._edge.rows import event_of, status_of
 from ._process import OfOneProcess
 from .aio import AsyncGroup
@@ -20,6 +21,7 @@ from .types import (
     Consistency,
     ConsistencyCheck,
     GroupStatus,
+    GroupTime,
     MemberChange,
     PastEvent,
     PortableSession,
@@ -271,6 +273,45 @@ class Group(OfOneProcess):
     def check_consistency_submit(self, timeout: Optional[float] = 10.0) -> Future[ConsistencyCheck]:
         """As `check_consistency`, but return a future at once."""
         return self._requester.submit(self._calls.check_consistency(), timeout)
+
+    def stop(self, timeout: Optional[float] = 10.0) -> None:
+        """Stop the group on this server, and wait until its state machine gets no more calls.
+
+        It keeps its log and its snapshots, and stays a member: to the others it is down. A leader hands over first.
+        `Server.start_group` can start it again with a new state machine, also after a failure had stopped it. This object
+        then still raises `StoppedError`. Can always be repeated, as after a `RequestTimeoutError`.
+        """
+        if not self._requester.end_group(self._calls.stop(), (errors.StoppedError, errors.DeletedError), timeout):
+            raise timeout_error()
+
+    def stop_submit(self, timeout: Optional[float] = 10.0) -> Future[None]:
+        """As `stop`, but return a future at once. The last calls of the state machine may come after it is done."""
+        return self._requester.submit(self._calls.stop(), timeout)
+
+    def delete(self, timeout: Optional[float] = 10.0) -> None:
+        """Delete the group on all its members, and wait until that is committed. Any member takes the call.
+
+        It needs a quorum, and fails as `propose` does. Can always be repeated.
+
+        Each member frees the group's log and snapshots, and its state machine gets `EventKind.DELETED`. A member that is down
+        learns of it when it is connected to another one. Members refuse the group's id for ever, with `DeletedError`.
+        """
+        self._requester.end_group(self._calls.delete(), (errors.DeletedError,), timeout)
+
+    def delete_submit(self, timeout: Optional[float] = 10.0) -> Future[None]:
+        """As `delete`, but return a future at once."""
+        return self._requester.submit(self._calls.delete(), timeout)
+
+    def time(self) -> GroupTime:
+        """Return the group's time now: what a command would get at this moment. Never waits, and writes nothing.
+
+        It is this server's estimate, and the next call may return a little less. So a state machine must not use it.
+        Raises `NotLeaderError` until this server has heard a leader, and has applied an entry of its term.
+        """
+        now = self._native.time()
+        if now is None:
+            raise self._requester.bridge.ended() or errors.NotLeaderError()
+        return GroupTime(*now)
 
     def wait_for_leader(self, timeout: Optional[float] = None) -> int:
         """Wait until this server knows the leader, which may be this server itself. Return the leader's id."""

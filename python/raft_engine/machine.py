@@ -10,7 +10,7 @@ from typing import NamedTuple, Optional, Union
 from ._native import Command
 from ._native import SnapshotReader as _NativeReader
 from .errors import Rejected
-from .types import Event
+from .types import Deadline, Event
 
 __all__ = ["Command", "Request", "SnapshotReader", "StateMachine", "Wait"]
 
@@ -121,6 +121,20 @@ class StateMachine:
             except Rejected as rejected:
                 result = rejected
             yield result
+
+    def deadline(self) -> Optional[Deadline]:
+        """Return when the state next has work to do without a command. The default returns None: never.
+
+        The engine asks at the start, and after each `apply` and `restore`. The answer may depend only on the state.
+
+        When the deadline has come, the leader appends a *tick*. Every server gets it through `apply`, as a command with
+        `is_tick`, and with the same revision and times. Do all that is due at those times then. So a timer in your state
+        fires exactly once, whatever fails.
+
+        A tick may find nothing to do, if a command has just cancelled the timer. Ticks are a millisecond apart at least.
+        While they leave the deadline in the past, the pause grows to a second. An exception stops the group, as in `apply`.
+        """
+        return None
 
     def wake(self, key: bytes) -> None:
         """In `apply`: say that `key` has changed. The queries that wait for a prefix of it are asked again.

@@ -96,3 +96,15 @@ class Operator:
     def snapshot(self, group: int = 1) -> int:
         """As `Group.snapshot`, on the server of this operator."""
         return self._native.snapshot(group, self._timeout)
+
+    def stop_group(self, group: int) -> None:
+        """As `Group.stop`, on the server of this operator. Only its program can start the group again."""
+        self._native.stop_group(group, self._timeout)
+
+    def delete_group(self, group: int) -> None:
+        """As `Group.delete`."""
+        self._native.delete_group(group, self._timeout)
+
+    def set(self, settings: Settings) -> None:
+        """As `Server.set`, on the server of this operator. Raises `InvalidRequestError` if a setting is refused."""
+        self._native.set([(key, str(value)) for key, value in settings.items()], self._timeout)

@@ -21,7 +21,7 @@ from ._log import write_log
 from ._process import OfOneProcess, refuse_greenlets
 from .aio import AsyncGroup
 from .config import Config, Settings
-from .errors import ClosedError, ConfigError, InCallbackError
+from .errors import ClosedError, ConfigError, InCallbackError, StoppedError
 from .group import Group
 from .machine import StateMachine
 from .types import GroupSettings, Member, ServerStatus
@@ -121,7 +121,7 @@ class Server(OfOneProcess):
         `initial_members`.
 
         Returns when the engine has started the group. The group may not be bootstrapped yet: see `Group.wait_for_leader`.
-        Raises `StartError` or `ClosedError`.
+        Raises `StartError`, `DeletedError` or `ClosedError`.
         """
         refuse_in_callback("start_group")
         if not isinstance(state_machine, StateMachine):
@@ -133,8 +133,8 @@ class Server(OfOneProcess):
         initial = None if members is None else list(members)
         start = start_row(initial, group_settings, join)
         bridge = Bridge(state_machine, initial or (), is_joining=join is not None)
-        native = self._native.start_group(group, bridge, applied, start)
-        self._running.bridges[group] = bridge
+        native = self._native.start_group(group, bridge, (applied, bridge.deadline()), start)
+        self._running.add(group, bridge)
         return Group(native, Requester(bridge, self), group)
 
     def status(self) -> ServerStatus:
@@ -155,6 +155,16 @@ class Server(OfOneProcess):
         worked. Raises `ConfigError` if a file cannot be read or used. The earlier credentials then stay in use.
         """
         self._native.reload_credentials()
+
+    def set(self, settings: Settings) -> None:
+        """Change timeouts, limits or `log_level` until the server is closed, such as `{"election_timeout_ms": 1000}`.
+
+        All of them change together, or none does. Never waits. The election timeout of every member must stay three times
+        as long as the heartbeat interval of any: raise timeouts first, and lower them last.
+
+        Raises `ConfigError`, also for a setting that needs a restart. Its message has the reason.
+        """
+        self._native.set([(key, str(value)) for key, value in settings.items()])
 
     def close(self) -> None:
         """Close the server: complete every pending request, and end all threads.
@@ -381,6 +391,19 @@ class _Running:
         except BaseException:
             native.close()
             raise
+
+    def add(self, group: int, bridge: Bridge) -> None:
+        """Keep a group until it is stopped or deleted."""
+
+        def forget(_: object) -> None:
+            if not self._is_closing:
+                if self.bridges.get(group) is bridge:
+                    del self.bridges[group]
+                bridge.end(StoppedError(f"group {group} has stopped on this server"))
+                bridge.at_end()
+
+        self.bridges[group] = bridge
+        bridge.released.add_done_callback(forget)
 
     def _close_on_order(self) -> None:
         self._orders.get()

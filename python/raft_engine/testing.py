@@ -39,6 +39,7 @@ from .replicated._command import Version
 from .replicated._machine import Core
 from .replicated._object import _Schema
 from .server import Node
+from .types import Deadline
 
 __all__ = ["NotDeterministicError", "Report", "determinism_check", "replay", "simulate"]
 
@@ -229,6 +230,9 @@ class _Checked(StateMachine):
                 yield Rejected(f"{result.reason} (state {digest.hex()[:8]})", result.rejection_code)
             else:
                 yield (result or b"") + b" (state %s)" % digest.hex()[:8].encode()
+
+    def deadline(self) -> Optional[Deadline]:
+        return self._subject.machine.deadline()
 
     def query(self, request: Request) -> Union[bytes, Wait]:
         return self._subject.machine.query(request)

@@ -29,6 +29,7 @@ __all__ = [
     "Completion",
     "Consistency",
     "ConsistencyCheck",
+    "Deadline",
     "DigestAnswer",
     "EngineStatus",
     "Event",
@@ -37,6 +38,7 @@ __all__ = [
     "GroupSettings",
     "GroupState",
     "GroupStatus",
+    "GroupTime",
     "Member",
     "MemberChange",
     "MemberRole",
@@ -185,6 +187,25 @@ class Change:
     target: tuple[Member, ...]
     deadline: int
     is_joint: bool
+
+
+class GroupTime(NamedTuple):
+    """A moment by both clocks of a group, in nanoseconds: as `Command.log_time` and `Command.wall_time`."""
+
+    log_time: int
+    wall_time: int
+
+
+class Deadline(NamedTuple):
+    """When a state machine next has work to do without a command: when the first of these times has come.
+
+    Attributes:
+        log_time: As `Command.log_time`. For durations, such as a timeout.
+        wall_time: As `Command.wall_time`. For times of day, such as an appointment.
+    """
+
+    log_time: Optional[int] = None
+    wall_time: Optional[int] = None
 
 
 class Applied(NamedTuple):

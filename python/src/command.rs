@@ -22,22 +22,33 @@ pub(crate) struct Command {
     data: Py<PyBytes>,
     /// The name of the client that proposed it; None if a member did.
     client: Option<String>,
+    /// The leader made it, because `StateMachine.deadline` has come. It has no data, and its result is dropped.
+    is_tick: bool,
 }
 
 #[pymethods]
 impl Command {
     #[new]
-    #[pyo3(signature = (revision, term, log_time, data, wall_time = 0, client = None))]
-    fn new(revision: u64, term: u64, log_time: u64, data: Py<PyBytes>, wall_time: u64, client: Option<String>) -> Self {
-        Self { revision, term, log_time, wall_time, data, client }
+    #[pyo3(signature = (revision, term, log_time, data, wall_time = 0, client = None, is_tick = false))]
+    fn new(
+        revision: u64,
+        term: u64,
+        log_time: u64,
+        data: Py<PyBytes>,
+        wall_time: u64,
+        client: Option<String>,
+        is_tick: bool,
+    ) -> Self {
+        Self { revision, term, log_time, wall_time, data, client, is_tick }
     }
 
     fn __repr__(&self, py: Python<'_>) -> PyResult<String> {
-        let Self { revision, term, log_time, wall_time, data, client } = self;
+        let Self { revision, term, log_time, wall_time, data, client, is_tick } = self;
+        let tick = if *is_tick { ", is_tick=True" } else { "" };
         let data = data.bind(py).repr()?;
         let client = client.as_ref().map_or(String::new(), |name| format!(", client='{name}'"));
         Ok(format!(
-            "Command(revision={revision}, term={term}, log_time={log_time}, data={data}, wall_time={wall_time}{client})"
+            "Command(revision={revision}, term={term}, log_time={log_time}, data={data}, wall_time={wall_time}{client}{tick})"
         ))
     }
 }
@@ -54,6 +65,7 @@ impl Command {
             wall_time: wall_time.0,
             data,
             client: command.client.map(str::to_owned),
+            is_tick: command.is_tick,
         }
     }
 }

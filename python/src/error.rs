@@ -4,7 +4,8 @@ use pyo3::prelude::*;
 use raft_engine::offline::OfflineError;
 use raft_engine::operator::OperatorError;
 use raft_engine::{
-    CloseError, ConfigError, DispatchError, OpenError, Outcome, Refused, ReloadError, SimulationError, StartError,
+    CloseError, ConfigError, DispatchError, OpenError, Outcome, Refused, ReloadError, SetError, SimulationError,
+    StartError,
 };
 
 use crate::outcome;
@@ -19,6 +20,7 @@ mod class {
     pyo3::import_exception!(raft_engine.errors, ConditionError);
     pyo3::import_exception!(raft_engine.errors, ConfigError);
     pyo3::import_exception!(raft_engine.errors, ConnectionLostError);
+    pyo3::import_exception!(raft_engine.errors, DeletedError);
     pyo3::import_exception!(raft_engine.errors, DirectoryLockedError);
     pyo3::import_exception!(raft_engine.errors, ForkedError);
     pyo3::import_exception!(raft_engine.errors, HeldError);
@@ -120,6 +122,7 @@ pub(crate) fn refused(error: Refused) -> PyErr {
         Refused::SessionKey { .. } => class::InvalidSequenceError::new_err(message),
         Refused::Closed => class::ClosedError::new_err(message),
         Refused::Stopped => class::StoppedError::new_err(message),
+        Refused::Deleted => class::DeletedError::new_err(message),
         Refused::InCallback => class::InCallbackError::new_err(message),
         Refused::Forked => class::ForkedError::new_err(message),
         _ => unreachable!("the lint finds a variant without an arm"),
@@ -135,9 +138,19 @@ pub(crate) fn reload(error: ReloadError) -> PyErr {
     }
 }
 
+#[deny(clippy::wildcard_enum_match_arm)]
+pub(crate) fn set(error: SetError) -> PyErr {
+    match error {
+        SetError::Refused(error) => refused(error),
+        SetError::Config(error) => config(error),
+        _ => unreachable!("the lint finds a variant without an arm"),
+    }
+}
+
 pub(crate) fn start(error: StartError) -> PyErr {
     match error {
         StartError::Refused(error) => refused(error),
+        StartError::Deleted(_) => class::DeletedError::new_err(error.to_string()),
         _ => class::StartError::new_err(error.to_string()),
     }
 }

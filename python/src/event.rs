@@ -48,6 +48,7 @@ pub(crate) fn row<'py>(py: Python<'py>, event: &Event) -> PyResult<Bound<'py, Py
             "refused"
         }
         Event::Warning { .. } => "warning",
+        Event::Deleted { .. } => "deleted",
         Event::Writable => "writable",
         _ => unreachable!("the lint finds a variant without an arm"),
     };

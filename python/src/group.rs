@@ -98,6 +98,20 @@ impl Group {
         self.group.check_consistency_submit(tag, duration(timeout)?).map_err(error::refused)
     }
 
+    fn stop(&self, tag: u64, timeout: Option<f64>) -> PyResult<()> {
+        self.group.stop_submit(tag, duration(timeout)?).map_err(error::refused)
+    }
+
+    fn delete(&self, tag: u64, timeout: Option<f64>) -> PyResult<()> {
+        self.group.delete_submit(tag, duration(timeout)?).map_err(error::refused)
+    }
+
+    /// The log time and the wall time.
+    fn time(&self) -> PyResult<Option<(u64, u64)>> {
+        self.process.check()?;
+        Ok(self.group.time().map(|now| (now.log_time.0, now.wall_time.0)))
+    }
+
     /// A session object. The group opens its session with the first command.
     fn session(&self) -> Session {
         Session::new(self.group.session(), self.process)

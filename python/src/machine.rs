@@ -3,8 +3,8 @@
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList};
 use raft_engine::{
-    ApplyBatch, ApplyFailure, CheckBatch, Completion, Event, HostDigest, Query, Revision, SnapshotReader,
-    SnapshotSource, SnapshotStep, StateMachine,
+    ApplyBatch, ApplyFailure, CheckBatch, Completion, Deadline, Event, HostDigest, LogTime, Query, Revision,
+    SnapshotReader, SnapshotSource, SnapshotStep, StateMachine, WallTime,
 };
 
 use crate::command::Command;
@@ -14,11 +14,23 @@ use crate::{event, outcome, reader};
 pub(crate) struct PythonMachine {
     bridge: Attached,
     applied: Revision,
+    /// `apply` and `restore` return it, so that it takes no call of its own.
+    deadline: DeadlineRow,
 }
 
+/// A log time and a wall time.
+pub(crate) type DeadlineRow = (Option<u64>, Option<u64>);
+
 impl PythonMachine {
-    pub(crate) fn new(bridge: Py<PyAny>, applied: Revision) -> Self {
-        Self { bridge: Attached(Some(bridge)), applied }
+    pub(crate) fn new(bridge: Py<PyAny>, (applied, deadline): (Revision, DeadlineRow)) -> Self {
+        Self { bridge: Attached(Some(bridge)), applied, deadline }
+    }
+}
+
+impl Drop for PythonMachine {
+    fn drop(&mut self) {
+        // `release` does not raise. If the interpreter is shutting down, no caller waits for it.
+        let _ = self.bridge.with(|bridge| bridge.call_method0(pyo3::intern!(bridge.py(), "release")).map(drop));
     }
 }
 
@@ -63,8 +75,9 @@ impl StateMachine for PythonMachine {
                 batch.commands().map(|command| Bound::new(py, Command::copy(py, command))).collect();
             let returned = bridge
                 .call_method1(pyo3::intern!(py, "apply"), (PyList::new(py, commands?)?, batch.has_waiting_queries()))?;
-            let (results, keys, message): (Bound<'_, PyList>, Vec<Bound<'_, PyBytes>>, Option<String>) =
+            let (results, keys, deadline, message): (Bound<'_, PyList>, Vec<Bound<'_, PyBytes>>, _, Option<String>) =
                 returned.extract()?;
+            self.deadline = deadline;
             keys.iter().for_each(|key| batch.wake(key.as_bytes()));
             for (position, result) in results.iter().enumerate() {
                 if result.is_none() {
@@ -88,6 +101,10 @@ impl StateMachine for PythonMachine {
             Ok(Some(failure)) => Err(failure),
             Err(message) => Err(ApplyFailure::new(0, message)),
         }
+    }
+
+    fn deadline(&self) -> Deadline {
+        Deadline { log_time: self.deadline.0.map(LogTime), wall_time: self.deadline.1.map(WallTime) }
     }
 
     fn query(&mut self, query: Query<'_>, reply: &mut Vec<u8>) -> Result<(), String> {
@@ -127,7 +144,8 @@ impl StateMachine for PythonMachine {
     }
 
     fn restore(&mut self, snapshot: &mut SnapshotReader) -> Result<(), String> {
-        let failure: Option<String> = self.bridge.with(|bridge| {
+        let failure: Option<String>;
+        (self.deadline, failure) = self.bridge.with(|bridge| {
             let py = bridge.py();
             reader::lend(py, snapshot, |reader| bridge.call_method1(pyo3::intern!(py, "restore"), (reader,))?.extract())
         })?;

@@ -101,4 +101,16 @@ impl Operator {
     fn snapshot(&self, py: Python<'_>, group: u64, timeout: Option<f64>) -> PyResult<u64> {
         self.ask(py, timeout, |operator, timeout| operator.snapshot(GroupId(group), timeout))
     }
+
+    fn stop_group(&self, py: Python<'_>, group: u64, timeout: Option<f64>) -> PyResult<()> {
+        self.ask(py, timeout, |operator, timeout| operator.stop_group(GroupId(group), timeout))
+    }
+
+    fn delete_group(&self, py: Python<'_>, group: u64, timeout: Option<f64>) -> PyResult<()> {
+        self.ask(py, timeout, |operator, timeout| operator.delete_group(GroupId(group), timeout))
+    }
+
+    fn set(&self, py: Python<'_>, settings: Vec<(String, String)>, timeout: Option<f64>) -> PyResult<()> {
+        self.ask(py, timeout, |operator, timeout| operator.set(settings, timeout)).map(drop)
+    }
 }

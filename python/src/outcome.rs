@@ -52,6 +52,7 @@ pub(crate) fn code(outcome: &Outcome) -> u8 {
             NotApplied::Compacted => 27,
             NotApplied::Unavailable(_) => 28,
             NotApplied::Denied(_) => 29,
+            NotApplied::Deleted => 31,
             _ => unreachable!("the lint finds a variant without an arm"),
         },
         Outcome::Unknown(reason) => match reason {
@@ -63,6 +64,7 @@ pub(crate) fn code(outcome: &Outcome) -> u8 {
             Unknown::Abandoned => 20,
             Unknown::DiskStalled => 26,
             Unknown::RetryRefused => 30,
+            Unknown::Deleted => 32,
             _ => unreachable!("the lint finds a variant without an arm"),
         },
         _ => unreachable!("the lint finds a variant without an arm"),

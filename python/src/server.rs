@@ -7,15 +7,13 @@ use std::time::Duration;
 
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
-use raft_engine::{
-    ApplyBudget, Config, Dispatch, DispatchError, GroupId, Log, LogLevel, MemberSpec, ServerId, StartMode,
-};
+use raft_engine::{ApplyBudget, Config, Dispatch, DispatchError, GroupId, Log, MemberSpec, ServerId, StartMode};
 
 use crate::change::{MemberRow, SettingsRow, settings};
 use crate::coordination::{self, Kv};
 use crate::group::Group;
 use crate::log::{Line, Lines};
-use crate::machine::PythonMachine;
+use crate::machine::{DeadlineRow, PythonMachine};
 use crate::process::Process;
 use crate::{error, status};
 
@@ -50,7 +48,7 @@ impl Server {
         }
         let lines = Arc::new(Lines::default());
         let log = lines.clone();
-        config.log = Some(Log::new(LogLevel::Info, move |record| log.add(record)));
+        config.log = Some(Log::new(move |record| log.add(record)));
         let process = Process::current();
         let server = py.detach(|| raft_engine::Server::open(config)).map_err(error::open)?;
         Ok(Self { server: ManuallyDrop::new(server), process, lines })
@@ -61,11 +59,11 @@ impl Server {
         py: Python<'_>,
         group: u64,
         bridge: Py<PyAny>,
-        applied_revision: u64,
+        state: (u64, DeadlineRow),
         start: StartRow,
     ) -> PyResult<Group> {
         let mode = start_mode(start)?;
-        let machine = Box::new(PythonMachine::new(bridge, applied_revision));
+        let machine = Box::new(PythonMachine::new(bridge, state));
         let started = py.detach(|| self.server.start_group(GroupId(group), machine, mode));
         Ok(Group::new(started.map_err(error::start)?, self.process))
     }
@@ -111,6 +109,10 @@ impl Server {
 
     fn reload_credentials(&self, py: Python<'_>) -> PyResult<()> {
         py.detach(|| self.server.reload_credentials()).map_err(error::reload)
+    }
+
+    fn set(&self, settings: Vec<(String, String)>) -> PyResult<()> {
+        self.server.set(settings.iter().map(|(key, value)| (&**key, &**value))).map_err(error::set)
     }
 
     fn close(&self, py: Python<'_>) -> PyResult<()> {

@@ -38,8 +38,12 @@ pub(crate) fn simulate(
         if raised.borrow().is_some() {
             return Err("a generator failed".into());
         }
-        match Python::attach(|py| factory.call0(py)) {
-            Ok(bridge) => Ok(Box::new(PythonMachine::new(bridge, 0))),
+        let made = Python::attach(|py| {
+            let bridge = factory.call0(py)?;
+            PyResult::Ok((bridge.call_method0(py, "deadline")?.extract(py)?, bridge))
+        });
+        match made {
+            Ok((deadline, bridge)) => Ok(Box::new(PythonMachine::new(bridge, (0, deadline)))),
             Err(error) => {
                 let message = error.to_string();
                 raised.borrow_mut().get_or_insert(error);

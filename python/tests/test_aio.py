@@ -38,6 +38,8 @@ def calls(group: raft_engine.AsyncGroup) -> dict:
         "cancel_transfer": lambda: group.cancel_transfer(),
         "check_consistency": lambda: group.check_consistency(),
         "wait_for_leader": lambda: group.wait_for_leader(),
+        "delete": lambda: group.delete(),
+        "stop": lambda: group.stop(),
     }
 
 

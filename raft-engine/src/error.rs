@@ -103,9 +103,12 @@ pub enum Refused {
     /// The server or the client is closed or closing.
     #[error("the server or client is closed")]
     Closed,
-    /// The server stopped because of a failure. Its status says why.
-    #[error("the server stopped: its status says why")]
+    /// The server stopped because of a failure, or the group was [stopped](crate::Group::stop). Its status says why.
+    #[error("the group or the server has stopped: its status says why")]
     Stopped,
+    /// The group is [deleted](crate::Group::delete).
+    #[error("the group is deleted")]
+    Deleted,
     /// The method waits, and was called in a callback. It would wait for that callback.
     #[error("this call waits, and cannot be made in a callback")]
     InCallback,
@@ -129,6 +132,18 @@ pub enum ReloadError {
     },
 }
 
+/// Why [`Server::set`](crate::Server::set) has changed no setting.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SetError {
+    /// The request was not accepted.
+    #[error(transparent)]
+    Refused(#[from] Refused),
+    /// A setting is unknown, invalid, or needs a restart; or the settings do not fit together.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+}
+
 /// Why a group was not started.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -139,6 +154,9 @@ pub enum StartError {
     /// The group is already started on this server.
     #[error("group {0} is already started")]
     AlreadyStarted(GroupId),
+    /// The group is [deleted](crate::Group::delete).
+    #[error("group {0} is deleted, and its id cannot be used again")]
+    Deleted(GroupId),
     /// The group cannot start in this way: wrong arguments, a directory without the group, a state machine ahead of the
     /// log.
     #[error("group {group}: {reason}")]

@@ -162,7 +162,7 @@ pub use bytes::Bytes;
 // A server.
 pub use api::server::Server;
 pub use config::{Config, ConfigError, Dispatch};
-pub use error::{CloseError, DispatchError, OpenError, ReloadError};
+pub use error::{CloseError, DispatchError, OpenError, ReloadError, SetError};
 pub use monitoring::peers::PeerStatus;
 pub use monitoring::status::ServerStatus;
 pub use net::plaintext::Plaintext;
@@ -182,11 +182,11 @@ pub use machine::state_machine::{
 pub use raft_proto::{
     apply::Command,
     endpoint::{HostEvent as Event, MemberSpec, StartMode},
-    types::{ElectionReason, GroupSettings, GroupStatus, Role},
+    types::{Deadline, ElectionReason, GroupSettings, GroupStatus, GroupTime, Role},
 };
 
 // Poll mode: the program takes the tasks of its state machine.
-pub use machine::task::{Task, TaskResult};
+pub use machine::task::{InitialState, Task, TaskResult};
 pub use runtime::poll::{PendingTask, Polled};
 
 // Requests to a group, and how they end.

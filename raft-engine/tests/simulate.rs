@@ -8,8 +8,9 @@ use std::io::{Cursor, Read};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use raft_engine::{
-    ApplyBatch, ApplyFailure, Command, Difference, DifferenceKind, Query, SimulationError, SimulationOptions,
-    SimulationReport, SnapshotFile, SnapshotReader, SnapshotSource, SnapshotStep, StateMachine, simulate,
+    ApplyBatch, ApplyFailure, Command, Deadline, Difference, DifferenceKind, LogTime, Query, SimulationError,
+    SimulationOptions, SimulationReport, SnapshotFile, SnapshotReader, SnapshotSource, SnapshotStep, StateMachine,
+    simulate,
 };
 
 /// A mistake of the author of a state machine.
@@ -133,7 +134,7 @@ fn found(mistake: Mistake) -> Difference {
 }
 
 fn verbs(difference: &Difference) -> String {
-    difference.commands.iter().map(|(_, data)| char::from(data[0])).collect()
+    difference.commands.iter().map(|(_, data)| data.as_ref().map_or('.', |data| char::from(data[0]))).collect()
 }
 
 #[test]
@@ -298,4 +299,54 @@ fn the_files_of_a_snapshot_are_restored_and_compared() {
     let report = run(0);
     assert!(report.difference.is_none() && report.restores > 0, "{report}");
     assert_eq!(run(1).difference.map(|difference| difference.kind), Some(DifferenceKind::Snapshot));
+}
+
+/// Each command sets a timer. A result tells how many have fired.
+struct Timers {
+    due: Vec<u64>,
+    fired: u64,
+    /// Its snapshot leaves out the timers.
+    forgets: bool,
+}
+
+impl StateMachine for Timers {
+    fn apply(&mut self, batch: &mut ApplyBatch<'_>) -> Result<(), ApplyFailure> {
+        for (position, command) in batch.commands().enumerate() {
+            if command.is_tick {
+                self.fired += self.due.extract_if(.., |at| *at <= command.log_time.0).count() as u64;
+            } else {
+                self.due.push(command.log_time.0 + 3_600_000_000_000);
+                batch.set_result(position, &self.fired.to_le_bytes()).unwrap();
+            }
+        }
+        Ok(())
+    }
+
+    fn deadline(&self) -> Deadline {
+        Deadline { log_time: self.due.first().copied().map(LogTime), wall_time: None }
+    }
+
+    fn snapshot(&mut self) -> Result<Box<dyn SnapshotSource>, String> {
+        let numbers = [&self.fired].into_iter().chain(self.due.iter().filter(|_| !self.forgets));
+        Ok(Box::new(Cursor::new(Vec::from_iter(numbers.flat_map(|number| number.to_le_bytes())))))
+    }
+
+    fn restore(&mut self, snapshot: &mut SnapshotReader) -> Result<(), String> {
+        let mut bytes = Vec::new();
+        snapshot.read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+        self.due = bytes.as_chunks().0.iter().map(|&number| u64::from_le_bytes(number)).collect();
+        self.fired = self.due.remove(0);
+        Ok(())
+    }
+}
+
+#[test]
+fn timers_of_an_hour_fire_and_a_lost_one_is_found() {
+    let run = |forgets| {
+        let options = SimulationOptions::new(command).seeds(0..20);
+        simulate(|| Timers { due: Vec::new(), fired: 0, forgets }, options).unwrap()
+    };
+    let report = run(false);
+    assert!(report.difference.is_none() && report.ticks > 50, "{report}");
+    assert!(run(true).difference.is_some());
 }

@@ -132,6 +132,7 @@ pub unsafe extern "C" fn raft_config_new(
 /// | balance_leaders           | on         | "on": with 16 groups or more, spread their leaders over the servers     |
 /// | forwarding                | on         | "on": send requests to the leader; "off": only name the leader          |
 /// | forward_bytes             | 8388608    | proposals sent to the leader and not answered yet; more are refused     |
+/// | log_level                 | info       | what the log of raft_config_set_log gets: "error", "warning" or "info"  |
 /// | id                        |            | replaces the id of raft_config_new: a number, or "auto"                 |
 /// | name                      |            | with the id "auto": the name of this server, such as shop-2             |
 /// | initial_members           |            | NAME=host:port[/metadata],...: they bootstrap a group                   |

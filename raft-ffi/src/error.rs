@@ -13,7 +13,8 @@ pub const RAFT_ERR_HANDLE: i32 = -2;
 /// The `size` of a struct is not that of any version of this header, or the struct uses fields that this library does
 /// not know.
 pub const RAFT_ERR_STRUCT_SIZE: i32 = -3;
-/// There is no setting of this name, its value is invalid, or two settings contradict each other.
+/// There is no setting of this name, its value is invalid, or two settings contradict each other. Or the
+/// setting does not change while the server runs.
 pub const RAFT_ERR_SETTING: i32 = -4;
 /// There is not enough memory for a buffer.
 pub const RAFT_ERR_MEMORY: i32 = -5;
@@ -56,7 +57,7 @@ pub const RAFT_ERR_DISK_FULL: i32 = -19;
 pub const RAFT_ERR_BUSY: i32 = -20;
 /// The group is not bootstrapped yet: its initial members have not all connected to each other.
 pub const RAFT_ERR_BOOTSTRAPPING: i32 = -21;
-/// The group or the server stopped because of a failure. Its status says why.
+/// The group or the server has stopped, by a failure or by a request. Its status says why.
 pub const RAFT_ERR_STOPPED: i32 = -22;
 /// A callback of the state machine reported a failure, or a snapshot could not be written. The message says why.
 pub const RAFT_ERR_CALLBACK: i32 = -23;
@@ -117,6 +118,8 @@ pub const RAFT_ERR_UNAVAILABLE: i32 = -45;
 /// The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong. Or
 /// its credentials are read-only.
 pub const RAFT_ERR_AUTH: i32 = -46;
+/// The group is deleted. No server starts a group with its id again.
+pub const RAFT_ERR_DELETED: i32 = -47;
 
 /// The error is not about a request.
 pub const RAFT_OUTCOME_NONE: u32 = 0;

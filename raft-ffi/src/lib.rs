@@ -28,5 +28,6 @@ pub mod snapshot;
 pub mod start;
 pub mod state_machine;
 pub mod status;
+pub mod stop;
 pub mod version;
 pub mod watch;

@@ -2,9 +2,9 @@
 
 use std::os::fd::AsRawFd;
 
-use raft_engine::{ApplyBudget, CloseError, Dispatch, DispatchError, OpenError, ReloadError, Server};
+use raft_engine::{ApplyBudget, CloseError, Dispatch, DispatchError, OpenError, ReloadError, Server, SetError};
 
-use crate::config::{not_a_configuration, raft_config};
+use crate::config::{not_a_configuration, raft_config, raft_setting, read_settings};
 use crate::edge::call::{argument, duration, entry, give, refuse_in_callback, silence_panics, store_result, timeout};
 use crate::edge::handle;
 use crate::edge::live::{self, LiveServer, Opening, raft_server};
@@ -108,6 +108,38 @@ pub unsafe extern "C" fn raft_server_reload_credentials(server: *mut raft_server
         live::server(server)?.server.reload_credentials().map_err(|error| match error {
             ReloadError::Refused(refused) => Failure::from(refused).with_outcome(RAFT_OUTCOME_NONE),
             ReloadError::Unusable { message } => Failure::new(RAFT_ERR_SETTING, message),
+            _ => unreachable!("the lint finds a variant without an arm"),
+        })
+    };
+    // SAFETY: `error` is as the header asks.
+    unsafe { entry(error, body) }
+}
+
+/// Changes timeouts, limits or `log_level` while the server runs, with the names and values of raft_config_set. All of
+/// them change together, or none does. They hold for every request that comes later, until the server is closed.
+///
+/// The election timeout of every member must stay three times as long as the heartbeat interval of any: raise timeouts
+/// first, and lower them last.
+/// Errors: RAFT_ERR_SETTING (also for any other setting; the message has the reason).
+#[unsafe(no_mangle)]
+#[deny(clippy::wildcard_enum_match_arm)]
+pub unsafe extern "C" fn raft_server_set(
+    server: *mut raft_server,
+    settings: *const raft_setting,
+    count: usize,
+    error: *mut *mut raft_error,
+) -> i32 {
+    let body = || {
+        let live = live::server(server)?;
+        let add = |all: &mut Vec<(String, String)>, key: &str, value: &str| {
+            all.push((key.into(), value.into()));
+            Ok::<_, String>(())
+        };
+        // SAFETY: the settings are as the header asks.
+        let settings = unsafe { read_settings(settings, count, add) }?;
+        live.server.set(settings.iter().map(|(key, value)| (&**key, &**value))).map_err(|error| match error {
+            SetError::Refused(refused) => Failure::from(refused).with_outcome(RAFT_OUTCOME_NONE),
+            SetError::Config(error) => Failure::new(RAFT_ERR_SETTING, error.to_string()),
             _ => unreachable!("the lint finds a variant without an arm"),
         })
     };

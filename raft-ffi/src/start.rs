@@ -3,7 +3,7 @@
 use std::ffi::c_char;
 use std::ptr;
 
-use raft_engine::{Group, GroupId, GroupSettings, MemberSpec, ServerId, StartError, StartMode};
+use raft_engine::{Group, GroupId, GroupSettings, InitialState, MemberSpec, ServerId, StartError, StartMode};
 
 use crate::config::{raft_setting, read_settings};
 use crate::edge::call::{Growing, argument, array, entry, give, refuse_in_callback, sized, store, text, timeout};
@@ -11,9 +11,11 @@ use crate::edge::host::HostMachine;
 use crate::edge::live::{self, LiveGroup, raft_group, raft_server};
 use crate::edge::request::wait_for_number;
 use crate::edge::stride::elements;
-use crate::error::{Failure, RAFT_ERR_GROUP_EXISTS, RAFT_ERR_GROUP_START, RAFT_OUTCOME_NONE, raft_error};
+use crate::error::{
+    Failure, RAFT_ERR_DELETED, RAFT_ERR_GROUP_EXISTS, RAFT_ERR_GROUP_START, RAFT_OUTCOME_NONE, raft_error,
+};
 use crate::group::{self, RAFT_MEMBER_VOTER, raft_member};
-use crate::state_machine::raft_state_machine;
+use crate::state_machine::{given_deadline, raft_state_machine, raft_time};
 
 /// More members than any group has.
 pub(crate) const MAX_MEMBERS: usize = 1024;
@@ -73,6 +75,8 @@ pub struct raft_group_options {
     pub contacts: *const *const c_char,
     /// How many addresses there are.
     pub contact_count: usize,
+    /// In poll mode, the deadline of the state at the start, as `deadline` of raft_state_machine; NULL if it has none.
+    pub deadline: *const raft_time,
 }
 
 // SAFETY: whole numbers and pointers, the first of them the size, without padding.
@@ -86,12 +90,12 @@ unsafe impl Growing for raft_group_options {
 /// - `start`: which group, and how.
 /// - `state_machine`: copied. What its `user` points to must live until `destroy` is called. That also happens if this
 ///   call fails, before it returns: give each call a `user` of its own.
-/// - `out`: receives the group, which belongs to the server.
+/// - `out`: receives the group. It belongs to the server, unless you release it earlier (raft_group_free).
 ///
 /// Returns before the group is bootstrapped or has a leader; `event` and raft_group_status tell when. Callbacks may
 /// run before it returns. Blocks for some milliseconds. Not in a callback.
-/// Errors: RAFT_ERR_STRUCT_SIZE, RAFT_ERR_SETTING, RAFT_ERR_GROUP_EXISTS, RAFT_ERR_GROUP_START, RAFT_ERR_STOPPED,
-/// RAFT_ERR_OVERLOADED (too many requests of other groups wait: try again, with a new state machine).
+/// Errors: RAFT_ERR_STRUCT_SIZE, RAFT_ERR_SETTING, RAFT_ERR_GROUP_EXISTS, RAFT_ERR_GROUP_START, RAFT_ERR_DELETED,
+/// RAFT_ERR_STOPPED, RAFT_ERR_OVERLOADED (too many requests of other groups wait: try again, with a new state machine).
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_server_start_group(
     server: *mut raft_server,
@@ -167,8 +171,15 @@ pub(crate) unsafe fn run(
     let has_completed = functions.is_none_or(|functions| functions.completed.is_some());
     let has_query = functions.is_none_or(|functions| functions.query.is_some());
     let group = match machine {
+        Some(_) if !start.deadline.is_null() => {
+            return Err(argument("`deadline` of raft_group_options is for poll mode"));
+        }
         Some(machine) => live.server.start_group(GroupId(start.group), Box::new(machine), mode)?,
-        None => live.server.start_polled_group(GroupId(start.group), start.applied, mode)?,
+        None => {
+            // SAFETY: the caller vouches for it.
+            let state = InitialState::new(start.applied, unsafe { given_deadline(start.deadline) }?);
+            live.server.start_polled_group(GroupId(start.group), state, mode)?
+        }
     };
     live::add_group(server, LiveGroup { group, server: live, has_completed, has_query })
 }
@@ -271,6 +282,7 @@ impl From<StartError> for Failure {
         match error {
             StartError::Refused(refused) => Self::from(refused).with_outcome(RAFT_OUTCOME_NONE),
             StartError::AlreadyStarted(_) => Self::new(RAFT_ERR_GROUP_EXISTS, message),
+            StartError::Deleted(_) => Self::new(RAFT_ERR_DELETED, message),
             StartError::Stopped { .. } => Self::new(RAFT_ERR_GROUP_START, message),
             _ => unreachable!("the lint finds a variant without an arm"),
         }

@@ -5,9 +5,10 @@ use std::ffi::c_char;
 use raft_engine::{Configuration, Role};
 
 use crate::digest::check_result_number;
-use crate::edge::call::{Growing, entry, fill, struct_size};
+use crate::edge::call::{Growing, argument, entry, fill, store, struct_size};
 use crate::edge::live::{self, raft_group, raft_server};
-use crate::error::raft_error;
+use crate::error::{Failure, RAFT_ERR_NOT_LEADER, raft_error};
+use crate::state_machine::raft_time;
 
 /// The length of a text in a status, with its NUL. A longer text is cut.
 pub const RAFT_STATUS_TEXT_BYTES: usize = 256;
@@ -134,7 +135,7 @@ pub struct raft_group_info {
     pub group: u64,
     /// What this server does in the group: RAFT_ROLE_...
     pub role: u32,
-    /// 1 if the group stopped on this server because of a failure; else 0.
+    /// 1 if the group has stopped on this server, or is deleted; else 0.
     pub stopped: u32,
     /// The current term.
     pub term: u64,
@@ -249,6 +250,35 @@ pub unsafe extern "C" fn raft_group_status(
         };
         // SAFETY: as above.
         unsafe { fill(info, filled) }
+    };
+    // SAFETY: `error` is as the header asks.
+    unsafe { entry(error, body) }
+}
+
+/// Tells the group's time now: what a command would get that the leader appends at this moment. It writes nothing to
+/// the log.
+///
+/// It is this server's estimate. A follower is behind by the delay of a heartbeat, and the next call may give a little
+/// less. So a state machine must not use it: it has the times of its commands.
+///
+/// Errors: RAFT_ERR_NOT_LEADER (since the group started here, it has applied no entry of a leader that it heard).
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn raft_group_time(
+    group: *mut raft_group,
+    now: *mut raft_time,
+    error: *mut *mut raft_error,
+) -> i32 {
+    let body = || {
+        let live = live::group(group)?;
+        if now.is_null() {
+            return Err(argument("`now` is NULL: there is no place for the time"));
+        }
+        let unknown =
+            || Failure::new(RAFT_ERR_NOT_LEADER, "this server does not know the group's time: no leader has told it");
+        let time = live.group.time().ok_or_else(unknown)?;
+        // SAFETY: `now` is as the header asks.
+        unsafe { store(now, raft_time { log_time: time.log_time.0, wall_time: time.wall_time.0 }) };
+        Ok(())
     };
     // SAFETY: `error` is as the header asks.
     unsafe { entry(error, body) }

@@ -51,7 +51,7 @@ impl Writer {
 
 /// Sends the events of a server to the log of your program.
 ///
-/// - `level`: RAFT_LOG_...: events of this level and more important ones.
+/// - `level`: RAFT_LOG_...: events of this level and more important ones. This is the setting `log_level`.
 /// - `log`: called with the event's level, its group (0 if it is about the server), and a sentence that lives until it
 ///   returns. Threads of the library call it, one at a time or several at once. It must be quick, because heartbeats
 ///   wait for it, and must not call the library. NULL for no log.
@@ -67,14 +67,14 @@ pub unsafe extern "C" fn raft_config_set_log(
     let body = || {
         // SAFETY: the pointer is as the header asks.
         let config = unsafe { handle::peek_mut(config) }.ok_or_else(not_a_configuration)?;
-        let least = match level {
+        config.config.log_level = match level {
             RAFT_LOG_ERROR => LogLevel::Error,
             RAFT_LOG_WARNING => LogLevel::Warning,
             RAFT_LOG_INFO => LogLevel::Info,
             _ => return Err(argument(format!("`level` is {level}: expected RAFT_LOG_..."))),
         };
         let writer = log.map(|write| Writer { write, user });
-        config.config.log = writer.map(|writer| Log::new(least, move |record| writer.write(&record)));
+        config.config.log = writer.map(|writer| Log::new(move |record| writer.write(&record)));
         Ok(())
     };
     // SAFETY: `error` is as the header asks.

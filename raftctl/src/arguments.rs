@@ -216,6 +216,25 @@ pub(crate) enum Change {
     Snapshot,
     /// Find out whether replicas differ. The group stops on those that differ from the majority
     CheckConsistency,
+    /// Stop the group on the server at --address. It keeps its data, and only the program can start it again
+    StopGroup,
+    /// Delete a group on all its members, with all its data. Its id can never be used again
+    DeleteGroup {
+        /// The group. --group does not count here
+        id: u64,
+        /// Without this, the command shows the members and changes nothing
+        #[arg(long = "i-accept-that-its-data-is-lost")]
+        is_accepted: bool,
+    },
+    /// Change timeouts, limits or log_level on each server at --address, until it restarts
+    ///
+    /// On each server, all settings change together or none does. Raise election_timeout_ms on all members before heartbeat_ms,
+    /// and lower it after it.
+    Set {
+        /// `raftctl settings` shows the names
+        #[arg(required = true, value_name = "NAME=VALUE", value_parser = setting)]
+        settings: Vec<(String, String)>,
+    },
 }
 
 #[derive(Args)]
@@ -340,6 +359,11 @@ pub(crate) struct Recovery {
 fn seconds(text: &str) -> Result<Duration, &'static str> {
     let seconds = text.parse().ok().filter(|seconds| (0.001..=1e7).contains(seconds));
     seconds.map(Duration::from_secs_f64).ok_or("expected seconds, from 0.001 to 10000000")
+}
+
+fn setting(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE, such as election_timeout_ms=1000")?;
+    Ok((name.into(), value.into()))
 }
 
 fn position(text: &str) -> Result<Position, &'static str> {

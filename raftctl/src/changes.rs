@@ -1,4 +1,5 @@
-//! The commands that ask a group to do something: change its members or its leader, take a snapshot, compare its replicas.
+//! The commands that ask a group to do something: change its members or its leader, take a snapshot, compare its replicas, or end.
+//! And the one that changes the settings of servers.
 
 use std::time::Duration;
 
@@ -63,7 +64,51 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
             output.finish(&json!({ "server": id.0, "revision": revision }), &text)
         }
         Change::CheckConsistency => check_consistency(target, target.timeout.unwrap_or(CHECK_TIMEOUT), output),
+        Change::StopGroup => {
+            let mut operator = connect_to_named(target)?;
+            let (_, id) = (operator.stop_group(group, limit).map_err(explained)?, operator.server());
+            let text = format!("group {group} has stopped on server {id}. It runs again when the program starts it");
+            output.finish(&json!({ "server": id.0, "group": group.0 }), &text)
+        }
+        Change::DeleteGroup { id, is_accepted } => {
+            delete_group(&Target { group: id, ..target.clone() }, is_accepted, limit, output)
+        }
+        Change::Set { settings } => set(target, &settings, output),
     }
+}
+
+fn delete_group(target: &Target, is_accepted: bool, limit: Duration, output: Output) -> Result<Exit, Failure> {
+    let (group, survey) = (GroupId(target.group), answered(target, Scope::Reachable)?);
+    if !survey.is_deleted() {
+        if !is_accepted {
+            let members = list(survey.configuration.iter().flat_map(|it| &it.members).map(|member| member.id));
+            return Err(Failure::usage(format_args!(
+                "nothing is changed. This deletes group {group} for ever, with all its data, on these servers: {members}. To do \
+                 so, add --i-accept-that-its-data-is-lost"
+            )));
+        }
+        connect_to_leader(target)?.delete_group(group, limit).map_err(explained)?;
+    }
+    let text = format!("group {group} is deleted. A member that is down learns of it from the others");
+    output.finish(&json!({ "group": group.0 }), &text)
+}
+
+/// Ends at the first server that refuses, and names those before it.
+fn set(target: &Target, settings: &[(String, String)], output: Output) -> Result<Exit, Failure> {
+    credentials(target)?;
+    let mut servers = Vec::new();
+    for address in &target.address {
+        let set = connect(target, address).and_then(|mut operator| {
+            operator.set(settings.to_vec(), timeout(target)).map_err(explained)?;
+            Ok(operator.server().0)
+        });
+        if set.is_err() && !servers.is_empty() {
+            output.note(format_args!("only these servers have the new settings: {}", list(&servers)));
+        }
+        servers.push(set?);
+    }
+    let text = format!("these servers have the new settings, until they restart: {}", list(&servers));
+    output.finish(&json!({ "servers": servers }), &text)
 }
 
 /// Returns the result as JSON and as text.

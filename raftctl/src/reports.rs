@@ -109,6 +109,7 @@ pub(crate) fn event_json(event: &EventReport) -> Value {
         EventKind::ServerStopped => "server-stopped",
         EventKind::Refused => "refused",
         EventKind::Warning => "warning",
+        EventKind::Deleted => "deleted",
         EventKind::Writable => "writable",
     };
     let (group, peer) = (event.group.map(|id| id.0), event.peer.map(|id| id.0));

@@ -114,6 +114,7 @@ fn state_of(asked: &Asked) -> String {
     match asked.answer() {
         None => "no answer".into(),
         Some(answer) if answer.server.stopped.is_some() => "stopped".into(),
+        Some(Answer { is_deleted: true, .. }) => "deleted".into(),
         Some(Answer { group: None, .. }) => "not started".into(),
         Some(Answer { group: Some(GroupStatus { stopped: Some(_), .. }), .. }) => "stopped".into(),
         Some(Answer { group: Some(status), .. }) => status.role.to_string(),

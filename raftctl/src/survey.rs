@@ -48,6 +48,8 @@ pub(crate) struct Answer {
     pub(crate) groups: Vec<GroupSummary>,
     /// The group of the survey; `None` if it is not started there.
     pub(crate) group: Option<GroupStatus>,
+    /// It knows that the group is deleted.
+    pub(crate) is_deleted: bool,
     /// Its state machine applied nothing for [`STUCK_AFTER`].
     pub(crate) is_stuck: bool,
     pub(crate) settings: Vec<(String, String)>,
@@ -136,6 +138,12 @@ pub(crate) struct Survey {
 type Results = BTreeMap<String, Option<Result<Answer, Absence>>>;
 
 impl Survey {
+    /// Whether a server says that the group is deleted, and none runs it.
+    pub(crate) fn is_deleted(&self) -> bool {
+        self.answers().any(|(_, answer)| answer.is_deleted)
+            && self.answers().all(|(_, answer)| answer.active().is_none())
+    }
+
     /// Asks. Fails only if the arguments or the credentials cannot be used.
     pub(crate) fn take(target: &Target, scope: Scope) -> Result<Self, Failure> {
         let (cluster, credentials) = credentials(target)?;
@@ -287,8 +295,10 @@ impl Inquiry {
         let left = || self.timeout.saturating_sub(began.elapsed());
         let mut operator = Operator::connect_once(address, &self.credentials, left())?;
         let report = operator.server_status(left())?;
-        let group = match operator.group_status(self.group, left()) {
-            Err(OperatorError::NotApplied(NotApplied::Invalid(_))) => None,
+        let status = operator.group_status(self.group, left());
+        let is_deleted = matches!(status, Err(OperatorError::NotApplied(NotApplied::Deleted)));
+        let group = match status {
+            Err(OperatorError::NotApplied(NotApplied::Invalid(_) | NotApplied::Deleted)) => None,
             status => Some(status?),
         };
         let wants_all = self.scope == Scope::Everything;
@@ -301,6 +311,7 @@ impl Inquiry {
             settings: operator.settings(left())?,
             events: operator.events(self.group, if wants_all { LogLevel::Info } else { LogLevel::Warning }, left())?,
             metrics: if wants_all || leads { operator.metrics(self.group, left())? } else { Vec::new() },
+            is_deleted,
             is_stuck: false,
         };
         if let Some(status) = answer.active().filter(|status| status.applied < status.delivered) {

@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use raft_engine::{
-    ApplyBatch, ApplyFailure, Completion, Config, Group, GroupId, GroupSettings, MemberSpec, Outcome, Proposal, Role,
-    Server, ServerId, SnapshotReader, SnapshotSource, StartMode, StateMachine,
+    ApplyBatch, ApplyFailure, Completion, Config, Group, GroupId, GroupSettings, MemberSpec, Outcome, Proposal,
+    Refused, Role, Server, ServerId, SnapshotReader, SnapshotSource, StartMode, StateMachine,
 };
 use raft_tests::wait::BOUND;
 
@@ -57,27 +57,42 @@ fn number(bytes: &[u8]) -> u64 {
 struct Hosted {
     groups: BTreeMap<GroupId, Group>,
     items: BTreeMap<GroupId, Arc<Mutex<Vec<u64>>>>,
+    sender: Sender<(GroupId, Completion)>,
     completions: Receiver<(GroupId, Completion)>,
 }
 
 impl Hosted {
-    fn start(server: &Server, count: u64, members: &[MemberSpec]) -> Self {
+    fn new() -> Self {
         let (sender, completions) = channel();
-        let (mut groups, mut items) = (BTreeMap::new(), BTreeMap::new());
-        for group in (1..=count).map(GroupId) {
+        Self { groups: BTreeMap::new(), items: BTreeMap::new(), sender, completions }
+    }
+
+    fn start(&mut self, server: &Server, groups: impl Iterator<Item = GroupId>, members: &[MemberSpec]) {
+        for group in groups {
             let kept: Arc<Mutex<Vec<u64>>> = Arc::default();
-            let machine = Kept { group, items: kept.clone(), completions: sender.clone() };
+            let machine = Kept { group, items: kept.clone(), completions: self.sender.clone() };
             let mode = StartMode::Bootstrap { members: members.to_vec(), settings: GroupSettings::default() };
-            groups.insert(group, server.start_group(group, Box::new(machine), mode).unwrap());
-            items.insert(group, kept);
+            self.groups.insert(group, server.start_group(group, Box::new(machine), mode).unwrap());
+            self.items.insert(group, kept);
         }
-        Self { groups, items, completions }
+    }
+
+    /// Drops the handles of deleted groups, and returns how many groups are left.
+    fn forget(&mut self, server: &Server) -> usize {
+        self.groups.retain(|&id, _| server.group(id).is_some());
+        self.items.retain(|id, _| self.groups.contains_key(id));
+        self.groups.len()
     }
 
     /// Proposes an item in each of these groups until it is applied.
     fn propose(&self, item: u64, data_bytes: usize, groups: impl Iterator<Item = GroupId>) {
         let mut data = vec![0; data_bytes.max(8)];
         data[..8].copy_from_slice(&item.to_le_bytes());
+        self.repeat(groups, |group| group.propose_submit(vec![Proposal::new(item, &data)], Duration::MAX));
+    }
+
+    /// Submits a request to each of these groups until it succeeds, or the group is deleted.
+    fn repeat(&self, groups: impl Iterator<Item = GroupId>, submit: impl Fn(&Group) -> Result<(), Refused>) {
         let mut fresh: Vec<GroupId> = groups.collect();
         let mut waiting = 0;
         let start = Instant::now();
@@ -85,15 +100,16 @@ impl Hosted {
             assert!(start.elapsed() < BOUND, "{} groups are not through, {fresh:?} not taken", fresh.len() + waiting);
             let mut refused = Vec::new();
             for group in fresh.drain(..) {
-                match self.groups[&group].propose_submit(vec![Proposal::new(item, &data)], Duration::MAX) {
+                match submit(&self.groups[&group]) {
                     Ok(()) => waiting += 1,
+                    Err(Refused::Deleted) => {}
                     Err(_) => refused.push(group),
                 }
             }
             let mut timeout = Duration::from_millis(20);
             while let Ok((group, completion)) = self.completions.recv_timeout(timeout) {
                 waiting -= 1;
-                if completion.outcome != Outcome::Applied {
+                if matches!(completion.outcome, Outcome::NotApplied(_) | Outcome::Unknown(_)) {
                     refused.push(group);
                 } else if waiting == 0 {
                     timeout = Duration::ZERO;
@@ -118,6 +134,14 @@ impl Hosted {
     }
 }
 
+/// The size of a data directory, without the files of the log.
+fn file_bytes(directory: &str) -> u64 {
+    let files = std::fs::read_dir(directory).unwrap().filter_map(Result::ok);
+    let files = files
+        .filter(|file| !["spare-", "segment-"].iter().any(|it| file.file_name().to_string_lossy().starts_with(it)));
+    files.filter_map(|file| Some(file.metadata().ok()?.len())).sum()
+}
+
 /// Runs a server if the environment describes one.
 pub(super) fn serve() {
     let Ok(arguments) = std::env::var(SERVER) else { return };
@@ -129,7 +153,8 @@ pub(super) fn serve() {
     }
     let server = Server::open(config).unwrap();
     let members: Vec<_> = (1..).zip(addresses).map(|(id, address)| MemberSpec::new(ServerId(id), *address)).collect();
-    let hosted = Hosted::start(&server, count, &members);
+    let mut hosted = Hosted::new();
+    hosted.start(&server, (1..=count).map(GroupId), &members);
     for line in std::io::stdin().lines().map(Result::unwrap) {
         let mut words = line.split(' ');
         let word = words.next().unwrap();
@@ -145,6 +170,24 @@ pub(super) fn serve() {
                 (0..items).for_each(|_| hosted.propose(1, bytes as usize, std::iter::once(GroupId(1))));
                 0
             }
+            // Two numbers: the first group, and how many.
+            "start" | "use" | "delete" => {
+                let (first, count) = (number(), number());
+                let groups = (first..first + count).map(GroupId);
+                match word {
+                    "start" => hosted.start(&server, groups, &members),
+                    "use" => {
+                        hosted.propose(1, 8, groups.clone());
+                        hosted.repeat(groups.step_by(50), |group| group.snapshot_submit(0, BOUND));
+                    }
+                    _ => hosted.repeat(groups, |group| group.delete_submit(0, BOUND)),
+                }
+                0
+            }
+            "forget" => hosted.forget(&server) as u64,
+            "snapshot" => hosted.groups[&GroupId(1)].snapshot(BOUND).unwrap(),
+            "heap" => crate::heap::live_bytes(),
+            "files" => file_bytes(id),
             "leads" => hosted.leads() as u64,
             "holds" => hosted.holds(number()) as u64,
             "logbytes" => server.status().engine.log_bytes,

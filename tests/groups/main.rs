@@ -2,6 +2,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "real processes live in real time")]
 
+mod heap;
 mod host;
 
 use std::process::Command;
@@ -95,4 +96,36 @@ fn idle_groups_do_not_keep_the_log_from_shrinking() {
     (1..=3).for_each(|id| start(&mut cluster, id, GROUPS));
     ask(&cluster, 2, "propose 2");
     until_all_hold(&cluster, GROUPS, 2);
+}
+
+/// `make churn` runs this with 10,000 groups in a round.
+#[test]
+fn a_deleted_group_leaves_at_most_100_bytes() {
+    const ROUNDS: u64 = 10;
+    let groups: u64 = std::env::var("RAFT_TEST_CHURN").map_or(500, |count| count.parse().unwrap());
+    let mut cluster = Cluster::default();
+    (1..=3).for_each(|id| start(&mut cluster, id, 1));
+    let mut sizes = Vec::new();
+    for round in 0..ROUNDS {
+        let range = format!("{} {groups}", 2 + round * groups);
+        (1..=3).for_each(|id| _ = ask(&cluster, id, &format!("start {range}")));
+        ask(&cluster, 1, &format!("use {range}"));
+        ask(&cluster, 1 + round % 3, &format!("delete {range}"));
+        (1..=3).for_each(|id| until("only one group is left", || ask(&cluster, id, "forget") == 1));
+        // Dead segments wait for the next one, and entries leave the cache when others come.
+        ask(&cluster, 1, "busy 40 524288");
+        (1..=3).for_each(|id| _ = ask(&cluster, id, "snapshot"));
+        let size = [ask(&cluster, 2, "heap"), ask(&cluster, 2, "files"), ask(&cluster, 2, "logbytes")];
+        println!(
+            "round {round}: heap, other files and log {size:?}, resident {:?}",
+            resident_bytes(cluster.process(2))
+        );
+        sizes.push(size);
+    }
+    let limit_bytes = 100 * groups * (ROUNDS - 1);
+    let (first, last) = (sizes[0], sizes[sizes.len() - 1]);
+    // The log grows by whole segments.
+    for (at, slack_bytes) in [0, 0, 4 << 20].into_iter().enumerate() {
+        assert!(last[at] <= first[at] + limit_bytes + slack_bytes, "{sizes:?}");
+    }
 }

@@ -2,6 +2,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "real servers live in real time")]
 
+mod administration;
 mod budgets;
 mod callbacks;
 #[path = "../../raft-engine/src/net/tls/tests/company.rs"]
@@ -19,6 +20,7 @@ mod results;
 mod security;
 mod sessions;
 mod stories;
+mod timers;
 mod unknown_peers;
 mod watch;
 

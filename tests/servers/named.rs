@@ -3,7 +3,7 @@
 use std::sync::mpsc::channel;
 
 use raft_engine::operator::{Credentials, Operator};
-use raft_engine::{Log, LogLevel, OpenError, Server, ServerId, StartMode, generate_secret};
+use raft_engine::{Log, OpenError, Server, ServerId, StartMode, generate_secret};
 
 use crate::{BOUND, Cluster, Node, until};
 
@@ -67,7 +67,7 @@ fn a_server_with_damage_beyond_repair_is_replaced_once() {
     let segment = std::fs::read(directory.join("segment-0000000001")).unwrap();
 
     let (mut config, (sender, messages)) = (cluster.config(2), channel());
-    config.log = Some(Log::new(LogLevel::Info, move |record| drop(sender.send(record.message.to_owned()))));
+    config.log = Some(Log::new(move |record| drop(sender.send(record.message.to_owned()))));
     let new = cluster.nodes[2].open(config).start(StartMode::Restart);
     until_replaced(old, new);
     while !messages.recv_timeout(BOUND).expect("it warns").contains("manifest at offset 0") {}

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use raft_engine::{
-    Bytes, Consistency, DispatchError, Group, Outcome, PendingTask, Polled, Proposal, QueryRequest, Server, Task,
-    TaskResult, Unknown,
+    Bytes, Consistency, Deadline, DispatchError, Group, InitialState, Outcome, PendingTask, Polled, Proposal,
+    QueryRequest, Server, Task, TaskResult, Unknown,
 };
 
 use crate::{BOUND, Cluster, GROUP, until};
@@ -13,7 +13,7 @@ use crate::{BOUND, Cluster, GROUP, until};
 fn start() -> (Cluster, Server, Group) {
     let mut cluster = Cluster::stopped(1, &[]);
     let server = cluster.open(0).server().clone();
-    let group = server.start_polled_group(GROUP, 0, cluster.bootstrap()).unwrap();
+    let group = server.start_polled_group(GROUP, InitialState::default(), cluster.bootstrap()).unwrap();
     group.wait_for_leader(BOUND).unwrap();
     (cluster, server, group)
 }
@@ -57,7 +57,7 @@ fn a_query_whose_time_ends_in_the_queue_is_not_asked() {
     let timeout = Duration::from_millis(20);
     group.query_submit([QueryRequest::new(2, Bytes::new(), Consistency::Stale)], timeout).unwrap();
     group.read_barrier(Consistency::Stale, timeout).unwrap_err();
-    first.complete(TaskResult::Done);
+    first.complete(TaskResult::Changed(Deadline::NEVER));
     assert_eq!(next_completion(&server), (2, Outcome::Unknown(Unknown::TimedOut), Bytes::new()));
 }
 
@@ -77,10 +77,10 @@ fn the_server_goes_on_while_the_program_has_a_task() {
     // A query waits for what was committed before it.
     let query = QueryRequest::new(5, Bytes::new(), Consistency::Linearizable);
     group.query_submit([query], BOUND).unwrap();
-    first.complete(TaskResult::Done);
+    first.complete(TaskResult::Changed(Deadline::NEVER));
     let second = next_task(&server);
     assert_eq!(commands(&second), 3);
-    second.complete(TaskResult::Done);
+    second.complete(TaskResult::Changed(Deadline::NEVER));
     next_task(&server).complete(TaskResult::Answer(b"four".to_vec()));
     assert_eq!(next_completion(&server), (5, Outcome::Answered, Bytes::from_static(b"four")));
 }
@@ -100,7 +100,7 @@ fn a_close_ends_the_requests_of_a_task_that_the_program_keeps() {
     let kept = next_task(&server);
     server.close().unwrap();
     assert!(kept.with(|_| ()).is_none());
-    kept.complete(TaskResult::Done);
+    kept.complete(TaskResult::Changed(Deadline::NEVER));
     assert_eq!(next_completion(&server).1, Outcome::Unknown(Unknown::Closed));
     assert!(matches!(poll(&server, BOUND), Ok(Some(Polled::End(GROUP)))));
     assert!(matches!(poll(&server, BOUND), Err(DispatchError::Closed)));

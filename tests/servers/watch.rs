@@ -44,7 +44,8 @@ fn the_log_gets_events_of_its_level() {
     let (mut config, mode) = (cluster.config(0), cluster.bootstrap());
     let lines: Arc<Mutex<Vec<(LogLevel, String)>>> = Arc::default();
     let kept = lines.clone();
-    config.log = Some(Log::new(LogLevel::Error, move |record| {
+    config.log_level = LogLevel::Error;
+    config.log = Some(Log::new(move |record| {
         kept.lock().unwrap().push((record.level, record.message.to_owned()));
         panic!("a log that panics does no harm");
     }));

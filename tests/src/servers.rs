@@ -7,8 +7,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use raft_engine::{
-    ApplyBudget, Config, Dispatch, DispatchError, Group, GroupId, GroupSettings, GroupStatus, Log, LogLevel,
-    MemberSpec, OpenError, Role, Server, ServerId, StartMode, StateMachine,
+    ApplyBudget, Config, Dispatch, DispatchError, Group, GroupId, GroupSettings, GroupStatus, Log, MemberSpec,
+    OpenError, Role, Server, ServerId, StartMode, StateMachine,
 };
 
 use crate::machine::{List, Seen};
@@ -199,8 +199,7 @@ impl Cluster {
         let (Node { id, directory, address, .. }, began) = (&self.nodes[place], Instant::now());
         let (id, mut config) = (*id, Config::new("test", *id, directory, address.to_string()));
         config.dispatch = self.dispatch;
-        config.log =
-            Some(Log::new(LogLevel::Info, move |it| println!("{:?} server {id}: {}", began.elapsed(), it.message)));
+        config.log = Some(Log::new(move |it| println!("{:?} server {id}: {}", began.elapsed(), it.message)));
         for (key, value) in &self.settings {
             config.set(key, &value.replace("<id>", &id.to_string())).unwrap();
         }

@@ -241,11 +241,18 @@ static napi_value keep_alive(napi_env env, napi_callback_info info) {
     return NULL;
 }
 
-/* done(work, results, count, data, failure, keyCount); the keys follow the results */
+/* Returns `into` with the deadline in a Buffer, or NULL for undefined. */
+static const raft_time *deadline_of(napi_env env, napi_value value, raft_time *into) {
+    bytes given = buffer(env, value);
+    return given.length == sizeof *into ? memcpy(into, given.data, sizeof *into) : NULL;
+}
+
+/* done(work, results, count, data, failure, keyCount, deadline); the keys follow the results */
 static napi_value done(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
     bytes results = buffer(env, given.value[1]), data = buffer(env, given.value[3]);
     char *message = text(env, given.value[4]);
+    raft_time next;
     raft_work_answer answer = {
         .size = sizeof answer,
         .results = (const raft_work_result *)results.data,
@@ -255,6 +262,7 @@ static napi_value done(napi_env env, napi_callback_info info) {
         .length = data.length,
         .failure = message,
         .key_count = (size_t)INTEGER(5),
+        .deadline = deadline_of(env, given.value[6], &next),
     };
     if (answer.key_count > 0) answer.keys = answer.results + answer.result_count;
     raft_error *error = NULL;
@@ -280,8 +288,8 @@ static napi_value read_snapshot(napi_env env, napi_callback_info info) {
 
 /* ---- Requests ---- */
 
-/* start(server, group, mode, ids, addresses, settings, coordination), which returns the group; or, with settings for
- * coordination, its client */
+/* start(server, group, mode, ids, addresses, settings, coordination, deadline), which returns the group; or, with settings
+ * for coordination, its client */
 static napi_value start(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
     list addresses = texts(env, given.value[4]);
@@ -293,6 +301,8 @@ static napi_value start(napi_env env, napi_callback_info info) {
         members[i] = (raft_member){.id = (uint64_t)integer(env, id), .address = addresses.texts[i], .priority = RAFT_PRIORITY_DEFAULT};
     }
     raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = (uint64_t)INTEGER(1), .mode = mode};
+    raft_time next;
+    start.deadline = deadline_of(env, given.value[7], &next);
     list settings = texts(env, given.value[5]);
     if (mode == RAFT_START_BOOTSTRAP) {
         start.members = members, start.member_count = count;
@@ -376,7 +386,8 @@ static napi_value operate(napi_env env, napi_callback_info info) {
     case 1: TRY(raft_group_cancel_change_submit(group, tag, -1, &error)); break;
     case 2: TRY(raft_group_transfer_leadership_submit(group, tag, (uint64_t)INTEGER(3), timeout_ms, &error)); break;
     case 3: TRY(raft_group_cancel_transfer_submit(group, tag, -1, &error)); break;
-    default: TRY(raft_group_check_consistency_submit(group, tag, timeout_ms, &error)); break;
+    case 4: TRY(raft_group_check_consistency_submit(group, tag, timeout_ms, &error)); break;
+    case 5: TRY(raft_group_delete_submit(group, tag, timeout_ms, &error)); break;
     }
     return NULL;
 }
@@ -466,6 +477,22 @@ static napi_value status(napi_env env, napi_callback_info info) {
     return copy(env, &group, sizeof group);
 }
 
+static napi_value group_time(napi_env env, napi_callback_info info) {
+    arguments given = get(env, info);
+    raft_time now = {0, 0};
+    TRY(raft_group_time(HANDLE(raft_group, 0), &now, &error));
+    return copy(env, &now, sizeof now);
+}
+
+/* set(server, settings) */
+static napi_value set_settings(napi_env env, napi_callback_info info) {
+    arguments given = get(env, info);
+    list words = texts(env, given.value[1]);
+    TRY(raft_server_set(HANDLE(raft_server, 0), SETTINGS(words), words.count / 2, &error));
+    free_texts(words);
+    return NULL;
+}
+
 static napi_value members(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
     raft_members *members = NULL;
@@ -511,7 +538,7 @@ NAPI_MODULE_INIT() {
         {"writeSnapshot", write_snapshot}, {"endSnapshot", end_snapshot}, {"newSession", new_session},
         {"propose", propose},    {"read", read_state},    {"operate", operate},  {"change", change},
         {"status", status},      {"members", members},    {"metrics", metrics},  {"secret", secret},
-        {"version", version},      {"reloadCredentials", reload_credentials},
+        {"version", version},      {"reloadCredentials", reload_credentials}, {"time", group_time}, {"set", set_settings},
         {"connect", connect_client}, {"clientPropose", client_propose}, {"clientQuery", client_query},
         {"cancel", cancel},      {"lineage", lineage},    {"keepAlive", keep_alive},
         {"connectKv", connect_kv}, {"ask", ask_kv},       {"remaining", remaining_ms}, {"withdraw", withdraw},

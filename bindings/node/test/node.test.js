@@ -93,6 +93,57 @@ test('a timeout is a number from 0 to Infinity', { timeout: SECONDS }, async (t)
   assert.equal(String((await node.propose('a', { timeoutMs: Infinity })).result), '1');
 });
 
+/** Has one timer, which any command sets. */
+class Alarm {
+  due = undefined;
+  ticks = [];
+
+  apply({ isTick, wallTime }) {
+    if (isTick) this.ticks.push(wallTime - this.due);
+    this.due = isTick ? undefined : wallTime + 1_000_000_000n;
+  }
+
+  deadline() {
+    return { wallTime: this.due };
+  }
+
+  snapshot() {
+    return String(this.due ?? 0);
+  }
+
+  restore(pieces) {
+    this.due = BigInt(Buffer.concat([...pieces]).toString()) || undefined;
+  }
+}
+
+test('a timer fires after a restore and after a command', { timeout: SECONDS }, async (t) => {
+  const [open, members, machine] = [opener(t), await addresses(1), new Alarm()];
+  let node = await open(1, members, new Alarm());
+  await node.propose('');
+  await node.snapshot();
+  await node.close();
+  node = await open(1, members, machine);
+  for (const count of [1, 2]) {
+    await until(() => machine.ticks.length === count);
+    assert.ok(machine.ticks.at(-1) >= 0n, 'it is not early');
+    await node.propose('');
+    assert.ok(node.time().wallTime >= machine.due - 1_000_000_000n);
+  }
+});
+
+test('settings change, and a group is deleted', { timeout: SECONDS }, async (t) => {
+  const [open, members] = [opener(t), await addresses(1)];
+  const node = await open(1, members, new Journal());
+  assert.throws(() => node.set({ listen: '127.0.0.1:1' }), { code: 'setting' });
+  node.set({ max_entry_bytes: 4096 });
+  await assert.rejects(node.propose(Buffer.alloc(5000)), { code: 'too-large' });
+  await node.delete();
+  await node.delete();
+  await assert.rejects(node.propose(''), { code: 'deleted' });
+  await node.close();
+  await assert.rejects(open(1, members, new Journal()), { code: 'deleted' });
+});
+
 test('every request works', { timeout: SECONDS }, async (t) => {
   const node = await opener(t)(1, await addresses(1), new Journal());
   const first = await node.propose('a');

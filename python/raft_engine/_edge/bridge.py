@@ -12,6 +12,7 @@ import os
 import threading
 import traceback
 from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import Future
 from functools import wraps
 from typing import Any, Optional, TypeVar, Union
 
@@ -19,7 +20,7 @@ from .. import errors
 from .._native import Command, report_unraisable
 from .._native import SnapshotReader as NativeReader
 from ..machine import Request, SnapshotReader, StateMachine, Wait, applying
-from ..types import Applied, EventKind, Member
+from ..types import Applied, Deadline, EventKind, Member
 from .requests import Requests, Waiter, Wakeups
 from .rows import event_of
 
@@ -30,6 +31,9 @@ DIGEST_BYTES = 32
 
 Result = Union[bytes, tuple[str, int], None]
 """What the native part gets for a command: the result, or the reason and the code of a rejection."""
+
+_NEVER = Deadline()
+_LATEST = (1 << 64) - 1
 
 
 class _Depth(threading.local):
@@ -96,6 +100,7 @@ class Bridge:
 
     Attributes:
         at_end: Is called when the group is closed or has stopped. It may be called more than once.
+        released: Is done when the engine makes no more calls.
     """
 
     def __init__(self, machine: StateMachine, members: Iterable[Member] = (), is_joining: bool = False) -> None:
@@ -111,12 +116,14 @@ class Bridge:
         self._end: Optional[errors.ClosedError] = None  # Why the group will have no leader any more.
         self._leader_waits: list[Waiter] = []
         self.at_end: Callable[[], None] = lambda: None
+        self.released: Future[None] = Future()
+        self.released.set_running_or_notify_cancel()  # From now on it cannot be cancelled.
 
     # ---- Called by the native part ----
 
     @_task
-    def apply(self, commands: list[Command], has_waits: bool) -> tuple[list[Result], list[bytes], Optional[str]]:
-        """Return the results of the applied commands, the keys that they wake, and why the next command failed."""
+    def apply(self, commands: list[Command], has_waits: bool) -> tuple[list[Result], list[bytes], Deadline, Optional[str]]:
+        """Return the results of the applied commands, the keys that they wake, the deadline, and why the next command failed."""
         results: list[Result] = []
         keys: list[bytes] = []
         applying.keys = keys if has_waits else None
@@ -137,14 +144,23 @@ class Bridge:
                 results.append(given)
             if len(results) < len(commands):
                 raise ValueError(f"`apply` gave {len(results)} results for {len(commands)} commands")
+            return results, keys, self.deadline(), None
         except BaseException as error:
             # A generator can fail after its last result. The last command then counts as the one that failed.
             del results[len(commands) - 1 :]
             self.failure = error
-            return results, keys, describe(error)
+            return results, keys, _NEVER, describe(error)
         finally:
             applying.keys = None
-        return results, keys, None
+
+    def deadline(self) -> Deadline:
+        """Return the deadline of the state, with numbers that the native part can take."""
+        deadline = self._machine.deadline()
+        if deadline is None:
+            return _NEVER
+        if not isinstance(deadline, Deadline) or not all(at is None or isinstance(at, int) for at in deadline):
+            raise TypeError(f"`deadline` must give None, or a `Deadline` with whole nanoseconds, not {deadline!r}")
+        return Deadline(*(at and min(max(at, 0), _LATEST) for at in deadline))
 
     @_task
     def query(self, data: bytes, client: Optional[str], may_wait: bool, waited_through: int) -> tuple[bytes, bool]:
@@ -189,15 +205,15 @@ class Bridge:
         return Pieces(iter(taken))
 
     @_task
-    def restore(self, native: NativeReader) -> Optional[str]:
-        """Restore a snapshot. Return why that failed, or None."""
+    def restore(self, native: NativeReader) -> tuple[Deadline, Optional[str]]:
+        """Restore a snapshot. Return its deadline, and why that failed, or None."""
         try:
             with SnapshotReader(native) as reader:
                 self._machine.restore(reader)
+            return self.deadline(), None
         except BaseException as error:
             self.failure = error
-            return describe(error)
-        return None
+            return _NEVER, describe(error)
 
     @_callback
     def completed(
@@ -220,10 +236,17 @@ class Bridge:
         elif event.kind in (EventKind.GROUP_STOPPED, EventKind.SERVER_STOPPED):
             self.end(errors.StoppedError(event.message))
             self.at_end()
+        elif event.kind is EventKind.DELETED:
+            self.end(errors.DeletedError(event.message))
         try:
             self._machine.event(event)
         except BaseException as error:
             report_unraisable(error, self._machine.event)
+
+    @_callback
+    def release(self) -> None:
+        """The group has ended, or the server is closed. This is the last call."""
+        self.released.set_result(None)
 
     # ---- Called by the group ----
 

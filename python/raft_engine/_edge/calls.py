@@ -99,6 +99,12 @@ class Calls:
     def check_consistency(self) -> Call[ConsistencyCheck]:
         return Call("check_consistency", self._native.check_consistency, _check)
 
+    def stop(self) -> Call[None]:
+        return Call("stop", self._native.stop, _nothing)
+
+    def delete(self) -> Call[None]:
+        return Call("delete", self._native.delete, _nothing)
+
 
 def query_call(
     native: Union[_native.Group, _native.Client], request: Bytes, consistency: Consistency, waits: bool = False

@@ -5,13 +5,17 @@ The engine repeats a request while it is refused for a reason that passes by its
 
 from __future__ import annotations
 
-from concurrent.futures import Future
+import asyncio
+import contextlib
+import threading
+from concurrent.futures import Future, wait
 from typing import Any, Optional, Protocol, TypeVar
 
 from .. import errors
 from ..types import Applied, Completion, ServerStatus
 from .bridge import Bridge, refuse_in_callback
 from .calls import Call
+from .deadline import Deadline
 from .requests import AsyncBatch, AsyncRequest, BlockingBatch, Futures
 
 _Result = TypeVar("_Result")
@@ -106,6 +110,21 @@ class Requester:
         with self.bridge.leader_wait(request):
             completion = await request.future
         return self._applied(completion).revision
+
+    def end_group(self, call: Call[None], done: tuple[type[Exception], ...], timeout: Optional[float]) -> bool:
+        """Stop or delete the group. With the errors in `done`, that has happened. Return whether it was released in time."""
+        deadline = Deadline(timeout)
+        with contextlib.suppress(*done):
+            self.wait(call, timeout)
+        return bool(wait([self.bridge.released], deadline.at_most(threading.TIMEOUT_MAX)).done)
+
+    async def end_group_async(self, call: Call[None], done: tuple[type[Exception], ...], timeout: Optional[float]) -> bool:
+        """As `end_group`, in this coroutine."""
+        deadline = Deadline(timeout)
+        with contextlib.suppress(*done):
+            await self.wait_async(call, timeout)
+        await asyncio.wait([asyncio.wrap_future(self.bridge.released)], timeout=deadline.left())
+        return self.bridge.released.done()
 
     def status(self) -> ServerStatus:
         """Return the status of the server."""

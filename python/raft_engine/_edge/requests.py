@@ -53,7 +53,7 @@ _FAILURES: dict[int, Callable[[Any], errors.RequestError]] = {
     ),
     21: lambda detail: _rejected(*detail),
     22: lambda _: errors.RemovedError("this server was removed from the group: ask another server"),
-    23: lambda _: errors.StoppedError("the group or the server stopped because of a failure: its status says why"),
+    23: lambda _: errors.StoppedError("the group or the server has stopped: its status says why"),
     24: lambda _: errors.ResultTooLargeError(
         "the command is applied, but its result is longer than this server allows (max_entry_bytes)"
     ),
@@ -67,6 +67,8 @@ _FAILURES: dict[int, Callable[[Any], errors.RequestError]] = {
     28: errors.UnavailableError,
     29: errors.AuthError,
     30: lambda _: errors.UnknownOutcomeError("a retry of the command was refused, and an earlier attempt may be applied"),
+    31: lambda _: errors.DeletedError("the group is deleted"),
+    32: lambda _: errors.StoppedWhilePendingError("the group was deleted before this server had applied the command"),
 }
 
 

@@ -11,6 +11,7 @@ from ._query import BoundQuery, Query, query
 from ._sequences import List, PriorityQueue, Queue
 from ._single import Counter
 from ._tables import Changed, Dict, Set
+from ._timers import Timer
 
 __all__ = [
     "BoundCommand",
@@ -28,6 +29,7 @@ __all__ = [
     "Queue",
     "Replicated",
     "Set",
+    "Timer",
     "Watch",
     "command",
     "connect",

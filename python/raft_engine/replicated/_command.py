@@ -45,7 +45,8 @@ def command(function: Optional[Callable[..., Any]] = None, *, version: int = 1) 
         left = await shop.reserve.aio("a", 2)        # in asyncio
 
     The arguments and the result need annotations, and are checked before the command is proposed. The command may
-    depend only on them, on the state, and on `self.now`, `self.random` and `self.revision`. It must have no effect
+    depend only on them, on the state, and on `self.now`, `self.wall_time`, `self.random` and
+    `self.revision`. It must have no effect
     outside the state, because a server may run it more than once. If it raises `Rejected`, it has changed nothing, and
     the caller gets the exception.
 

@@ -21,6 +21,7 @@ from .._edge.requests import running_loop
 from .._process import OfOneProcess
 from ..errors import InCallbackError, NotInCommandError, RaftError, Rejected
 from ..machine import applying
+from ..types import GroupTime
 from ._values import decoder_of
 
 _Seen = TypeVar("_Seen")
@@ -130,17 +131,19 @@ class Running:
 
     Attributes:
         revision: Its revision in the log.
-        now: The group's time, in seconds.
+        time: Its time.
+        timer: The timer that calls it, or 0.
         changed: The fields that it has changed, by `id`.
         held_before: What `Transactions._held_by` was before.
         is_kept: It has succeeded, and is no dry run.
     """
 
-    __slots__ = ("_random", "changed", "held_before", "is_kept", "now", "revision")
+    __slots__ = ("_random", "changed", "held_before", "is_kept", "revision", "time", "timer")
 
-    def __init__(self, revision: int, now: float, held_before: Optional[int]) -> None:
+    def __init__(self, revision: int, time: GroupTime, held_before: Optional[int]) -> None:
         self.revision = revision
-        self.now = now
+        self.time = time
+        self.timer = 0
         self.held_before = held_before
         self.is_kept = False
         self.changed: dict[int, Field[Any]] = {}
@@ -150,7 +153,7 @@ class Running:
     def random(self) -> random.Random:
         """Random numbers that are the same on every server."""
         if self._random is None:
-            self._random = random.Random(self.revision)
+            self._random = random.Random(self.revision + (self.timer << 64))
         return self._random
 
 
@@ -161,7 +164,7 @@ class Transactions:
         lock: Held while a command runs. Fields take it for each access.
         running: The command that runs. Only the thread that holds `lock` may look at it.
         revision: The revision of the last command.
-        now: The group's time at the last command, in seconds.
+        time: The time of the last command.
         has_ended: No command will run any more.
         client: The client whose command or query runs.
         is_querying: A query runs.
@@ -171,17 +174,17 @@ class Transactions:
         self.lock: Any = threading.RLock()
         self.running: Optional[Running] = None
         self.revision = 0
-        self.now = 0.0
+        self.time = GroupTime(0, 0)
         self.has_ended = False
         self.client: Optional[str] = None
         self.is_querying = False
         self._held_by: Optional[int] = None  # The thread that runs a command, or that has frozen the state.
 
-    def run(self, command: Callable[[], _Result], revision: int, now: float, is_dry_run: bool = False) -> _Result:
+    def run(self, command: Callable[[], _Result], revision: int, time: GroupTime, is_dry_run: bool = False) -> _Result:
         """Run a command. If it raises an exception, or if it is only a dry run, it has changed nothing."""
         with self.lock:
             self.settle()
-            running = Running(revision, now, self._held_by)
+            running = Running(revision, time, self._held_by)
             try:
                 try:
                     self.running, self._held_by = running, threading.get_ident()
@@ -204,8 +207,13 @@ class Transactions:
             else:
                 field._undo()
         if running.is_kept:
-            self.revision, self.now = running.revision, running.now
+            self.revision, self.time = running.revision, running.time
         self._held_by, self.running = running.held_before, None
+
+    def now(self) -> GroupTime:
+        """Return the time of the command that runs, or else of the last one."""
+        with self.lock:
+            return self.time if self.running is None else self.running.time
 
     def change(self, field: Field[Any]) -> Running:
         """Note that a field is about to change. Raises `NotInCommandError` outside a command. Needs `lock`."""

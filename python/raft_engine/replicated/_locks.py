@@ -1,10 +1,12 @@
 """`Lock` and `Election`: one holder at a time, also if a holder dies.
 
-A lock is held for a time, and the holder renews it. The time is that of the group: it is the same on all
-servers, and stands still only while all of them are stopped. So a lock can expire while the group has no leader. A holder
-that was stopped for longer than its time does not know at once that it has lost the lock. So each holding has a *token*: a
-number that is higher than those of all earlier holdings. Whatever the lock protects must refuse a lower token than it has
-seen (`Lock.check` in a command; a condition in a database).
+A lock is held for a time, and the holder renews it. It expires by the rule of coordination's leases: the time has passed in the
+group's log, *and* on the clock of a server since that applied the last renewal. The log time may jump, so a tick alone ends no
+lock. It only makes the servers look at their clocks, and one of them then proposes the expiry.
+
+A holder that was stopped for longer than its time does not know at once that it has lost the lock. So each holding has a
+*token*: a number that is higher than those of all earlier holdings. Whatever the lock protects must refuse a lower token than it
+has seen (`Lock.check` in a command; a condition in a database).
 """
 
 from __future__ import annotations
@@ -26,6 +28,7 @@ from .._edge.deadline import Deadline
 from .._edge.requests import running_loop
 from ..errors import DeadlineExceededError, LockLostError, LockTimeoutError, RaftError, Rejected
 from ._field import Alarm, Field, Transactions
+from ._timers import nanoseconds
 
 if TYPE_CHECKING:
     from ._command import BoundCommand
@@ -33,6 +36,12 @@ if TYPE_CHECKING:
 
 RENEWALS = 3
 """How often a holder renews its lock within the time for which it is held."""
+
+_LEAST_PAUSE = 5_000_000
+"""Between two ticks of a lock, in nanoseconds."""
+
+_ASK_AGAIN = 1.0
+"""An expiry wakes the callers that wait. So many seconds after it was due, they also try by themselves."""
 
 
 def _require_ttl(seconds: float) -> None:
@@ -42,12 +51,22 @@ def _require_ttl(seconds: float) -> None:
 
 
 class _Holding(msgspec.Struct, frozen=True, array_like=True):
-    """Who holds a lock, until when, in seconds of the group's time."""
+    """Who holds a lock. Times are log times, in nanoseconds.
+
+    Attributes:
+        renewed: The revision of the last renewal.
+        ttl: For how long it holds from then on.
+        until: When that is over.
+        tick_at: When the servers next look at their clocks.
+    """
 
     token: int
     owner: int
     name: str
-    until: float
+    renewed: int
+    ttl: int
+    until: int
+    tick_at: int
 
 
 class Attempt(NamedTuple):
@@ -65,7 +84,7 @@ class Attempt(NamedTuple):
 class _Lease(Field[Optional[str]]):
     """What `Lock` and `Election` have in common: the state and the commands."""
 
-    _commands = ("take", "renew", "release")
+    _commands = ("take", "renew", "release", "expire")
     _queries = ("vacant",)
 
     def __init__(self, transactions: Transactions, name: str) -> None:
@@ -73,22 +92,28 @@ class _Lease(Field[Optional[str]]):
         self._holding: Optional[_Holding] = None
         self._before: Optional[_Holding] = None
         self._is_changed = False
-        # The object that has this field sets these: they propose the three commands below.
+        self._counted_from = 0  # When this server applied the last renewal, by `time.monotonic_ns`.
+        # The object that has this field sets these: they propose the commands below.
         self.take: BoundCommand[..., Attempt]
         self.renew: BoundCommand[..., bool]
         self.release: BoundCommand[..., bool]
+        self.expire: BoundCommand[..., None]
         self.vacant: Optional[BoundQuery[..., None]] = None  # For a client, which cannot watch the field.
 
     def _present(self) -> Optional[_Holding]:
-        """Return the holding that is in force."""
         with self._lock:
-            running = self._transactions.running
-            now = self._transactions.now if running is None else running.now
-            return self._holding if self._holding is not None and now < self._holding.until else None
+            return self._holding
 
     def _holder(self) -> Optional[str]:
         present = self._present()
         return None if present is None else present.name
+
+    def _hold(self, token: int, owner: int, name: str, seconds: float) -> int:
+        """Renew the holding with this token, or with 0 begin one. Return its token."""
+        running, ttl = self._change(), nanoseconds(seconds)
+        token, until = token or running.revision, running.time.log_time + ttl
+        self._write(_Holding(token, owner, name, running.revision, ttl, until, until))
+        return token
 
     def _write(self, holding: Optional[_Holding]) -> None:
         with self._lock:
@@ -112,23 +137,17 @@ class _Lease(Field[Optional[str]]):
         """Take the lock if no other owner has it."""
         _require_ttl(seconds)
         present = self._present()
-        running = self._transactions.running
-        assert running is not None, "it is a command"
         if present is not None and present.owner != owner:
-            return Attempt(0, present.until - running.now)
-        token = running.revision if present is None else present.token
-        self._write(_Holding(token, owner, name, running.now + seconds))
-        return Attempt(token, seconds)
+            return Attempt(0, max(present.until - self._transactions.now().log_time, 0) / 1e9)
+        return Attempt(self._hold(0 if present is None else present.token, owner, name, seconds), seconds)
 
     def apply_renew(self, owner: int, seconds: float) -> bool:
         """Hold the lock for longer. Return whether the owner still has it."""
         _require_ttl(seconds)
         present = self._present()
-        running = self._transactions.running
-        assert running is not None, "it is a command"
         if present is None or present.owner != owner:
             return False
-        self._write(_Holding(present.token, owner, present.name, running.now + seconds))
+        self._hold(present.token, owner, present.name, seconds)
         return True
 
     def apply_release(self, owner: int) -> bool:
@@ -139,15 +158,42 @@ class _Lease(Field[Optional[str]]):
         self._write(None)
         return True
 
+    def apply_expire(self, renewed: int) -> None:
+        """A member has counted the whole time since this renewal. A later renewal wins."""
+        if self._transactions.client is not None:
+            raise Rejected("only a member can say that a lock has expired")
+        present = self._present()
+        if present is not None and present.renewed == renewed and present.until <= self._transactions.now().log_time:
+            self._write(None)
+
     def answer_vacant(self) -> None:
         """Wait until there is no holder."""
         if self._present() is not None:
             self.wait_for_change()
 
+    # ---- Time ----
+
+    def _deadline(self) -> Optional[int]:
+        return None if self._holding is None else self._holding.tick_at
+
+    def _tick(self) -> None:
+        """Ask for further ticks while the lock is overdue. The pauses double, up to a tenth of the ttl."""
+        present, now = self._holding, self._transactions.now().log_time
+        if present is not None and present.tick_at <= now:
+            pause = max(min(now - present.until, present.ttl // 10), _LEAST_PAUSE)
+            self._write(msgspec.structs.replace(present, tick_at=now + pause))
+
+    def _propose_expiry(self) -> None:
+        present = self._present()
+        if present is not None and present.until < present.tick_at and self._counted_from + present.ttl <= time.monotonic_ns():
+            self.expire._submit(present.renewed)
+
     # ---- The state ----
 
     def _commit(self) -> None:
         self._is_changed = False
+        if self._holding is not None and self._holding.tick_at == self._holding.until:
+            self._counted_from = time.monotonic_ns()
         if _names(self._holding) != _names(self._before):
             super()._commit()
 
@@ -163,7 +209,7 @@ class _Lease(Field[Optional[str]]):
         return [] if self._holding is None else [self._holding]
 
     def _load(self, items: Iterable[Any]) -> None:
-        self._holding = next(iter(items), None)
+        self._holding, self._counted_from = next(iter(items), None), time.monotonic_ns()
         self._tell({None: None})
 
 
@@ -172,7 +218,7 @@ def _names(holding: Optional[_Holding]) -> Optional[tuple[int, str]]:
 
 
 class Lock(_Lease):
-    """A replicated lock. `watch` shows the name of each new holder, and None when the lock is released."""
+    """A replicated lock. `watch` shows the name of each new holder, and None when the lock is released or has expired."""
 
     def __repr__(self) -> str:
         return f"Lock(holder={self.holder!r})"
@@ -248,7 +294,7 @@ class Hold:
         """Return how long to wait for the other holder, or raise an exception if the time is over."""
         if deadline.is_over():
             raise LockTimeoutError(f"{self._lease.name} is held by another: it has {attempt.left:.1f} s left")
-        return deadline.at_most(attempt.left)
+        return deadline.at_most(attempt.left + _ASK_AGAIN)
 
     def _attempt_timeout(self, deadline: Deadline) -> Optional[float]:
         """Begin an attempt to take the lock. Return its timeout: without a majority, it would last for ever."""

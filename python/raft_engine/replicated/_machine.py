@@ -10,7 +10,6 @@ import contextlib
 import hashlib
 import os
 import threading
-import time
 import weakref
 from collections.abc import Callable, Iterable, Iterator, MutableMapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar, Optional, Union
@@ -31,12 +30,14 @@ from ..errors import (
 )
 from ..machine import Command, Request, SnapshotReader, StateMachine, Wait
 from ..server import Node
-from ..types import Event, EventKind
+from ..types import Deadline as StateDeadline
+from ..types import Event, EventKind, GroupTime
 from ._command import BoundCommand, Version, hints_of
 from ._field import Alarm, Field, Transactions, Waiting, Watch
 from ._locks import Election, Lock
 from ._query import BoundQuery
 from ._single import Value
+from ._timers import Ticker, Timers, time_here
 from ._values import encode
 from ._versions import Known, Versions
 
@@ -53,7 +54,6 @@ _BRIEFLY = 0.02
 _ITEMS_PER_PART = 1_000
 # With these, one step of a wait ends while there is no leader.
 _PASSING = (BootstrappingError, NotLeaderError, RequestTimeoutError)
-_VERSIONS = ".versions"
 # A member cannot cancel a query that waits. So it waits in steps of so many seconds.
 _LONGEST_WAIT = 10.0
 
@@ -77,24 +77,46 @@ class Machine(StateMachine):
 
     def apply(self, commands: Sequence[Command]) -> Iterable[Union[bytes, Rejected]]:
         for command in commands:
+            now = GroupTime(command.log_time, command.wall_time)
             try:
-                yield self.run(command.data, command.revision, command.log_time / 1e9, client=command.client)
+                if command.is_tick:
+                    self.tick(command.revision, now)
+                    self._core.expire_locks()
+                yield b"" if command.is_tick else self.run(command.data, command.revision, now, client=command.client)
             except Rejected as rejected:
                 yield rejected
 
-    def run(self, data: bytes, revision: int, now: float, is_dry_run: bool = False, client: Optional[str] = None) -> bytes:
+    def run(self, data: bytes, revision: int, now: GroupTime, is_dry_run: bool = False, client: Optional[str] = None, timer: int = 0) -> bytes:
         """Run a command, and return the bytes of its result."""
         name, version, arguments = _opened(data, "command")
         command, transactions = self._find(name, version), self._core.transactions
 
         def run() -> bytes:
-            transactions.client = client
+            assert transactions.running is not None, "it is a command"
+            transactions.client, transactions.running.timer = client, timer
             return command.run(arguments)
 
         result = transactions.run(run, revision, now, is_dry_run)
         if name.startswith(".") and not is_dry_run:
             self._core.use_common_versions()
         return result
+
+    def tick(self, revision: int, now: GroupTime) -> None:
+        """Do all that is due."""
+        core = self._core
+        with core.transactions.lock:
+            core.transactions.run(lambda: [lock._tick() for lock in core.locks], revision, now)
+            for timer, data in core.timers.take_due(now):
+                with contextlib.suppress(Rejected):
+                    self.run(data, revision, now, timer=timer)
+
+    def deadline(self) -> Optional[StateDeadline]:
+        core = self._core
+        with core.transactions.lock:
+            core.transactions.settle()
+            log_time, wall_time = core.timers.deadline()
+            times = [at for at in (log_time, *(lock._deadline() for lock in core.locks)) if at is not None]
+        return StateDeadline(min(times, default=None), wall_time) if times or wall_time is not None else None
 
     def _find(self, name: str, version: int) -> Version:
         found = self._core.commands.get((name, version))
@@ -116,7 +138,7 @@ class Machine(StateMachine):
         if not is_usable or (name, version) not in core.commands:
             raise Rejected(f"the members do not take version {version} of the command {name[:100]}", OTHER_VERSION)
         with core.transactions.lock, contextlib.suppress(Rejected):
-            result = self.run(data, core.transactions.revision + 1, core.transactions.now, True, client)
+            result = self.run(data, core.transactions.revision + 1, core.transactions.time, True, client)
             core.commands[name, version].result(result)
 
     def query(self, request: Request) -> Union[bytes, Wait]:
@@ -142,15 +164,14 @@ class Machine(StateMachine):
         # Values are immutable, so copies of the references are enough.
         return self._write(*self._copies())
 
-    def _copies(self) -> tuple[float, dict[str, list[Any]]]:
+    def _copies(self) -> tuple[GroupTime, dict[str, list[Any]]]:
         core = self._core
         with core.transactions.lock:
             core.transactions.settle()
-            copies = {name: field._parts() for name, field in {_VERSIONS: core.versions, **core.fields}.items()}
-            return core.transactions.now, copies
+            return core.transactions.time, {name: field._parts() for name, field in core.state.items()}
 
-    def _write(self, now: float, copies: dict[str, list[Any]]) -> Iterator[bytes]:
-        yield _FORMAT + _framed(encode(("", [now])))
+    def _write(self, now: GroupTime, copies: dict[str, list[Any]]) -> Iterator[bytes]:
+        yield _FORMAT + _framed(encode(("", now)))
         for name, items in copies.items():
             for start in range(0, len(items), _ITEMS_PER_PART):
                 yield _framed(encode((name, items[start : start + _ITEMS_PER_PART])))
@@ -159,17 +180,17 @@ class Machine(StateMachine):
 
     def restore(self, reader: SnapshotReader) -> None:
         core = self._core
-        fields = {_VERSIONS: core.versions, **core.fields}
+        fields = core.state
         if reader.read(len(_FORMAT)) != _FORMAT:
             raise ValueError("the snapshot is not that of a replicated object, or a newer package wrote it")
         items: dict[str, list[Any]] = {name: [] for name in fields}
         foreign: dict[str, list[bytes]] = {}
-        now = 0.0
+        now = GroupTime(0, 0)
         while length := reader.read(4):
             part = reader.read(int.from_bytes(length, "little"))
             name, encoded = _part.decode(part)
             if name == "":
-                now = msgspec.msgpack.decode(encoded)[0]
+                now = msgspec.msgpack.decode(encoded, type=GroupTime)
             elif name in fields:
                 try:
                     items[name] += fields[name]._decode(bytes(encoded))
@@ -181,7 +202,7 @@ class Machine(StateMachine):
             core.transactions.settle()
             for name, field in fields.items():
                 field._load(items[name])
-            core.transactions.revision, core.transactions.now = reader.revision, now
+            core.transactions.revision, core.transactions.time = reader.revision, now
             self._foreign = foreign
 
     def digest(self) -> bytes:
@@ -231,6 +252,8 @@ class Core:
     Attributes:
         transactions: Run commands, one at a time.
         fields: The fields by name, without the versions.
+        state: The fields, the versions and the timers, by their names in a snapshot.
+        locks: The locks and elections among the fields.
         values: The fields behind plain attributes.
         versions: Which versions of the commands are in use.
         commands: Every command that this program can run, by name and version.
@@ -251,7 +274,11 @@ class Core:
         """`owner` is the replicated object. `commands` has the functions of its commands, by name and version."""
         self.transactions = transactions
         self.versions = Versions(transactions)
+        self.timers = Timers(transactions)
         self.fields = fields
+        self.state: dict[str, Field[Any]] = {".versions": self.versions, ".timers": self.timers, **fields}
+        self.locks = [field for field in fields.values() if isinstance(field, (Lock, Election))]
+        self._ticker = Ticker(self._tick_here)
         self.values: dict[str, Value[Any]] = {name: field for name, field in fields.items() if type(field) is Value}
         self.commands: dict[tuple[str, int], Version] = {}
         self.queries = {name: Version(name, 0, it, hints_of(it), owner) for name, it in queries.items()}
@@ -302,7 +329,8 @@ class Core:
         """End the loops over `watch`, after the changes that they have not seen. Later loops end at once."""
         with self.transactions.lock:
             self.transactions.has_ended = True
-            for field in (self.versions, *self.fields.values()):
+            self._ticker.set(None)
+            for field in self.state.values():
                 field._tell({})
 
     def close(self) -> None:
@@ -319,7 +347,7 @@ class Core:
         """From now on, every access to the state meets this lock, which raises an exception."""
         self.transactions.lock = lock
         self.transactions.has_ended = True  # So a watch does not wait, but meets that lock.
-        for field in (self.versions, *self.fields.values()):
+        for field in self.state.values():
             field._lock = lock
 
     def usable(self) -> Known:
@@ -338,6 +366,31 @@ class Core:
             common = self.versions.common(member.id for member in status.members)
             if common and status.leader == self._id:
                 self.submit(".use", common)
+
+    # ---- Time ----
+
+    def encode_for_timer(self, name: str, args: Any, kwargs: Any) -> bytes:
+        """Return a command in the version that is in use. That is the same on all servers, whatever their programs know."""
+        with self.transactions.lock:
+            number = self.versions.in_use.get(name) if self.versions.in_use else max(self.known[name])
+        if number is None:
+            raise Rejected(f"the command {name} is not in use yet: some member does not know it")
+        return self.machine._find(name, number).encode(args, kwargs)
+
+    def expire_locks(self) -> None:
+        """After a tick: propose the end of the locks whose time has also passed on this server's clock."""
+        if self._session is not None:
+            with contextlib.suppress(RaftError):  # The next tick tries again.
+                for lock in self.locks:
+                    lock._propose_expiry()
+
+    def _tick_here(self) -> None:
+        with self.transactions.lock:
+            if not self.transactions.has_ended:
+                self.machine.tick(self.transactions.revision + 1, time_here())
+                for lock in self.locks:
+                    lock._propose_expiry()
+                self._ticker.set(self.machine.deadline())
 
     # ---- Calls ----
 
@@ -505,10 +558,12 @@ class Core:
         """Run a command of an object in memory."""
         with self.transactions.lock:
             try:
-                return self.machine.run(data, self.transactions.revision + 1, time.monotonic())
+                result = self.machine.run(data, self.transactions.revision + 1, time_here())
             except Rejected as rejected:
                 # As the proposer would get it from a server.
                 raise Rejected(rejected.reason, rejected.rejection_code) from None
+            self._ticker.set(None if self.transactions.has_ended else self.machine.deadline())
+            return result
 
     def _try(self, version: Version, data: bytes, seconds: float) -> bool:
         """Run a command on the state of this server, and undo it. Return False if another thread has the state for so long.
@@ -521,7 +576,7 @@ class Core:
             if not transactions.lock.acquire(timeout=seconds):
                 return False
             with contextlib.suppress(Rejected):
-                version.result(self.machine.run(data, transactions.revision + 1, transactions.now, is_dry_run=True))
+                version.result(self.machine.run(data, transactions.revision + 1, transactions.time, is_dry_run=True))
             return True
         finally:
             try:  # The first call here, so that Ctrl-C cannot come before it.

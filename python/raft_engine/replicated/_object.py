@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import contextlib
+import datetime
 import inspect
 import random
 import typing
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any, ClassVar, Optional, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Optional, TypeVar, Union
 
 from .._process import OfOneProcess
 from ..client import Client
-from ..errors import NotInCommandError, RaftError
+from ..errors import NotInCommandError, RaftError, Rejected
 from ..server import Node, Opening
-from ._command import Command, hints_of
+from ._command import BoundCommand, Command, hints_of
 from ._field import Field, Transactions
 from ._locks import Election, Lock
 from ._machine import Core
@@ -22,6 +23,7 @@ from ._remote import RemoteCore
 from ._sequences import List, PriorityQueue, Queue
 from ._single import Counter, Value
 from ._tables import Dict, Set
+from ._timers import LOG_TIME, WALL_TIME, Timer, nanoseconds
 
 if TYPE_CHECKING:
     from ..config import Config, Settings
@@ -170,12 +172,44 @@ class Replicated(OfOneProcess):
     def now(self) -> float:
         """The group's own time in seconds, the same on all servers. In a command, when the command was proposed.
 
-        It begins with 0, never goes back, and stands still only while all servers are stopped. For the time of day, give
-        a command a `datetime` as an argument.
+        It begins with 0, never goes back, and stands still only while all servers are stopped. Outside a command, it is
+        that of the last one: `node.time()` tells the present.
         """
-        transactions = self._core.transactions
-        with transactions.lock:
-            return transactions.now if transactions.running is None else transactions.running.now
+        return self._core.transactions.now().log_time / 1e9
+
+    @property
+    def wall_time(self) -> float:
+        """As `now`, but the time of day, as `time.time` gives it. It follows the median of the servers' clocks."""
+        return self._core.transactions.now().wall_time / 1e9
+
+    def after(self, seconds: float, command: BoundCommand[..., Any], /, *args: Any, **kwargs: Any) -> Timer:
+        """In a command: let the group call a command of this object so many seconds later, with these arguments.
+
+            self.timers[order] = self.after(900, self.give_up, order)
+
+        The timer is a part of the state. So it fires exactly once, never early, and late only while the group has no
+        leader. Its result is dropped. If it raises `Rejected`, it has changed nothing. Any other exception stops the
+        group, because no caller can try the command first. Timers that are due together share a `revision`.
+        """
+        return self._add_timer(LOG_TIME, self._core.transactions.now().log_time + nanoseconds(seconds), command, args, kwargs)
+
+    def at(self, time: Union[float, datetime.datetime], command: BoundCommand[..., Any], /, *args: Any, **kwargs: Any) -> Timer:
+        """As `after`, but when `wall_time` has reached this time: a `datetime` with a zone, or seconds since 1970."""
+        if isinstance(time, datetime.datetime):
+            if time.utcoffset() is None:
+                raise Rejected("the time of a timer needs a zone, because each server may have another one")
+            time = time.timestamp()
+        return self._add_timer(WALL_TIME, nanoseconds(time), command, args, kwargs)
+
+    def _add_timer(self, clock: int, due: int, command: object, args: Any, kwargs: Any) -> Timer:
+        core = self._core
+        if not isinstance(command, BoundCommand) or command._owner is not self:
+            raise TypeError(f"a timer calls a method of this object that has @command, not {command!r}")
+        return core.timers.add(clock, due, core.encode_for_timer(command._name, args, kwargs))
+
+    def cancel_timer(self, timer: Timer) -> bool:
+        """In a command: cancel a timer. Return False if it has fired or was cancelled before."""
+        return self._core.timers.remove(timer)
 
     @property
     def random(self) -> random.Random:

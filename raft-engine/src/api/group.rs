@@ -12,7 +12,8 @@ use raft_proto::apply::{Completion, Outcome, Unknown};
 use raft_proto::client::WAIT_GRACE;
 use raft_proto::endpoint::{Consistency, GroupStatus, Request};
 use raft_proto::types::{
-    CommandsBuilder, ConsistencyCheck, GroupId, Index, MemberChange, NewEntry, Revision, ServerId, Term, Time,
+    CommandsBuilder, ConsistencyCheck, GroupId, GroupTime, Index, MemberChange, NewEntry, Revision, ServerId, Term,
+    Time,
 };
 
 use crate::error::{CallError, Refused, result_of};
@@ -221,7 +222,7 @@ impl Group {
         responder: Option<Responder>,
         way: Way,
     ) -> Result<(), Refused> {
-        let limit_bytes = self.shared.max_entry_bytes;
+        let limit_bytes = self.shared.max_entry_bytes();
         let (mut cost_bytes, mut packed_bytes, mut count) = (Proposal::CALL_BYTES, 0, 0);
         for (position, proposal) in proposals.clone().enumerate() {
             if let (Some(key), Way::Once | Way::Until(_)) = (&proposal.session, way) {
@@ -253,9 +254,9 @@ impl Group {
         if packed_bytes > CommandsBuilder::MOST_BYTES {
             // A long copy must not keep the queue locked.
             add(&mut entries);
-            return self.shared.submit_to(group, cost_bytes, |_| Some(Input::Propose { group, entries, way }));
+            return self.shared.submit_to(&self.cell, cost_bytes, |_| Some(Input::Propose { group, entries, way }));
         }
-        self.shared.submit_to(group, cost_bytes, |last| match last {
+        self.shared.submit_to(&self.cell, cost_bytes, |last| match last {
             Some(Input::Propose { entries, way: of_last, .. }) if can_join(*of_last, way) => {
                 add(entries);
                 None
@@ -270,7 +271,7 @@ impl Group {
     /// Submits an entry that opens, renews or closes a session. Commands that come later do not join earlier ones.
     pub(crate) fn submit_session(&self, entry: NewEntry, responder: Responder, deadline: Time) -> Result<(), Refused> {
         let (group, bytes) = (self.id(), entry.cost_bytes());
-        self.shared.submit_to(group, bytes, |_| Some(Input::Session { group, entry, responder, deadline }))
+        self.shared.submit_to(&self.cell, bytes, |_| Some(Input::Session { group, entry, responder, deadline }))
     }
 
     /// Asks the state machine, by [`StateMachine::query`](crate::StateMachine::query), and returns its answer. Waits.
@@ -477,6 +478,15 @@ impl Group {
         self.cell.status_at(self.shared.clock.now())
     }
 
+    /// The group's time now: what a command would get that the leader appends at this moment. Never blocks, and writes nothing.
+    ///
+    /// It is this server's estimate. A follower is behind by the delay of a heartbeat, and the next call may return a little less.
+    /// So a state machine must not use it: it has the times of its commands. `None` from the start of the group until this server has
+    /// heard a leader and has applied an entry of its term.
+    pub fn time(&self) -> Option<GroupTime> {
+        self.cell.time(self.shared.clock.now())
+    }
+
     /// Submits reads: each has a tag, a consistency and a kind.
     fn submit_reads(
         &self,
@@ -499,7 +509,7 @@ impl Group {
                 OpenRequest { group, responder: Responder::Stream(tag), kind, deadline, _charge: charge.clone() };
             (open, Request::Read { consistency }, last)
         };
-        self.shared.submit(Input::Requests(reads.into_iter().map(open).collect()), cost_bytes)
+        self.shared.submit(&self.cell.gate, Input::Requests(reads.into_iter().map(open).collect()), cost_bytes)
     }
 
     /// Which peers this server hears, and which seem dead. Empty until [`Group::watch_peers`] was called and the loop has
@@ -536,11 +546,11 @@ impl Group {
         })
     }
 
-    fn operate(&self, request: Request, timeout: Duration) -> Result<Completion, CallError> {
+    pub(super) fn operate(&self, request: Request, timeout: Duration) -> Result<Completion, CallError> {
         self.wait_for(RequestKind::Operation, request, timeout)
     }
 
-    fn operate_submit(&self, tag: u64, request: Request, timeout: Duration) -> Result<(), Refused> {
+    pub(super) fn operate_submit(&self, tag: u64, request: Request, timeout: Duration) -> Result<(), Refused> {
         self.submit_request(Responder::Stream(tag), RequestKind::Operation, request, self.deadline(timeout))
     }
 
@@ -554,7 +564,7 @@ impl Group {
         let cost_bytes = kind.cost_bytes();
         let open =
             OpenRequest { group: self.id(), responder, kind, deadline, _charge: self.shared.charge(cost_bytes)? };
-        self.shared.submit(Input::Request { open, request, deadline }, cost_bytes)
+        self.shared.submit(&self.cell.gate, Input::Request { open, request, deadline }, cost_bytes)
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! A call checks its arguments, puts a request into the queue of the runtime, and may wait for its end.
 
+mod ending;
 pub(crate) mod group;
 mod listener;
 pub(crate) mod offline;

@@ -7,8 +7,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use mio::Poll;
-use raft_proto::endpoint::{Endpoint, Event, StartMode};
-use raft_proto::types::{GroupId, Revision};
+use raft_proto::endpoint::{Endpoint, StartMode};
+use raft_proto::types::GroupId;
 
 use super::group::Group;
 use super::listener::Listener;
@@ -17,14 +17,14 @@ use crate::config::{Config, Dispatch, at_client_port, load_credentials};
 use crate::disk::lock::DirectoryLock;
 use crate::disk::opening::open_log;
 use crate::disk::{Directory, Disk};
-use crate::error::{CloseError, DispatchError, OpenError, Refused, ReloadError, StartError};
+use crate::error::{CloseError, DispatchError, OpenError, Refused, ReloadError, SetError, StartError};
 use crate::machine::state_machine::StateMachine;
+use crate::machine::task::InitialState;
 use crate::monitoring::metrics::{Latencies, Metrics};
 use crate::monitoring::status::ServerStatus;
-use crate::net::plaintext::Plaintext;
 use crate::net::ports::{AT_CLIENT_PORT, Port, Ports};
 use crate::net::resolve::Resolver;
-use crate::net::sockets::Limits;
+use crate::net::sockets::{Limits, user_timeout};
 use crate::net::tls::{Loaded, Sources, Watch};
 use crate::os::clock::Clock;
 use crate::os::sync::{Condvar, Mutex, lock, wait};
@@ -39,7 +39,7 @@ use crate::runtime::poll::{Polled, Poller};
 use crate::runtime::shared::{LoopWaker, Shared};
 use crate::runtime::signal::Signal;
 use crate::runtime::snapshots::{SendReport, SnapshotWriter, Sources as SnapshotSources};
-use crate::runtime::submission::Inbox;
+use crate::runtime::submission::{Gate, Inbox};
 use crate::runtime::threads;
 use crate::runtime::work::ApplyBudget;
 use crate::runtime::work_queue::WorkQueue;
@@ -50,9 +50,6 @@ use crate::runtime::work_queue::WorkQueue;
 pub struct Server {
     handle: Arc<Handle>,
 }
-
-/// A connection breaks if the peer acknowledges nothing for ten election timeouts, but not before this.
-const LEAST_USER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What the start of a group costs the queue's budget, in bytes.
 const START_BYTES: usize = 64;
@@ -92,8 +89,7 @@ impl Server {
         let _guard = sys::SurvivesFileLimit::new();
         config.check()?;
         let loaded = load_credentials(&config.sources, &config.owner())?;
-        if loaded.is_none() || config.plaintext == Plaintext::Migrate {
-            // Any program could claim the name of a member.
+        if !config.proves_names() {
             config.settings.replace_after = None;
         }
         let of_clients = load_credentials(&config.client_sources, &config.owner()).map_err(at_client_port)?;
@@ -160,32 +156,36 @@ impl Server {
         machine: Box<dyn StateMachine>,
         mode: StartMode,
     ) -> Result<Group, StartError> {
-        let applied = call(|| machine.applied());
-        let applied = applied.map_err(|panic| StartError::Stopped { group, reason: format!("applied {panic}") })?;
-        self.start(group, Host::Called(machine), applied, mode)
+        let failed = |name, panic| StartError::Stopped { group, reason: format!("{name} {panic}") };
+        let applied = call(|| machine.applied()).map_err(|panic| failed("applied", panic))?;
+        let deadline = call(|| machine.deadline()).map_err(|panic| failed("deadline", panic))?;
+        self.start(group, Host::Called(machine), InitialState { applied, deadline }, mode)
     }
 
     /// As [`Server::start_group`], for a group in poll mode: the engine calls nothing, and the program takes the tasks of the
-    /// state machine with [`Server::poll`]. `applied` is as [`StateMachine::applied`].
+    /// state machine with [`Server::poll`].
     ///
     /// # Errors
     /// Nothing was started.
-    pub fn start_polled_group(&self, group: GroupId, applied: Revision, mode: StartMode) -> Result<Group, StartError> {
-        self.start(group, Host::Polls(Vec::new()), applied, mode)
+    pub fn start_polled_group(
+        &self,
+        group: GroupId,
+        state: InitialState,
+        mode: StartMode,
+    ) -> Result<Group, StartError> {
+        self.start(group, Host::Polls(Vec::new()), state, mode)
     }
 
-    fn start(&self, group: GroupId, host: Host, applied: Revision, mode: StartMode) -> Result<Group, StartError> {
+    fn start(&self, group: GroupId, host: Host, state: InitialState, mode: StartMode) -> Result<Group, StartError> {
         let shared = self.shared();
         shared.check_process()?;
         if is_in_callback() {
             return Err(Refused::InCallback.into());
         }
         let answer = Arc::new(Waiter::default());
-        let start = Box::new(Start { group, host, applied, mode, answer: answer.clone() });
-        shared.submit(Input::Start(start), START_BYTES)?;
-        answer.wait(Duration::MAX).expect("a wait without an end")?;
-        let cell =
-            shared.cell(group).ok_or_else(|| StartError::Stopped { group, reason: "it was closed at once".into() })?;
+        let start = Box::new(Start { group, host, state, mode, answer: answer.clone() });
+        shared.submit(&Gate::new(), Input::Start(start), START_BYTES)?;
+        let cell = answer.wait(Duration::MAX).expect("a wait without an end")?;
         Ok(Group::new(shared.clone(), cell))
     }
 
@@ -250,7 +250,23 @@ impl Server {
         self.shared().metrics(cells)
     }
 
-    /// A group that was started on this server.
+    /// Changes timeouts, limits or `log_level`, with the names and values of [`Config::set`]. All of them change together, or none
+    /// does. They hold for every request that comes later, until the server is closed: nothing is stored. Never blocks.
+    ///
+    /// A limit that is lowered takes nothing back. The election timeout of every member must stay three times as long as the
+    /// heartbeat interval of any: raise timeouts first, and lower them last.
+    ///
+    /// # Errors
+    /// [`ConfigError::NeedsRestart`](crate::ConfigError::NeedsRestart) for any other setting, with the reason.
+    pub fn set<'a>(&self, settings: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<(), SetError> {
+        self.shared().check_process()?;
+        if self.shared().is_closed.load(Ordering::Acquire) {
+            return Err(Refused::Closed.into());
+        }
+        Ok(self.shared().set(settings)?)
+    }
+
+    /// A group that is started on this server.
     pub fn group(&self, group: GroupId) -> Option<Group> {
         let shared = self.shared();
         Some(Group::new(shared.clone(), shared.cell(group)?))
@@ -390,18 +406,16 @@ fn assemble(
         let resolver = Resolver::new(Arc::new(move |resolved| for_resolver.report(Input::Resolved(resolved))));
         listener.into_sockets(poll.registry(), resolver, limits)
     };
-    let user_timeout = (10 * config.settings.election_timeout).max(LEAST_USER_TIMEOUT);
     let of_clients =
         |listener| sockets_of(listener, Limits::of_clients(config.settings.client_connections)).map(Box::new);
     let sockets = Ports {
-        servers: sockets_of(listener, Limits::of_servers(user_timeout))?,
+        servers: sockets_of(listener, Limits::of_servers(user_timeout(config.settings.election_timeout)))?,
         clients: for_clients.map(of_clients).transpose()?,
     };
 
     let mut threads = Vec::new();
     let for_snapshots = inbox.clone();
-    let report: SendReport =
-        Arc::new(move |group, report| for_snapshots.report(Input::Event(Event::Report { group, report })));
+    let report: SendReport = Arc::new(move |input| for_snapshots.report(input));
     let snapshots = match config.dispatch {
         Dispatch::Host => [(); 2].map(|()| SnapshotWriter::Here(SnapshotSources::new(report.clone()))),
         Dispatch::Threaded => {

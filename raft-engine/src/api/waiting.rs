@@ -25,7 +25,7 @@ impl Group {
     ///
     /// # Errors
     /// The last reason why there was none: [`NotApplied::Bootstrapping`], [`NotApplied::NotLeader`], [`NotApplied::Removed`],
-    /// or [`NotApplied::Stopped`].
+    /// [`NotApplied::Stopped`] or [`NotApplied::Deleted`].
     pub fn wait_for_leader(&self, timeout: Duration) -> Result<ServerId, CallError> {
         self.refuse_in_callback()?;
         let deadline = self.deadline(timeout);
@@ -37,6 +37,7 @@ impl Group {
             let status = self.cell().status();
             let reason = match status.as_deref() {
                 None => NotApplied::Bootstrapping,
+                Some(_) if self.cell().is_deleted() => return Err(CallError::NotApplied(NotApplied::Deleted)),
                 Some(status) if status.stopped.is_some() => return Err(CallError::NotApplied(NotApplied::Stopped)),
                 Some(status) if status.removed.is_some() => return Err(CallError::NotApplied(NotApplied::Removed)),
                 Some(status) => match (status.leader, status.configuration.is_some()) {
@@ -67,7 +68,7 @@ impl Group {
     }
 
     /// The time until a deadline.
-    fn left(&self, deadline: Time) -> Duration {
+    pub(super) fn left(&self, deadline: Time) -> Duration {
         if deadline == Time::NEVER { Duration::MAX } else { deadline.since(self.shared().clock.now()) }
     }
 

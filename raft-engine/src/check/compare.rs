@@ -7,6 +7,8 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use raft_proto::types::Deadline;
+
 use super::history::{History, Logged};
 use super::kind::DifferenceKind;
 use super::machine::{Machine, Seen, Shown, Snapshot};
@@ -172,6 +174,10 @@ fn compare_states(after: &str, queries: &[Vec<u8>], one: (&str, &Shown), other: 
     if one.1.state.differs(&other.1.state) {
         return Err(format!("{after}, {} has {}, and {} has {}", one.0, one.1.state, other.0, other.1.state));
     }
+    if one.1.deadline != other.1.deadline {
+        let [first, second] = [one.1.deadline, other.1.deadline].map(in_words);
+        return Err(format!("{after}, {} names {first}, and {} names {second}", one.0, other.0));
+    }
     for (query, answers) in queries.iter().zip(one.1.answers.iter().zip(&other.1.answers)) {
         if answers.0 != answers.1 {
             let [first, second] = [answers.0, answers.1].map(|answer| match answer {
@@ -186,6 +192,15 @@ fn compare_states(after: &str, queries: &[Vec<u8>], one: (&str, &Shown), other: 
         }
     }
     Ok(())
+}
+
+fn in_words(deadline: Deadline) -> String {
+    match (deadline.log_time, deadline.wall_time) {
+        (None, None) => "no deadline".into(),
+        (Some(log), None) => format!("a deadline at the log time {}", log.0),
+        (None, Some(wall)) => format!("a deadline at the wall time {}", wall.0),
+        (Some(log), Some(wall)) => format!("a deadline at the log time {} or the wall time {}", log.0, wall.0),
+    }
 }
 
 /// A full replay that will be repeated over a second later.

@@ -26,7 +26,8 @@ pub(super) struct Logged {
     pub(super) term: Term,
     pub(super) log_time: LogTime,
     pub(super) wall_time: WallTime,
-    pub(super) data: Bytes,
+    /// `None` in a tick.
+    pub(super) data: Option<Bytes>,
 }
 
 /// What the state machines of a group are called with, or a part of it.
@@ -59,7 +60,7 @@ impl History {
             }
         }
         for &Committed { revision, term, log_time, wall_time } in &calls.commands {
-            let data = generate("commands", &mut options.commands, rng.u64(..))?.into();
+            let data = Some(generate("commands", &mut options.commands, rng.u64(..))?.into());
             commands.push(Logged { revision: lower(revision), term, log_time, wall_time, data });
         }
         let mut queries = Vec::new();

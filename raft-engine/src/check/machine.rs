@@ -7,7 +7,8 @@ use std::sync::OnceLock;
 
 use raft_proto::apply::{Applier, Completion, Outcome, Proposed, Queries, Results, StateAt};
 use raft_proto::types::{
-    Entry, EntryKind, HostDigest, NewEntry, Position, ReadPoint, Reading, RequestId, ServerId, SnapshotSection,
+    Deadline, Entry, EntryKind, HostDigest, NewEntry, Position, ReadPoint, Reading, RequestId, ServerId,
+    SnapshotSection,
 };
 use sha2::{Digest, Sha256};
 
@@ -96,6 +97,11 @@ impl Machine {
         }
     }
 
+    /// The deadline that the state has.
+    pub(super) fn deadline(&mut self) -> Result<Deadline, String> {
+        call(|| self.machine().deadline()).map_err(|message| format!("`deadline` {message}"))
+    }
+
     /// Begins a snapshot; `None` if there can be none now, which is no mistake.
     pub(super) fn snapshot(&mut self) -> Result<Option<Snapshot>, String> {
         match call(|| self.machine().snapshot()) {
@@ -122,7 +128,7 @@ impl Machine {
         }
     }
 
-    /// What can be seen of the state: its digest, or else a snapshot, and the answers to queries.
+    /// What can be seen of the state: its digest, or else a snapshot; its deadline; and the answers to queries.
     pub(super) fn show(&mut self, queries: &[Vec<u8>]) -> Result<Shown, String> {
         let digest = call(|| self.machine().digest()).map_err(|message| format!("`digest` {message}"))?;
         let state = match digest {
@@ -148,7 +154,7 @@ impl Machine {
             let answered = call(|| self.machine().query(query, &mut reply));
             answers.push(answered.map_err(|message| format!("`query` {message}"))?.map(|()| Seen::from(&reply[..])));
         }
-        Ok(Shown { state, answers })
+        Ok(Shown { state, deadline: self.deadline()?, answers })
     }
 
     fn whole_snapshot(&mut self) -> Result<State, String> {
@@ -164,7 +170,8 @@ fn entries_of(command: &Logged) -> [Entry; 2] {
     // Indexes may have gaps and repeat here, and so each command can have its own revision as the index.
     let position = Position { term: command.term, index: command.revision };
     let reading = Reading { earliest: command.wall_time, latest: command.wall_time };
-    let entries = [NewEntry::of_engine(EntryKind::NoOp, reading.payload()), NewEntry::command(None, &command.data)];
+    let entry = command.data.as_ref().map_or_else(NewEntry::tick, |data| NewEntry::command(None, data));
+    let entries = [NewEntry::of_engine(EntryKind::NoOp, reading.payload()), entry];
     entries.map(|new| Entry::numbered(position, command.log_time, command.revision - 1, new))
 }
 
@@ -275,6 +282,7 @@ impl Drop for Snapshot {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Shown {
     pub(super) state: State,
+    pub(super) deadline: Deadline,
     pub(super) answers: Vec<Result<Seen, String>>,
 }
 

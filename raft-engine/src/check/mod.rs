@@ -14,6 +14,7 @@
 //! |---|---|
 //! | `options`, `report`, `kind` | what the program gives and gets |
 //! | `history` | the commands of a log, and the calls to all state machines; parts of it |
+//! | `ticks` | puts ticks into a log, where the deadlines of the state machine have come |
 //! | `script` | what each state machine does, in order, so that every part of a history makes sense |
 //! | `machine` | one state machine. Its failures and panics are results like any other |
 //! | `compare` | replays a history, and finds the first difference |
@@ -31,6 +32,7 @@ mod report;
 mod run;
 mod script;
 mod shrink;
+mod ticks;
 
 pub use kind::DifferenceKind;
 pub use options::{Factory, SimulationError, SimulationOptions};

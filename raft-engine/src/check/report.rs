@@ -23,6 +23,8 @@ pub struct SimulationReport {
     pub seeds: u64,
     /// How many commands were committed in all of them.
     pub commands: u64,
+    /// How many of them were ticks.
+    pub ticks: u64,
     /// How often a server crashed, lost power or was closed, and its state machine began anew.
     pub restarts: u64,
     /// How often a state machine was restored from a snapshot.
@@ -43,8 +45,8 @@ pub struct Difference {
     pub step: u64,
     /// Which state machine gave which answer, in one sentence.
     pub what: String,
-    /// The commands that are needed to show it, with their revisions.
-    pub commands: Vec<(Revision, Vec<u8>)>,
+    /// The commands that are needed to show it, with their revisions. A tick is `None`.
+    pub commands: Vec<(Revision, Option<Vec<u8>>)>,
     /// What the servers do with them, one action each.
     pub actions: Vec<String>,
 }
@@ -52,7 +54,7 @@ pub struct Difference {
 impl Difference {
     /// Describes what was found in a history.
     pub(super) fn new(step: u64, history: &History, found: Found) -> Self {
-        let commands = history.commands.iter().map(|command| (command.revision, command.data.to_vec())).collect();
+        let commands = history.commands.iter().map(|it| (it.revision, it.data.as_deref().map(Vec::from))).collect();
         let actions = match found.calls {
             0 => vec!["a new state machine applies these commands".to_owned()],
             _ => tell(history),
@@ -107,6 +109,10 @@ impl fmt::Display for Difference {
         let Self { kind, seed, step, what, commands, actions } = self;
         writeln!(f, "seed {seed}: {kind}\n\n  {what}\n\nThis is enough to show it:\n")?;
         for (revision, data) in commands.iter().take(MAX_LISTED) {
+            let Some(data) = data else {
+                writeln!(f, "  command {revision} is a tick")?;
+                continue;
+            };
             let printed = data[..data.len().min(MAX_PRINTED_BYTES)].escape_ascii();
             let rest =
                 if data.len() > MAX_PRINTED_BYTES { format!("... ({} bytes)", data.len()) } else { String::new() };
@@ -132,11 +138,12 @@ impl fmt::Display for SimulationReport {
         if let Some(difference) = &self.difference {
             return difference.fmt(f);
         }
-        let Self { seeds, commands, restarts, restores, .. } = self;
+        let Self { seeds, commands, ticks, restarts, restores, .. } = self;
+        let ticks = if *ticks > 0 { format!(" ({ticks} ticks)") } else { String::new() };
         write!(
             f,
-            "no difference in {seeds} seeds, with {commands} commands, {restarts} restarts and {restores} restored \
-             snapshots"
+            "no difference in {seeds} seeds, with {commands} commands{ticks}, {restarts} restarts and {restores} \
+             restored snapshots"
         )
     }
 }

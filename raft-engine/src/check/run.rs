@@ -9,6 +9,7 @@ use super::history::History;
 use super::options::{Factory, SimulationError, SimulationOptions};
 use super::report::{Difference, SimulationReport};
 use super::shrink::shrink;
+use super::ticks::add_ticks;
 use crate::machine::state_machine::StateMachine;
 
 /// Runs your state machine in simulated clusters, and reports the first place where replicas would differ.
@@ -53,10 +54,12 @@ use crate::machine::state_machine::StateMachine;
 ///
 /// - the results of a command, on every server;
 /// - the state after the same command, on every server: its [`digest`](StateMachine::digest), or its snapshot if there
-///   is no digest; and the answers to queries, if you give some;
+///   is no digest; its [`deadline`](StateMachine::deadline); and the answers to queries, if you give some;
 /// - a state that was restored from a snapshot, with the log applied after it, and a replay of the whole log;
 /// - a replay of the log now, and one that begins over a second later;
 /// - the results, and those of a model, if you give one.
+///
+/// A state machine that names deadlines gets ticks. Now and then the time leaps to the next deadline, by up to 30 days.
 ///
 /// The first difference ends the run. The report has a small history that still shows it.
 ///
@@ -102,7 +105,8 @@ impl Run<'_, '_, '_> {
     fn run(mut self) -> Result<SimulationReport, SimulationError> {
         for seed in self.options.seeds.clone() {
             let calls = record(seed).map_err(|failure| SimulationError::Engine(failure.to_string()))?;
-            let history = History::new(seed, calls, &mut self.options)?;
+            let mut history = History::new(seed, calls, &mut self.options)?;
+            add_ticks(&mut history, self.check.factory);
             match self.check.run(&history) {
                 Ok(replay) => {
                     self.count(&history);
@@ -128,6 +132,7 @@ impl Run<'_, '_, '_> {
         let count = |is_wanted: fn(&Call) -> bool| history.calls.iter().filter(|it| is_wanted(&it.call)).count() as u64;
         self.report.seeds += 1;
         self.report.commands += history.commands.len() as u64;
+        self.report.ticks += history.commands.iter().filter(|command| command.data.is_none()).count() as u64;
         self.report.restarts += count(|call| matches!(call, Call::End { .. }));
         self.report.restores += count(|call| matches!(call, Call::Restore { .. }));
     }

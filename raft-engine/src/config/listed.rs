@@ -19,11 +19,10 @@ pub(crate) fn settings(config: &Config) -> Vec<(String, String)> {
         ("listen", config.listen.clone()),
         ("dispatch", dispatch.to_owned()),
     ];
-    let (mut id, mut settings) = (config.id, config.settings.clone());
-    listed.extend(table::fields(&mut id, &mut settings).map(|(name, field)| (name, field.text())));
+    listed.extend(table::fields(&mut config.clone()).map(|(name, field)| (name, field.text())));
     listed.push(("plaintext", plaintext(config.plaintext).to_owned()));
     listed.extend(config.sources.listed());
-    let peers = settings.peer_addresses.into_iter().map(|(id, address)| (format!("peer.{id}"), address));
+    let peers = config.settings.peer_addresses.iter().map(|(id, address)| (format!("peer.{id}"), address.clone()));
     let port = config.client_listen.iter().flat_map(|listen| {
         let first = [("listen", listen.clone()), ("plaintext", plaintext(config.client_plaintext).to_owned())];
         first.into_iter().chain(config.client_sources.listed()).map(|(name, value)| (format!("client_{name}"), value))
@@ -50,6 +49,7 @@ mod tests {
                 "secret" => secret.clone(),
                 "tls_identity" => "spiffe://a/{id}".to_owned(),
                 "name" => "shop-2".to_owned(),
+                "log_level" => "warning".to_owned(),
                 "initial_members" => "shop-1=a:1,shop-2=b:1".to_owned(),
                 "peer.2" => "b:2".to_owned(),
                 "secret_file" | "tls_ca" | "tls_certificate" | "tls_key" => format!("/etc/{number}"),

@@ -1,12 +1,13 @@
 //! The configuration of a server: names, addresses, limits, times. It is checked as a whole when the server is opened.
 
 pub(crate) mod listed;
+mod live;
 mod table;
 
 use std::path::PathBuf;
 
 use raft_proto::endpoint::Settings;
-use raft_proto::types::{ClusterId, Entry, ServerId, Subject, is_plain};
+use raft_proto::types::{ClusterId, Entry, LogLevel, ServerId, Subject, is_plain};
 
 use crate::monitoring::history::Log;
 use crate::net::plaintext::Plaintext;
@@ -36,6 +37,14 @@ pub enum ConfigError {
     Credentials {
         /// What is wrong with which setting, and what to do.
         message: String,
+    },
+    /// The setting does not change while the server runs.
+    #[error("`{key}` does not change while the server runs: {reason}")]
+    NeedsRestart {
+        /// The setting.
+        key: String,
+        /// Why, and what to do.
+        reason: &'static str,
     },
     /// Two settings contradict each other.
     #[error("{message}")]
@@ -78,6 +87,8 @@ pub struct Config {
     pub settings: Settings,
     /// Where events go, for example to the log of the host; `None`: only to the state machines.
     pub log: Option<Log>,
+    /// `log` gets the events of this level and of more important ones.
+    pub log_level: LogLevel,
     /// Where the server's certificate comes from, and which ones it trusts: [`Config::set`].
     pub(crate) sources: Sources,
     /// The address at which it listens for [clients](crate::Client), as `host:port`; `None`: it has none.
@@ -103,6 +114,7 @@ impl Config {
             plaintext: Plaintext::default(),
             settings: Settings::default(),
             log: None,
+            log_level: LogLevel::Info,
             sources: Sources::default(),
             client_listen: None,
             client_sources: Sources::default(),
@@ -121,6 +133,7 @@ impl Config {
     /// | `snapshot_bytes_per_second` | a size; 0 is no limit |
     /// | `revision_floor` | a new group gives only revisions above this; at most 2^53 - 2^50 |
     /// | `forwarding`, `balance_leaders` | `on`, `off` |
+    /// | `log_level` | `error`, `warning`, `info` |
     /// | `id` | a number, or `auto`: the data directory draws one. It replaces [`Config::id`] |
     /// | `name` | with `id` = `auto`: the name of this server, such as `shop-2` |
     /// | `initial_members` | `NAME=HOST:PORT` or `NAME=HOST:PORT/METADATA`, separated by commas: they bootstrap a group that is started without members |
@@ -146,7 +159,7 @@ impl Config {
     /// There is no such setting, or the value is invalid; the configuration is unchanged. [`Config::check`] checks that
     /// the settings fit together.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
-        let found = table::fields(&mut self.id, &mut self.settings).into_iter().find(|(name, _)| *name == key);
+        let found = table::fields(self).into_iter().find(|(name, _)| *name == key);
         if let Some((_, field)) = found {
             return field.set(value).map_err(|expected| bad(key, expected));
         }
@@ -281,7 +294,7 @@ pub(crate) fn at_client_port(error: ConfigError) -> ConfigError {
             ConfigError::Credentials { message: format!("{AT_CLIENT_PORT}: {message}") }
         }
         ConfigError::Conflict { message } => ConfigError::Conflict { message: format!("{AT_CLIENT_PORT}: {message}") },
-        unknown @ ConfigError::UnknownKey { .. } => unknown,
+        other @ (ConfigError::UnknownKey { .. } | ConfigError::NeedsRestart { .. }) => other,
     }
 }
 
@@ -385,6 +398,7 @@ mod tests {
                 "client_listen" | "client_address" => "a:1",
                 "forwarding" | "balance_leaders" => "off",
                 "name" => "shop-2",
+                "log_level" => "warning",
                 "initial_members" => "shop-1=a:1, shop-2=b:1/b:2",
                 "secret" | "client_secret" => &generate_secret().unwrap(),
                 "tls_identity" | "client_tls_identity" => "spiffe://example.org/{id}",

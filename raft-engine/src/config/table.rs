@@ -3,14 +3,18 @@
 
 use std::time::Duration;
 
-use raft_proto::endpoint::{InitialMember, Settings};
-use raft_proto::types::{MAX_REVISION_FLOOR, ServerName};
+use raft_proto::endpoint::InitialMember;
+use raft_proto::types::{LogLevel, MAX_REVISION_FLOOR, ServerName};
 
-use super::{CLIENT_PORT, ENCRYPTION, is_address};
+use super::{CLIENT_PORT, Config, ENCRYPTION, is_address};
 use crate::net::tls::may_hold_secret;
 
+const LEVELS: [(&str, LogLevel); 3] =
+    [("error", LogLevel::Error), ("warning", LogLevel::Warning), ("info", LogLevel::Info)];
+
 /// Each setting with its field, in the order in which operators see them.
-pub(super) fn fields<'a>(id: &'a mut u64, settings: &'a mut Settings) -> [(&'static str, Field<'a>); 25] {
+pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 26] {
+    let Config { id, settings, log_level, .. } = config;
     [
         ("election_timeout_ms", Field::Time(&mut settings.election_timeout)),
         ("heartbeat_ms", Field::Time(&mut settings.heartbeat_interval)),
@@ -30,6 +34,7 @@ pub(super) fn fields<'a>(id: &'a mut u64, settings: &'a mut Settings) -> [(&'sta
         ("forwarding", Field::Flag(&mut settings.forwarding)),
         ("forward_bytes", Field::MemorySize(&mut settings.forward_bytes)),
         ("balance_leaders", Field::Flag(&mut settings.balance_leaders)),
+        ("log_level", Field::Level(log_level)),
         ("id", Field::Id(id)),
         ("name", Field::Name(&mut settings.name)),
         ("initial_members", Field::Members(&mut settings.initial_members)),
@@ -42,7 +47,7 @@ pub(super) fn fields<'a>(id: &'a mut u64, settings: &'a mut Settings) -> [(&'sta
 
 /// The settings that [`Config::set`](super::Config::set) knows, except `peer.ID`.
 pub(super) fn names() -> Vec<&'static str> {
-    fields(&mut 0, &mut Settings::default())
+    fields(&mut Config::new("", 0, "", ""))
         .into_iter()
         .map(|(name, _)| name)
         .chain(ENCRYPTION)
@@ -60,6 +65,7 @@ pub(super) enum Field<'a> {
     Rate(&'a mut u64),
     RevisionFloor(&'a mut u64),
     Flag(&'a mut bool),
+    Level(&'a mut LogLevel),
     Count(&'a mut usize),
     Address(&'a mut Option<String>),
     Id(&'a mut u64),
@@ -84,6 +90,7 @@ impl Field<'_> {
             }
             Self::Flag(is_on) if matches!(value, "on" | "off") => *is_on = value == "on",
             Self::Flag(_) => return Err("on or off"),
+            Self::Level(level) => *level = LEVELS.iter().find(|it| it.0 == value).ok_or("error, warning or info")?.1,
             Self::Count(count) => {
                 *count = value
                     .parse()
@@ -113,6 +120,7 @@ impl Field<'_> {
             Self::Interval(time) => time.unwrap_or_default().as_millis().to_string(),
             Self::MemorySize(number) | Self::Count(number) => number.to_string(),
             Self::Address(address) => address.clone().unwrap_or_default(),
+            Self::Level(level) => LEVELS.iter().filter(|it| it.1 == *level).map(|it| it.0).collect(),
             Self::Id(0) => "auto".into(),
             Self::DiskSize(number) | Self::Rate(number) | Self::RevisionFloor(number) | Self::Id(number) => {
                 number.to_string()

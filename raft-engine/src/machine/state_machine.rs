@@ -16,7 +16,7 @@ use raft_proto::apply::{Batch, Command, CommandEnd, Completion, Queries, Results
 use raft_proto::endpoint;
 use raft_proto::endpoint::HostEvent as Event;
 use raft_proto::types::{
-    GroupId, HostDigest, LogTime, RequestId, Revision, SnapshotMeta, SnapshotSection, Term, WallTime,
+    Deadline, GroupId, HostDigest, LogTime, RequestId, Revision, SnapshotMeta, SnapshotSection, Term, WallTime,
 };
 
 use super::check::CheckBatch;
@@ -43,6 +43,19 @@ pub trait StateMachine: Send {
     /// [`ApplyFailure::applied`] says how many commands are applied. The group stops on this server before the next one,
     /// and tries it again only when the server is opened again.
     fn apply(&mut self, batch: &mut ApplyBatch<'_>) -> Result<(), ApplyFailure>;
+
+    /// When the state next has work to do without a command; by default never. Called at the start, and after each `apply` and
+    /// `restore`. It must depend only on the state, and be fast.
+    ///
+    /// When the deadline has come, the leader appends a *tick*. Every server gets it through `apply`, as a [`Command`] with
+    /// [`is_tick`](Command::is_tick), and with the same revision and times. `apply` then does all that is due at those times. So a
+    /// timer in the state fires exactly once, whatever fails. Without a deadline, no tick comes.
+    ///
+    /// A tick may find nothing to do, if a command has just cancelled the timer. Ticks are a millisecond apart at least. While they
+    /// leave the deadline in the past, the pause grows to a second.
+    fn deadline(&self) -> Deadline {
+        Deadline::NEVER
+    }
 
     /// Answers a query by appending to `reply`, or leaves it open with [`Query::wait`]. It must not change the state.
     ///
@@ -123,8 +136,9 @@ pub struct Query<'a> {
     /// The group's time at the last entry in the state, as [`Command::log_time`]. It is older, or 0, while the log has not
     /// reached a state that the host itself kept.
     pub log_time: LogTime,
-    /// The [`Command::wall_time`] of the last command in the state, or older, as `log_time`. Only commands move it: so what
-    /// has expired for one read has expired for all later ones, on every server. To let time pass, propose a command.
+    /// The [`Command::wall_time`] of the last command in the state, or older, as `log_time`. Only commands and ticks move it:
+    /// so what has expired for one read has expired for all later ones, on every server. To let time pass, name a
+    /// [deadline](StateMachine::deadline).
     pub wall_time: WallTime,
     /// The name of the client that asks; `None` if the host of this member does.
     pub client: Option<&'a str>,

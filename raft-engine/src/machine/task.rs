@@ -1,23 +1,40 @@
 //! One call of a state machine as a value, and its result. The engine makes the same tasks for a state machine that it calls,
 //! and for a program that polls ([`Server::poll`](crate::Server::poll)).
 
-use raft_proto::types::HostDigest;
+use raft_proto::types::{Deadline, HostDigest, Revision};
 
 use super::check::CheckBatch;
 use super::state_machine::{ApplyBatch, ApplyFailure, Query, SnapshotReader, SnapshotSource, StateMachine};
 
+/// What a state machine has before its first task. The default is the empty state, without a deadline.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct InitialState {
+    /// As [`StateMachine::applied`].
+    pub applied: Revision,
+    /// As [`StateMachine::deadline`].
+    pub deadline: Deadline,
+}
+
+impl InitialState {
+    /// A state that has the commands through `applied`, and this deadline.
+    pub fn new(applied: Revision, deadline: Deadline) -> Self {
+        Self { applied, deadline }
+    }
+}
+
 /// What a state machine must do. Each kind is the method of [`StateMachine`] with the same name.
 #[non_exhaustive]
 pub enum Task<'a> {
-    /// Apply these commands, and set their results. It ends with [`TaskResult::Done`].
+    /// Apply these commands, and set their results. It ends with [`TaskResult::Changed`].
     Apply(ApplyBatch<'a>),
     /// Answer this query, or let it wait. It ends with [`TaskResult::Answer`].
     Query(Query<'a>),
-    /// Check these commands of clients. It ends with [`TaskResult::Done`].
+    /// Check these commands of clients. It ends with [`TaskResult::Checked`].
     Check(CheckBatch<'a>),
     /// Begin a snapshot. It ends with [`TaskResult::Snapshot`].
     Snapshot,
-    /// Replace the state by this snapshot. It ends with [`TaskResult::Done`].
+    /// Replace the state by this snapshot. It ends with [`TaskResult::Changed`].
     Restore(&'a mut SnapshotReader),
     /// Compute a digest of the state. It ends with [`TaskResult::Digest`].
     Digest,
@@ -26,8 +43,10 @@ pub enum Task<'a> {
 /// How a [`Task`] ended. The result of another kind of task counts as a failure.
 #[non_exhaustive]
 pub enum TaskResult {
-    /// The commands are applied or checked, or the state is restored.
-    Done,
+    /// The commands are applied, or the state is restored. This is its [next deadline](StateMachine::deadline).
+    Changed(Deadline),
+    /// The commands are checked.
+    Checked,
     /// The answer to a query.
     Answer(Vec<u8>),
     /// The snapshot that has begun.
@@ -49,14 +68,20 @@ impl Task<'_> {
     /// Calls the method of a state machine.
     pub(crate) fn run(self, machine: &mut dyn StateMachine) -> TaskResult {
         match self {
-            Self::Apply(mut batch) => machine.apply(&mut batch).map_or_else(TaskResult::Failed, |()| TaskResult::Done),
+            Self::Apply(mut batch) => {
+                machine.apply(&mut batch).map_or_else(TaskResult::Failed, |()| TaskResult::Changed(machine.deadline()))
+            }
             Self::Query(query) => {
                 let mut reply = Vec::new();
                 machine.query(query, &mut reply).map_or_else(TaskResult::failed, |()| TaskResult::Answer(reply))
             }
-            Self::Check(mut batch) => machine.check(&mut batch).map_or_else(TaskResult::failed, |()| TaskResult::Done),
+            Self::Check(mut batch) => {
+                machine.check(&mut batch).map_or_else(TaskResult::failed, |()| TaskResult::Checked)
+            }
             Self::Snapshot => machine.snapshot().map_or_else(TaskResult::failed, TaskResult::Snapshot),
-            Self::Restore(reader) => machine.restore(reader).map_or_else(TaskResult::failed, |()| TaskResult::Done),
+            Self::Restore(reader) => {
+                machine.restore(reader).map_or_else(TaskResult::failed, |()| TaskResult::Changed(machine.deadline()))
+            }
             Self::Digest => machine.digest().map_or_else(TaskResult::failed, TaskResult::Digest),
         }
     }

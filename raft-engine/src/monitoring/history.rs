@@ -50,6 +50,7 @@ impl PastEvent {
             Event::Refused { peer, .. } => (EventKind::Refused, *peer),
             Event::Warning { .. } => (EventKind::Warning, None),
             Event::Writable => (EventKind::Writable, None),
+            Event::Deleted { .. } => (EventKind::Deleted, None),
             _ => unreachable!("the lint finds a variant without an arm"),
         };
         let election = if let Event::Role { term, leader: Some(leader), reason, .. } = *event {
@@ -101,21 +102,20 @@ pub struct LogRecord<'a> {
 /// Writes the events of a server to the host's log.
 #[derive(Clone)]
 pub struct Log {
-    least: LogLevel,
     write: Arc<dyn Fn(LogRecord<'_>) + Send + Sync>,
 }
 
 impl Log {
-    /// A log that gets every event of this level and of more important ones. Threads of the library call `write`, also
+    /// A log that gets the events which [`Config::log_level`](crate::Config::log_level) lets through. Threads of the library call `write`, also
     /// several at once. It must be quick, because heartbeats wait for it, and must not call the server.
-    pub fn new(least: LogLevel, write: impl Fn(LogRecord<'_>) + Send + Sync + 'static) -> Self {
-        Self { least, write: Arc::new(write) }
+    pub fn new(write: impl Fn(LogRecord<'_>) + Send + Sync + 'static) -> Self {
+        Self { write: Arc::new(write) }
     }
 
     /// Writes an event, if its level is wanted.
-    pub(crate) fn record(&self, event: &Event) {
+    pub(crate) fn record(&self, event: &Event, least: LogLevel) {
         let level = LogLevel::from(event);
-        if level <= self.least {
+        if level <= least {
             let message = event.to_string();
             // A panic of the host must not end the loop.
             let _ =
@@ -126,13 +126,13 @@ impl Log {
 
 impl fmt::Debug for Log {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Log").field("least", &self.least).finish_non_exhaustive()
+        f.debug_struct("Log").finish_non_exhaustive()
     }
 }
 
 impl PartialEq for Log {
     fn eq(&self, other: &Self) -> bool {
-        self.least == other.least && Arc::ptr_eq(&self.write, &other.write)
+        Arc::ptr_eq(&self.write, &other.write)
     }
 }
 

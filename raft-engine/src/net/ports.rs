@@ -1,10 +1,10 @@
 //! The two ports of a server: that of servers and operators, and that of clients. Each has sockets, credentials and limits of its
 //! own, and both share one poll.
 
-use raft_proto::endpoint::{ConnectionId, Event, HostEvent};
+use raft_proto::endpoint::{ConnectionId, Event, HostEvent, Settings};
 use raft_proto::types::{Certificates, Time};
 
-use super::sockets::Sockets;
+use super::sockets::{Limits, Sockets, user_timeout};
 use super::tls::Update;
 
 /// One of the two.
@@ -30,6 +30,12 @@ impl Ports {
 
     fn both_mut(&mut self) -> impl Iterator<Item = &mut Sockets> {
         std::iter::once(&mut self.servers).chain(self.clients.as_deref_mut())
+    }
+
+    /// Takes new settings.
+    pub(crate) fn configure(&mut self, settings: &Settings) {
+        self.servers.set_limits(Limits::of_servers(user_timeout(settings.election_timeout)));
+        self.clients.iter_mut().for_each(|sockets| sockets.set_limits(Limits::of_clients(settings.client_connections)));
     }
 
     /// The port of a connection.

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// What all open requests of a server may hold.
 pub(crate) struct Budget {
     held_bytes: AtomicUsize,
-    limit_bytes: usize,
+    limit_bytes: AtomicUsize,
     /// The least that was refused since the budget last had capacity.
     refused_bytes: AtomicUsize,
 }
@@ -22,7 +22,11 @@ pub(crate) struct Charge {
 
 impl Budget {
     pub(crate) fn new(limit_bytes: usize) -> Arc<Self> {
-        Arc::new(Self { held_bytes: AtomicUsize::new(0), limit_bytes, refused_bytes: AtomicUsize::new(usize::MAX) })
+        Arc::new(Self { held_bytes: 0.into(), limit_bytes: limit_bytes.into(), refused_bytes: usize::MAX.into() })
+    }
+
+    pub(crate) fn set_limit(&self, limit_bytes: usize) {
+        self.limit_bytes.store(limit_bytes, Ordering::Relaxed);
     }
 
     /// Takes so many bytes; `None` if they do not fit now.
@@ -30,7 +34,7 @@ impl Budget {
         // From here on, dropping the charge returns the bytes.
         let charge = Charge { budget: self.clone(), bytes };
         let held_bytes = self.held_bytes.fetch_add(bytes, Ordering::SeqCst);
-        if held_bytes + bytes > self.limit_bytes {
+        if held_bytes + bytes > self.limit_bytes.load(Ordering::Relaxed) {
             self.refused_bytes.fetch_min(bytes, Ordering::SeqCst);
             return None;
         }
@@ -40,10 +44,10 @@ impl Budget {
     /// Whether there is capacity again for what was refused, and not only for a moment. Many requests may wait for a command that
     /// the host proposes only now, so an eighth is enough.
     pub(crate) fn has_capacity(&self) -> bool {
-        let held_bytes = self.held_bytes();
-        let refused_bytes = self.refused_bytes.load(Ordering::SeqCst).min(self.limit_bytes);
-        let needed_bytes = refused_bytes.max(self.limit_bytes / 8);
-        let has_capacity = held_bytes == 0 || held_bytes + needed_bytes <= self.limit_bytes;
+        let (held_bytes, limit_bytes) = (self.held_bytes(), self.limit_bytes.load(Ordering::Relaxed));
+        let refused_bytes = self.refused_bytes.load(Ordering::SeqCst).min(limit_bytes);
+        let needed_bytes = refused_bytes.max(limit_bytes / 8);
+        let has_capacity = held_bytes == 0 || held_bytes + needed_bytes <= limit_bytes;
         if has_capacity {
             self.refused_bytes.store(usize::MAX, Ordering::SeqCst);
         }

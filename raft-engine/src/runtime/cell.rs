@@ -5,8 +5,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use raft_proto::endpoint::GroupStatus;
-use raft_proto::types::{GroupId, ServerId, Term, Time};
+use raft_proto::types::{AppliedTime, GroupId, GroupTime, ServerId, Term, Time};
 
+use super::submission::{Gate, Rejection};
 use crate::monitoring::history::History;
 use crate::monitoring::metrics::{GroupCounters, GroupMetrics};
 use crate::os::sync::{Condvar, Mutex, lock, wait};
@@ -24,8 +25,15 @@ pub(crate) struct GroupCell {
     pub(crate) applied: AtomicU64,
     /// The last command that it has applied.
     pub(crate) applied_revision: AtomicU64,
+    /// The group's clocks at the last entry that it has applied.
+    pub(crate) applied_time: Mutex<AppliedTime>,
     /// Why the state machine stopped. The loop learns of it at its next iteration.
     pub(crate) failure: OnceLock<String>,
+    /// Set when the group has ended on this server. If it is started again, it has another cell.
+    pub(crate) gate: Gate,
+    /// Its state machine is dropped.
+    is_dropped: Mutex<bool>,
+    dropped: Condvar,
     /// The latest events.
     pub(crate) history: History,
     /// What is counted for monitoring.
@@ -43,7 +51,11 @@ impl GroupCell {
             leadership_changed: Condvar::new(),
             applied: AtomicU64::new(0),
             applied_revision: AtomicU64::new(0),
+            applied_time: Mutex::default(),
             failure: OnceLock::new(),
+            gate: Gate::new(),
+            is_dropped: Mutex::new(false),
+            dropped: Condvar::new(),
             history: History::default(),
             counters: GroupCounters::default(),
             sessions: Budget::new(queue_bytes),
@@ -67,21 +79,43 @@ impl GroupCell {
         Some(status)
     }
 
+    /// The group's time. Entries of earlier terms do not tell it: all servers may have been stopped since.
+    pub(crate) fn time(&self, now: Time) -> Option<GroupTime> {
+        let (clock, applied) = (self.status()?.log_clock?, *lock(&self.applied_time));
+        let is_known = applied.term >= clock.since_term && self.gate.get().is_none();
+        is_known.then(|| applied.at(clock.log_time + now.since(clock.at)))
+    }
+
     pub(crate) fn metrics(&self, now: Time) -> Option<GroupMetrics> {
         Some(self.counters.read(self.id, now, &self.status_at(now)?))
     }
 
-    /// Publishes the status of the group. `update` brings the last one up to date. It returns false if the group is not
-    /// started any more, and then the group has no status.
-    pub(crate) fn publish(&self, update: impl FnOnce(&mut GroupStatus) -> bool) {
+    /// Publishes the status of the group. `update` brings the last one up to date.
+    pub(crate) fn publish(&self, update: impl FnOnce(&mut GroupStatus)) {
         let mut published = lock(&self.status);
         let before = Leadership::of(published.as_deref());
         // This copies only if a reader still holds the last one.
-        let is_there = update(Arc::make_mut(published.get_or_insert_default()));
-        published.take_if(|_| !is_there);
+        update(Arc::make_mut(published.get_or_insert_default()));
         if before != Leadership::of(published.as_deref()) {
             self.leadership_changed.notify_all();
         }
+    }
+
+    /// Whether the group has ended because it is deleted.
+    pub(crate) fn is_deleted(&self) -> bool {
+        self.gate.get() == Some(&Rejection::Deleted)
+    }
+
+    /// The state machine is dropped, and the id of the group is free.
+    pub(crate) fn note_dropped(&self) {
+        *lock(&self.is_dropped) = true;
+        self.dropped.notify_all();
+    }
+
+    /// Waits for that, at most for `timeout`. May also return false earlier.
+    pub(crate) fn wait_until_dropped(&self, timeout: Duration) -> bool {
+        let is_dropped = lock(&self.is_dropped);
+        *is_dropped || *wait(&self.dropped, is_dropped, Some(timeout))
     }
 
     /// Waits until the group is bootstrapped, or its term or its leader changes; at most for `timeout`. May also return

@@ -12,11 +12,13 @@ use raft_proto::types::{Entry, GroupId, Time};
 
 use super::input::Input;
 use super::machine::{Machine, Tools};
+use super::poll::Ready;
 use super::shared::Shared;
 use super::signal::Signal;
+use super::snapshots;
 use super::work::{ApplyBudget, Work};
 use super::work_queue::{Taken, WorkQueue};
-use crate::callback::{call, caught};
+use crate::callback::caught;
 use crate::config::Dispatch;
 
 /// Wake a sleeping loop once per this many applied bytes. It need not know earlier. The endpoint lets four times as many
@@ -34,6 +36,8 @@ pub(crate) type Queue = WorkQueue<Work, Box<Dispatcher>, Option<Arc<Signal>>>;
 pub(crate) struct Dispatcher {
     pub(super) tools: Tools,
     pub(super) machines: BTreeMap<GroupId, Machine>,
+    /// The last things for a program that polls, of groups that have ended.
+    pub(super) ended: Vec<Ready>,
     /// Bytes that were applied since the loop last woke for it.
     unheard_bytes: usize,
 }
@@ -105,20 +109,30 @@ pub(crate) fn carry_out(
 
 impl Dispatcher {
     pub(crate) fn new(tools: Tools) -> Self {
-        Self { tools, machines: BTreeMap::new(), unheard_bytes: 0 }
+        Self { tools, machines: BTreeMap::new(), ended: Vec::new(), unheard_bytes: 0 }
     }
 
     /// Takes one piece of work. Returns the group that it concerns, if that is one.
     pub(super) fn take(&mut self, work: Work, shared: &Shared) -> Option<GroupId> {
         match work {
-            Work::Start { cell, host, included } => {
+            Work::Start { cell, host, state } => {
                 let group = cell.id;
-                self.machines.insert(group, Machine::new(cell, host, included, shared));
+                self.machines.insert(group, Machine::new(cell, host, state));
+                Some(group)
+            }
+            Work::Close { group } => {
+                let machine = self.machines.get_mut(&group)?;
+                machine.close(shared);
+                machine.advance(&mut self.tools, shared);
+                self.tools.snapshots.run(snapshots::Task::End(group));
                 Some(group)
             }
             Work::Forget { group } => {
-                let machine = self.machines.remove(&group);
-                let _ = call(|| drop(machine));
+                let mut machine = self.machines.remove(&group)?;
+                if machine.needs_end() {
+                    self.ended.extend(machine.take_ready().into_iter().chain([Ready::End(group)]));
+                }
+                machine.release();
                 None
             }
             Work::Execute { group, work, requests } => {
@@ -126,7 +140,7 @@ impl Dispatcher {
                     self.unheard_bytes += entries.iter().map(Entry::cost_bytes).sum::<usize>();
                 }
                 // A group that did not start after all has no handle, and so no requests.
-                self.machines.get_mut(&group)?.push(work, requests);
+                self.machines.get_mut(&group)?.push(work, requests, shared);
                 Some(group)
             }
             Work::Resume { group } => {
@@ -201,8 +215,6 @@ impl Dispatcher {
 
 impl Drop for Dispatcher {
     fn drop(&mut self) {
-        for (_, machine) in std::mem::take(&mut self.machines) {
-            let _ = call(|| drop(machine));
-        }
+        std::mem::take(&mut self.machines).into_values().for_each(Machine::release);
     }
 }

@@ -81,6 +81,8 @@ pub(crate) struct EventLoop {
     cells: GroupMap<Arc<GroupCell>>,
     /// Groups that the endpoint is starting, and the threads that wait for that.
     starting: Vec<(GroupId, StartAnswer)>,
+    /// Groups that have ended, and that are forgotten when the endpoint has answered the last requests to them.
+    released: Vec<GroupId>,
     /// Groups whose status is to be published.
     changed: Vec<GroupId>,
     /// Groups that refused proposals because too much is in progress.
@@ -129,6 +131,7 @@ impl EventLoop {
             stream: Stream::default(),
             cells: GroupMap::default(),
             starting: Vec::new(),
+            released: Vec::new(),
             changed: Vec::new(),
             crowded: BTreeSet::new(),
             is_full: false,
@@ -151,6 +154,10 @@ impl EventLoop {
         self.take_polled();
         self.take_inputs();
         self.run_endpoint();
+        if !self.released.is_empty() {
+            std::mem::take(&mut self.released).into_iter().for_each(|group| self.forget(group));
+            self.hand_out();
+        }
         self.announce_capacity();
         self.publish();
         lock(&self.shared.peers).update(&self.endpoint, &self.clock);
@@ -234,8 +241,9 @@ impl EventLoop {
         self.shared.inbox.take(&mut self.spare_inputs, std::mem::take(&mut self.processed_bytes));
         // Reports of the server's own threads come before requests of the host, because they free what the requests wait for.
         let mut reports = std::mem::take(&mut self.spare_inputs);
-        let is_request =
-            |(input, cost_bytes): &mut (Input, usize)| *cost_bytes > 0 || matches!(input, Input::ReleaseSession { .. });
+        let is_request = |(input, cost_bytes): &mut (Input, usize)| {
+            *cost_bytes > 0 || matches!(input, Input::ReleaseSession { .. } | Input::Released(_))
+        };
         self.inputs.extend(reports.extract_if(.., is_request));
         for (report, _) in reports.drain(..) {
             self.take_input(report);
@@ -281,6 +289,11 @@ impl EventLoop {
                 self.requests.insert(request_id, open);
             }
             Input::Start(start) => self.start(*start),
+            Input::Released(group) => self.released.push(group),
+            Input::Configure(settings) => {
+                self.sockets.configure(&settings);
+                self.events.push(Event::Configure(settings));
+            }
             Input::Event(event) => self.events.push(event),
             Input::Written(written) => self.written(written),
             Input::Disk((id, result)) => self.events.push(Event::Disk { id, result }),
@@ -348,17 +361,22 @@ impl EventLoop {
     }
 
     fn start(&mut self, start: Start) {
-        let Start { group, host, applied, mode, answer } = start;
-        if self.cells.get(&group).is_some() {
+        let Start { group, host, state, mode, answer } = start;
+        let is_deleted = self.endpoint.is_deleted(group);
+        if is_deleted || self.cells.get(&group).is_some() {
             let _ = call(|| drop(host));
-            return answer.complete(Err(StartError::AlreadyStarted(group)));
+            return answer
+                .complete(Err(if is_deleted { StartError::Deleted } else { StartError::AlreadyStarted }(group)));
         }
+        // Under this lock, the limit does not change unseen.
+        let mut groups = lock(&self.shared.groups);
         let cell = Arc::new(GroupCell::new(group, matches!(host, Host::Polls(_)), self.shared.inbox.limit_bytes()));
+        groups.insert(group, cell.clone());
+        drop(groups);
         self.polled_groups += usize::from(cell.is_polled);
         self.cells.insert(group, cell.clone());
-        lock(&self.shared.groups).insert(group, cell.clone());
-        self.work_of(group).push(Work::Start { cell, host, included: applied });
-        self.events.push(Event::StartGroup { group, mode, applied });
+        self.work_of(group).push(Work::Start { cell, host, state });
+        self.events.push(Event::StartGroup { group, mode, applied: state.applied });
         self.starting.push((group, answer));
     }
 
@@ -415,6 +433,12 @@ impl EventLoop {
                     }
                 }
                 Effect::Started { group, result } => self.started(group, result),
+                Effect::Ended { group, status, is_deleted } => {
+                    let Some(cell) = self.cells.get(&group) else { continue };
+                    cell.publish(|published| *published = *status);
+                    _ = cell.gate.set(if is_deleted { Rejection::Deleted } else { Rejection::Stopped });
+                    self.work_of(group).push(Work::Close { group });
+                }
                 Effect::Ask { request_id, group, question } => {
                     let answer = Box::new(super::questions::answer(&self.shared, group, question));
                     self.events.push(Event::Answered { request_id, answer });
@@ -486,20 +510,26 @@ impl EventLoop {
             Ok(()) => {
                 // The caller gets a handle next, and may ask it for the status.
                 self.publish();
-                answer.complete(Ok(()));
+                answer.complete(self.cells.get(&group).cloned().ok_or(Refused::Closed.into()));
             }
             Err(reason) => {
                 self.forget(group);
-                answer.complete(Err(StartError::Stopped { group, reason }));
+                let is_deleted = self.endpoint.is_deleted(group);
+                answer.complete(Err(if is_deleted {
+                    StartError::Deleted(group)
+                } else {
+                    StartError::Stopped { group, reason }
+                }));
             }
         }
     }
 
-    /// A group did not start after all.
+    /// A group has ended, or did not start after all.
     fn forget(&mut self, group: GroupId) {
         self.work_of(group).push(Work::Forget { group });
         self.polled_groups -= usize::from(self.cells.get(&group).is_some_and(|cell| cell.is_polled));
         self.cells.remove(&group);
+        self.postponed.retain(|(_, of)| *of != group);
         lock(&self.shared.groups).remove(&group);
     }
 
@@ -513,13 +543,12 @@ impl EventLoop {
     fn publish(&mut self) {
         self.endpoint.take_changed(&mut self.changed);
         for &id in &self.changed {
-            let Some(cell) = self.cells.get(&id) else { continue };
+            let Some(cell) = self.cells.get(&id).filter(|_| self.endpoint.is_started(id)) else { continue };
             cell.publish(|status| {
-                let is_started = self.endpoint.update_group_status(id, status);
+                self.endpoint.update_group_status(id, status);
                 if !status.followers.is_empty() {
                     cell.counters.grown(self.clock.now(), status.last);
                 }
-                is_started
             });
         }
         let mut published = lock(&self.shared.status);

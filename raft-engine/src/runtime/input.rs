@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
-use raft_proto::endpoint::{Event, Request, SessionHandle, StartMode};
-use raft_proto::types::{GroupId, NewEntry, RequestId, Revision, Time};
+use raft_proto::endpoint::{Event, Request, SessionHandle, Settings, StartMode};
+use raft_proto::types::{GroupId, NewEntry, RequestId, Time};
 
+use super::cell::GroupCell;
 use super::machine::Host;
 use crate::disk::{Completed, Written};
 use crate::error::StartError;
+use crate::machine::task::InitialState;
 use crate::net::ports::Port;
 use crate::net::resolve::Resolved;
 use crate::net::tls::Update;
@@ -31,6 +33,10 @@ pub(crate) enum Input {
     Returned(RequestId, Open),
     /// A group to start, with its state machine.
     Start(Box<Start>),
+    /// The state machine of a group that has ended makes no more reports. This stays behind the last requests to the group.
+    Released(GroupId),
+    /// New timeouts and limits.
+    Configure(Box<Settings>),
     /// A report of the dispatch to the endpoint.
     Event(Event),
     /// A log write that ended after another thread had acquired the event loop.
@@ -63,13 +69,13 @@ pub(crate) enum Way {
 }
 
 /// The answer for the thread that starts a group.
-pub(crate) type StartAnswer = Arc<Waiter<Result<(), StartError>>>;
+pub(crate) type StartAnswer = Arc<Waiter<Result<Arc<GroupCell>, StartError>>>;
 
 /// A group to start.
 pub(crate) struct Start {
     pub(crate) group: GroupId,
     pub(crate) host: Host,
-    pub(crate) applied: Revision,
+    pub(crate) state: InitialState,
     pub(crate) mode: StartMode,
     pub(crate) answer: StartAnswer,
 }

@@ -10,7 +10,7 @@ use raft_proto::apply::{
     self, Completion, Ends, Executor, Failure, FrozenSessions, Recipient, Report, Sessions, StateAt,
 };
 use raft_proto::endpoint::{Event, HostEvent};
-use raft_proto::types::{FileName, RequestId, Revision, SnapshotMeta, Unknown};
+use raft_proto::types::{AppliedTime, FileName, Reached, RequestId, SnapshotMeta, Unknown};
 
 use super::cell::GroupCell;
 use super::input::Input;
@@ -21,7 +21,8 @@ use crate::callback::call;
 use crate::disk::{Directory, may_open_later};
 use crate::machine::check::CheckBatch;
 use crate::machine::state_machine::{ApplyBatch, ApplyFailure, Query, SnapshotReader, StateMachine};
-use crate::machine::task::{Task, TaskResult};
+use crate::machine::task::{InitialState, Task, TaskResult};
+use crate::os::sync::lock;
 use crate::requests::table::{Open, OpenRequests};
 
 /// So many completions go to the host before those of the next entry are made. They still fit the processor's caches then.
@@ -96,15 +97,16 @@ struct Delivery<'a> {
 }
 
 impl Machine {
-    /// `included` is the last command that the host's own state includes already.
-    pub(crate) fn new(cell: Arc<GroupCell>, host: Host, included: Revision, shared: &Shared) -> Self {
-        let executor = Executor::new(included, shared.max_entry_bytes.max(LEAST_RESULT_LIMIT_BYTES));
+    pub(crate) fn new(cell: Arc<GroupCell>, host: Host, state: InitialState) -> Self {
+        let mut executor = Executor::new(state.applied, LEAST_RESULT_LIMIT_BYTES);
+        executor.set_deadline(state.deadline);
         let outlet = Outlet { host, cell, requests: OpenRequests::new(), completions: Vec::new(), panicked: None };
         Self { executor, current: None, outlet }
     }
 
     /// Takes work for the executor, and the requests in it.
-    pub(crate) fn push(&mut self, work: apply::Work, requests: Vec<(RequestId, Open)>) {
+    pub(crate) fn push(&mut self, work: apply::Work, requests: Vec<(RequestId, Open)>, shared: &Shared) {
+        self.executor.set_result_limit(shared.max_entry_bytes().max(LEAST_RESULT_LIMIT_BYTES));
         self.outlet.requests.extend(requests);
         self.executor.push(work);
     }
@@ -245,7 +247,8 @@ impl Machine {
             _ => ApplyFailure { applied: 0, message: "the result is that of another kind of task".into() },
         };
         let result = match (current, result) {
-            (Current::Apply { part }, TaskResult::Done) => {
+            (Current::Apply { part }, TaskResult::Changed(deadline)) => {
+                self.executor.set_deadline(deadline);
                 self.outlet.cell.counters.applied(part.len());
                 if part.end < self.executor.batch().0.len() {
                     self.current = Some(Current::Apply { part: part.end..part.end });
@@ -265,7 +268,7 @@ impl Machine {
             (Current::Query { prefix, .. }, TaskResult::Answer(answer)) => {
                 prefix.into_inner().map_or_else(|| apply::TaskResult::Read(Ok(answer.into())), apply::TaskResult::Wait)
             }
-            (Current::Check { has_check }, TaskResult::Done) => apply::TaskResult::Check(Ok(has_check)),
+            (Current::Check { has_check }, TaskResult::Checked) => apply::TaskResult::Check(Ok(has_check)),
             (Current::Check { .. }, other) => apply::TaskResult::Check(Err(failure(other).message)),
             (Current::Query { .. }, other) => apply::TaskResult::Read(Err(failure(other).message)),
             (Current::Snapshot(sessions), TaskResult::Snapshot(source)) => {
@@ -273,7 +276,8 @@ impl Machine {
                 apply::TaskResult::BeginSnapshot(Ok(()))
             }
             (Current::Snapshot(_), other) => apply::TaskResult::BeginSnapshot(Err(failure(other).message)),
-            (Current::Restore { reader, sessions }, TaskResult::Done) => {
+            (Current::Restore { reader, sessions }, TaskResult::Changed(deadline)) => {
+                self.executor.set_deadline(deadline);
                 apply::TaskResult::Restore(reader.check_files_were_taken().map(|()| sessions))
             }
             (Current::Restore { .. } | Current::Unopened(_), other) => {
@@ -288,7 +292,7 @@ impl Machine {
     fn finish(&mut self, result: apply::TaskResult, shared: &Shared) {
         self.execute(shared, |executor, delivery| executor.complete(result, delivery));
         // A restore moves the state, too, and the report of it does not say how far.
-        self.outlet.publish(self.executor.applier().reached());
+        self.outlet.publish(self.executor.applier().reached(), self.executor.applier().time());
     }
 
     /// Gives the host completions that the loop made.
@@ -311,7 +315,19 @@ impl Machine {
         self.execute(shared, |_, delivery| delivery.outlet.panicked = Some(reason));
     }
 
-    /// The server is closed: the host gets no more tasks.
+    /// Drops the state machine. Threads that wait for the end of the group go on then.
+    pub(crate) fn release(self) {
+        let cell = self.outlet.cell.clone();
+        let _ = call(|| drop(self));
+        cell.note_dropped();
+    }
+
+    /// Whether a program that polls is told the end of this group: it was started.
+    pub(crate) fn needs_end(&self) -> bool {
+        self.outlet.cell.is_polled && self.outlet.cell.status().is_some()
+    }
+
+    /// The server is closed, or the group has ended: the host gets no more tasks.
     pub(crate) fn close(&mut self, shared: &Shared) {
         self.current = None;
         self.execute(shared, |executor, delivery| executor.close(delivery));
@@ -347,7 +363,8 @@ impl Outlet {
         }
     }
 
-    fn publish(&self, reached: raft_proto::types::Reached) {
+    fn publish(&self, reached: Reached, time: AppliedTime) {
+        *lock(&self.cell.applied_time) = time;
         self.cell.applied.store(reached.index, Ordering::Release);
         self.cell.applied_revision.store(reached.revision, Ordering::Release);
     }
@@ -359,8 +376,8 @@ impl Recipient for Delivery<'_> {
         let group = cell.id;
         match report {
             // If the host answers the completions with proposals, the loop wakes once for both.
-            Report::Applied(reached, _) => {
-                self.outlet.publish(reached);
+            Report::Applied(reached, time) => {
+                self.outlet.publish(reached, time);
                 return inbox.report_quietly(Input::Event(Event::Report { group, report }));
             }
             // The status has the reason from now on, so that callers find it there whose requests end now.

@@ -49,7 +49,7 @@ use loom::sync::{Arc, Condvar, Mutex};
 use loom::thread;
 
 use self::ownership::{Blocking, Ownership};
-use self::submission::{Inbox, Rejection, Wake};
+use self::submission::{Gate, Inbox, Rejection, Wake};
 use self::work_queue::{Announce, Taken, WorkQueue};
 
 /// Runs every interleaving with up to two preemptions. Nearly all errors show there, and it takes only seconds.
@@ -112,8 +112,8 @@ fn a_submission_is_taken_once_and_wakes_the_loop() {
         let poll = Poll::default();
         let inbox = Arc::new(Inbox::new(poll.clone(), 100));
         let host = spawn(&inbox, |inbox| {
-            inbox.submit(1, 10).unwrap();
-            inbox.submit(2, 10).unwrap();
+            inbox.submit(&Gate::new(), 1, 10).unwrap();
+            inbox.submit(&Gate::new(), 2, 10).unwrap();
         });
         let disk = spawn(&inbox, |inbox| inbox.report(10));
         let mut taken = take_all(&inbox, &poll, 3);
@@ -141,10 +141,10 @@ fn requests_that_join_another_are_taken_once() {
             }
         };
         let host = spawn(&inbox, move |inbox| {
-            inbox.submit_to(7, 10, join(1)).unwrap();
-            inbox.submit_to(7, 10, join(2)).unwrap();
+            inbox.submit_to(&Gate::new(), 7, 10, join(1)).unwrap();
+            inbox.submit_to(&Gate::new(), 7, 10, join(2)).unwrap();
         });
-        let other = spawn(&inbox, move |inbox| inbox.submit_to(7, 10, join(4)).unwrap());
+        let other = spawn(&inbox, move |inbox| inbox.submit_to(&Gate::new(), 7, 10, join(4)).unwrap());
         let (mut sum, mut cost) = (0, 0);
         while sum < 7 {
             let taken = take(&inbox, &poll, cost);
@@ -177,7 +177,7 @@ fn the_loop_takes_all_requests_accepted_before_a_close() {
     model(|| {
         let poll = Poll::default();
         let inbox = Arc::new(Inbox::new(poll.clone(), 100));
-        let host = spawn(&inbox, |inbox| inbox.submit(1, 10));
+        let host = spawn(&inbox, |inbox| inbox.submit(&Gate::new(), 1, 10));
         let closer = spawn(&inbox, |inbox| inbox.close(99));
         let mut taken = Vec::new();
         while taken.last() != Some(&99) {
@@ -198,16 +198,20 @@ fn the_loop_takes_all_requests_accepted_before_a_close() {
 fn a_full_queue_refuses_until_requests_are_processed() {
     model(|| {
         let inbox = Inbox::new(Poll::default(), 100);
-        inbox.submit(1, 60).unwrap();
-        assert_eq!(inbox.submit(2, 41), Err(Rejection::Full));
-        inbox.submit(3, 40).unwrap();
+        inbox.submit(&Gate::new(), 1, 60).unwrap();
+        assert_eq!(inbox.submit(&Gate::new(), 2, 41), Err(Rejection::Full));
+        inbox.submit(&Gate::new(), 3, 40).unwrap();
         inbox.report(4);
         let mut taken = Vec::new();
         inbox.take(&mut taken, 0);
         assert_eq!(taken, [(1, 60), (3, 40), (4, 0)]);
-        assert_eq!(inbox.submit(5, 1), Err(Rejection::Full), "requests that are taken but not processed still count");
+        assert_eq!(
+            inbox.submit(&Gate::new(), 5, 1),
+            Err(Rejection::Full),
+            "requests that are taken but not processed still count"
+        );
         inbox.take(&mut Vec::new(), 60);
-        inbox.submit(5, 60).unwrap();
+        inbox.submit(&Gate::new(), 5, 60).unwrap();
     });
 }
 

@@ -32,7 +32,7 @@ pub enum Polled {
     Completions(GroupId, Vec<Completion>),
     /// Something happened to a group, as in [`StateMachine::event`](crate::StateMachine::event).
     Event(GroupId, Event),
-    /// The server is closed, and nothing more comes for this group.
+    /// The server is closed, or the group was stopped or deleted. Nothing more comes for it, unless it is started again.
     End(GroupId),
 }
 
@@ -178,7 +178,11 @@ impl Poller {
         let mut ready = Vec::new();
         let stepped = caught(|| {
             let Some(group) = step(dispatcher) else {
-                return ready.extend(dispatcher.machines.values_mut().flat_map(|machine| machine.take_ready()));
+                ready = std::mem::take(&mut dispatcher.ended);
+                if ready.is_empty() {
+                    ready.extend(dispatcher.machines.values_mut().flat_map(|machine| machine.take_ready()));
+                }
+                return;
             };
             let Some(machine) = dispatcher.machines.get_mut(&group) else { return };
             let has_task = machine.advance(&mut dispatcher.tools, shared);
@@ -217,6 +221,7 @@ impl Poller {
         let left = std::mem::take(&mut lock(&self.state).work);
         let closed = caught(|| dispatcher.close(left, shared));
         let mut state = lock(&self.state);
+        state.add(std::mem::take(&mut dispatcher.ended), shared);
         for (&group, machine) in &mut dispatcher.machines {
             state.add(machine.take_ready(), shared);
             state.ready.push_back(Ready::End(group));
@@ -243,7 +248,7 @@ impl PendingTask {
 
     /// Ends the task. After the server is closed, this has no effect.
     ///
-    /// If a batch is [done](TaskResult::Done), the commands in [`ApplyBatch::tags`](crate::ApplyBatch::tags) have no
+    /// If a batch is [applied](TaskResult::Changed), the commands in [`ApplyBatch::tags`](crate::ApplyBatch::tags) have no
     /// completions: the program has their results already.
     pub fn complete(mut self, result: TaskResult) {
         self.end(result);

@@ -11,10 +11,10 @@ use raft_proto::types::GroupId;
 use super::cell::GroupCell;
 use super::input::Input;
 use super::signal::{Reason, Signal};
-use super::submission::{Inbox, Rejection, Wake};
-use crate::config::Dispatch;
+use super::submission::{Gate, Inbox, Rejection, Wake};
+use crate::config::{Config, ConfigError, Dispatch};
 use crate::error::Refused;
-use crate::monitoring::history::{History, Log, PastEvent};
+use crate::monitoring::history::{History, PastEvent};
 use crate::monitoring::metrics::{Histogram, Metrics};
 use crate::monitoring::peers::PeerWatch;
 use crate::monitoring::status::ServerStatus;
@@ -38,7 +38,7 @@ pub(crate) struct Shared {
     pub(crate) inbox: Arc<Inbox<Input, LoopWaker>>,
     pub(crate) signal: Arc<Signal>,
     pub(crate) dispatch: Dispatch,
-    pub(crate) max_entry_bytes: usize,
+    max_entry_bytes: AtomicUsize,
     pub(crate) groups: Mutex<BTreeMap<GroupId, Arc<GroupCell>>>,
     pub(crate) status: Mutex<Arc<ServerStatus>>,
     pub(crate) peers: Mutex<PeerWatch>,
@@ -54,10 +54,8 @@ pub(crate) struct Shared {
     pub(crate) sync: Histogram,
     /// The events that are about no group.
     pub(crate) history: History,
-    /// The configuration, as operators get it.
-    pub(crate) settings: Vec<(String, String)>,
-    /// The host's log.
-    log: Option<Log>,
+    /// The present configuration.
+    pub(crate) config: Mutex<Config>,
     /// The [shortages](Shortage) for which requests were refused, and of whose end the host was not told yet.
     shortages: AtomicU8,
     /// The budgets behind [`Shortage::Sessions`]. That bit changes only under this lock.
@@ -84,7 +82,7 @@ impl Shared {
     pub(crate) fn new(
         inbox: Arc<Inbox<Input, LoopWaker>>,
         signal: Arc<Signal>,
-        config: &crate::config::Config,
+        config: &Config,
         status: ServerStatus,
         clock: Clock,
     ) -> Self {
@@ -92,7 +90,7 @@ impl Shared {
             inbox,
             signal,
             dispatch: config.dispatch,
-            max_entry_bytes: config.settings.max_entry_bytes,
+            max_entry_bytes: config.settings.max_entry_bytes.into(),
             groups: Mutex::default(),
             status: Mutex::new(Arc::new(status)),
             peers: Mutex::default(),
@@ -103,11 +101,27 @@ impl Shared {
             clock,
             sync: Histogram::default(),
             history: History::default(),
-            settings: crate::config::listed::settings(config),
-            log: config.log.clone(),
+            config: Mutex::new(config.clone()),
             shortages: AtomicU8::new(0),
             short_sessions: Mutex::default(),
         }
+    }
+
+    pub(crate) fn max_entry_bytes(&self) -> usize {
+        self.max_entry_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Changes settings, all or none. The loop takes them before any request that comes later.
+    pub(crate) fn set<'a>(&self, settings: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<(), ConfigError> {
+        let mut config = lock(&self.config);
+        *config = config.changed(settings)?;
+        self.inbox.report(Input::Configure(Box::new(config.settings.clone())));
+        let queue_bytes = config.settings.queue_bytes;
+        self.inbox.set_limit(queue_bytes);
+        self.open_requests.set_limit(queue_bytes);
+        lock(&self.groups).values().for_each(|cell| cell.sessions.set_limit(queue_bytes));
+        self.max_entry_bytes.store(config.settings.max_entry_bytes, Ordering::Relaxed);
+        Ok(())
     }
 
     /// The server's status at the end of the loop's last iteration.
@@ -136,19 +150,19 @@ impl Shared {
     }
 
     /// Puts a request into the queue.
-    pub(crate) fn submit(&self, input: Input, cost_bytes: usize) -> Result<(), Refused> {
-        self.submit_by(cost_bytes, |inbox| inbox.submit(input, cost_bytes))
+    pub(crate) fn submit(&self, gate: &Gate, input: Input, cost_bytes: usize) -> Result<(), Refused> {
+        self.submit_by(cost_bytes, |inbox| inbox.submit(gate, input, cost_bytes))
     }
 
     /// Puts proposals of a group into the queue, or adds them to those that wait there. `add` gets the last ones, and
     /// returns what to queue.
     pub(crate) fn submit_to(
         &self,
-        group: GroupId,
+        cell: &GroupCell,
         cost_bytes: usize,
         add: impl FnOnce(Option<&mut Input>) -> Option<Input>,
     ) -> Result<(), Refused> {
-        self.submit_by(cost_bytes, |inbox| inbox.submit_to(group.0, cost_bytes, add))
+        self.submit_by(cost_bytes, |inbox| inbox.submit_to(&cell.gate, cell.id.0, cost_bytes, add))
     }
 
     /// Takes what a read, a query or an operation costs until it is answered.
@@ -203,6 +217,7 @@ impl Shared {
             Rejection::Full => self.full(Shortage::Queue),
             Rejection::Closed => Refused::Closed,
             Rejection::Stopped => Refused::Stopped,
+            Rejection::Deleted => Refused::Deleted,
         })
     }
 
@@ -256,9 +271,10 @@ impl Shared {
             }
             None => self.history.add(past),
         }
-        if let Some(log) = &self.log {
-            log.record(event);
-        }
+        let config = lock(&self.config);
+        let (log, least) = (config.log.clone(), config.log_level);
+        drop(config);
+        log.inspect(|log| log.record(event, least));
     }
 
     /// A group that was started.

@@ -9,9 +9,10 @@ use std::thread::JoinHandle;
 
 use bytes::Bytes;
 use raft_proto::apply::FrozenSessions;
-use raft_proto::endpoint::Report;
+use raft_proto::endpoint::{Event, Report};
 use raft_proto::types::{GroupId, SnapshotSection};
 
+use super::input::Input;
 use crate::callback::{call, caught};
 use crate::machine::snapshot_files::{Packing, SnapshotFile};
 use crate::machine::state_machine::SnapshotSource;
@@ -26,10 +27,16 @@ pub(crate) enum Task {
     Begin(GroupId, Box<FrozenSessions>, Box<dyn SnapshotSource>),
     Step(GroupId),
     Release(GroupId),
+    /// As `Release`, and says [`Input::Released`] behind the last report of the group.
+    End(GroupId),
 }
 
-/// Takes the result of a step, from any thread.
-pub(crate) type SendReport = Arc<dyn Fn(GroupId, Report) + Send + Sync>;
+/// Reports to the loop, from any thread.
+pub(crate) type SendReport = Arc<dyn Fn(Input) + Send + Sync>;
+
+fn input(group: GroupId, report: Report) -> Input {
+    Input::Event(Event::Report { group, report })
+}
 
 /// Writes snapshots.
 pub(crate) enum SnapshotWriter {
@@ -82,9 +89,9 @@ struct Files {
     packing: Mutex<Option<Packing>>,
 }
 
-/// `raft-pack`, which reads the next piece of the files that it is sent.
+/// `raft-pack`, which reads the next piece of the files that it is sent. `None` stands for [`Task::End`].
 struct PackerThread {
-    steps: mpsc::Sender<(GroupId, Arc<Files>)>,
+    steps: mpsc::Sender<(GroupId, Option<Arc<Files>>)>,
     thread: JoinHandle<()>,
 }
 
@@ -114,8 +121,11 @@ impl Files {
 
 impl PackerThread {
     fn start(report: SendReport) -> io::Result<Self> {
-        let (steps, receiver) = mpsc::channel::<(GroupId, Arc<Files>)>();
-        let run = move || receiver.iter().for_each(|(group, files)| report(group, report_of(caught(|| files.read()))));
+        let (steps, receiver) = mpsc::channel::<(GroupId, Option<Arc<Files>>)>();
+        let step = |(group, files): (_, Option<Arc<Files>>)| {
+            files.map_or(Input::Released(group), |files| input(group, report_of(caught(|| files.read()))))
+        };
+        let run = move || receiver.iter().map(step).for_each(&*report);
         Ok(Self { steps, thread: sys::spawn("raft-pack", run)? })
     }
 }
@@ -145,6 +155,13 @@ impl Sources {
                 let source = self.sources.remove(&group);
                 let _ = call(|| drop(source));
             }
+            Task::End(group) => {
+                self.run(Task::Release(group));
+                match &self.packer {
+                    Some(packer) => drop(packer.steps.send((group, None))),
+                    None => (self.report)(Input::Released(group)),
+                }
+            }
         }
     }
 
@@ -155,14 +172,16 @@ impl Sources {
             let (bytes, has_ended) = sessions.next_piece(STEP_BYTES);
             source.sessions.take_if(|_| has_ended);
             let section = SnapshotSection::Sessions;
-            return (self.report)(group, Report::SnapshotChunk { section, bytes, is_last: false });
+            return (self.report)(input(group, Report::SnapshotChunk { section, bytes, is_last: false }));
         }
-        let Some(files) = source.files.clone() else { return (self.report)(group, report_of(call(|| source.write()))) };
+        let Some(files) = source.files.clone() else {
+            return (self.report)(input(group, report_of(call(|| source.write()))));
+        };
         match self.packer.take().map_or_else(|| PackerThread::start(self.report.clone()), Ok) {
             // The thread ends only after the sender is dropped.
-            Ok(packer) => drop(self.packer.insert(packer).steps.send((group, files))),
+            Ok(packer) => drop(self.packer.insert(packer).steps.send((group, Some(files)))),
             Err(error) => {
-                (self.report)(group, Report::SnapshotFailed { message: format!("starting raft-pack: {error}") })
+                (self.report)(input(group, Report::SnapshotFailed { message: format!("starting raft-pack: {error}") }))
             }
         }
     }

@@ -8,6 +8,7 @@
 //! they report on is limited already. Nothing here knows what the items are.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::sync::{Mutex, MutexGuard, lock};
 
@@ -24,15 +25,21 @@ pub(crate) enum Rejection {
     Full,
     /// The server is closed.
     Closed,
-    /// The server has stopped because of an error.
+    /// The server has stopped because of an error, or the group has.
     Stopped,
+    /// The group is deleted.
+    Deleted,
 }
+
+/// Refuses some requests once it is set. It is read under the lock of the queue: so none of them comes behind an item that was queued
+/// after it was set.
+pub(crate) type Gate = std::sync::OnceLock<Rejection>;
 
 /// The queue.
 pub(crate) struct Inbox<T, W> {
     state: Mutex<State<T>>,
     waker: W,
-    limit_bytes: usize,
+    limit_bytes: AtomicUsize,
 }
 
 struct State<T> {
@@ -53,8 +60,8 @@ struct State<T> {
 }
 
 impl<T> State<T> {
-    fn check_capacity(&self, cost_bytes: usize, limit_bytes: usize) -> Result<(), Rejection> {
-        match self.rejection {
+    fn check_capacity(&self, cost_bytes: usize, limit_bytes: usize, gate: &Gate) -> Result<(), Rejection> {
+        match self.rejection.or(gate.get().copied()) {
             Some(rejection) => Err(rejection),
             None if self.bytes + cost_bytes > limit_bytes => Err(Rejection::Full),
             None => Ok(()),
@@ -73,13 +80,13 @@ impl<T, W: Wake> Inbox<T, W> {
             rejection: None,
             is_ended: false,
         };
-        Self { state: Mutex::new(state), waker, limit_bytes }
+        Self { state: Mutex::new(state), waker, limit_bytes: limit_bytes.into() }
     }
 
     /// Queues a request of the host. After an error, nothing is queued.
-    pub(crate) fn submit(&self, item: T, cost_bytes: usize) -> Result<(), Rejection> {
+    pub(crate) fn submit(&self, gate: &Gate, item: T, cost_bytes: usize) -> Result<(), Rejection> {
         let mut state = lock(&self.state);
-        state.check_capacity(cost_bytes, self.limit_bytes)?;
+        state.check_capacity(cost_bytes, self.limit_bytes(), gate)?;
         state.bytes += cost_bytes;
         state.items.push((item, cost_bytes));
         self.unlock_and_wake(state);
@@ -91,13 +98,14 @@ impl<T, W: Wake> Inbox<T, W> {
     /// at all after an error.
     pub(crate) fn submit_to(
         &self,
+        gate: &Gate,
         key: u64,
         cost_bytes: usize,
         add: impl FnOnce(Option<&mut T>) -> Option<T>,
     ) -> Result<(), Rejection> {
         let mut guard = lock(&self.state);
         let state = &mut *guard;
-        state.check_capacity(cost_bytes, self.limit_bytes)?;
+        state.check_capacity(cost_bytes, self.limit_bytes(), gate)?;
         let last = state.last_of.get(&key).map(|&at| &mut state.items[at]);
         let (last, last_cost) = last.map(|(item, cost)| (item, cost)).unzip();
         match add(last) {
@@ -216,6 +224,10 @@ impl<T, W: Wake> Inbox<T, W> {
 
     /// The budget in bytes.
     pub(crate) fn limit_bytes(&self) -> usize {
-        self.limit_bytes
+        self.limit_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_limit(&self, limit_bytes: usize) {
+        self.limit_bytes.store(limit_bytes, Ordering::Relaxed);
     }
 }

@@ -5,17 +5,20 @@ use std::time::Duration;
 
 use raft_proto::apply::{self, Completion};
 use raft_proto::endpoint::HostEvent;
-use raft_proto::types::{GroupId, RequestId, Revision};
+use raft_proto::types::{GroupId, RequestId};
 
 use super::cell::GroupCell;
 use super::machine::Host;
+use crate::machine::task::InitialState;
 use crate::requests::table::Open;
 
 /// One piece of work for a state machine.
 pub(crate) enum Work {
-    /// A group starts. `included` is the last command in the host's own state.
-    Start { cell: Arc<GroupCell>, host: Host, included: Revision },
-    /// The group did not start after all.
+    /// A group starts.
+    Start { cell: Arc<GroupCell>, host: Host, state: InitialState },
+    /// The group has ended: its state machine gets no more tasks.
+    Close { group: GroupId },
+    /// Nothing more comes for a group that has ended, or did not start after all.
     Forget { group: GroupId },
     /// Work for the group's executor, and the requests in it.
     Execute { group: GroupId, work: apply::Work, requests: Vec<(RequestId, Open)> },

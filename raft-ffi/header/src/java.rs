@@ -82,7 +82,7 @@ fn constants(all: &Description) -> String {
     let mut text = String::from(
         "/** Numbers of the C library, and where the fields of its structs are, in bytes. */\nfinal class Constants {\n",
     );
-    for family in ["READ", "START", "CHANGE", "WORK", "OP", "LEASE", "WATCH"] {
+    for family in ["READ", "START", "CHANGE", "WORK", "COMMAND", "OP", "LEASE", "WATCH"] {
         for constant in all.constants_of(family) {
             text.push_str(&format!("    static final int {family}_{} = {};\n", constant.name, constant.value));
         }

@@ -29,7 +29,7 @@ fn comment(indent: &str, text: &[String]) -> String {
 
 pub(crate) fn module(all: &Description) -> String {
     let mut text = OPENING.to_owned();
-    for family in ENUMS.iter().chain(&["READ", "START", "CHANGE", "WORK", "OP", "LEASE", "WATCH"]) {
+    for family in ENUMS.iter().chain(&["READ", "START", "CHANGE", "WORK", "COMMAND", "OP", "LEASE", "WATCH"]) {
         let pairs: Vec<_> = all.constants_of(family).map(|one| format!("  {}: {},\n", one.name, one.value)).collect();
         text.push_str(&format!(
             "\nconst {family} = Object.freeze({{\n{}}});\nexports.{family} = {family};\n",

@@ -24,7 +24,7 @@ use crate::comment::WIDTH_COLUMNS;
 use crate::description::Description;
 
 /// The sections in order: the files in raft-ffi/src, and the title.
-const SECTIONS: [(&[&str], &str); 23] = [
+const SECTIONS: [(&[&str], &str); 24] = [
     (&["version"], "Version"),
     (&["error"], "Errors"),
     (&["names"], "Names"),
@@ -39,6 +39,7 @@ const SECTIONS: [(&[&str], &str); 23] = [
     (&["edge/live", "client"], "Clients"),
     (&["snapshot"], "Snapshots"),
     (&["change"], "Changing members and leader"),
+    (&["stop"], "Stopping and deleting a group"),
     (&["digest"], "Consistency checks"),
     (&["status"], "Status"),
     (&["watch"], "Watching"),

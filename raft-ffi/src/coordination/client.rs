@@ -105,9 +105,9 @@ pub unsafe extern "C" fn raft_server_start_coordination(
         refuse_in_callback("raft_server_start_coordination")?;
         // SAFETY: the pointers are as the header asks.
         let (start, settings) = unsafe { (sized(start)?, read_settings(settings, setting_count, Settings::set)?) };
-        if start.group == 0 || start.reserved0 != 0 || start.applied != 0 {
+        if start.group == 0 || start.reserved0 != 0 || start.applied != 0 || !start.deadline.is_null() {
             return Err(argument(
-                "`group` of raft_group_options must not be 0, and `applied` and `reserved0` must be 0",
+                "`group` of raft_group_options must not be 0, and `applied`, `deadline` and `reserved0` must be 0",
             ));
         }
         let id = GroupId(start.group);

@@ -7,11 +7,11 @@ use raft_engine::{CallError, Completion, NotApplied, Outcome, Refused, Unknown};
 
 use crate::error::{
     Failure, RAFT_ERR_ABANDONED, RAFT_ERR_AUTH, RAFT_ERR_BOOTSTRAPPING, RAFT_ERR_BUSY, RAFT_ERR_CALLBACK,
-    RAFT_ERR_CANCELLED, RAFT_ERR_CLOSED, RAFT_ERR_COMPACTED, RAFT_ERR_DEADLINE_EXCEEDED, RAFT_ERR_DISK_FULL,
-    RAFT_ERR_DISK_STALLED, RAFT_ERR_FORKED, RAFT_ERR_IN_CALLBACK, RAFT_ERR_INVALID, RAFT_ERR_NOT_LEADER,
-    RAFT_ERR_OUTCOME_UNKNOWN, RAFT_ERR_OVERLOADED, RAFT_ERR_REJECTED, RAFT_ERR_REMOVED, RAFT_ERR_REPLY_FORGOTTEN,
-    RAFT_ERR_RESULT_TOO_LARGE, RAFT_ERR_SEQUENCE, RAFT_ERR_SESSION_EXPIRED, RAFT_ERR_STOPPED, RAFT_ERR_TIMEOUT,
-    RAFT_ERR_TOO_LARGE, RAFT_ERR_TRANSFERRING, RAFT_ERR_UNAVAILABLE, RAFT_OK, RAFT_OUTCOME_APPLIED,
+    RAFT_ERR_CANCELLED, RAFT_ERR_CLOSED, RAFT_ERR_COMPACTED, RAFT_ERR_DEADLINE_EXCEEDED, RAFT_ERR_DELETED,
+    RAFT_ERR_DISK_FULL, RAFT_ERR_DISK_STALLED, RAFT_ERR_FORKED, RAFT_ERR_IN_CALLBACK, RAFT_ERR_INVALID,
+    RAFT_ERR_NOT_LEADER, RAFT_ERR_OUTCOME_UNKNOWN, RAFT_ERR_OVERLOADED, RAFT_ERR_REJECTED, RAFT_ERR_REMOVED,
+    RAFT_ERR_REPLY_FORGOTTEN, RAFT_ERR_RESULT_TOO_LARGE, RAFT_ERR_SEQUENCE, RAFT_ERR_SESSION_EXPIRED, RAFT_ERR_STOPPED,
+    RAFT_ERR_TIMEOUT, RAFT_ERR_TOO_LARGE, RAFT_ERR_TRANSFERRING, RAFT_ERR_UNAVAILABLE, RAFT_OK, RAFT_OUTCOME_APPLIED,
     RAFT_OUTCOME_NOT_APPLIED, RAFT_OUTCOME_UNKNOWN,
 };
 use crate::state_machine::raft_completion;
@@ -89,6 +89,7 @@ fn not_applied_status(reason: &NotApplied) -> i32 {
         NotApplied::DiskStalled => RAFT_ERR_DISK_STALLED,
         NotApplied::Closed => RAFT_ERR_CLOSED,
         NotApplied::Stopped => RAFT_ERR_STOPPED,
+        NotApplied::Deleted => RAFT_ERR_DELETED,
         NotApplied::Busy => RAFT_ERR_BUSY,
         NotApplied::Bootstrapping => RAFT_ERR_BOOTSTRAPPING,
         NotApplied::Failed(_) => RAFT_ERR_CALLBACK,
@@ -110,6 +111,7 @@ fn unknown_status(reason: Unknown) -> i32 {
         Unknown::LeadershipLost | Unknown::DiskStalled | Unknown::RetryRefused => RAFT_ERR_OUTCOME_UNKNOWN,
         Unknown::Closed => RAFT_ERR_CLOSED,
         Unknown::Stopped => RAFT_ERR_STOPPED,
+        Unknown::Deleted => RAFT_ERR_DELETED,
         Unknown::TimedOut => RAFT_ERR_TIMEOUT,
         Unknown::SessionExpired => RAFT_ERR_SESSION_EXPIRED,
         Unknown::Abandoned => RAFT_ERR_ABANDONED,
@@ -126,6 +128,7 @@ impl From<Refused> for Failure {
             Refused::SessionKey { .. } => RAFT_ERR_SEQUENCE,
             Refused::Closed => RAFT_ERR_CLOSED,
             Refused::Stopped => RAFT_ERR_STOPPED,
+            Refused::Deleted => RAFT_ERR_DELETED,
             Refused::InCallback => RAFT_ERR_IN_CALLBACK,
             Refused::Forked => RAFT_ERR_FORKED,
             _ => unreachable!("the lint finds a variant without an arm"),

@@ -7,8 +7,8 @@ use std::ptr;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use raft_engine::{
-    ApplyBatch, ApplyFailure, CheckBatch, Completion, Event, HostDigest, Query, Revision, SnapshotFile, SnapshotReader,
-    SnapshotSource, SnapshotStep, StateMachine,
+    ApplyBatch, ApplyFailure, CheckBatch, Completion, Deadline, Event, HostDigest, Query, Revision, SnapshotFile,
+    SnapshotReader, SnapshotSource, SnapshotStep, StateMachine,
 };
 
 use crate::edge::call::InCallback;
@@ -158,7 +158,7 @@ impl StateMachine for HostMachine {
             data: command.data.as_ptr(),
             length: command.data.len(),
             tag: 0,
-            flags: 0,
+            flags: if command.is_tick { RAFT_COMMAND_TICK } else { 0 },
             reserved0: 0,
             wall_time: command.wall_time.0,
             client: names.of(command.client),
@@ -188,6 +188,17 @@ impl StateMachine for HostMachine {
             None => "`apply` gave no reason".into(),
         };
         Err(ApplyFailure::new(if applied > count { 0 } else { applied }, message))
+    }
+
+    fn deadline(&self) -> Deadline {
+        let mut next = raft_time { log_time: u64::MAX, wall_time: u64::MAX };
+        if let Some(deadline) = self.table.functions.deadline
+            && let Some(_call) = self.table.enter()
+        {
+            // SAFETY: the table is the host's; `next` may be written until it returns.
+            unsafe { deadline(self.table.functions.user, &raw mut next) };
+        }
+        next.into()
     }
 
     fn query(&mut self, query: Query<'_>, reply: &mut Vec<u8>) -> Result<(), String> {
@@ -382,6 +393,7 @@ impl raft_event {
             }
             Event::Warning { .. } => RAFT_EVENT_WARNING,
             Event::Writable => RAFT_EVENT_WRITABLE,
+            Event::Deleted { .. } => RAFT_EVENT_DELETED,
             _ => unreachable!("the lint finds a variant without an arm"),
         };
         shown

@@ -23,7 +23,7 @@ pub struct raft_server {}
 
 /// A group on one server: one Raft log and the state machine that it drives.
 ///
-/// The handle belongs to the server and ends with raft_server_free. Like a server's, it is a number, not an address.
+/// The handle ends with raft_group_free or raft_server_free. Like a server's, it is a number, not an address.
 pub struct raft_group {}
 
 /// A session that applies each command exactly once, also if servers fail meanwhile.
@@ -260,6 +260,14 @@ pub(crate) fn with_group<T>(
     call(group)
 }
 
+/// Removes a group. Its handle is invalid from now on, and its sessions stay.
+pub(crate) fn remove_group(handle: *const raft_group) {
+    if refuse_forked().is_ok() {
+        let gone = REGISTRY.write().unwrap_or_else(PoisonError::into_inner).groups.remove(&handle.addr());
+        drop(gone);
+    }
+}
+
 /// Gives a new session of a group its handle.
 pub(crate) fn add_session(group: *mut raft_group) -> Result<*mut raft_session, Failure> {
     refuse_forked()?;
@@ -351,7 +359,7 @@ fn not_a_client() -> Failure {
 }
 
 fn not_a_group() -> Failure {
-    Failure::new(RAFT_ERR_HANDLE, "this is not a group, or its server was released")
+    Failure::new(RAFT_ERR_HANDLE, "this is not a group, or it was released, or its server was")
 }
 
 fn not_a_server() -> Failure {

@@ -3,7 +3,7 @@
 use std::ffi::CStr;
 
 /// For each constant its enum, its value and its name.
-pub(crate) const NAMES: [(u32, i32, &CStr); 87] = [
+pub(crate) const NAMES: [(u32, i32, &CStr); 89] = [
     (1, 0, c"RAFT_OK"),
     (1, -1, c"RAFT_ERR_ARGUMENT"),
     (1, -2, c"RAFT_ERR_HANDLE"),
@@ -51,6 +51,7 @@ pub(crate) const NAMES: [(u32, i32, &CStr); 87] = [
     (1, -44, c"RAFT_ERR_QUOTA"),
     (1, -45, c"RAFT_ERR_UNAVAILABLE"),
     (1, -46, c"RAFT_ERR_AUTH"),
+    (1, -47, c"RAFT_ERR_DELETED"),
     (2, 0, c"none"),
     (2, 1, c"applied"),
     (2, 2, c"not applied"),
@@ -76,6 +77,7 @@ pub(crate) const NAMES: [(u32, i32, &CStr); 87] = [
     (6, 9, c"diverged"),
     (6, 10, c"snapshot"),
     (6, 11, c"writable"),
+    (6, 12, c"deleted"),
     (7, 1, c"agreed"),
     (7, 2, c"diverged"),
     (7, 3, c"split"),

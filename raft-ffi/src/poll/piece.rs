@@ -6,7 +6,7 @@ use std::ffi::CString;
 use std::ptr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use raft_engine::{ApplyBatch, ApplyFailure, Completion, HostDigest, PendingTask, Polled, Task, TaskResult};
+use raft_engine::{ApplyBatch, ApplyFailure, Completion, Deadline, HostDigest, PendingTask, Polled, Task, TaskResult};
 
 use crate::edge::call::{argument, array, given_failure, reason_of};
 use crate::edge::completion;
@@ -18,7 +18,7 @@ use crate::error::{Failure, RAFT_ERR_HANDLE, RAFT_OUTCOME_APPLIED};
 use crate::poll::pipe::PipeSource;
 use crate::poll::work::raft_work_answer;
 use crate::poll::work_types::*;
-use crate::state_machine::raft_event;
+use crate::state_machine::{RAFT_COMMAND_TICK, given_deadline, raft_event};
 
 /// What the host points to: the struct of the header, and behind it all that the struct points to.
 #[repr(C)]
@@ -44,6 +44,7 @@ pub(crate) struct Answer<'a> {
     keys: Cow<'a, [raft_work_result]>,
     applied: usize,
     data: &'a [u8],
+    deadline: Deadline,
     failure: Option<String>,
 }
 
@@ -136,6 +137,7 @@ impl Piece {
             term: command.term,
             log_time: command.log_time.0,
             wall_time: command.wall_time.0,
+            flags: if command.is_tick { RAFT_COMMAND_TICK } else { 0 },
             ..item_of(command.client, command.data, &mut self.data)
         }));
         for (position, tag) in batch.tags() {
@@ -240,7 +242,9 @@ impl Piece {
         if kind == RAFT_WORK_DIGEST && data.len() > HostDigest::BYTES {
             return Err(argument(format!("a digest has at most {} bytes", HostDigest::BYTES)));
         }
-        Ok(Answer { results, keys, applied, data, failure })
+        // SAFETY: the caller vouches for it.
+        let deadline = unsafe { given_deadline(given.deadline) }?;
+        Ok(Answer { results, keys, applied, data, deadline, failure })
     }
 
     /// Gives the engine the answer.
@@ -279,7 +283,8 @@ impl Piece {
             (_, _, RAFT_WORK_DIGEST) => {
                 TaskResult::Digest(HostDigest::new(answer.data).filter(|_| !answer.data.is_empty()))
             }
-            _ => TaskResult::Done,
+            (_, _, RAFT_WORK_CHECK) => TaskResult::Checked,
+            _ => TaskResult::Changed(answer.deadline),
         });
     }
 }

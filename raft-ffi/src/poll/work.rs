@@ -20,7 +20,7 @@ use crate::error::{Failure, RAFT_ERR_CLOSED, RAFT_ERR_END, RAFT_ERR_HANDLE, RAFT
 use crate::poll::piece::Piece;
 use crate::poll::work_types::{raft_snapshot_writer, raft_work, raft_work_item, raft_work_result};
 use crate::start::{self, raft_group_options};
-use crate::state_machine::MOST_READ_BYTES;
+use crate::state_machine::{MOST_READ_BYTES, raft_time};
 
 /// The answer to a piece of work. Zero it, then set `size`.
 #[repr(C)]
@@ -47,6 +47,9 @@ pub struct raft_work_answer {
     pub keys: *const raft_work_result,
     /// How many keys there are.
     pub key_count: usize,
+    /// With RAFT_WORK_APPLY and RAFT_WORK_RESTORE, the next deadline, as `deadline` of raft_state_machine; NULL if the
+    /// state has none.
+    pub deadline: *const raft_time,
 }
 
 // SAFETY: whole numbers and pointers, the first of them the size, without padding.

@@ -8,7 +8,8 @@ use crate::edge::handle::{Boxed, Kind};
 use crate::poll::pipe::Pipe;
 use crate::state_machine::raft_event;
 
-/// Apply the commands in `items`. Answer with a result for each, and with the keys that have changed.
+/// Apply the commands in `items`. Answer with a result for each, with the keys that have changed, and with the next
+/// deadline.
 pub const RAFT_WORK_APPLY: u32 = 1;
 /// Answer the query in `data`. `revision`, `log_time`, `wall_time`, `client`, `waited_through` and `may_wait` are as in
 /// raft_query.
@@ -16,8 +17,8 @@ pub const RAFT_WORK_QUERY: u32 = 2;
 /// Begin a snapshot: copy what later commands may change, and answer. Then write the snapshot with
 /// raft_snapshot_writer_write.
 pub const RAFT_WORK_SNAPSHOT: u32 = 3;
-/// Replace the state by a snapshot, which raft_work_read reads, and answer. `revision` is that of the last command in
-/// it.
+/// Replace the state by a snapshot, which raft_work_read reads, and answer with its deadline. `revision` is that of
+/// the last command in it.
 pub const RAFT_WORK_RESTORE: u32 = 4;
 /// Answer with a digest of the state, at most 32 bytes; without bytes if the state machine has no digests.
 pub const RAFT_WORK_DIGEST: u32 = 5;
@@ -25,8 +26,8 @@ pub const RAFT_WORK_DIGEST: u32 = 5;
 pub const RAFT_WORK_COMPLETIONS: u32 = 6;
 /// An event, in `event`. Needs no answer.
 pub const RAFT_WORK_EVENT: u32 = 7;
-/// The state machine of the group is not used any more. This comes once for each group that was started. Needs no
-/// answer.
+/// The state machine of the group is not used any more. This comes once for each start of a group: when it is
+/// stopped or deleted, or when the server is closed. Needs no answer.
 pub const RAFT_WORK_END: u32 = 8;
 /// Check the commands of clients in `items`, as `check` of raft_state_machine does. Answer with a result for each, which
 /// rejects it or is empty. An answer with a `result_count` of 0 says that the state machine has no check.
@@ -66,6 +67,10 @@ pub struct raft_work_item {
     pub client_length: u32,
     /// As raft_command.wall_time; 0 for a completion.
     pub wall_time: u64,
+    /// RAFT_COMMAND_TICK, or 0.
+    pub flags: u32,
+    /// Zero.
+    pub reserved0: u32,
 }
 
 // SAFETY: whole numbers and pointers, without padding.

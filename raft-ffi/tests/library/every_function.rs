@@ -172,13 +172,15 @@ fn calls() -> (usize, String) {
     for function in &functions {
         code += &call(function, &kinds, &versioned);
         let releases = function.name.ends_with("_free") || function.name == "raft_server_close";
-        groups.entry(if releases { "release" } else { "call" }).or_default().push(&function.name);
+        let ends = ["raft_group_stop_submit", "raft_group_delete_submit"].contains(&&*function.name);
+        let group = [(releases, "release"), (ends, "end")].into_iter().find(|(is, _)| *is).map_or("call", |it| it.1);
+        groups.entry(group).or_default().push(&function.name);
     }
     for (group, names) in groups {
-        let parameter = if group == "call" { ", expectation expected" } else { "" };
+        let parameter = if group != "release" { ", expectation expected" } else { "" };
         writeln!(code, "static void {group}_all(const handles *h{parameter}) {{").unwrap();
         for name in names {
-            let expected = if group == "call" { "expected" } else { "RETURNS" };
+            let expected = if group != "release" { "expected" } else { "RETURNS" };
             writeln!(code, "    call_{name}(h, {expected});").unwrap();
         }
         code += "}\n\n";

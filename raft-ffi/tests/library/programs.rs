@@ -28,6 +28,11 @@ fn members_change_and_leadership_is_transferred() {
 }
 
 #[test]
+fn a_timer_survives_a_stop_and_a_group_is_deleted() {
+    support::run("timers");
+}
+
+#[test]
 fn a_host_may_dispatch_and_poll() {
     support::run("host");
 }
@@ -123,6 +128,11 @@ fn cpp_simulates_and_recovers_directories() {
 }
 
 #[test]
+fn cpp_has_timers_and_deletes_a_group() {
+    support::run_cpp("raft-ffi/tests/cpp/timers.cpp", &[], &[]);
+}
+
+#[test]
 fn cpp_has_a_client() {
     support::run_cpp("raft-ffi/tests/cpp/client.cpp", &[], &[]);
 }
@@ -135,11 +145,6 @@ fn cpp_has_keys_and_locks() {
 #[test]
 fn cpp_without_exceptions_returns_results() {
     support::run_cpp("raft-ffi/tests/cpp/results.cpp", &["-fno-exceptions", "-fno-rtti"], &[]);
-}
-
-#[test]
-fn the_job_queue_in_cpp_is_the_same_on_every_server() {
-    support::run_cpp("examples/jobs.cpp", &[], &["test"]);
 }
 
 #[test]

@@ -30,7 +30,7 @@ pub enum Outcome {
     /// The snapshot is on disk. It covers every command through [`Completion::revision`].
     SnapshotTaken,
     /// The members were changed, or a change was cancelled, by the entry at [`Completion::index`]; or leadership was
-    /// transferred.
+    /// transferred; or the group was stopped or deleted.
     Done,
     /// The replicas were compared at the entry [`Completion::index`].
     ConsistencyChecked(Arc<ConsistencyCheck>),
@@ -108,9 +108,10 @@ impl From<types::Outcome> for Completion {
                 let index = check.index;
                 Self::by_entry(Outcome::ConsistencyChecked(check), index)
             }
-            types::Outcome::LeadershipTransferred { .. } | types::Outcome::TransferCancelled { .. } => {
-                Self::new(Outcome::Done, 0)
-            }
+            types::Outcome::LeadershipTransferred { .. }
+            | types::Outcome::TransferCancelled { .. }
+            | types::Outcome::GroupStopped
+            | types::Outcome::GroupDeleted => Self::new(Outcome::Done, 0),
         }
     }
 }

@@ -6,13 +6,14 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::checks::Checks;
+use super::ticks::Ticks;
 use super::{
     Applier, Batch, Beginning, Candidate, Completion, DigestRequest, Ends, Failure, FrozenSessions, OpenQuery, Outcome,
     Over, Proposed, Queries, Results, Sessions, StateAt, Stop,
 };
 use crate::types::{
-    Entry, FileName, GroupClock, HostDigest, Index, NotApplied, Reached, ReadPoint, RequestId, Revision, ServerId,
-    SessionId, SnapshotMeta, SnapshotSection, StateDigest, Time, Unknown,
+    AppliedTime, Deadline, Entry, FileName, HostDigest, Index, LogTime, NotApplied, Reached, ReadPoint, RequestId,
+    Revision, ServerId, SessionId, SnapshotMeta, SnapshotSection, StateDigest, Time, Unknown,
 };
 
 /// What the endpoint has for a state machine. It is done in order.
@@ -95,8 +96,11 @@ pub enum TaskResult {
 #[allow(missing_docs, reason = "the text of each variant describes its fields")]
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Report {
-    /// It has applied this much, and the group's clock stands so.
-    Applied(Reached, GroupClock),
+    /// It has applied this much, and the group's clocks stand so.
+    Applied(Reached, AppliedTime),
+    /// Its state at the entry `index` wants a tick at this log time, or none. `is_stuck`: many ticks in a row have left its deadline
+    /// in the past.
+    Deadline { index: Index, due: Option<LogTime>, is_stuck: bool },
     /// The request of a session object has opened this session.
     SessionOpened { request_id: RequestId, session: SessionId },
     /// The request of a session object has found that its session has ended. It is open at the endpoint again.
@@ -160,6 +164,7 @@ pub struct Executor {
     answered: Vec<(RequestId, Completion)>,
     /// The last one that was reported.
     beginning: Beginning,
+    ticks: Ticks,
 }
 
 /// So many answers to queries of clients are reported together. The first ones are sent while the host works on the others.
@@ -170,8 +175,18 @@ impl Executor {
     /// `result_bytes` is the longest result that is kept.
     pub fn new(included: Revision, result_bytes: usize) -> Self {
         let (applier, results) = (Applier::new(included), Results::new(result_bytes));
-        let (work, digest_request, running, queries, checks, answered, beginning) = Default::default();
-        Self { applier, results, work, digest_request, running, queries, checks, answered, beginning }
+        let (work, digest_request, running, queries, checks, answered, beginning, ticks) = Default::default();
+        Self { applier, results, work, digest_request, running, queries, checks, answered, beginning, ticks }
+    }
+
+    /// The host names its next deadline: at its start, and before it completes a batch or a restore. It holds until the next call.
+    pub fn set_deadline(&mut self, deadline: Deadline) {
+        self.ticks.deadline = deadline;
+    }
+
+    /// Changes the length of the longest result that is kept.
+    pub fn set_result_limit(&mut self, result_bytes: usize) {
+        self.results.limit_bytes = result_bytes;
     }
 
     /// Appends work.
@@ -315,6 +330,11 @@ impl Executor {
         }
     }
 
+    fn report_deadline(&mut self, recipient: &mut dyn Recipient) {
+        let report = self.ticks.report(self.applier.reached().index, self.applier.time());
+        report.into_iter().for_each(|report| recipient.report(report));
+    }
+
     /// How a read ends that the host has answered.
     fn completion_of(&self, answer: Result<Bytes, String>) -> Completion {
         match answer {
@@ -395,6 +415,8 @@ impl Executor {
                 self.queries.wake_all();
                 self.report_beginning(recipient);
                 recipient.report(Report::Restored { index: meta.position.index });
+                self.ticks.restored();
+                self.report_deadline(recipient);
             }
             (Some(Running::Restore(_)), TaskResult::Restore(Err(message))) => {
                 self.fail(format!("restore failed: {message}"), recipient);
@@ -412,7 +434,9 @@ impl Executor {
         self.digest_request = applied.digest_request;
         // The endpoint forgets a request when it learns that its entry is applied. So the returned ones come first.
         applied.take_returned().into_iter().for_each(|report| recipient.report(report));
-        recipient.report(Report::Applied(self.applier.reached(), self.applier.clock()));
+        recipient.report(Report::Applied(self.applier.reached(), self.applier.time()));
+        self.ticks.applied(applied.admitted.entries(), self.applier.time());
+        self.report_deadline(recipient);
         self.report_beginning(recipient);
         if let Some(stop) = applied.stop.take() {
             self.queries.wake_all();

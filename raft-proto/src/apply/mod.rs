@@ -21,6 +21,7 @@
 //! | how does a read end, and what if the group stops? | this one |
 //! | which queries wait, and what wakes them? | `queries.rs` |
 //! | how are the commands of clients checked before they are appended? | `checks.rs` |
+//! | when does the state machine get a tick? | `ticks.rs` |
 //! | which ends are there? | `completion.rs` |
 //! | was the command of a session applied before? | `sessions/` |
 //! | where are the results of a batch? | `results.rs` |
@@ -39,6 +40,7 @@ pub mod sessions;
 mod stop;
 #[cfg(test)]
 mod tests;
+mod ticks;
 
 pub use self::batch::{Applied, Batch, Ends, Proposed};
 pub use self::checks::Candidate;
@@ -52,8 +54,8 @@ pub use crate::types::Unknown;
 
 use self::sessions::Admitted;
 use crate::types::{
-    Entry, EntryKind, GroupClock, Index, LogTime, NotApplied, Reached, ReadPoint, Revision, ServerId, SnapshotMeta,
-    WallTime,
+    AppliedTime, Entry, EntryKind, Index, LogTime, NotApplied, Reached, ReadPoint, Revision, ServerId, SnapshotMeta,
+    Term, WallTime,
 };
 
 /// What decides about the committed entries of a group, and about reads of its state.
@@ -62,6 +64,8 @@ pub struct Applier {
     sessions: Sessions,
     /// How far the log has passed through here. The host's own state may be ahead of it.
     reached: Reached,
+    /// The term of the last entry that has.
+    term: Term,
     /// The last command that the host's own state included at the start.
     included: Revision,
     /// The state machine gets no more entries and reads.
@@ -109,7 +113,7 @@ pub struct Failure {
 impl Applier {
     /// Begins with an empty log. `included` is the last command that the host's own state includes already, or 0.
     pub fn new(included: Revision) -> Self {
-        Self { sessions: Sessions::default(), reached: Reached::default(), included, over: None }
+        Self { sessions: Sessions::default(), reached: Reached::default(), term: 0, included, over: None }
     }
 
     /// What the state machine has applied.
@@ -117,9 +121,9 @@ impl Applier {
         Reached { revision: self.reached.revision.max(self.included), ..self.reached }
     }
 
-    /// The group's clock, as far as the state machine has applied.
-    pub fn clock(&self) -> GroupClock {
-        self.sessions.clock()
+    /// The group's clocks, as far as the state machine has applied.
+    pub fn time(&self) -> AppliedTime {
+        AppliedTime { term: self.term, log_time: self.sessions.log_time(), clock: self.sessions.clock() }
     }
 
     /// Whether the state machine gets no more entries and reads.
@@ -133,6 +137,7 @@ impl Applier {
     /// state machine must apply the commands of the batch, and [`Applier::applied`] must follow.
     pub fn committed(&mut self, me: ServerId, entries: Vec<Entry>, proposed: Vec<Proposed>) -> Batch {
         let last = entries.last().map_or(self.reached.index, |last| last.index);
+        self.term = entries.last().map_or(self.term, |last| last.term);
         let digest_entry = entries.last().filter(|entry| entry.kind.ends_batch()).cloned();
         let proposed = batch::with_positions(&entries, proposed);
         let (admitted, changes) = match self.over {
@@ -224,7 +229,7 @@ impl Applier {
 
     /// The state is that of a snapshot now, with these sessions.
     fn restored(&mut self, sessions: Sessions, snapshot: &SnapshotMeta) {
-        self.sessions = sessions;
+        (self.sessions, self.term) = (sessions, snapshot.position.term);
         self.reached.advance(Reached { index: snapshot.position.index, revision: snapshot.last_revision });
     }
 }

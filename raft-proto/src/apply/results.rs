@@ -50,7 +50,7 @@ pub struct Results {
     /// One for each command.
     places: Vec<Place>,
     /// The longest result that is kept, in bytes.
-    limit_bytes: usize,
+    pub(super) limit_bytes: usize,
     /// A proposer or a session needs the results.
     are_needed: bool,
 }

@@ -232,7 +232,11 @@ impl Commands {
 
     /// No member will take a command.
     pub(super) fn end_all(&mut self, reason: &NotApplied, ended: &mut Ended) {
-        let unknown = if *reason == NotApplied::Closed { Unknown::Closed } else { Unknown::RetryRefused };
+        let unknown = match reason {
+            NotApplied::Closed => Unknown::Closed,
+            NotApplied::Deleted => Unknown::Deleted,
+            _ => Unknown::RetryRefused,
+        };
         self.end_where(|command| Some(command.given_up(unknown, reason)), ended);
     }
 

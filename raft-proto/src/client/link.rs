@@ -16,6 +16,8 @@ pub enum Heard {
     Welcome { server: ServerId, view: Option<View> },
     /// One side does not accept the other, and the connection is over. `is_final`: that lasts until a setting changes.
     Refused { is_final: bool, text: String },
+    /// The client's group is deleted, and the connection is over.
+    Deleted,
     /// A frame after the welcome.
     Reply(Reply),
 }
@@ -78,6 +80,7 @@ impl Link {
     fn greeted(&mut self, greeting: Greeting) -> Result<Heard, Violation> {
         let (server, view) = match greeting {
             Greeting::Refused { is_final, text } => return Ok(Heard::Refused { is_final, text: received(text) }),
+            Greeting::Deleted => return Ok(Heard::Deleted),
             Greeting::Welcome { version: VERSION, server, view } => (server, view),
             Greeting::Welcome { .. } => return Err(Violation::Rule("the server chose a version that was not offered")),
         };

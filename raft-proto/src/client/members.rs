@@ -102,7 +102,7 @@ impl Members {
     pub(super) fn dial_at(&self, is_needed: bool) -> Time {
         let Some((at, spread)) = self.round_ended else { return Time(0) };
         let longest = if is_needed { LONGEST_PAUSES.0 } else { LONGEST_PAUSES.1 };
-        let pause = (FIRST_PAUSE * (1 << (self.rounds() - 1).min(10))).min(longest);
+        let pause = (FIRST_PAUSE * (1 << self.rounds().saturating_sub(1).min(10))).min(longest);
         at + pause / 2 + pause * spread / 2048
     }
 
@@ -153,5 +153,20 @@ impl Members {
             self.obstacle = NotApplied::Unavailable(format!("{address}: {text}"));
         }
         self.refusals >= self.addresses.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn more_addresses_after_a_round_of_failures_keep_the_pause() {
+        let mut members = Members::new(vec!["a:1".into()], 1);
+        members.failed(Time(0), "a:1", false, "down");
+        let dial_at = members.dial_at(true);
+        let others = vec![(ServerId(2), "b:2".into())];
+        members.learn(View { lineage: Lineage([1; 32]), first_revision: 0, leader: None, members: others });
+        assert_eq!(members.dial_at(true), dial_at);
     }
 }

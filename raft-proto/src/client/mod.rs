@@ -341,6 +341,10 @@ impl Client {
     fn hear(&mut self, now: Time, connection: ConnectionId, heard: Heard) -> Result<(), Violation> {
         match (heard, self.next.as_mut().filter(|next| next.connection == connection)) {
             (Heard::Refused { is_final, text }, _) => self.fail(now, connection, is_final, &text),
+            (Heard::Deleted, _) => {
+                self.end_all(&NotApplied::Deleted);
+                self.fail(now, connection, true, "the group is deleted");
+            }
             (Heard::Welcome { server, view: Some(view) }, Some(next)) => match self.members.check(&view) {
                 Ok(()) => next.welcome = Some((server, view)),
                 Err(text) => self.fail(now, connection, true, &text),

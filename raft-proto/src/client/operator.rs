@@ -56,6 +56,18 @@ pub enum OperatorRequest {
     Metrics,
     /// The configuration of the server, without secrets.
     Settings,
+    /// Changes timeouts and limits of the server, all or none. The answer is its configuration.
+    Set { settings: Vec<(String, String)> },
+    /// Stops the group on this server. The request ends within `timeout`.
+    Stop {
+        #[serde(with = "nanoseconds")]
+        timeout: Duration,
+    },
+    /// Deletes the group on all members. The request ends within `timeout`.
+    Delete {
+        #[serde(with = "nanoseconds")]
+        timeout: Duration,
+    },
 }
 
 impl OperatorRequest {

@@ -80,6 +80,8 @@ pub enum Greeting {
     Welcome { version: u16, server: ServerId, view: Option<View> },
     /// The server closes the connection. `is_final`: it will do so again, until a setting changes.
     Refused { is_final: bool, text: String },
+    /// The server closes the connection, because the client's group is deleted.
+    Deleted,
 }
 
 /// What a member knows of its group.

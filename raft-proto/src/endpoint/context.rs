@@ -117,6 +117,12 @@ pub(super) struct Common {
     pub(super) bootstrapped: Option<Box<Bootstrapped>>,
     /// Why the group stopped, if it did. Then nothing happens in it any more.
     pub(super) stopped: Option<String>,
+    /// It stopped because it is deleted.
+    pub(super) is_deleted: bool,
+    /// The open requests that delete it. They succeed whichever request has done so.
+    pub(super) deletions: Vec<RequestId>,
+    /// The requests that stop it. They end with it.
+    pub(super) stops: Vec<RequestId>,
     /// A member has told this named server that the group does not count it: what it waits for. A leader ends that.
     pub(super) left_out: Option<String>,
     pub(super) machine: Machine,
@@ -130,6 +136,9 @@ impl Common {
             id,
             bootstrapped: bootstrapped.map(Box::new),
             stopped: None,
+            is_deleted: false,
+            deletions: Vec::new(),
+            stops: Vec::new(),
             left_out: None,
             machine: Machine::default(),
             contact: LeaderContact::default(),
@@ -287,6 +296,9 @@ impl Context<'_> {
         if self.server.is_closed {
             return Err(NotApplied::Closed);
         }
+        if self.common.is_deleted {
+            return Err(NotApplied::Deleted);
+        }
         if !self.server.is_running() || self.common.stopped.is_some() {
             return Err(NotApplied::Stopped);
         }
@@ -331,6 +343,11 @@ impl Context<'_> {
     /// Ends requests for good.
     pub(super) fn end(&mut self, mut request_ids: Vec<RequestId>, outcome: Outcome) {
         request_ids.retain(|request_id| !request_id.has_no_caller());
+        let deletions: Vec<_> = self.common.deletions.extract_if(.., |it| request_ids.contains(it)).collect();
+        if self.common.is_deleted && !deletions.is_empty() {
+            request_ids.retain(|request_id| !deletions.contains(request_id));
+            self.end(deletions, Outcome::GroupDeleted);
+        }
         if !request_ids.is_empty() {
             self.effects.push(Effect::Complete { group: self.common.id, request_ids, outcome });
         }

@@ -11,13 +11,14 @@ use bytes::Bytes;
 
 use super::requests::outcome::{Outcome, RequestId};
 use super::requests::session::SessionHandle;
+use super::settings::Settings;
 use crate::apply::{Report, Work};
 use crate::client::OperatorAnswer;
 use crate::transport::Frame;
 use crate::types::{
     Configuration, ConsistencyCheck, DiskDone, DiskError, DiskWork, DiskWorkId, ElectionReason, GroupId, GroupSettings,
-    Identity, Index, LogLevel, Member, MemberChange, MemberRole, NewEntry, Revision, Role, ServerId, Subject, Term,
-    Time, is_plain,
+    GroupStatus, Identity, Index, LogLevel, Member, MemberChange, MemberRole, NewEntry, Revision, Role, ServerId,
+    Subject, Term, Time, is_plain,
 };
 pub use crate::types::{ConnectionId, Consistency};
 
@@ -113,11 +114,15 @@ pub enum Request {
     CancelTransfer,
     /// Compares the digests of all replicas, at an entry that this appends. Waits for them until shortly before the deadline.
     CheckConsistency,
+    /// Stops the group on this server, which keeps its log and snapshots. [`Effect::Ended`] comes before the end of the request.
+    Stop,
+    /// Deletes the group on all members. It is tried again, as a proposal is. Each member has its own [`Effect::Ended`] later.
+    Delete,
 }
 
 /// What an operator asks, and only the I/O layer knows.
 #[allow(missing_docs, reason = "the text of each variant describes its fields")]
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Question {
     /// The latest events of level `least` and of more important ones.
     Events { least: LogLevel },
@@ -125,6 +130,8 @@ pub enum Question {
     Metrics,
     /// The configuration, without secrets.
     Settings,
+    /// The same, after these settings have been changed.
+    Set { settings: Vec<(String, String)> },
 }
 
 /// What happens to a server.
@@ -163,6 +170,9 @@ pub enum Event {
     Report { group: GroupId, report: Report },
     /// The answer to [`Effect::Ask`].
     Answered { request_id: RequestId, answer: Box<OperatorAnswer> },
+    /// The server has these settings from now on. They are [checked](Settings::check), and differ from the old ones only in timeouts
+    /// and limits.
+    Configure(Box<Settings>),
     /// The host closes the server. Every open request ends, and nothing more is sent.
     Close,
 }
@@ -185,6 +195,9 @@ pub enum Effect {
     Complete { group: GroupId, request_ids: Vec<RequestId>, outcome: Outcome },
     /// The answer to [`Event::StartGroup`]. `Err` says why the group was not started, and what to do.
     Started { group: GroupId, result: Result<(), String> },
+    /// The group is not started any more, and this was its last status. Close its executor after the work that it has. The group may be
+    /// started again when the last report of that executor has come.
+    Ended { group: GroupId, status: Box<GroupStatus>, is_deleted: bool },
     /// An operator has a question about the server and a group. Say [`Event::Answered`] once.
     Ask { request_id: RequestId, group: GroupId, question: Question },
     /// Notify the host.
@@ -211,7 +224,7 @@ pub enum HostEvent {
     Diverged { group: GroupId, check: Arc<ConsistencyCheck> },
     /// This server has a new snapshot of the group, taken here or received. It covers the commands through `revision`.
     Snapshot { group: GroupId, revision: Revision },
-    /// The group stopped. The server and its other groups continue.
+    /// A failure or an operator has stopped the group. The server and its other groups continue.
     GroupStopped { group: GroupId, reason: String },
     /// The server stopped: its log failed, or it may not take part. It still answers its host.
     ServerStopped { reason: String },
@@ -221,6 +234,8 @@ pub enum HostEvent {
     Warning { group: Option<GroupId>, message: String },
     /// Requests were refused as [overloaded](super::NotApplied::Overloaded), and now the server takes requests again.
     Writable,
+    /// The group is deleted, and this server never starts it again. The host can remove what it keeps of the group.
+    Deleted { group: GroupId },
 }
 
 impl HostEvent {
@@ -233,6 +248,7 @@ impl HostEvent {
             | Self::Removed { group, .. }
             | Self::Diverged { group, .. }
             | Self::Snapshot { group, .. }
+            | Self::Deleted { group }
             | Self::GroupStopped { group, .. } => Some(*group),
             Self::Refused { group, .. } | Self::Warning { group, .. } => *group,
             Self::ServerStopped { .. } | Self::Writable => None,
@@ -252,6 +268,7 @@ impl From<&HostEvent> for LogLevel {
             | HostEvent::Configuration { .. }
             | HostEvent::Removed { .. }
             | HostEvent::Snapshot { .. }
+            | HostEvent::Deleted { .. }
             | HostEvent::Writable => Self::Info,
         }
     }
@@ -285,6 +302,7 @@ impl fmt::Display for HostEvent {
                 f.write_str(reason)
             }
             Self::Warning { message, .. } => f.write_str(message),
+            Self::Deleted { group } => write!(f, "group {group} is deleted"),
             Self::Writable => f.write_str("the server takes requests again"),
         }
     }

@@ -26,7 +26,8 @@ pub fn entry(input: &[u8]) -> bool {
         _ => {}
     }
     let payload = Bytes::copy_from_slice(payload);
-    let new = NewEntry::proposed(kind, payload.clone()).unwrap_or(NewEntry::of_engine(kind, payload));
+    let of_engine = NewEntry { count: (kind == EntryKind::Tick).into(), ..NewEntry::of_engine(kind, payload.clone()) };
+    let new = NewEntry::proposed(kind, payload).unwrap_or(of_engine);
     let entry = Entry::numbered(Position { term: 0, index: 1 }, LogTime(0), 0, new);
     if let Ok(read) = BootstrapEntry::read(&entry) {
         assert_eq!(read.to_entry(), entry);
@@ -117,6 +118,8 @@ pub(crate) mod tests {
             (EntryKind::Recovery, codec::encode(&recovery).into()),
             (EntryKind::DigestRequest, Bytes::new()),
             (EntryKind::CheckResult, codec::encode(&check_result).into()),
+            (EntryKind::Tick, Bytes::new()),
+            (EntryKind::Deletion, Bytes::new()),
         ]
         .map(|(kind, payload)| ("entry", format!("{kind:?}"), [&[kind as u8][..], &payload].concat()))
         .into()

@@ -3,7 +3,7 @@
 //! All groups write to one log. Storage numbers the records in it, and says through which number everything is durable.
 //! This module remembers what waits for which record: a write id of a Raft instance, a group's bootstrap entry, a snapshot.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::requests::outcome::NotApplied;
@@ -59,6 +59,10 @@ pub(super) struct Log {
     write_ids: VecDeque<(RecordNumber, GroupId, WriteId)>,
     bootstrapping: Vec<(RecordNumber, GroupId)>,
     snapshots: Vec<(RecordNumber, GroupId)>,
+    /// Groups that have stopped, and end when this record is durable.
+    ending: BTreeSet<(RecordNumber, GroupId)>,
+    /// Everything through this record is.
+    durable: RecordNumber,
     commits: GroupMap<Commit>,
     /// Groups whose commit index is ahead of the log: the next write records it.
     unrecorded: Vec<GroupId>,
@@ -84,6 +88,8 @@ impl Log {
             write_ids: VecDeque::new(),
             bootstrapping: Vec::new(),
             snapshots: Vec::new(),
+            ending: BTreeSet::new(),
+            durable: RecordNumber(0),
             commits: GroupMap::default(),
             unrecorded: Vec::new(),
             reads: BTreeMap::new(),
@@ -179,7 +185,7 @@ impl Log {
 
     /// Everything through a record is durable. Returns what waited for that.
     pub(super) fn written(&mut self, now: Time, through: RecordNumber) -> Durable {
-        self.stalls_at = Time::NEVER;
+        (self.stalls_at, self.durable) = (Time::NEVER, through);
         if let Some(began) = self.write_began.take() {
             self.sync_time = (3 * self.sync_time + now.since(began)) / 4;
         }
@@ -208,6 +214,36 @@ impl Log {
         let watermark = self.idle_since.map_or(Time::NEVER, |since| since + WATERMARK_AFTER);
         let stall = if self.is_stalled { Time::NEVER } else { self.stalls_at };
         self.storage.deadline().min(watermark).min(stall)
+    }
+
+    // ---- the end of a group ----
+
+    /// A group has stopped, and appends nothing more. It ends when all that it has appended is durable.
+    pub(super) fn stop(&mut self, group: GroupId) {
+        let of_raft = self.write_ids.iter().map(|&(record, group, _)| (record, group));
+        let records = of_raft.chain(self.bootstrapping.iter().chain(&self.snapshots).copied());
+        let last = records.filter(|(_, of)| *of == group).max();
+        if self.storage.tombstone(group).is_none() {
+            self.ending.insert(last.unwrap_or((RecordNumber(0), group)));
+        }
+    }
+
+    /// Appends the tombstone of a group. It ends when that is durable.
+    pub(super) fn delete(&mut self, group: GroupId, lineage: Lineage) {
+        self.commits.remove(&group);
+        self.ending.retain(|(_, of)| *of != group);
+        self.ending.insert((self.storage.append(Record::Tombstone { group, lineage }), group));
+    }
+
+    /// The next group that ends. If the server does not run, none waits for the log.
+    pub(super) fn next_ended(&mut self, is_running: bool) -> Option<GroupId> {
+        let (record, group) = *self.ending.first().filter(|(record, _)| *record <= self.durable || !is_running)?;
+        self.ending.remove(&(record, group)).then_some(group)
+    }
+
+    /// A group has ended. Its reads must not reach it when it is started again.
+    pub(super) fn forget(&mut self, group: GroupId) {
+        self.reads.retain(|_, (of, _)| *of != group);
     }
 
     // ---- reading ----

@@ -13,6 +13,7 @@
 //! | `group/` | the parts of one group, and what passes between them |
 //! | `context` | what a part of a group may touch |
 //! | `bootstrap/` | how a group comes to be at this server, and how a named server replaces a lost one |
+//! | `stop`, `deletion` | how a group leaves this server, and how it is deleted on all |
 //! | `multi/` | which groups have work, how many campaign at once, and how many this server leads |
 //! | `log` | storage, and what must happen when a record is durable |
 //! | `peers/` | which peers to dial, handshakes, whose directory a peer has, what it may say, dead processes |
@@ -34,6 +35,7 @@ mod budgets;
 mod clients;
 mod context;
 mod counts;
+mod deletion;
 mod disk_events;
 mod entropy;
 mod event;
@@ -50,6 +52,7 @@ mod requests;
 mod scrub;
 mod settings;
 mod status;
+mod stop;
 #[cfg(test)]
 mod tests;
 
@@ -121,6 +124,8 @@ pub struct Endpoint {
     groups: Groups,
     /// Groups that the data directory holds, and that the host has not started.
     recovered: BTreeMap<GroupId, RecoveredGroup>,
+    /// Those of them whose last entry only the next open can tell.
+    unreliable: BTreeSet<GroupId>,
     /// Groups that wait for an answer of their leader. A lost connection concerns them.
     forwarding: BTreeSet<GroupId>,
     memory: Memory,
@@ -155,7 +160,7 @@ impl Endpoint {
             cluster: me.cluster.clone(),
             server: me.id,
             segment_bytes: settings.segment_bytes,
-            planned_bytes: settings.log_bytes.saturating_mul(2),
+            planned_bytes: settings.planned_bytes(),
             batch_bytes: settings.write_bytes(),
             ignores_refusal: false,
             tail_bytes: settings.cache_bytes,
@@ -203,6 +208,7 @@ impl Endpoint {
             shared,
             groups: Groups::default(),
             recovered: recovered.groups.into_iter().map(|group| (group.group, group)).collect(),
+            unreliable: BTreeSet::new(),
             forwarding: BTreeSet::new(),
             memory: Memory::default(),
             backlog: Backlog::default(),
@@ -290,8 +296,15 @@ impl Endpoint {
             Event::Report { group, report: Report::Checked { request_id, commands, has_check } } => {
                 self.on_checked(now, group, request_id, commands, has_check);
             }
+            Event::Report { group, report: Report::SessionExpired { request_id } }
+                if self.groups.get(group).is_none() =>
+            {
+                let request_ids = Vec::from_iter(Some(request_id).filter(|it| !it.has_no_caller()));
+                self.complete(group, request_ids, Outcome::Unknown(Unknown::SessionExpired));
+            }
             Event::Report { group, report } => self.with_group(now, group, |group, cx| group.report(cx, report)),
             Event::Answered { request_id, answer } => self.clients.answered(request_id, *answer),
+            Event::Configure(settings) => self.configure(now, *settings),
             Event::Close => self.on_close(now),
         }
     }
@@ -314,6 +327,7 @@ impl Endpoint {
             self.for_each_group(now, |_, cx| cx.end_late_requests());
         }
         self.on_storage_events(now);
+        self.end_groups(now);
         self.serve_clients(now);
         for (id, work) in self.shared.log.storage.take_work() {
             self.shared.effects.push(Effect::Disk { id, work });
@@ -456,16 +470,37 @@ impl Endpoint {
     fn request(&mut self, now: Time, id: GroupId, request_id: RequestId, request: Request, deadline: Option<Time>) {
         match self.enter(now, id) {
             Some((group, mut cx)) => group.request(&mut cx, request_id, request, deadline),
-            None => self.refuse(id, vec![request_id]),
+            None => match request {
+                Request::Stop => self.complete(id, vec![request_id], Outcome::GroupStopped),
+                Request::Delete if self.is_deleted(id) => self.complete(id, vec![request_id], Outcome::GroupDeleted),
+                _ => self.refuse(id, vec![request_id]),
+            },
         }
     }
 
     /// Ends requests to a group that is not started here.
     fn refuse(&mut self, group: GroupId, request_ids: Vec<RequestId>) {
+        let reason = if self.is_deleted(group) { NotApplied::Deleted } else { NotApplied::Stopped };
+        self.complete(group, request_ids, Outcome::NotApplied(reason));
+    }
+
+    fn complete(&mut self, group: GroupId, request_ids: Vec<RequestId>, outcome: Outcome) {
         if !request_ids.is_empty() {
-            let outcome = Outcome::NotApplied(NotApplied::Closed);
             self.shared.effects.push(Effect::Complete { group, request_ids, outcome });
         }
+    }
+
+    /// Takes other timeouts and limits. Most parts read them whenever they need them.
+    fn configure(&mut self, now: Time, settings: Settings) {
+        let shared = &mut self.shared;
+        shared.peers.configure(&settings);
+        shared.campaigns.set_duration(settings.election_timeout);
+        shared.log.storage.set_planned_bytes(settings.planned_bytes());
+        if settings.scrub_interval != shared.settings.scrub_interval {
+            self.scrub = Scrub::default();
+        }
+        shared.settings = settings;
+        self.for_each_group(now, |_, cx| _ = cx.common.run(|raft| raft.set_options(now, cx.settings.raft_options())));
     }
 
     // ---- the end ----

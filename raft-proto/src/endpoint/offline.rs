@@ -127,9 +127,9 @@ pub enum RecoveryRefusal {
         /// Which entry, and what is wrong.
         what: String,
     },
-    /// The directory does not hold the group, or it was never bootstrapped there.
+    /// The directory does not hold the group, or it is deleted or was never bootstrapped there.
     #[error(
-        "group {group} was never bootstrapped in this directory, which holds the groups {known:?}",
+        "group {group} is deleted or was never bootstrapped in this directory, which holds the groups {known:?}",
         known = .known.iter().map(|id| id.0).collect::<Vec<_>>()
     )]
     NoGroup {

@@ -17,7 +17,7 @@ use super::peers::validation::{self, GroupViolation};
 use super::peers::{Ended, Established};
 use crate::client::wire::PREFACE;
 use crate::raft;
-use crate::transport::{ConnectionEvent, Local, Peer, PeerMessage, Purpose};
+use crate::transport::{ConnectionEvent, Local, OF_ALL_GROUPS, Peer, PeerMessage, Purpose};
 use crate::types::{GroupId, Incarnation, Lineage, Message, ServerId, Subject, Time};
 
 impl Endpoint {
@@ -216,6 +216,9 @@ impl Endpoint {
             }
             Established::Accepted | Established::Redundant => {}
         }
+        if peer.purpose == Purpose::Messages {
+            self.ask_about_deletions(peer);
+        }
     }
 
     /// A later incarnation of a connected member was refused. While one of its groups has no leader, the members ask each other for
@@ -284,6 +287,14 @@ impl Endpoint {
             return false;
         }
         match message {
+            PeerMessage::Deleted(lineage) => {
+                if self.shared.peers.is_accepted(connection) {
+                    self.shared.peers.forget_lineage(connection, id);
+                }
+                self.on_deleted(now, peer, id, lineage);
+            }
+            _ if own.is_none() && id != OF_ALL_GROUPS && self.answer_if_deleted(connection, id) => {}
+            PeerMessage::DeletionQuery => {}
             PeerMessage::Heartbeats(rows) => {
                 return self.on_frequent(now, connection, peer, rows.into_iter().map(|row| row.message()));
             }
@@ -340,7 +351,11 @@ impl Endpoint {
 
     /// Whether a message of a peer reaches a group. A message that no correct server sends closes the connection.
     fn admits(&mut self, now: Time, connection: ConnectionId, id: GroupId, peer: &Peer, message: &PeerMessage) -> bool {
-        let Some(bootstrapped) = self.groups.active(id) else { return false };
+        let Some(bootstrapped) = self.groups.active(id) else {
+            // A heartbeat comes with those of other groups.
+            self.answer_if_deleted(connection, id);
+            return false;
+        };
         let is_own_lineage = self.shared.peers.lineage(connection, id) == Some(bootstrapped.lineage);
         if !is_own_lineage || !validation::may_say(&bootstrapped.raft, peer, message) {
             return false;

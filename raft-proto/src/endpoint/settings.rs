@@ -143,6 +143,11 @@ impl Settings {
         self.batch_bytes.min((self.segment_bytes as usize / 16).max(512 << 10))
     }
 
+    /// How many bytes of segments the disk is meant to hold.
+    pub(super) fn planned_bytes(&self) -> u64 {
+        self.log_bytes.saturating_mul(2)
+    }
+
     /// The settings of a group's Raft instance.
     pub(super) fn raft_options(&self) -> Options {
         Options {

@@ -5,6 +5,11 @@ use super::context::Shared;
 use crate::types::{Certificates, GroupId, GroupStatus, Role, ServerHealth, ServerId, ServerStatus, Time};
 
 impl Endpoint {
+    /// Whether a group is started, and has not ended.
+    pub fn is_started(&self, id: GroupId) -> bool {
+        self.groups.get(id).is_some()
+    }
+
     /// The status of a group, if it is started.
     pub fn group_status(&self, id: GroupId) -> Option<GroupStatus> {
         let mut status = GroupStatus::default();
@@ -61,6 +66,7 @@ impl Endpoint {
             }),
             wall_time_fault: group.wall_time.fault(),
             contact: contact.clone(),
+            log_clock: raft.log_clock(),
             lineage: Some(bootstrapped.lineage),
             may_have_old_holders: Some(bootstrapped.may_have_old_holders),
         };

@@ -23,7 +23,7 @@ impl Leader {
         self.heartbeat_at = now.next_multiple(replica.options.heartbeat_interval);
         self.sent_rounds.sent(self.last_round, now, replica.options.election_timeout);
         let (term, round, log_time) = (replica.hard_state.term, self.last_round, self.log_time(replica, now));
-        replica.group_time = (log_time, now);
+        replica.set_log_time(now, log_time);
         for (&to, peer) in &mut self.peers {
             let commit = peer.tell_commit(replica.commit);
             replica.send(to, Message::Heartbeat { term, round, commit, log_time });
@@ -102,8 +102,9 @@ impl Raft {
         let current = self.replica.hard_state.term;
         match (message, &self.role) {
             (Message::Heartbeat { term, commit, .. }, RoleState::Follower { leader }) => {
-                // A report of removal that is refuted is news.
-                *term == current && *leader == Some(from) && *commit <= self.replica.commit && !self.removal.exist()
+                // A report of removal that is refuted is news, and so is the first log time.
+                let is_news = self.removal.exist() || self.replica.knows_time_since.is_none();
+                *term == current && *leader == Some(from) && *commit <= self.replica.commit && !is_news
             }
             (Message::HeartbeatReply { term, .. }, RoleState::Leader(leader)) => {
                 *term == current && leader.reads.in_round.is_empty()

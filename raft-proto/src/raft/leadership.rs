@@ -9,12 +9,11 @@
 
 use super::lease::SentRounds;
 use super::membership::ChangeState;
-use super::options::Options;
 use super::progress::Progress;
 use super::read::Reads;
 use super::replica::Replica;
 use super::{Leader, Raft, RoleState, StepDown, quorum};
-use crate::types::{Entry, LogTime, Reading, ServerId, Time};
+use crate::types::{Entry, EntryKind, LogTime, Reading, ServerId, Time};
 
 impl Raft {
     /// Begins to lead. A no-op opens the term: entries of earlier terms are committed with it (§5.4.2, §8).
@@ -57,6 +56,7 @@ impl Leader {
             last_reading: (Reading::ANY, LogTime(0)),
             has_doubted: false,
             is_reading_due: false,
+            last_tick_or_no_op: last + 1,
         }
     }
 
@@ -64,15 +64,19 @@ impl Leader {
     pub(super) fn append(&mut self, replica: &mut Replica, entries: Vec<Entry>) {
         if let Some(first) = entries.first() {
             self.note_step(replica, first.log_time);
+            // These come alone.
+            if matches!(first.kind, EntryKind::Tick | EntryKind::NoOp) {
+                self.last_tick_or_no_op = first.index;
+            }
         }
         self.uncommitted_bytes += entries.iter().map(Entry::cost_bytes).sum::<usize>();
         replica.append(entries);
     }
 
     /// When [`Leader::tick`] has something to do.
-    pub(super) fn deadline(&self, options: &Options) -> Time {
-        let retry = self.peers.values().map(|peer| peer.deadline(options.election_timeout)).min();
-        self.heartbeat_at.min(retry.unwrap_or(Time::NEVER))
+    pub(super) fn deadline(&self, replica: &Replica) -> Time {
+        let retry = self.peers.values().map(|peer| peer.deadline(replica.options.election_timeout)).min();
+        self.heartbeat_at.min(retry.unwrap_or(Time::NEVER)).min(self.tick_due_at(replica))
     }
 
     /// Acts on every timeout of a leader.
@@ -93,6 +97,7 @@ impl Leader {
             self.repeat_transfer(replica, now);
             self.transfer_if_unfit(replica, now);
         }
+        self.append_tick(replica, now);
         Ok(())
     }
 

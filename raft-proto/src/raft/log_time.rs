@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::Leader;
 use super::replica::Replica;
-use crate::types::{EntryKind, LogTime, NewEntry, Time};
+use super::{Leader, Raft};
+use crate::types::{EntryKind, LogClock, LogTime, NewEntry, Time};
 
 /// An idle leader appends an entry after this time.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
@@ -36,7 +36,20 @@ impl Replica {
     /// A leader tells the group's time.
     pub(super) fn learn_log_time(&mut self, now: Time, told: LogTime) {
         let believed = (self.log.last_log_time() + 2 * IDLE_INTERVAL).max(self.log_time(now));
-        self.group_time = (told.min(believed), now);
+        self.set_log_time(now, told.min(believed));
+    }
+
+    pub(super) fn set_log_time(&mut self, now: Time, log_time: LogTime) {
+        self.group_time = (log_time, now);
+        self.knows_time_since.get_or_insert(self.hard_state.term);
+    }
+}
+
+impl Raft {
+    /// How this server tells the log time; `None` until it has heard a leader or has led.
+    pub fn log_clock(&self) -> Option<LogClock> {
+        let (log_time, at) = self.replica.group_time;
+        Some(LogClock { since_term: self.replica.knows_time_since?, log_time, at })
     }
 }
 

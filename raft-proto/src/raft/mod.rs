@@ -21,6 +21,7 @@
 //! | heartbeats (§5.2) | `heartbeat.rs` |
 //! | the group's own time | `log_time.rs` |
 //! | the time of day that all replicas agree on (ours) | `wall_time.rs` |
+//! | ticks, which wake the state machine at its deadline (ours) | `ticks.rs` |
 //! | AppendEntries at a leader: which entries each peer is sent, and what its answers mean (§5.3) | `replication.rs` |
 //! | probe, replicate, snapshot: how a leader sends to one peer (§5.3) | `progress.rs` |
 //! | AppendEntries at a follower: consistency check, truncation on conflict and only then (§5.3) | `append.rs` |
@@ -72,6 +73,7 @@ mod status;
 mod suspicion;
 #[cfg(test)]
 mod tests;
+mod ticks;
 mod transfer;
 mod wall_time;
 
@@ -175,6 +177,8 @@ struct Leader {
     has_doubted: bool,
     /// A reading could not be appended, as on a full disk. It comes before the next command.
     is_reading_due: bool,
+    /// The last of these entries that it has appended.
+    last_tick_or_no_op: Index,
     /// Entries that are not yet both committed and on this server's disk, in bytes.
     uncommitted_bytes: usize,
     /// The last entry that is both. It and all before it no longer count in `uncommitted_bytes`.
@@ -216,6 +220,8 @@ impl Raft {
             compacted: log.base().index,
             truncations: 0,
             group_time: (restored.last_log_time, now),
+            knows_time_since: None,
+            next_tick: None,
             log,
             configurations: configurations.map(|(at, configuration)| (at, configuration.into())).collect(),
             pending_restore: None,
@@ -311,6 +317,17 @@ impl Raft {
         Ok(first..end)
     }
 
+    /// Takes other settings. Timers that run by the old ones begin anew. Promises stay.
+    pub fn set_options(&mut self, now: Time, options: Options) {
+        let old = std::mem::replace(&mut self.replica.options, options);
+        let Options { election_timeout, heartbeat_interval, .. } = self.replica.options;
+        match &mut self.role {
+            _ if (old.election_timeout, old.heartbeat_interval) == (election_timeout, heartbeat_interval) => {}
+            RoleState::Leader(leader) => (leader.heartbeat_at, leader.check_quorum_at) = (now, now + election_timeout),
+            _ => self.reset_election_timer(now),
+        }
+    }
+
     /// Every record through `write_id` is on this server's disk.
     pub fn persisted(&mut self, now: Time, write_id: WriteId) {
         for (to, mut message) in self.replica.durability.persisted(write_id) {
@@ -352,7 +369,7 @@ impl Raft {
     /// When [`Raft::tick`] must be called at the latest.
     pub fn deadline(&self) -> Time {
         match &self.role {
-            RoleState::Leader(leader) => leader.deadline(&self.replica.options),
+            RoleState::Leader(leader) => leader.deadline(&self.replica),
             _ => self.election_at,
         }
     }

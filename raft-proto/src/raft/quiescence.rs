@@ -32,7 +32,8 @@ impl Raft {
 
     /// When an idle group has work again, although nothing happens.
     pub fn idle_until(&self, now: Time) -> Time {
-        self.leadership().map_or(Time::NEVER, |leader| now + leader.time_until_idle_entry(&self.replica, now))
+        let Some(leader) = self.leadership() else { return Time::NEVER };
+        (now + leader.time_until_idle_entry(&self.replica, now)).min(leader.tick_due_at(&self.replica))
     }
 
     /// Ends quiescence. `heard` has the servers on which it relied, and when each was last known to be alive. The timers continue

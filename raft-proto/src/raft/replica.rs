@@ -39,6 +39,10 @@ pub(super) struct Replica {
     pub(super) configurations: Vec<(Index, Arc<Configuration>)>,
     /// The group's time at a moment of this server's clock, as a leader last told it.
     pub(super) group_time: (LogTime, Time),
+    /// The first term in which a leader told it, since this server started.
+    pub(super) knows_time_since: Option<Term>,
+    /// The state at this entry wants a tick at this log time (`ticks.rs`).
+    pub(super) next_tick: Option<(Index, LogTime)>,
     /// An installed snapshot whose record is not durable yet.
     pub(super) pending_restore: Option<(WriteId, SnapshotMeta)>,
     /// Whether this server has capacity for entries. If not, it takes none from a leader, and leads only if no other voter

@@ -225,6 +225,7 @@ pub(crate) mod tests {
             Control::Commit { group: GROUP, index: 3 },
             Control::Truncate { group: GROUP, from: 4 },
             Control::Snapshot { group: GROUP, meta, bootstrap_entry, lineage: LINEAGE },
+            Control::Tombstone { group: GroupId(GROUP.0 + 1), lineage: LINEAGE },
         ]
     }
 

@@ -36,7 +36,7 @@ mod write;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
@@ -64,7 +64,7 @@ use self::write::batches::WriteInFlight;
 use self::write::closing::Closing;
 use self::write::retries::Retries;
 use self::write::rotation::{ActiveSegment, Rotation};
-use crate::types::{DiskDone, DiskError, DiskWork, DiskWorkId, FileName, GroupId, GroupMap, Index};
+use crate::types::{DiskDone, DiskError, DiskWork, DiskWorkId, FileName, GroupId, GroupMap, Index, Lineage};
 
 /// The log and the snapshots of one server.
 #[derive(Debug)]
@@ -78,6 +78,8 @@ pub struct Storage {
     /// The result of all records that were put into writes.
     state: State,
     groups: GroupMap<GroupLog>,
+    /// The tombstones that were appended and are not durable yet.
+    deleting: BTreeMap<GroupId, Lineage>,
     live: LiveEntries,
     /// Records that were appended and are in no write yet.
     pending: VecDeque<Pending>,
@@ -119,6 +121,7 @@ impl Storage {
             manifest,
             state: State::default(),
             groups: GroupMap::default(),
+            deleting: BTreeMap::new(),
             live: LiveEntries::default(),
             pending: VecDeque::new(),
             pending_bytes: 0,
@@ -204,6 +207,16 @@ impl Storage {
     /// its new copy is durable.
     pub fn durable_index(&self, group: GroupId) -> Index {
         self.groups.get(&group).map_or(0, GroupLog::durable)
+    }
+
+    /// The lineage in the group's tombstone, if one was appended.
+    pub fn tombstone(&self, group: GroupId) -> Option<Lineage> {
+        self.deleting.get(&group).copied().or_else(|| self.state.server.tombstones.get(group))
+    }
+
+    /// Whether the group has a tombstone that is durable.
+    pub fn is_tombstone_durable(&self, group: GroupId) -> bool {
+        self.tombstone(group).is_some() && !self.deleting.contains_key(&group)
     }
 
     /// Whether the log takes writes.

@@ -167,6 +167,12 @@ impl Connection {
         self.peer.as_ref()
     }
 
+    /// Changes [`ConnectionLimits::connection_bytes`]. What is queued stays.
+    pub fn set_limit(&mut self, connection_bytes: usize) {
+        self.limits.connection_bytes = connection_bytes;
+        self.outbox.set_limit(connection_bytes);
+    }
+
     /// Whether we dialled.
     pub fn is_dialled(&self) -> bool {
         self.is_dialled
@@ -211,12 +217,12 @@ impl Connection {
     /// sender must send it again or do without, as on any lossy link.
     ///
     /// # Panics
-    /// If the message does not belong on a connection of this purpose, if it lacks its lineage, or if we did not dial.
+    /// If the message does not belong on a connection of this purpose or direction, or if it lacks its lineage.
     #[must_use = "the message may have been dropped"]
     pub fn send(&mut self, group: GroupId, lineage: Option<Lineage>, message: &PeerMessage) -> bool {
         let (State::Open, Some(peer)) = (&self.state, &self.peer) else { return false };
         let kind = message.kind();
-        assert!(self.is_dialled, "each server sends only on what it dialled");
+        assert!(self.is_dialled || kind == FrameKind::Deleted, "each server sends only on what it dialled");
         assert!(is_allowed(kind, peer.purpose), "a {kind:?} message on a connection for {:?}", peer.purpose);
         if let PeerMessage::Lineage(lineage) = *message {
             return self.queue_lineage(group, lineage);
@@ -231,6 +237,9 @@ impl Connection {
             && Gathered::is_for(message)
         {
             return self.outbox.gather(group, beat);
+        }
+        if kind == FrameKind::Deleted && self.is_dialled {
+            self.introduced.remove(&group);
         }
         let encoded = message.encode();
         if kind.is_bulk() {
@@ -360,7 +369,7 @@ impl Connection {
                 events.extend(step.end);
                 Ok(())
             }
-            // After the handshake, an acceptor sends only the reason why it ends the connection.
+            // After the handshake, an acceptor sends only the reason why it ends the connection, and that a group is deleted.
             State::Open if self.is_dialled && kind == FrameKind::Refused => {
                 let peer = self.peer.as_ref().map(|peer| (peer.id, peer.identity));
                 let refusal = read_refusal(&frame.metadata)?;
@@ -368,7 +377,7 @@ impl Connection {
                 events.push(ConnectionEvent::Refused { by: RefusedBy::Peer, peer, refusal });
                 Ok(())
             }
-            State::Open if self.is_dialled => Err(Violation::NotAllowed { kind }),
+            State::Open if self.is_dialled && kind != FrameKind::Deleted => Err(Violation::NotAllowed { kind }),
             State::Open if kind == FrameKind::Fragment => match self.reassembly.receive(frame)? {
                 Some(whole) => self.deliver(whole, events),
                 None => Ok(()),
@@ -401,6 +410,9 @@ impl Connection {
         }
         if is_of_all && group != OF_ALL_GROUPS {
             return Err(Violation::Value { kind, field: "group" });
+        }
+        if kind == FrameKind::Deleted && !self.is_dialled {
+            self.introduced.remove(&group);
         }
         if kind == FrameKind::Lineage {
             if self.introduced.len() >= MAX_GROUPS {

@@ -14,6 +14,8 @@ pub enum FrameKind {
     Disproof = 0x09,
     Lineage = 0x10,
     LineageRefused = 0x11,
+    DeletionQuery = 0x12,
+    Deleted = 0x13,
     Introduce = 0x18,
     BootstrapEntryRequest = 0x19,
     BootstrapEntry = 0x1a,
@@ -50,7 +52,7 @@ pub enum FrameKind {
 
 impl FrameKind {
     /// Every kind, in the order of the numbers.
-    pub const ALL: [Self; 41] = [
+    pub const ALL: [Self; 43] = [
         Self::Hello,
         Self::Welcome,
         Self::Confirm,
@@ -60,6 +62,8 @@ impl FrameKind {
         Self::Disproof,
         Self::Lineage,
         Self::LineageRefused,
+        Self::DeletionQuery,
+        Self::Deleted,
         Self::Introduce,
         Self::BootstrapEntryRequest,
         Self::BootstrapEntry,
@@ -112,6 +116,8 @@ impl FrameKind {
                 | Self::Disproof
                 | Self::Lineage
                 | Self::LineageRefused
+                | Self::DeletionQuery
+                | Self::Deleted
                 | Self::Introduce
                 | Self::BootstrapEntryRequest
                 | Self::BootstrapEntry
@@ -137,7 +143,8 @@ impl FrameKind {
         )
     }
 
-    /// Whether messages of this kind can be long. These use the bulk queue, in their order.
+    /// Whether messages of this kind can be long. These use the bulk queue, in their order. So does the last message
+    /// of a group.
     pub(super) fn is_bulk(self) -> bool {
         matches!(
             self,
@@ -147,6 +154,7 @@ impl FrameKind {
                 | Self::SnapshotChunk
                 | Self::Forward
                 | Self::RepairReply
+                | Self::Deleted
         )
     }
 }

@@ -54,6 +54,11 @@ pub enum PeerMessage {
     /// The receiver's lineage differs: it belongs to another group with the same id. This is the sender's lineage. The
     /// receiver sends nothing more about this group.
     LineageRefused(Lineage),
+    /// Asks whether the group is deleted. Only a server that has its tombstone answers.
+    DeletionQuery,
+    /// The group with this lineage is deleted. If the dialler says so, both ends forget the [`PeerMessage::Lineage`] that it has sent.
+    /// The acceptor says so in answer to a message about the group: the dialler may have no address yet.
+    Deleted(Lineage),
     /// A member tells another one with which arguments it was started, to bootstrap the group.
     Introduce {
         /// The digest of cluster id, group id, and the member list with addresses and metadata.
@@ -330,6 +335,8 @@ impl PeerMessage {
             Self::Disproof { .. } => FrameKind::Disproof,
             Self::Lineage(_) => FrameKind::Lineage,
             Self::LineageRefused(_) => FrameKind::LineageRefused,
+            Self::DeletionQuery => FrameKind::DeletionQuery,
+            Self::Deleted(_) => FrameKind::Deleted,
             Self::Introduce { .. } => FrameKind::Introduce,
             Self::BootstrapEntryRequest { .. } => FrameKind::BootstrapEntryRequest,
             Self::BootstrapEntry { .. } => FrameKind::BootstrapEntry,
@@ -396,7 +403,8 @@ impl PeerMessage {
             Self::ServerHeartbeat(heartbeat) => plain!(heartbeat),
             Self::Newcomer(newcomer) => plain!(newcomer),
             Self::Disproof { newcomer, disproof } => plain!(newcomer, disproof),
-            Self::Lineage(lineage) | Self::LineageRefused(lineage) => plain!(lineage),
+            Self::Lineage(lineage) | Self::LineageRefused(lineage) | Self::Deleted(lineage) => plain!(lineage),
+            Self::DeletionQuery => plain!(),
             Self::Introduce { digest, bootstrapped } => plain!(digest, bootstrapped),
             Self::BootstrapEntryRequest { digest } => plain!(digest),
             Self::BootstrapEntry { lineage, is_chosen, entry } => {
@@ -484,6 +492,11 @@ impl PeerMessage {
             FrameKind::Disproof => plain!(|newcomer, disproof| Self::Disproof { newcomer, disproof }),
             FrameKind::Lineage => plain!(|lineage| Self::Lineage(lineage)),
             FrameKind::LineageRefused => plain!(|lineage| Self::LineageRefused(lineage)),
+            FrameKind::DeletionQuery => {
+                check_length(kind, 0, &payload)?;
+                read_metadata(kind, metadata).map(|()| Self::DeletionQuery)?
+            }
+            FrameKind::Deleted => plain!(|lineage| Self::Deleted(lineage)),
             FrameKind::Introduce => plain!(|digest, bootstrapped| Self::Introduce { digest, bootstrapped }),
             FrameKind::BootstrapEntryRequest => plain!(|digest| Self::BootstrapEntryRequest { digest }),
             FrameKind::BootstrapEntry => {

@@ -64,6 +64,12 @@ impl Outbox {
         }
     }
 
+    /// If more is pending than the new budget holds, the reserve stays above it.
+    pub(super) fn set_limit(&mut self, limit_bytes: usize) {
+        self.oversize_bytes = self.oversize_bytes.max(self.pending_bytes().min(self.limit_bytes));
+        self.limit_bytes = limit_bytes;
+    }
+
     /// Bytes that are queued, or released and not known to be sent.
     pub(super) fn pending_bytes(&self) -> usize {
         self.queued_bytes + self.unsent_bytes

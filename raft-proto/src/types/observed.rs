@@ -113,6 +113,7 @@ pub enum EventKind {
     Refused,
     Warning,
     Writable,
+    Deleted,
 }
 
 /// An event of a group or of its server, as an operator gets it.

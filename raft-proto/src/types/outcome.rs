@@ -55,6 +55,10 @@ pub enum Outcome {
     TransferCancelled { to: ServerId },
     /// The replicas were compared. If they differ, the log says so.
     ConsistencyChecked(Arc<ConsistencyCheck>),
+    /// The group is stopped on this server, and can be started again unless it is deleted.
+    GroupStopped,
+    /// The deletion of the group is committed.
+    GroupDeleted,
 }
 
 /// Why a request was certainly not applied.
@@ -90,7 +94,7 @@ pub enum NotApplied {
     Failed(String),
     /// A committed entry removed this server from the group.
     Removed,
-    /// The group or the server stopped because of a failure. Its status says why.
+    /// The group or the server has stopped, by a failure or by a request. Its status says why.
     Stopped,
     /// The disk of this server makes no progress. Other servers of the group may serve the request.
     DiskStalled,
@@ -100,6 +104,8 @@ pub enum NotApplied {
     Unavailable(String),
     /// The members do not accept this client, or its credentials do not allow the request. The text says why.
     Denied(String),
+    /// The group is deleted.
+    Deleted,
 }
 
 impl NotApplied {
@@ -124,6 +130,7 @@ impl NotApplied {
             | Self::Compacted
             | Self::Cancelled
             | Self::Denied(_)
+            | Self::Deleted
             | Self::Failed(_) => false,
         }
     }
@@ -159,7 +166,7 @@ pub enum Unknown {
     LeadershipLost,
     /// The server was closed before the entry was applied.
     Closed,
-    /// The group stopped before the entry was applied (a failed callback or a failed disk).
+    /// The group stopped before the entry was applied (a request, a failed callback or a failed disk).
     Stopped,
     /// The disk of this server makes no progress, so this server cannot apply the entry. The group may commit it.
     DiskStalled,
@@ -172,6 +179,8 @@ pub enum Unknown {
     Abandoned,
     /// A client sent the command again, and a member refused it. The attempt before may be applied.
     RetryRefused,
+    /// The group was deleted before this server applied the entry. Other servers may have applied it.
+    Deleted,
 }
 
 impl fmt::Display for NotApplied {
@@ -189,7 +198,8 @@ impl fmt::Display for NotApplied {
             Self::DiskFull => "the log cannot grow: the disk is full, or a warning names another cause",
             Self::DiskStalled => "the disk of this server does not answer: ask another server, or try again later",
             Self::Closed => "the server or client is closed, or the group is not started on the server",
-            Self::Stopped => "the group or the server stopped because of a failure: its status says why",
+            Self::Stopped => "the group or the server has stopped: its status says why",
+            Self::Deleted => "the group is deleted",
             Self::Busy => "another such request is in progress (wait for it, or cancel it), or there is nothing to do",
             Self::Bootstrapping => "the group is not bootstrapped yet",
             Self::Transferring => "a leadership transfer is in progress",
@@ -218,6 +228,7 @@ impl fmt::Display for Unknown {
             Self::Closed => "the server was closed",
             Self::Stopped => "the group stopped on this server: its status says why",
             Self::DiskStalled => "the disk of this server does not answer, and the group may have applied the request",
+            Self::Deleted => "the group was deleted meanwhile",
             Self::TimedOut => "the timeout is over, and the request may still take effect",
             Self::SessionExpired => "the session has ended; an earlier attempt of the command may have been applied",
             Self::Abandoned => "the client abandoned this command long ago, and it may have been applied before that",

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Configuration, ConsistencyCheck, Divergence, GroupId, Identity, Incarnation, Index, LeaderContact, Lineage,
-    Revision, ServerId, Term,
+    LogClock, Revision, ServerId, Term,
 };
 
 /// What a server is in a group (§5.1, Figure 4).
@@ -94,6 +94,9 @@ pub struct GroupStatus {
     /// When this server last heard from the leader. Operators do not get it, because they have other clocks.
     #[serde(skip)]
     pub contact: LeaderContact,
+    /// The log time, once this server has heard it from a leader. Operators do not get it either.
+    #[serde(skip)]
+    pub log_clock: Option<LogClock>,
     /// The group's lineage, once it is bootstrapped. It does not change while the server runs.
     pub lineage: Option<Lineage>,
     /// Whether programs may still rely on leases of an earlier lineage, once the group is bootstrapped. That is so after a

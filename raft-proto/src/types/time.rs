@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::Term;
+
 /// A time on a server's monotonic clock, in nanoseconds. It counts from the start of the server or of the simulation.
 /// It is never sent to a peer and never stored.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -53,6 +55,26 @@ impl LogTime {
     }
 }
 
+/// How a server tells the log time of a group by its own clock.
+#[derive(Clone, Copy, Debug)]
+pub struct LogClock {
+    /// The first term in which it has heard the log time from a leader, or has led, since it started.
+    pub since_term: Term,
+    /// The log time at the moment `at`.
+    pub log_time: LogTime,
+    /// That moment.
+    pub at: Time,
+}
+
+/// A status is the same, whichever heartbeat came last.
+impl PartialEq for LogClock {
+    fn eq(&self, other: &Self) -> bool {
+        self.since_term == other.since_term
+    }
+}
+
+impl Eq for LogClock {}
+
 /// A time of day, in nanoseconds since 1970-01-01 00:00 UTC, without leap seconds. That of a command is the same on every
 /// server, and never goes back. It follows the median of the voters' clocks.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
@@ -64,6 +86,11 @@ impl WallTime {
 
     /// The last wall time, in the year 2262. No sum goes beyond it.
     pub const LAST: Self = Self((1 << 63) - 1);
+
+    /// The duration since `earlier`; zero if `earlier` is later.
+    pub fn since(self, earlier: Self) -> Duration {
+        Duration::from_nanos(self.0.saturating_sub(earlier.0))
+    }
 }
 
 impl Add<Duration> for WallTime {

@@ -56,6 +56,10 @@ pub enum Request {
     Transfer,
     /// Compares the replicas.
     CheckConsistency,
+    /// Stops the group on the server.
+    Stop,
+    /// Deletes the group.
+    Delete,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -204,6 +208,8 @@ impl History {
             | Request::Snapshot
             | Request::Change
             | Request::Transfer
+            | Request::Stop
+            | Request::Delete
             | Request::CheckConsistency => {}
         }
         Ok(())

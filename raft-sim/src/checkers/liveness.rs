@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_proto::endpoint::Role;
-use raft_proto::types::{Configuration, Index, Member, Revision, ServerId, Time};
+use raft_proto::types::{Configuration, Deadline, Index, Member, Revision, ServerId, Time};
 
 use super::invariants::{at as server_at, is_quorum};
 use super::violation::Violation;
@@ -266,6 +266,9 @@ impl World {
     fn converged(&mut self, group: usize, passed: Duration) -> Checked<Result<(), String>> {
         let takes_part: Vec<usize> =
             (0..self.profile.servers).filter(|&server| self.invariants[group].takes_part(server)).collect();
+        if let Some(is_deleted) = self.is_deleted_everywhere(group) {
+            return Ok(is_deleted);
+        }
         if self.rebuild_diverged(group) {
             return Ok(Err(format!("group {group}: a replica that differs is restarted")));
         }
@@ -328,6 +331,10 @@ impl World {
             Ok(may_differ) => may_differ,
             Err(why) => return Ok(Err(why)),
         };
+        let deadline = self.servers[leader].process.as_ref().map(|it| it.hosts[group].state.timers.deadline());
+        if deadline != Some(Deadline::NEVER) {
+            return Ok(Err(format!("group {group} has a timer left: {deadline:?}")));
+        }
         let (last, digest) = self.state(leader, group);
         for &server in &takes_part {
             let (applied, other) = self.state(server, group);

@@ -328,7 +328,7 @@ impl World {
                 &mut coverage.reads_refused
             }
             (Request::Snapshot, Ended::Applied(_)) => &mut coverage.snapshots_taken,
-            (Request::Session | Request::Snapshot, _) => return,
+            (Request::Session | Request::Snapshot | Request::Stop | Request::Delete, _) => return,
             (Request::Change, Ended::Applied(_)) => &mut coverage.changes_done,
             (Request::Change, Ended::NotApplied) => &mut coverage.changes_not_done,
             (Request::Change, Ended::Unknown) => &mut coverage.changes_unknown,

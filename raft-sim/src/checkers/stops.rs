@@ -47,12 +47,15 @@ impl World {
     /// A group was started, or refused. It may be refused only by a server that has stopped or got other arguments, or if
     /// a recovery has dropped what the host has applied.
     pub(crate) fn started(&mut self, server: usize, group: GroupId, result: Result<(), String>) -> Checked {
-        let Err(reason) = result else { return Ok(()) };
+        let Err(reason) = result else { return self.check_not_deleted(server, group_at(group)) };
         self.coverage.refusals += 1;
         self.comment(server, format_args!("group {group} is not started: {reason}"));
         let this = &mut self.servers[server];
         let Some(process) = &mut this.process else { return Ok(()) };
         process.started[group_at(group)] = false;
+        if process.endpoint.is_deleted(group) {
+            return self.check_deleted(server, group_at(group));
+        }
         let has_stopped = process.endpoint.server_status().stopped.is_some() && reason.contains("closed or stopped");
         let blames_members =
             reason.contains("bootstrapped with other arguments") || reason.contains("two members have the address");

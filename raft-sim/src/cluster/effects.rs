@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use raft_proto::apply::Work;
-use raft_proto::endpoint::{ConnectionId, Effect, Event, Frame, HostEvent, NotApplied, Outcome, RequestId, Role};
+use raft_proto::endpoint::{
+    ConnectionId, Effect, Event, Frame, HostEvent, NotApplied, Outcome, RequestId, Role, Unknown,
+};
 use raft_proto::memory_disk::IoQueue;
 use raft_proto::types::{DiskStep, DiskWork, DiskWorkId, GroupId, Identity, LogData, ReadPoint};
 
@@ -62,6 +64,7 @@ impl World {
                 }
             }
             Effect::Started { group, result } => return self.started(server, group, result),
+            Effect::Ended { group, is_deleted, .. } => return self.group_ended(server, group_at(group), is_deleted),
             Effect::Ask { .. } => unreachable!("no operator connects to a simulated server"),
             Effect::HostEvent(host_event) => return self.host_event(server, host_event),
         }
@@ -301,7 +304,14 @@ impl World {
     }
 
     fn complete(&mut self, server: usize, group: GroupId, request_id: RequestId, outcome: &Outcome) -> Checked {
+        if matches!(
+            outcome,
+            Outcome::GroupDeleted | Outcome::NotApplied(NotApplied::Deleted) | Outcome::Unknown(Unknown::Deleted)
+        ) {
+            self.check_deleted(server, group_at(group))?;
+        }
         let ended = match outcome {
+            Outcome::GroupStopped | Outcome::GroupDeleted => Ended::Applied(0),
             Outcome::NotApplied(reason) => {
                 self.coverage.proposals_overloaded += u64::from(*reason == NotApplied::Overloaded);
                 self.coverage.proposals_disk_full += u64::from(*reason == NotApplied::DiskFull);
@@ -401,6 +411,12 @@ impl World {
                     let what = format!("server {server} is told of entry {index}, and {committed} is committed");
                     return Err(Violation::new("only a committed entry removes a server", what));
                 }
+            }
+            HostEvent::Deleted { group } => {
+                self.check_deleted(server, group_at(*group))?;
+                self.coverage.groups_deleted += 1;
+                self.coverage.groups_deleted_unstarted += u64::from(!self.is_up(server, group_at(*group)));
+                self.servers[server].deleted.insert(group_at(*group));
             }
             HostEvent::Bootstrapped { .. } => self.coverage.joins += u64::from(server >= self.profile.initial),
             HostEvent::Diverged { group, check } => self.check_difference(group_at(*group), check)?,

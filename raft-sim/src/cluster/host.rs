@@ -11,6 +11,7 @@ use raft_proto::apply::{CommandEnd, Completion, Executor, FrozenSessions, Outcom
 use raft_proto::endpoint::{Extent, ListedFile, Listing, Packer, SessionHandle};
 use raft_proto::types::{Index, Reached, Revision, SnapshotSection};
 
+use super::timers::Timers;
 use crate::checkers::operations::Command;
 use crate::random::Rng;
 
@@ -29,6 +30,7 @@ pub(crate) struct State {
     values: BTreeMap<u16, u64>,
     /// The sum of the digests of all values.
     sum: u64,
+    pub(crate) timers: Timers,
 }
 
 /// A snapshot while it is written.
@@ -75,6 +77,8 @@ pub(crate) struct Host {
     pub(crate) is_scheduled: bool,
     /// The state machine failed or differs from the majority.
     pub(crate) has_stopped: bool,
+    /// The group has ended on this server.
+    pub(crate) has_ended: bool,
     /// The server is being closed.
     pub(crate) is_closing: bool,
 }
@@ -86,15 +90,18 @@ impl Host {
     /// A host whose own durable state is `state`.
     pub(crate) fn new(state: State) -> Self {
         let held = state.reached();
+        let mut executor = Executor::new(held.revision, MOST_RESULT_BYTES);
+        executor.set_deadline(state.timers.deadline());
         Self {
             state,
-            executor: Executor::new(held.revision, MOST_RESULT_BYTES),
+            executor,
             held,
             work: VecDeque::new(),
             source: None,
             session_object: None,
             is_scheduled: false,
             has_stopped: false,
+            has_ended: false,
             is_closing: false,
         }
     }
@@ -171,7 +178,8 @@ impl State {
 
     /// A digest of the state.
     pub(crate) fn digest(&self) -> u64 {
-        mix(mix(mix(self.chain, self.applied), self.revision), self.sum)
+        let timers = crc32c::crc32c(&self.timers.to_bytes());
+        mix(mix(mix(self.chain, self.applied), self.revision), self.sum ^ u64::from(timers))
     }
 
     /// Encodes the state. The padding depends on the state, so that snapshots have many sizes.
@@ -185,6 +193,9 @@ impl State {
             bytes.extend_from_slice(&key.to_le_bytes());
             bytes.extend_from_slice(&value.to_le_bytes());
         }
+        let timers = self.timers.to_bytes();
+        bytes.extend_from_slice(&(timers.len() as u64).to_le_bytes());
+        bytes.extend_from_slice(&timers);
         bytes.resize(bytes.len() + padding, self.applied.to_le_bytes()[0]);
         bytes.into()
     }
@@ -194,7 +205,10 @@ impl State {
         let word = |at: usize| Some(u64::from_le_bytes(bytes.get(at..at + 8)?.try_into().ok()?));
         let half = |at: usize| Some(u16::from_le_bytes(bytes.get(at..at + 2)?.try_into().ok()?));
         let mut state = Self { applied: word(0)?, revision: word(8)?, chain: word(16)?, ..Self::default() };
-        for row in 0..usize::from(half(24)?) {
+        let rows = usize::from(half(24)?);
+        let timers = bytes.get(34 + 10 * rows..)?.get(..word(26 + 10 * rows)? as usize)?;
+        state.timers = Timers::from_bytes(timers)?;
+        for row in 0..rows {
             let (key, value) = (half(26 + 10 * row)?, word(28 + 10 * row)?);
             state.sum = state.sum.wrapping_add(mix(u64::from(key), value));
             state.values.insert(key, value);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_proto::apply::{
-    Batch, Completion, Ends, Executor, Failure, FrozenSessions, Outcome, Proposed, Queries, Recipient, Results,
+    self, Batch, Completion, Ends, Executor, Failure, FrozenSessions, Outcome, Proposed, Queries, Recipient, Results,
     Sessions, SessionsReader, Stop, Task, TaskResult, Unknown, Work,
 };
 use raft_proto::endpoint::{Event, Listing, NotApplied, Report, RequestId, SnapshotReader};
@@ -65,7 +65,7 @@ impl World {
         Ok(())
     }
 
-    fn schedule_host(&mut self, server: usize, group: usize) {
+    pub(crate) fn schedule_host(&mut self, server: usize, group: usize) {
         let nanos = u64::try_from(self.profile.host_latency.as_nanos()).unwrap_or(u64::MAX);
         let mut delay = Duration::from_nanos(self.rng.u64(..=nanos));
         let attacks = self.profile.attacks.ambushes;
@@ -77,7 +77,7 @@ impl World {
             delay += Duration::from_millis(self.attack_rng.u64(..600));
         }
         delay = delay.max(this.hosts_stand_until.since(self.queue.now()));
-        if !host.work.is_empty() && !std::mem::replace(&mut host.is_scheduled, true) {
+        if (host.has_ended || !host.work.is_empty()) && !std::mem::replace(&mut host.is_scheduled, true) {
             self.schedule(server, delay, Due::Host { group });
         }
     }
@@ -86,7 +86,9 @@ impl World {
     pub(crate) fn host_works(&mut self, server: usize, group: usize) -> Checked {
         let host = self.host(server, group);
         host.is_scheduled = false;
-        let Some(mut work) = host.work.pop_front() else { return Ok(()) };
+        let Some(mut work) = host.work.pop_front() else {
+            return if host.has_ended && !host.is_closing { self.release_host(server, group) } else { Ok(()) };
+        };
         if let Work::Apply { me, entries, proposed } = &mut work
             && self.rng.u8(..4) == 0
             && let count = self.rng.usize(1..=entries.len())
@@ -168,6 +170,7 @@ impl World {
                     TaskResult::Digest(Ok(Some(self.host(server, group).state.at(index).digest().into())))
                 }
             };
+            executor.set_deadline(self.host(server, group).state.timers.deadline());
             executor.complete(result, &mut decided);
             if let Some(last) = applied {
                 self.has_applied(server, group, &last, ended, &mut executor, &decided)?;
@@ -183,7 +186,9 @@ impl World {
             match report {
                 Report::Stopped(stop) => {
                     self.host(server, group).has_stopped = true;
-                    self.expect_stop(server, Some(group), &stop.to_string());
+                    if !self.host(server, group).has_ended {
+                        self.expect_stop(server, Some(group), &stop.to_string());
+                    }
                     if let Stop::Diverged { index, .. } = stop {
                         self.count_divergence(server, group, *index);
                     }
@@ -284,6 +289,13 @@ impl World {
                 if self.fails_at(server, revision) {
                     return Ok(Some(Failure { applied: at, message: "as the simulator wants".to_owned() }));
                 }
+                if command.is_tick {
+                    self.apply_tick(server, group, &command)?;
+                    continue;
+                }
+                if self.profile.has_timers {
+                    self.host(server, group).state.timers.apply(&command);
+                }
                 let answer = self.host(server, group).state.apply(revision, command.data);
                 results.set(at, end_with(&answer), &answer);
                 queries.wake(&Command::read(command.data).key.to_le_bytes());
@@ -314,6 +326,17 @@ impl World {
             }
         }
         Ok(None)
+    }
+
+    fn apply_tick(&mut self, server: usize, group: usize, tick: &apply::Command<'_>) -> Checked {
+        let state = &mut self.host(server, group).state;
+        state.revision = tick.revision;
+        let early =
+            |deadline| Violation::new("no tick comes early", format!("server {server}: {tick:?}, {deadline:?}"));
+        let ended = state.timers.tick(tick).map_err(early)?;
+        self.coverage.timers_ended += ended;
+        self.coverage.ticks_in_vain += u64::from(ended == 0);
+        Ok(())
     }
 
     /// In some runs, a state machine fails at a few commands. A new process gets past them.
@@ -442,6 +465,10 @@ impl World {
         if self.exemptions.grant(Exemption::DamageBeforeRestore, self.has_rotted(server, file, meta.file_crc)) {
             return Ok(Err(format!("{} is damaged", file.0)));
         }
+        if self.host(server, group).has_ended && self.servers[server].disk.content(file).is_none() {
+            // The state machine is not called, and is dropped next.
+            return Ok(Err(format!("{} has gone with its group", file.0)));
+        }
         let index = meta.position.index;
         let (state, name, mut sessions) = self
             .read_snapshot(server, group, file, index)
@@ -534,8 +561,14 @@ impl World {
     fn check_reason(&mut self, server: usize, group: usize, completion: &Completion) -> Checked {
         let Some(process) = &self.servers[server].process else { return Ok(()) };
         let host = &process.hosts[group];
+        let is_stopped = || process.endpoint.observe(group_id(group)).is_none_or(|it| it.is_stopped);
         let is_true = match completion.outcome {
-            Outcome::NotApplied(NotApplied::Stopped) | Outcome::Unknown(Unknown::Stopped) => host.has_stopped,
+            Outcome::NotApplied(NotApplied::Deleted) | Outcome::Unknown(Unknown::Deleted) => {
+                return self.check_deleted(server, group);
+            }
+            Outcome::NotApplied(NotApplied::Stopped) | Outcome::Unknown(Unknown::Stopped) => {
+                host.has_stopped || host.has_ended || is_stopped()
+            }
             Outcome::NotApplied(NotApplied::Closed) | Outcome::Unknown(Unknown::Closed) => {
                 host.is_closing && !host.has_stopped
             }

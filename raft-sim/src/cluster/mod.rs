@@ -14,14 +14,15 @@ pub(crate) mod request_ids;
 pub(crate) mod scheduled;
 mod session_objects;
 mod sessions;
+mod timers;
 mod workload;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_proto::endpoint::{ConnectionId, Endpoint, Event, ForwardCounts, GroupStatus, Observed, RareCounts};
+use raft_proto::endpoint::{ConnectionId, Endpoint, Event, ForwardCounts, GroupStatus, Observed, RareCounts, Settings};
 use raft_proto::memory_disk::{Disk, IoQueues};
 use raft_proto::types::{Configuration, GroupId, Identity, Revision, ServerId, Term, Time};
 
@@ -64,6 +65,8 @@ use crate::scenarios::volumes::Volumes;
 /// A running process.
 pub(crate) struct Process {
     pub(crate) endpoint: Endpoint,
+    /// What it was opened with.
+    pub(crate) settings: Settings,
     /// What its clock showed at time 0.
     pub(crate) clock_offset: u64,
     /// The rate of its clock. 1,024 is the correct rate.
@@ -76,7 +79,7 @@ pub(crate) struct Process {
     /// The endpoint has taken events, and its iteration has not ended.
     pub(crate) is_iteration_open: bool,
     /// Dials under way.
-    pub(crate) dialling: std::collections::BTreeSet<ConnectionId>,
+    pub(crate) dialling: BTreeSet<ConnectionId>,
     /// Bytes that the system has sent and that were not reported to the endpoint yet, by connection.
     pub(crate) sent: BTreeMap<ConnectionId, usize>,
     pub(crate) is_sent_scheduled: bool,
@@ -125,6 +128,8 @@ pub(crate) struct Server {
     pub(crate) identity: Option<Identity>,
     /// The highest term found in its synced bytes, by group.
     pub(crate) synced_terms: Vec<u64>,
+    /// The groups of which it has told its host that they are deleted.
+    pub(crate) deleted: BTreeSet<usize>,
 }
 
 impl Server {
@@ -147,6 +152,8 @@ pub(crate) struct World {
     pub(crate) attack_rng: Rng,
     /// The random stream of flipped bits.
     pub(crate) damage_rng: Rng,
+    /// The random stream of stops, deletions and changed settings.
+    pub(crate) administration_rng: Rng,
     pub(crate) remedies: Remedies,
     pub(crate) intruders: Intruders,
     /// The random stream of changed limits.
@@ -261,6 +268,8 @@ impl World {
         profile = profile.with_changed_limits(&mut limit_rng);
         profile = profile.with_deadlines(&mut stream(0x6465_6164));
         profile = profile.with_quiesces(&mut stream(0x7265_7374));
+        let mut administration_rng = stream(0x61_646d_696e);
+        profile = profile.with_administration(&mut administration_rng);
         profile = profile.at_scale(options.scale, &mut stream(0x73_6361_6c65));
         profile = profile.with_rot(&mut damage_rng);
         if options.clocks_beyond_bound {
@@ -323,6 +332,7 @@ impl World {
             rng,
             attack_rng,
             damage_rng,
+            administration_rng,
             remedies: Remedies::default(),
             intruders: Intruders::new(unknown_peer_rng),
             limit_rng,
@@ -369,6 +379,7 @@ impl World {
             (attacks.small_disks.map(|disks| disks.first_at), Scheduled::FillDisks),
             (attacks.volume_interval.map(|interval| interval / 2), Scheduled::LoseVolume),
             (self.profile.digest_interval, Scheduled::CheckConsistency),
+            (self.profile.administration_interval, Scheduled::Administer),
             (self.profile.corrupt_at, Scheduled::Corrupt),
         ] {
             if let Some(at) = at {
@@ -506,6 +517,7 @@ impl World {
             }
             Scheduled::Request => self.request()?,
             Scheduled::Operate => self.operate()?,
+            Scheduled::Administer => self.administer()?,
             Scheduled::SessionRequest => self.session_request()?,
             Scheduled::CheckConsistency => self.ask_to_compare()?,
             Scheduled::Corrupt => self.corrupt(),
@@ -521,6 +533,7 @@ impl World {
             Scheduled::Damage => self.rot(),
             Scheduled::FaultsEnd => {
                 self.faults_end();
+                self.reset_settings()?;
                 self.release_session_objects()?;
             }
             Scheduled::CheckConvergence => self.check_convergence()?,

@@ -50,7 +50,7 @@ impl World {
         self.remote.configure(server, &mut settings);
         let this = &mut self.servers[server];
         this.epoch += 1;
-        let opened = Endpoint::open(settings, me, &mut this.disk, seed);
+        let opened = Endpoint::open(settings.clone(), me, &mut this.disk, seed);
         let endpoint = match opened {
             Ok(endpoint) => endpoint,
             Err(error) => return self.refused_to_start(server, &error),
@@ -58,6 +58,7 @@ impl World {
         let groups = self.profile.groups;
         this.process = Some(Process {
             endpoint,
+            settings,
             clock_offset,
             clock_rate,
             hosts: (0..groups).map(|_| Host::new(State::default())).collect(),

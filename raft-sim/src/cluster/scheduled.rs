@@ -34,6 +34,8 @@ pub(crate) enum Scheduled {
     Request,
     /// The operator sends a request.
     Operate,
+    /// A group is stopped or deleted, or settings change.
+    Administer,
     /// A client with a session sends a request.
     SessionRequest,
     /// The operator compares the replicas.
@@ -74,6 +76,7 @@ impl Scheduled {
             Self::DiskHeals { .. }
                 | Self::FillDisks
                 | Self::Operate
+                | Self::Administer
                 | Self::CheckConsistency
                 | Self::Corrupt
                 | Self::Fault

@@ -172,6 +172,7 @@ impl World {
         this.identity = None;
         this.saved.fill(State::default());
         this.synced_terms.fill(0);
+        this.deleted.clear();
         self.may_refuse = true;
     }
 

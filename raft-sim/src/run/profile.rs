@@ -82,6 +82,12 @@ pub(crate) struct Profile {
     pub(crate) durable_host: bool,
     /// The snapshots of the hosts have files.
     pub(crate) has_files: bool,
+    /// The state machines have timers.
+    pub(crate) has_timers: bool,
+    /// The mean time between two stops of a group, deletions or changes of settings, if there are any.
+    pub(crate) administration_interval: Option<Duration>,
+    /// From when on hosts try to delete a group, and which one.
+    pub(crate) deletion: Option<(Duration, usize)>,
     /// Of eight events, how many wait for later ones before the iteration ends.
     pub(crate) gather_eighths: u8,
     /// One server is first started with another list of members than the others.
@@ -300,6 +306,17 @@ impl Profile {
         self.attacks.failing_commands = (rng.u8(..3) == 0).then(|| rng.u64(100..2_000));
         // In a third, snapshots have files.
         self.has_files = stream(0x66_696c_6573).u8(..3) == 0;
+        // In half, state machines have timers.
+        self.has_timers = stream(0x7469_6d65_7273).bool();
+        self
+    }
+
+    /// In a third of the runs, groups are stopped and settings change. In half of these, a group is deleted.
+    pub(crate) fn with_administration(mut self, rng: &mut Rng) -> Self {
+        if rng.u8(..3) == 0 {
+            self.administration_interval = Some(Duration::from_millis(rng.u64(30..800)));
+            self.deletion = rng.bool().then(|| (self.faults_end * rng.u32(..90) / 100, rng.usize(..self.groups)));
+        }
         self
     }
 
@@ -416,7 +433,7 @@ impl Profile {
     /// A cluster for a program's own state machine: one group with many crashes, partitions and snapshots, and with
     /// some hundred commands. It leaves out what no state machine notices, and what makes one stop.
     pub(crate) fn for_a_state_machine(mut self) -> Self {
-        (self.groups, self.client_pause) = (1, None);
+        (self.groups, self.client_pause, self.has_timers, self.administration_interval) = (1, None, false, None);
         (self.durable_host, self.other_members, self.flipped_bits, self.damaged_reads) = (false, false, 0, 0);
         (self.digest_interval, self.corrupt_at) = (None, None);
         self.attacks = Attacks::default();

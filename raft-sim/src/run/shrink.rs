@@ -23,6 +23,10 @@ pub enum Reduction {
     Operators,
     /// Consistency checks, and corrupted states.
     Digests,
+    /// The timers of state machines.
+    Timers,
+    /// Groups that are stopped or deleted, and settings that change.
+    Administration,
     /// Bits that flip on disks.
     FlippedBits,
     /// Iterations that gather events.
@@ -70,6 +74,8 @@ const NAMES: &[(Reduction, &str)] = &[
     (Reduction::Groups, "groups"),
     (Reduction::Operators, "operators"),
     (Reduction::Digests, "digests"),
+    (Reduction::Timers, "timers"),
+    (Reduction::Administration, "administration"),
     (Reduction::Network, "network"),
     // The attacks. Without them, only random faults are left.
     (Reduction::FlippedBits, "flipped-bits"),
@@ -120,6 +126,8 @@ impl Reduction {
             }
             Self::Groups => profile.groups = 1,
             Self::Operators => profile.operator_interval = None,
+            Self::Timers => profile.has_timers = false,
+            Self::Administration => profile.administration_interval = None,
             Self::Drift => profile.attacks.clocks = Clocks::Alike,
             Self::Shapes => profile.attacks.shape_interval = None,
             Self::Ambushes => profile.attacks.ambushes = 0,

@@ -2,6 +2,7 @@
 //!
 //! The simulated operator has no power that `raftctl` lacks.
 
+mod administration;
 pub(crate) mod digests;
 mod exhaustion;
 pub(crate) mod laggard;

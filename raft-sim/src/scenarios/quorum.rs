@@ -116,7 +116,7 @@ impl World {
             // A learner will do if its log is the longest. Only durable configurations count: the server is stopped
             // before it is recovered.
             let is_member = last.member(server_id(server)).is_some() && *index <= durable;
-            if self.invariants[GROUP].takes_part(server) && is_member {
+            if self.invariants[GROUP].takes_part(server) && is_member && !process.endpoint.is_deleted(group_id(GROUP)) {
                 fit.push(server);
             }
             known.extend(configurations.iter().map(|(_, configuration)| configuration.clone()));

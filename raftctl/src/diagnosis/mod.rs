@@ -21,6 +21,10 @@ const RECENT: Duration = Duration::from_secs(11 * 60);
 
 /// Everything that is wrong, the worst first.
 pub(crate) fn diagnose(survey: &Survey) -> Vec<Finding> {
+    if survey.is_deleted() {
+        let finding = Finding::unavailable("group-deleted", format!("group {} is deleted", survey.group));
+        return vec![finding.step("If you mean another group, name it with --group. A new group needs a new id.")];
+    }
     let mut findings = group::findings(survey);
     findings.extend(survey.servers.iter().filter_map(|asked| {
         let mut finding = match &asked.result {

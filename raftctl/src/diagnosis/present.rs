@@ -109,12 +109,22 @@ impl Present<'_> {
 
     fn not_started(&self) -> Finding {
         let (name, group) = (&self.name, self.survey.group);
+        if self.answer.is_deleted {
+            return Finding::degraded(
+                "group-deleted",
+                format!("group {group} is deleted on {name}, and runs on others"),
+            )
+            .step("They learn of it when they are connected to a member that knows. Check the network if this lasts.");
+        }
         let others = list(self.answer.groups.iter().take(10).map(|summary| summary.id));
-        Finding::degraded("group-not-started", format!("the program of {name} has not started group {group}"))
-            .seen([format!("the groups of {name} begin with: {others}")])
-            .step("If you mean another group, name it with --group.")
-            .step("Otherwise read what the program prints, and restart it with the same arguments as always.")
-            .step("If it says that its directory is a copy, replace the server in this group.")
+        Finding::degraded(
+            "group-not-started",
+            format!("the program of {name} has not started group {group}, or it was stopped"),
+        )
+        .seen([format!("the groups of {name} begin with: {others}")])
+        .step("If you mean another group, name it with --group.")
+        .step("Otherwise read what the program prints, and restart it with the same arguments as always.")
+        .step("If it says that its directory is a copy, replace the server in this group.")
     }
 
     fn of_membership(&self, status: &GroupStatus) -> Option<Finding> {

@@ -149,3 +149,25 @@ fn the_manual_and_the_completions_have_the_commands() {
     let complete = "COMP_WORDS=(raftctl ver); COMP_CWORD=1; _raftctl raftctl ver raftctl; echo ${COMPREPLY[@]}";
     assert_eq!(Ran::of(Command::new("bash").args(["-c", &format!("{script}\n{complete}")])).text, "verify\n");
 }
+
+#[test]
+fn an_operator_stops_a_group_and_deletes_it() {
+    let cluster = Cluster::new();
+    cluster.ask(3, "stop-group").says(0, &["group 1 has stopped on server 3"]);
+    cluster.until_says(1, "status", "or it was stopped");
+    cluster.ask(1, "delete-group 1").says(2, &["nothing is changed", "1, 2"]);
+    cluster.propose(1, 1);
+    for _ in 0..2 {
+        cluster.change(1, "delete-group 1 --i-accept-that-its-data-is-lost").says(0, &["group 1 is deleted"]);
+    }
+    (1..=3).for_each(|id| _ = cluster.until_says(id, "status", "group 1 is deleted"));
+}
+
+#[test]
+fn an_operator_changes_settings() {
+    let cluster = Cluster::new();
+    cluster.ask(2, "set election_timeout_ms=4321 log_level=warning").says(0, &["until they restart: 2"]);
+    cluster.ask(2, "set election_timeout_ms=5432 segment_bytes=2097152").says(1, &["segment_bytes", "Restart"]);
+    cluster.ask(2, "set heartbeat_ms=4000").says(1, &["heartbeat"]);
+    cluster.ask(2, "settings").says(0, &["4321"]);
+}

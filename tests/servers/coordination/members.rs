@@ -105,8 +105,11 @@ fn no_call_waits_for_a_removed_member() {
     let members = Members::start(3, &[]);
     put(&members.own(3), "k", b"");
     let remove = || vec![raft_engine::MemberChange::Remove { id: raft_engine::ServerId(3) }];
-    poll("the removal", || (1..=3).find_map(|id| members.group(id).change_members(remove(), BOUND).ok()));
-    poll("the member knows it", || members.group(3).status()?.removed);
+    // A leader that removes itself may not learn the outcome.
+    poll("the member knows of its removal", || {
+        (1..=3).for_each(|id| _ = members.group(id).change_members(remove(), BOUND));
+        members.group(3).status()?.removed
+    });
     assert!(matches!(members.own(3).acquire("boss", b"", LONG, BOUND), Err(Error::Auth(_))));
 }
 
@@ -138,4 +141,15 @@ fn a_foreign_command_stops_no_member() {
     let members = Members::start(1, &[]);
     members.group(1).propose("no command", BOUND).unwrap();
     put(&members.own(1), "k", b"v");
+}
+
+#[test]
+fn a_deleted_group_ends_the_calls_of_members_and_clients() {
+    let members = Members::start(1, &[]);
+    let (own, remote) = (members.own(1), members.remote());
+    put(&remote, "key", b"value");
+    members.group(1).delete(BOUND).unwrap();
+    for client in [own, remote] {
+        until("a refusal", || matches!(client.put("key", b"other", BOUND), Err(Error::Closed)));
+    }
 }

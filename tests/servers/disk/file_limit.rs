@@ -4,7 +4,7 @@ use std::process::Command;
 use std::sync::mpsc::channel;
 
 use raft_engine::offline::inspect;
-use raft_engine::{Log, LogLevel, Server};
+use raft_engine::{Log, Server};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::{BOUND, Cluster, until};
@@ -31,7 +31,7 @@ fn run_with_limit() {
     let cluster = Cluster::stopped(1, &[]);
     let (sender, messages) = channel();
     let mut config = cluster.config(0);
-    config.log = Some(Log::new(LogLevel::Info, move |record| drop(sender.send(record.message.to_string()))));
+    config.log = Some(Log::new(move |record| drop(sender.send(record.message.to_string()))));
     setrlimit(Resource::Fsize, none).unwrap();
     let server = Server::open(config).unwrap();
     while !messages.recv_timeout(BOUND).unwrap().contains("RLIMIT_FSIZE") {}

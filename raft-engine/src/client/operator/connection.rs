@@ -88,6 +88,7 @@ impl Way {
             }
             Heard::Welcome { server, .. } => Err(Failure::Refused(format!("server {server} has this address now"))),
             Heard::Refused { text, .. } => Err(Failure::Refused(text)),
+            Heard::Deleted => Err(Failure::Refused("it takes this operator for a client".into())),
             Heard::Reply(_) => unreachable!("a link takes no answer before its welcome"),
         }
     }

@@ -280,6 +280,43 @@ impl Operator {
         }
     }
 
+    /// Stops a group on the server. Only its host can start it again. As [`Group::stop`](crate::Group::stop).
+    ///
+    /// # Errors
+    /// As there.
+    pub fn stop_group(&mut self, group: GroupId, timeout: Duration) -> Result<(), OperatorError> {
+        match self.ask(group, &OperatorRequest::Stop { timeout }, Deadline::after(timeout))? {
+            OperatorAnswer::Ended(Outcome::GroupStopped) => Ok(()),
+            other => Err(self.other_end(other)),
+        }
+    }
+
+    /// Deletes a group on all its members. As [`Group::delete`](crate::Group::delete).
+    ///
+    /// # Errors
+    /// As there.
+    pub fn delete_group(&mut self, group: GroupId, timeout: Duration) -> Result<(), OperatorError> {
+        match self.ask_leader(group, &OperatorRequest::Delete { timeout }, timeout)? {
+            OperatorAnswer::Ended(Outcome::GroupDeleted) => Ok(()),
+            other => Err(self.other_end(other)),
+        }
+    }
+
+    /// Changes settings of the server until it is closed, and returns its configuration. As [`Server::set`](crate::Server::set).
+    ///
+    /// # Errors
+    /// [`NotApplied::Invalid`](crate::NotApplied::Invalid) says which setting was refused, and why. None is changed then.
+    pub fn set(
+        &mut self,
+        settings: Vec<(String, String)>,
+        timeout: Duration,
+    ) -> Result<Vec<(String, String)>, OperatorError> {
+        match self.ask(GroupId(0), &OperatorRequest::Set { settings }, Deadline::after(timeout))? {
+            OperatorAnswer::Settings(settings) => Ok(settings),
+            other => Err(self.other_end(other)),
+        }
+    }
+
     /// Takes a snapshot of a group at the server now, whether it leads or not, and returns the revision of the last command
     /// that the snapshot covers. As [`Group::snapshot`](crate::Group::snapshot).
     ///

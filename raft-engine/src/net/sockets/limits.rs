@@ -4,6 +4,11 @@ use std::time::Duration;
 
 use raft_proto::endpoint::ConnectionId;
 
+/// A connection between servers breaks if the peer acknowledges nothing for ten election timeouts, but not before 5 s.
+pub(crate) fn user_timeout(election_timeout: Duration) -> Duration {
+    (10 * election_timeout).max(Duration::from_secs(5))
+}
+
 /// The limits of one set of sockets.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {

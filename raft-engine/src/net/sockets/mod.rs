@@ -24,7 +24,7 @@ use socket2::SockRef;
 
 use self::connection::{Connection, Layer, Progress, State};
 use self::dials::Unresolved;
-pub(crate) use self::limits::Limits;
+pub(crate) use self::limits::{Limits, user_timeout};
 use self::rate_limit::RateLimit;
 use self::security::HANDSHAKES_PER_ITERATION;
 pub(crate) use self::security::Security;
@@ -121,6 +121,14 @@ impl Sockets {
             host_events: Vec::new(),
             event_limit: EventLimit::default(),
         })
+    }
+
+    /// Takes other limits. Connections that are beyond their number stay.
+    pub(crate) fn set_limits(&mut self, limits: Limits) {
+        if std::mem::replace(&mut self.limits, limits).user_timeout != limits.user_timeout {
+            self.listener.iter().for_each(|listener| configure(&**listener, limits.user_timeout));
+            self.connections.iter().flatten().for_each(|it| configure(&*it.stream, limits.user_timeout));
+        }
     }
 
     fn insert(&mut self, mut connection: Connection) -> io::Result<usize> {

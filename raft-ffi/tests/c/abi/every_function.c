@@ -3,7 +3,7 @@
  * in a callback, in a forked child and after the server was closed. Compiles as C and as C++.
  *
  * tests/every_function.rs writes calls.inc from the header: `handles` has one handle of each kind, `call_all` calls all
- * functions but those that release something, and `release_all` calls those.
+ * functions but those that end a group even in a callback, or release something. `end_all` and `release_all` call those.
  */
 #include <raft/raft.h>
 #include <string.h>
@@ -37,6 +37,12 @@ static void ended(const char *function, const char *kind, int32_t status, raft_e
 
 #include "calls.inc"
 
+static void call_and_release(const handles *h, expectation expected) {
+    call_all(h, expected);
+    end_all(h, expected);
+    release_all(h);
+}
+
 /* One server. Its state machine calls every function when it gets a command or a query. */
 typedef struct host {
     handles good;
@@ -54,7 +60,7 @@ static void call_in_callback(host *host) {
 
 static size_t apply(void *user, const raft_command *commands, size_t count, raft_results *results) {
     host *self = (host *)user;
-    (void)commands;
+    if (commands[count - 1].length == 3) end_all(&self->good, RETURNS);
     if (self->applied++ == 0) {
         self->good.results = results;
         call_in_callback(self);
@@ -131,8 +137,7 @@ int main(void) {
     handles bad;
     for (size_t i = 0; i < sizeof invented / sizeof *invented; i++) {
         fill(&bad, (void *)invented[i]);
-        call_all(&bad, FAILS);
-        release_all(&bad);
+        call_and_release(&bad, FAILS);
     }
 
     host host;
@@ -142,8 +147,7 @@ int main(void) {
     /* Of another kind: each function gets the handle of the next kind. Nothing may be released by that. */
     for (size_t shift = 1; shift < HANDLE_KINDS; shift++) {
         rotate(&bad, &host.good, shift);
-        call_all(&bad, FAILS);
-        release_all(&bad);
+        call_and_release(&bad, FAILS);
     }
     CHECK(raft_error_code(host.good.error) == RAFT_ERR_SETTING);
     CHECK(raft_members_count(host.good.members) == 1);
@@ -165,8 +169,7 @@ int main(void) {
 
     pid_t child = fork();
     if (child == 0) {
-        call_all(&host.good, FORKED);
-        release_all(&host.good);
+        call_and_release(&host.good, FORKED);
         _exit(0);
     }
     int status = -1;
@@ -174,12 +177,11 @@ int main(void) {
     CHECK(WIFEXITED(status) && WEXITSTATUS(status) == 0);
     propose(host.good.group);
 
+    raft_group_propose(host.good.group, (const uint8_t *)"end", 3, 60000, NULL, NULL);
     CHECK(raft_server_close(host.good.server, NULL) == RAFT_OK);
-    call_all(&host.good, RETURNS);
-    release_all(&host.good);
+    call_and_release(&host.good, RETURNS);
 
     /* Everything is released now. */
-    call_all(&host.good, FAILS);
-    release_all(&host.good);
+    call_and_release(&host.good, FAILS);
     return 0;
 }

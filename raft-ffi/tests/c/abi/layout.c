@@ -69,7 +69,11 @@ AT(raft_event, server, 32);
 AT(raft_event, message, 40);
 AT(raft_event, index, 48);
 
-SIZE(raft_state_machine, 136);
+SIZE(raft_time, 16);
+AT(raft_time, log_time, 0);
+AT(raft_time, wall_time, 8);
+
+SIZE(raft_state_machine, 144);
 AT(raft_state_machine, size, 0);
 AT(raft_state_machine, command_stride, 8);
 AT(raft_state_machine, completion_stride, 16);
@@ -87,8 +91,9 @@ AT(raft_state_machine, event, 104);
 AT(raft_state_machine, digest, 112);
 AT(raft_state_machine, snapshot_files, 120);
 AT(raft_state_machine, check, 128);
+AT(raft_state_machine, deadline, 136);
 
-SIZE(raft_group_options, 88);
+SIZE(raft_group_options, 96);
 AT(raft_group_options, size, 0);
 AT(raft_group_options, group, 8);
 AT(raft_group_options, mode, 16);
@@ -101,6 +106,7 @@ AT(raft_group_options, settings, 56);
 AT(raft_group_options, setting_count, 64);
 AT(raft_group_options, contacts, 72);
 AT(raft_group_options, contact_count, 80);
+AT(raft_group_options, deadline, 88);
 
 SIZE(raft_proposal, 48);
 AT(raft_proposal, tag, 0);
@@ -250,7 +256,7 @@ AT(raft_simulation_options, model, 32);
 AT(raft_simulation_options, first_seed, 40);
 AT(raft_simulation_options, seeds, 48);
 
-SIZE(raft_work_item, 88);
+SIZE(raft_work_item, 96);
 AT(raft_work_item, revision, 0);
 AT(raft_work_item, term, 8);
 AT(raft_work_item, log_time, 16);
@@ -264,6 +270,8 @@ AT(raft_work_item, outcome, 68);
 AT(raft_work_item, rejection_code, 72);
 AT(raft_work_item, client_length, 76);
 AT(raft_work_item, wall_time, 80);
+AT(raft_work_item, flags, 88);
+AT(raft_work_item, reserved0, 92);
 
 SIZE(raft_work, 112);
 AT(raft_work, size, 0);
@@ -288,7 +296,7 @@ AT(raft_work_result, length, 8);
 AT(raft_work_result, rejection_code, 16);
 AT(raft_work_result, is_rejected, 20);
 
-SIZE(raft_work_answer, 72);
+SIZE(raft_work_answer, 80);
 AT(raft_work_answer, size, 0);
 AT(raft_work_answer, results, 8);
 AT(raft_work_answer, result_count, 16);
@@ -298,6 +306,7 @@ AT(raft_work_answer, length, 40);
 AT(raft_work_answer, failure, 48);
 AT(raft_work_answer, keys, 56);
 AT(raft_work_answer, key_count, 64);
+AT(raft_work_answer, deadline, 72);
 
 int main(void) {
     return 0;

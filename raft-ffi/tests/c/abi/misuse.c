@@ -53,6 +53,7 @@ static void configurations(void) {
     FAILS(RAFT_ERR_ARGUMENT, raft_secret_generate(secret, sizeof secret, &error));
     FAILS(RAFT_ERR_ARGUMENT, raft_secret_generate(NULL, RAFT_SECRET_SIZE, &error));
     FAILS(RAFT_ERR_HANDLE, raft_server_reload_credentials(NULL, &error));
+    FAILS(RAFT_ERR_HANDLE, raft_server_set(NULL, NULL, 0, &error));
     FAILS(RAFT_ERR_SETTING, raft_config_set(config, "max_entry_bytes", "99999999999999999999", &error));
     FAILS(RAFT_ERR_ARGUMENT, raft_config_set(config, NULL, "1", &error));
     FAILS(RAFT_ERR_ARGUMENT, raft_config_set(config, "dispatch", NULL, &error));
@@ -133,6 +134,12 @@ static void foreign_handles(void) {
         FAILS(RAFT_ERR_HANDLE, raft_session_propose_submit(session, NULL, 0, sizeof(raft_proposal), -1, &error));
         raft_session_free(session);
         FAILS(RAFT_ERR_HANDLE, raft_group_snapshot_submit(g, 1, -1, &error));
+        FAILS(RAFT_ERR_HANDLE, raft_group_stop(g, 0, &error));
+        FAILS(RAFT_ERR_HANDLE, raft_group_stop_submit(g, 1, 0, &error));
+        FAILS(RAFT_ERR_HANDLE, raft_group_delete(g, 0, &error));
+        FAILS(RAFT_ERR_HANDLE, raft_group_delete_submit(g, 1, 0, &error));
+        FAILS(RAFT_ERR_HANDLE, raft_group_time(g, &(raft_time){0, 0}, &error));
+        raft_group_free(g);
         raft_member_change change = {.kind = RAFT_CHANGE_REMOVE, .id = 1};
         raft_result *value = NULL;
         uint64_t index = 9;

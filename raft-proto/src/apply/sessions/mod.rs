@@ -44,7 +44,7 @@ use self::table::{Bounds, Classification, Table};
 use crate::codec;
 use crate::types::{
     Ballot, ClientName, ClusterId, Commands, Configuration, Entry, EntryKind, GroupClock, GroupId, GroupSettings,
-    Index, LogTime, PackedCommand, Reached, Revision, SessionId, SessionKey, Term, WallTime,
+    GroupTime, Index, LogTime, PackedCommand, Reached, Revision, SessionId, SessionKey, Term, WallTime,
 };
 
 /// The longest reply that is kept for retries, in bytes.
@@ -136,6 +136,16 @@ pub struct Command<'a> {
     /// The name of the client that proposed it; `None` if the host of a member did. It is the same on every server. If the port of
     /// clients has credentials, they prove the name.
     pub client: Option<&'a str>,
+    /// The leader made it, because the deadline of the state machine has come. It has no bytes, and its result is dropped. Only a
+    /// state machine that names deadlines gets ticks.
+    pub is_tick: bool,
+}
+
+impl Command<'_> {
+    /// Both of its times.
+    pub fn time(&self) -> GroupTime {
+        GroupTime { log_time: self.log_time, wall_time: self.wall_time }
+    }
 }
 
 /// Where a command is: its revision, the position of its entry in the batch, and the place of its bytes in the payload.
@@ -196,7 +206,8 @@ impl Admitted {
         let data = &entry.payload[place.start as usize..place.end as usize];
         let wall_time = self.wall_times[place.entry as usize];
         let client = self.clients.get(place.client as usize).map(ClientName::as_str);
-        Command { revision: place.revision, term: entry.term, log_time: entry.log_time, wall_time, data, client }
+        let (revision, is_tick) = (place.revision, entry.kind == EntryKind::Tick);
+        Command { revision, term: entry.term, log_time: entry.log_time, wall_time, data, client, is_tick }
     }
 
     /// How far the state is when the entries through `index` are applied.
@@ -335,7 +346,11 @@ impl Sessions {
                 }
                 return;
             }
-            EntryKind::NoOp | EntryKind::DigestRequest | EntryKind::CheckResult => return,
+            EntryKind::Tick => {
+                let place = Place { revision, entry: at, start: 0, end: 0, client: u32::MAX };
+                self.admit_command(place, term, None, included, admitted, changes)
+            }
+            EntryKind::NoOp | EntryKind::DigestRequest | EntryKind::CheckResult | EntryKind::Deletion => return,
             // The lost majority may have applied commands of any session. The settings stay.
             EntryKind::Recovery => return self.table.begin(entry, ended),
             EntryKind::BootstrapEntry | EntryKind::Configuration => {

@@ -73,6 +73,11 @@ const VALUES: &[(&str, &str)] = &[
     ("request: events", "0900000001000000"),
     ("request: metrics", "0a000000"),
     ("request: settings", "0b000000"),
+    ("request: set", "0c00000001000000 0000000001000000 0000000061010000 000000000031"),
+    ("request: stop", "0d00000000f2052a 01000000"),
+    ("request: delete", "0e00000000f2052a 01000000"),
+    ("answer: group stopped", "0200000008000000"),
+    ("answer: group deleted", "0200000009000000"),
     (
         "answer: health",
         "0400000001000101 0000000000000002 0000000000000001 0000000000000002 0000000000000001 fa00000000000000 \
@@ -111,6 +116,9 @@ pub(crate) fn requests() -> Vec<(&'static str, OperatorRequest)> {
         ("request: events", OperatorRequest::Events { least: LogLevel::Warning }),
         ("request: metrics", OperatorRequest::Metrics),
         ("request: settings", OperatorRequest::Settings),
+        ("request: set", OperatorRequest::Set { settings: vec![("a".into(), "1".into())] }),
+        ("request: stop", OperatorRequest::Stop { timeout }),
+        ("request: delete", OperatorRequest::Delete { timeout }),
     ]
 }
 
@@ -189,6 +197,8 @@ pub(crate) fn answers() -> Vec<(&'static str, OperatorAnswer)> {
         ("answer: leadership transferred", ended(Outcome::LeadershipTransferred { to })),
         ("answer: transfer cancelled", ended(Outcome::TransferCancelled { to })),
         ("answer: replicas compared", ended(Outcome::ConsistencyChecked(Arc::new(consistency_check())))),
+        ("answer: group stopped", ended(Outcome::GroupStopped)),
+        ("answer: group deleted", ended(Outcome::GroupDeleted)),
         ("answer: ask the leader", OperatorAnswer::AskLeader { leader: to, address: "b:2".into() }),
         ("answer: health", OperatorAnswer::Health(health)),
         ("answer: events", OperatorAnswer::Events(vec![event(99, "no")])),

@@ -73,6 +73,7 @@ fn the_frames_between_client_and_member_are_pinned() {
     assert_frame(&welcome(2, Some(view())), &format!("00000000 0100 0200000000000000 01 {members}"));
     assert_frame(&frame(&Reply::View(view())), &format!("01000000 {members}"));
     assert_frame(&frame(&Greeting::Refused { is_final: true, text: "x".into() }), "01000000 01 0100000000000000 78");
+    assert_frame(&frame(&Greeting::Deleted), "02000000");
     for (_, request, digits) in requests() {
         assert_frame(&frame(&Call { id: 4, request }), &format!("0400000000000000 {digits}"));
     }

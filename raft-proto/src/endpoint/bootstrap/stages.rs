@@ -292,6 +292,7 @@ impl Bootstrap {
     pub(crate) fn bootstrapped(&mut self, cx: &mut Context<'_>) {
         let seed = cx.random.u64(..);
         let (bootstrap_entry, lineage, others) = match self {
+            _ if cx.common.stopped.is_some() => return,
             Self::Bootstrapping(bootstrapping) => {
                 let Some(entry) = bootstrapping.entry.take() else { return };
                 let lineage = lineage_of(&entry);

@@ -14,8 +14,8 @@ use crate::endpoint::settings::Settings;
 use crate::raft::{Raft, Restored, configuration_in};
 use crate::storage::RecoveredGroup;
 use crate::types::{
-    Configuration, Entry, EntryKind, FIRST_INDEX, FileName, GroupId, GroupSettings, Index, MemberRole, Position,
-    QuorumRecovery, Reached, Revision, SnapshotMeta, Time,
+    Configuration, Entry, EntryKind, FIRST_INDEX, FileName, GroupId, GroupSettings, Index, Member, MemberRole,
+    Position, QuorumRecovery, Reached, Revision, SnapshotMeta, Time,
 };
 
 /// The configurations in a group's log, by the index of their entries, ascending. The last one is in force.
@@ -33,6 +33,14 @@ pub(crate) fn configurations_of(
         configurations.extend(configuration.map(|configuration| (entry.index, configuration)));
     }
     Ok(configurations)
+}
+
+/// The members in all those configurations, of a group that is not started.
+pub(crate) fn members_of(group: &RecoveredGroup) -> impl Iterator<Item = Member> {
+    let payload = group.bootstrap_entry.as_ref().and_then(|entry| BootstrapEntry::read(entry).ok());
+    let all =
+        payload.and_then(|payload| configurations_of(group.snapshot.as_ref(), &payload, &group.configurations).ok());
+    all.into_iter().flatten().flat_map(|(_, configuration)| configuration.members)
 }
 
 impl Endpoint {
@@ -58,9 +66,15 @@ impl Endpoint {
         if self.groups.get(id).is_some() {
             return Err(format!("group {id} is started already"));
         }
+        if self.is_deleted(id) {
+            return Err("it is deleted, and its id cannot be used again".into());
+        }
         let server = &self.shared.server;
         if !server.is_running() {
             return Err("the server is closed or stopped".into());
+        }
+        if self.unreliable.contains(&id) {
+            return Err("it has stopped in the middle of a change to its log: open the server again".into());
         }
         if !self.shared.log.storage.admits(id) {
             return Err(format!(

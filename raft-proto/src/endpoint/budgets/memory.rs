@@ -43,6 +43,13 @@ impl Memory {
         cached.bytes = bytes;
     }
 
+    /// A group has ended.
+    pub(crate) fn forget(&mut self, id: GroupId) {
+        let Cached { bytes, place } = self.groups.remove(&id).unwrap_or_default();
+        self.total_bytes -= bytes;
+        self.order.remove(&place);
+    }
+
     /// Drops entries until all groups together are within the limit. An entry stays until it is committed and on this
     /// server's own disk. Runs at the beginning of an iteration's end, so that the entries of an iteration can be seen after it.
     pub(crate) fn trim(&mut self, groups: &mut Groups, limit_bytes: usize) {

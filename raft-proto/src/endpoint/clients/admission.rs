@@ -23,8 +23,10 @@ const MAX_UNKNOWN_CLIENTS: usize = 256;
 /// A recovery that takes longer may never end. Until then, an operator connects again, and so gets a server that is ready.
 const LONG_RECOVERY: Duration = Duration::from_secs(1);
 
-/// Why a dialler is not welcome: whether that lasts, and what to do.
-type Refusal = (bool, String);
+/// `is_final`: the server will refuse again, until a setting changes.
+fn refusal(is_final: bool, text: String) -> Greeting {
+    Greeting::Refused { is_final, text: cut(&text).into() }
+}
 
 impl Clients {
     fn of_operators(&self) -> impl Iterator<Item = (&ConnectionId, &Connection)> {
@@ -97,7 +99,7 @@ impl Endpoint {
         let (lowest, highest): (u16, u16) = read_frame(&frame[..frame.len().min(4)])?;
         let admitted = match (lowest..=highest).contains(&VERSION) {
             true => self.admit(now, id, authenticated, read_frame(frame)?),
-            false => Err((
+            false => Err(refusal(
                 true,
                 format!(
                     "the server speaks version {VERSION} of the protocol, and not {lowest} to {highest}: upgrade the older side"
@@ -113,8 +115,7 @@ impl Endpoint {
                     write_frame(&Greeting::Welcome { version: VERSION, server, view }, &mut connection.output);
                 });
             }
-            Err((is_final, text)) => {
-                let greeting = Greeting::Refused { is_final, text: cut(&text).into() };
+            Err(greeting) => {
                 self.clients.change(id, |connection| write_frame(&greeting, &mut connection.output));
                 self.clients.close(now, id, &mut self.shared.effects);
                 self.clients.counts.refused_connections += u64::from(id.is_of_client());
@@ -129,8 +130,8 @@ impl Endpoint {
         id: ConnectionId,
         authenticated: Option<Subject>,
         Hello { cluster, party, .. }: Hello,
-    ) -> Result<(Party, Option<wire::View>), Refusal> {
-        let refuse = |text: String| Err((true, text));
+    ) -> Result<(Party, Option<wire::View>), Greeting> {
+        let refuse = |text: String| Err(refusal(true, text));
         let is_own_cluster = ClusterId::new(cluster).is_some_and(|it| it == self.shared.server.me.cluster);
         match (party, id.is_of_client(), authenticated) {
             (wire::Party::Client { .. }, false, _) => {
@@ -166,16 +167,20 @@ impl Endpoint {
     }
 
     /// Another operator takes the place of the one that has been idle for the longest time.
-    fn admit_operator(&mut self, now: Time, wanted: Option<ServerId>) -> Result<(), Refusal> {
+    fn admit_operator(&mut self, now: Time, wanted: Option<ServerId>) -> Result<(), Greeting> {
         let me = self.shared.server.me.id;
         if let Some(wanted) = wanted.filter(|wanted| *wanted != me) {
-            return Err((true, format!("another server than server {wanted} has this address: check the address")));
+            return Err(refusal(
+                true,
+                format!("another server than server {wanted} has this address: check the address"),
+            ));
         }
         let operators = || self.clients.of_operators().filter(|(_, it)| matches!(it.party, Party::Operator));
         if operators().count() >= MAX_OPERATORS {
             let idlest = operators().filter_map(|(id, connection)| Some((connection.idle_since()?, *id))).min();
-            let busy =
-                || (false, format!("{MAX_OPERATORS} operators wait for answers of server {me}: try again later"));
+            let busy = || {
+                refusal(false, format!("{MAX_OPERATORS} operators wait for answers of server {me}: try again later"))
+            };
             self.clients.close(now, idlest.ok_or_else(busy)?.1, &mut self.shared.effects);
         }
         Ok(())
@@ -188,12 +193,16 @@ impl Endpoint {
         name: ClientName,
         is_read_only: bool,
         writes: bool,
-    ) -> Result<(Party, Option<wire::View>), Refusal> {
-        let (view, versions) = self.view_for_welcome(group).map_err(|text| (false, text))?;
+    ) -> Result<(Party, Option<wire::View>), Greeting> {
+        if self.is_deleted(group) {
+            return Err(Greeting::Deleted);
+        }
+        let (view, versions) = self.view_for_welcome(group).map_err(|text| refusal(false, text))?;
         let (limit, writes) = (self.shared.settings.client_connections, writes && !is_read_only);
         if self.clients.counts.connections >= limit as u64 {
-            let full =
-                || (false, format!("the member has no place for another client (client_connections is {limit})"));
+            let full = || {
+                refusal(false, format!("the member has no place for another client (client_connections is {limit})"))
+            };
             let displaced = self.clients.displaced_by(now, name, writes).ok_or_else(full)?;
             self.clients.close(now, displaced, &mut self.shared.effects);
         }

@@ -237,7 +237,8 @@ impl Endpoint {
             }
             Effect::HostEvent(
                 HostEvent::Configuration { .. } | HostEvent::Removed { .. } | HostEvent::GroupStopped { .. },
-            ) => {
+            )
+            | Effect::Ended { .. } => {
                 self.clients.sweep_by(now);
                 true
             }

@@ -29,7 +29,10 @@ fn request_to_group(request: OperatorRequest) -> Option<(Request, Option<Duratio
         | OperatorRequest::Health
         | OperatorRequest::Events { .. }
         | OperatorRequest::Metrics
-        | OperatorRequest::Settings => return None,
+        | OperatorRequest::Settings
+        | OperatorRequest::Set { .. } => return None,
+        OperatorRequest::Stop { timeout } => (Request::Stop, Some(timeout)),
+        OperatorRequest::Delete { timeout } => (Request::Delete, Some(timeout)),
         OperatorRequest::ChangeMembers { changes, timeout } => (Request::ChangeMembers { changes }, Some(timeout)),
         OperatorRequest::CancelChange => (Request::CancelChange, None),
         OperatorRequest::TransferLeadership { to, timeout } => (Request::TransferLeadership { to }, Some(timeout)),
@@ -73,8 +76,11 @@ impl Endpoint {
             OperatorRequest::Events { least } => return self.ask(caller, group, Question::Events { least }),
             OperatorRequest::Metrics => return self.ask(caller, group, Question::Metrics),
             OperatorRequest::Settings => return self.ask(caller, group, Question::Settings),
+            OperatorRequest::Set { settings } => return self.ask(caller, group, Question::Set { settings }),
             OperatorRequest::ServerStatus { from } => self.status_for_operator(from),
             OperatorRequest::Health => OperatorAnswer::Health(self.health()),
+            OperatorRequest::Delete { .. } if self.is_deleted(group) => OperatorAnswer::Ended(Outcome::GroupDeleted),
+            _ if self.is_deleted(group) => refused(NotApplied::Deleted),
             _ => match (self.group_status(group), request_to_group(request)) {
                 (None, _) => refused(NotApplied::Invalid(format!("group {group} is not started on server {me}"))),
                 (Some(status), None) => OperatorAnswer::GroupStatus(Box::new(status)),

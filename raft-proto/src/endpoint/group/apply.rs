@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use crate::endpoint::context::{Context, Given};
 use crate::endpoint::log::ReadPurpose;
 use crate::storage::ReadError;
-use crate::types::{Entry, Index, Reached};
+use crate::types::{Entry, EntryKind, Index, Reached};
 
 /// The length of one batch for the state machine, in bytes, roughly.
 const BATCH_BYTES: usize = 1 << 20;
@@ -22,6 +22,8 @@ pub(crate) struct Apply {
     outstanding_bytes: usize,
     /// Entries are being read from the disk.
     is_reading: bool,
+    /// The next committed entry deletes the group.
+    pub(super) is_at_deletion: bool,
 }
 
 /// Whether the group must stop, because entries to apply could not be read.
@@ -37,7 +39,7 @@ impl Apply {
     /// The next batch of committed entries, unless the state machine is busy or there is none.
     pub(crate) fn next_batch(&mut self, cx: &mut Context<'_>) -> Option<Vec<Entry>> {
         let is_busy = cx.common.machine.is_restoring || self.is_reading || self.outstanding_bytes >= OUTSTANDING_BYTES;
-        if is_busy || cx.server.is_closed {
+        if is_busy || self.is_at_deletion || cx.server.is_closed {
             return None;
         }
         match cx.common.run(|raft| raft.deliverable(BATCH_BYTES))? {
@@ -67,6 +69,10 @@ impl Apply {
     fn cut_batch(&mut self, cx: &mut Context<'_>, mut entries: Vec<Entry>) -> Option<Vec<Entry>> {
         if let Some(end) = entries.iter().position(|entry| entry.kind.ends_batch()) {
             entries.truncate(end + 1);
+        }
+        if let Some(end) = entries.iter().position(|entry| entry.kind == EntryKind::Deletion) {
+            entries.truncate(end);
+            self.is_at_deletion = true;
         }
         let &Entry { index: last, log_time, last_revision, .. } = entries.last()?;
         cx.common.run(|raft| raft.delivered(last))?;

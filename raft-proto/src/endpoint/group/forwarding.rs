@@ -59,8 +59,6 @@ pub(crate) struct Forwarding {
     reads: BTreeMap<u64, Vec<RequestId>>,
     /// Of all proposals that are not answered, in bytes.
     bytes: usize,
-    /// No number is used twice.
-    last_number: u64,
     /// At a leader: the last forward that it took from each server. A new server removes those that are not connected.
     taken: BTreeMap<ServerId, ForwardId>,
 }
@@ -92,6 +90,12 @@ fn route(cx: &Context<'_>) -> Option<Route> {
     let identity = cx.common.identity_of(leader)?;
     let (there, back) = cx.peers.route(cx.common.id, bootstrapped.lineage, leader, identity)?;
     Some(Route { leader, term: bootstrapped.raft.hard_state().term, there, back })
+}
+
+/// The server counts, and not the group: that may be stopped and started again while an answer is on its way.
+fn next_request(cx: &mut Context<'_>) -> ForwardId {
+    cx.peers.forwards += 1;
+    ForwardId { incarnation: cx.server.incarnation.number, number: cx.peers.forwards }
 }
 
 impl Forwarding {
@@ -176,7 +180,7 @@ impl Forwarding {
             let count = fitting.count().max(1);
             let bytes = rest.as_slice()[..count].iter().map(|(_, entry)| entry.cost_bytes()).sum();
             let (request_ids, proposals): (Vec<_>, Vec<_>) = rest.by_ref().take(count).unzip();
-            let request = self.next_request(cx);
+            let request = next_request(cx);
             let previous = self.proposals.last_key_value().filter(|(_, last)| !last.request_ids.is_empty());
             let previous = previous.map(|(&number, _)| ForwardId { number, ..request });
             let message = PeerMessage::Forward { request, previous, term: route.term, proposals };
@@ -203,17 +207,12 @@ impl Forwarding {
         if request_ids.is_empty() {
             return;
         }
-        let request = self.next_request(cx);
+        let request = next_request(cx);
         if cx.send_on(route.there, &PeerMessage::ReadIndex { request, term: route.term }) {
             self.reads.insert(request.number, request_ids);
         } else {
             cx.refuse(request_ids, NotApplied::Overloaded);
         }
-    }
-
-    fn next_request(&mut self, cx: &Context<'_>) -> ForwardId {
-        self.last_number += 1;
-        ForwardId { incarnation: cx.server.incarnation.number, number: self.last_number }
     }
 
     /// The leader answered proposals; it does so before it sends the entries. Returns those that it appended.
@@ -315,12 +314,6 @@ impl Forwarding {
         self.refuse_fresh(cx, not_applied.clone());
         rest.append(&mut self.fresh_reads);
         cx.refuse(rest, not_applied.clone());
-    }
-
-    /// The last number given to a request.
-    #[cfg(test)]
-    pub(crate) fn last_number(&self) -> u64 {
-        self.last_number
     }
 
     // ---- at a leader ----

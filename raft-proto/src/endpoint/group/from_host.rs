@@ -22,7 +22,7 @@ pub(crate) fn propose_in_session(
     entries: Vec<(RequestId, NewEntry)>,
     deadline: Time,
 ) {
-    if let Err(refusal @ (NotApplied::Closed | NotApplied::Stopped)) = cx.check_open() {
+    if let Err(refusal @ (NotApplied::Closed | NotApplied::Stopped | NotApplied::Deleted)) = cx.check_open() {
         return cx.refuse(entries.into_iter().map(|(request_id, _)| request_id), refusal);
     }
     for (request_id, entry) in entries {
@@ -132,14 +132,22 @@ impl Group {
         deadline: Option<Time>,
     ) {
         if let Some(deadline) = deadline {
-            let asked =
-                if let Request::Read { consistency } = request { Asked::Read(consistency) } else { Asked::Nothing };
+            let asked = match request {
+                Request::Read { consistency } => Asked::Read(consistency),
+                Request::Delete => Asked::Entry(NewEntry::deletion()),
+                _ => Asked::Nothing,
+            };
             cx.common.requests.begin(request_id, asked, deadline);
         }
         let time = deadline.map_or(Duration::MAX, |deadline| deadline.since(cx.now));
         let abort_after = time - (time / 4).min(ABORT_TIME);
         match request {
             Request::Read { consistency } => self.read(cx, request_id, consistency),
+            Request::Stop => self.stop_for(cx, request_id),
+            Request::Delete => {
+                cx.common.deletions.push(request_id);
+                self.propose_in_order(cx, vec![(request_id, NewEntry::deletion())]);
+            }
             _ if let Some(reason) = cx.stall_reason() => cx.refuse([request_id], reason),
             Request::Snapshot => self.snapshots.take_for(cx, request_id),
             Request::ChangeMembers { changes } => self.membership.change(cx, request_id, changes, abort_after),
@@ -168,10 +176,14 @@ impl Group {
     /// The state machine did something.
     pub(crate) fn report(&mut self, cx: &mut Context<'_>, report: Report) {
         match report {
-            Report::Applied(reached, clock) => {
+            Report::Applied(reached, time) => {
                 self.apply.applied(cx, reached);
-                self.wall_time.applied(cx, reached.index, clock);
+                self.wall_time.applied(cx, reached.index, time.clock);
                 cx.common.requests.applied(reached.index);
+            }
+            Report::Deadline { index, due, is_stuck } => {
+                cx.common.run(|raft| raft.set_next_tick(index, due));
+                self.wall_time.note_deadline(cx, is_stuck);
             }
             Report::SessionOpened { request_id, session } => cx.common.requests.session_opened(request_id, session),
             Report::SessionExpired { request_id } => {
@@ -188,9 +200,9 @@ impl Group {
                 if let Stop::Diverged { divergence, .. } = stop {
                     // A leader resigns before the group stops.
                     self.digests.diverged(cx, divergence);
-                    self.carry_out(cx);
-                    cx.peers.send_frames(cx.now, cx.effects);
                 }
+                self.carry_out(cx);
+                cx.peers.send_frames(cx.now, cx.effects);
                 self.stop(cx, reason);
             }
             Report::SnapshotChunk { section, bytes, is_last } => self.snapshots.on_chunk(cx, section, bytes, is_last),

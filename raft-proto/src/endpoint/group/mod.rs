@@ -14,10 +14,11 @@
 //! | `membership` | changes members, transfers leadership |
 //! | `digests` | compares replicas |
 //! | `elections` | remembers why this server campaigns |
+//! | `end` | stops the group, deletes it, and ends its requests |
 //! | `repair` | gets copies of entries that the disk has damaged, and gives such copies |
 //! | `quiescence` | stops the timers of an idle group |
 //! | `snapshots` | takes, sends and receives snapshots, and truncates the log |
-//! | `wall_time` | warns when the wall time jumps, or is far from the clocks |
+//! | `wall_time` | warns when the wall time jumps or is far from the clocks, and when a deadline stays in the past |
 //!
 //! *The bootstrap entry* is the first entry of a group's log. It holds the arguments with which the group was bootstrapped. Its
 //! hash is the group's *lineage*, unless the group was recovered from the loss of its quorum. An *iteration* is any number of
@@ -26,6 +27,7 @@
 mod apply;
 mod digests;
 mod elections;
+mod end;
 mod forwarding;
 mod from_host;
 mod from_peers;
@@ -60,13 +62,13 @@ use super::log::ReadPurpose;
 use super::multi::campaigns::Campaign;
 use super::peers::Served;
 use super::peers::validation::Claims;
-use super::requests::outcome::{NotApplied, Outcome, Unknown};
+use super::requests::outcome::Unknown;
 use super::requests::table::Prospect;
 use crate::apply::Work;
 use crate::raft::{self, Capacity, Persist, Raft};
 use crate::storage::{ReadError, Record, StorageError};
 use crate::transport::PeerMessage;
-use crate::types::{Configuration, Entry, Index, Revision, Role, ServerId, Term, Time};
+use crate::types::{Configuration, Entry, EntryKind, Index, Revision, Role, ServerId, Term, Time};
 
 /// Entries read from the log for one peer at a time, in bytes.
 const FETCH_BYTES: usize = 512 << 10;
@@ -129,7 +131,9 @@ impl Group {
 
     /// When Raft or a part must be looked at next.
     pub(super) fn deadline(&self, raft: &Raft) -> Time {
-        let of_raft = if self.campaign.waits() {
+        let of_raft = if self.apply.is_at_deletion {
+            Time(0)
+        } else if self.campaign.waits() {
             Time::NEVER
         } else {
             self.quiescence.until().unwrap_or_else(|| raft.deadline())
@@ -142,6 +146,9 @@ impl Group {
 
     /// Step 1: lets Raft act on its timeouts, and send entries.
     pub(super) fn flush(&mut self, cx: &mut Context<'_>) {
+        if let Some(bootstrapped) = cx.common.active().filter(|_| self.apply.is_at_deletion) {
+            self.delete(cx, bootstrapped.lineage);
+        }
         self.advance_requests(cx);
         self.digests.advance(cx);
         self.membership.begin_if_ready(cx);
@@ -263,7 +270,14 @@ impl Group {
         }
     }
 
-    fn deliver(&mut self, cx: &mut Context<'_>, entries: Vec<Entry>) {
+    fn deliver(&mut self, cx: &mut Context<'_>, mut entries: Vec<Entry>) {
+        // The executor must see which deadline the last tick has left.
+        if let Some(tick) = entries.iter().rposition(|entry| entry.kind == EntryKind::Tick)
+            && tick + 1 < entries.len()
+        {
+            let rest = entries.split_off(tick + 1);
+            self.deliver(cx, std::mem::replace(&mut entries, rest));
+        }
         let proposed = self.proposals.take_delivered(cx, &entries);
         let about_digests = entries.last().filter(|entry| entry.kind.ends_batch()).cloned();
         cx.execute(Work::Apply { me: cx.me(), entries, proposed });
@@ -456,31 +470,6 @@ impl Group {
             }
             (ReadPurpose::SendSnapshot(..), _) => {}
         }
-    }
-
-    // ---- the end ----
-
-    /// Stops the group at this server, for good. The other groups continue.
-    pub(super) fn stop(&mut self, cx: &mut Context<'_>, reason: String) {
-        cx.common.stopped.get_or_insert(reason);
-        self.end_requests(cx, Unknown::Stopped, &NotApplied::Stopped);
-        self.snapshots.end(cx);
-    }
-
-    /// Ends every open request.
-    pub(super) fn end_requests(&mut self, cx: &mut Context<'_>, unknown: Unknown, not_applied: &NotApplied) {
-        self.proposals.end(cx, unknown);
-        self.forwarding.end(cx, unknown, not_applied);
-        let mut rest = self.reads.end();
-        rest.extend(cx.common.requests.take_waiting_reads());
-        rest.extend(self.snapshots.take_waiting());
-        self.membership.end(cx, unknown, not_applied);
-        self.digests.end(cx, unknown);
-        cx.refuse(rest, not_applied.clone());
-        cx.end_waits(not_applied.clone());
-        let (maybe_applied, refused) = cx.common.requests.end();
-        cx.end(maybe_applied, Outcome::Unknown(unknown));
-        cx.end(refused, Outcome::NotApplied(not_applied.clone()));
     }
 
     /// How many reads wait for Raft.

@@ -1,9 +1,9 @@
-//! Warnings about the group's wall time. The rules are in `raft/wall_time.rs`.
+//! Warnings about the group's time. The rules are in `raft/wall_time.rs` and `apply/ticks.rs`.
 
 use std::time::Duration;
 
 use crate::endpoint::context::Context;
-use crate::types::{GroupClock, Index};
+use crate::types::{GroupClock, Index, Role};
 
 /// A wall time that is ahead by less needs no person: it is right again in twice that time.
 const FAR_AHEAD: Duration = Duration::from_secs(60);
@@ -12,6 +12,8 @@ const FAR_AHEAD: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub(crate) struct WallTimeWarnings {
     clock: GroupClock,
+    /// The deadline of the state machine stays in the past.
+    is_stuck: bool,
 }
 
 impl WallTimeWarnings {
@@ -39,6 +41,17 @@ impl WallTimeWarnings {
             cx.warn(format_args!(
                 "{fault}. Check the clocks. When they are right, `raftctl reset-time --group {group}` sets it to them"
             ));
+        }
+    }
+
+    /// The state machine has named a deadline. Only a leader warns: the others may apply old ticks.
+    pub(crate) fn note_deadline(&mut self, cx: &mut Context<'_>, is_stuck: bool) {
+        let is_stuck = is_stuck && cx.common.role() == Role::Leader;
+        if !std::mem::replace(&mut self.is_stuck, is_stuck) && is_stuck {
+            cx.warn(
+                "the deadline of the state machine stays in the past, so it gets only one tick a second. At a tick, `apply` must \
+                 do all that is due, and then name a later deadline or none",
+            );
         }
     }
 

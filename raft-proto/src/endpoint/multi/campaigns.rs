@@ -58,6 +58,11 @@ impl Campaigns {
         Self { permits, duration, running: BTreeSet::new(), waiting: BTreeSet::new() }
     }
 
+    /// For how long the next permits hold.
+    pub(crate) fn set_duration(&mut self, duration: Duration) {
+        self.duration = duration;
+    }
+
     /// The election timer of a group has run out. Returns whether the group may campaign now.
     pub(crate) fn ask(&mut self, now: Time, id: GroupId, campaign: &mut Campaign) -> bool {
         match campaign.permit {

@@ -173,6 +173,15 @@ impl Groups {
         self.touch(id);
     }
 
+    /// Removes a group that has stopped.
+    pub(crate) fn remove(&mut self, id: GroupId) -> Option<Common> {
+        self.looked_at(id);
+        let slot = self.slots.remove(&id)?;
+        self.timers.remove(&(slot.timer, id));
+        self.uncount(&slot.wants);
+        Some(slot.common)
+    }
+
     /// The group, to be changed. It wakes, and the end of the iteration will look at it.
     pub(crate) fn enter<'a>(
         &'a mut self,
@@ -245,6 +254,8 @@ impl Groups {
     pub(crate) fn take_touched(&mut self) -> Vec<GroupId> {
         let mut touched = std::mem::take(&mut self.touched);
         touched.sort_unstable();
+        // A group may have ended and started again.
+        touched.dedup();
         touched
     }
 
@@ -268,6 +279,10 @@ impl Groups {
         }
         self.joining += usize::from(wants.is_joining);
         let before = std::mem::replace(&mut slot.wants, wants);
+        self.uncount(&before);
+    }
+
+    fn uncount(&mut self, before: &Wants) {
         for peer in before.peers() {
             let count = self.wanted.get_mut(&peer).expect("it was counted");
             *count -= 1;

@@ -50,10 +50,25 @@ pub(super) struct Statements {
     load: Load,
 }
 
+impl Statements {
+    /// Both ends of the connection forget a deleted group by themselves.
+    pub(super) fn forget(&mut self, group: GroupId) {
+        self.idle.remove(&group);
+        self.unsent.remove(&group);
+    }
+}
+
 impl Peers {
     /// From now on, this server sends heartbeats, and its groups may quiesce.
     pub(crate) fn begin_heartbeats(&mut self) {
         self.liveness.get_or_insert_default();
+    }
+
+    /// The interval or the timeout may have changed.
+    pub(super) fn restart_heartbeats(&mut self) {
+        if let Some(liveness) = &mut self.liveness {
+            (liveness.check_at, liveness.heartbeat_at) = (Time(0), Time(0));
+        }
     }
 
     /// Whether groups may quiesce.

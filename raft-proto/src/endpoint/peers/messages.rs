@@ -3,7 +3,7 @@
 //! A message of a group counts only if its sender named the group's own lineage on the same connection, and if its data
 //! directory is the one that the group's configuration names.
 
-use super::Peers;
+use super::{Peers, Stream};
 use crate::endpoint::event::{ConnectionId, Effect};
 use crate::transport::{Connection, Peer, PeerMessage, Purpose};
 use crate::types::{GroupId, Identity, Lineage, ServerId, Time};
@@ -121,6 +121,37 @@ impl Peers {
     pub(crate) fn note_lineage(&mut self, connection: ConnectionId, group: GroupId, lineage: Lineage) -> bool {
         let stream = self.streams.get_mut(&connection);
         stream.is_some_and(|stream| stream.lineages.insert(group, lineage) != Some(lineage))
+    }
+
+    /// Says on a connection that a group is deleted. If it has no capacity for that, it closes, and the peer asks again.
+    pub(crate) fn say_deleted(
+        &mut self,
+        on: ConnectionId,
+        (group, lineage): (GroupId, Lineage),
+        effects: &mut Vec<Effect>,
+    ) {
+        let peer = self.streams.get(&on).and_then(Stream::peer);
+        if peer.is_some_and(|peer| peer.purpose == Purpose::Messages)
+            && !self.send_on(on, group, None, &PeerMessage::Deleted(lineage))
+        {
+            self.close(on, effects);
+        }
+    }
+
+    /// Says it to all peers. Those that are no members may still hold the lineage on their connection.
+    pub(crate) fn announce_deletion(&mut self, group: (GroupId, Lineage), effects: &mut Vec<Effect>) {
+        for dialled in Vec::from_iter(self.links.values().filter_map(|link| link.dialled)) {
+            self.forget_lineage(dialled, group.0);
+            self.say_deleted(dialled, group, effects);
+        }
+    }
+
+    /// The dialler of a connection says that a group is deleted.
+    pub(crate) fn forget_lineage(&mut self, connection: ConnectionId, group: GroupId) {
+        if let Some(stream) = self.streams.get_mut(&connection) {
+            stream.lineages.remove(&group);
+            stream.statements.forget(group);
+        }
     }
 
     /// The lineage of a group that the peer named on a connection.

@@ -153,6 +153,8 @@ pub(super) struct Peers {
     pub(super) host_events: EventLimit,
     /// How many connections this server dialled.
     dials: u64,
+    /// How many requests it has forwarded to leaders.
+    pub(super) forwards: u64,
     /// No server that no group names is dialled before this time.
     next_unknown_peer_at: Time,
     /// The set of peers to dial may have changed.
@@ -192,6 +194,7 @@ impl Peers {
             is_joining: true,
             host_events: EventLimit::default(),
             dials: 0,
+            forwards: 0,
             next_unknown_peer_at: Time(0),
             is_outdated: false,
             have_changed: false,
@@ -204,6 +207,15 @@ impl Peers {
             to_count: BTreeSet::new(),
             liveness: None,
         }
+    }
+
+    /// Takes other settings.
+    pub(super) fn configure(&mut self, settings: &Settings) {
+        self.limits.connection_bytes = settings.connection_bytes;
+        let connections = self.streams.values_mut().filter_map(|stream| stream.connection.as_mut());
+        connections.for_each(|connection| connection.set_limit(settings.connection_bytes));
+        self.have_changed = true;
+        self.restart_heartbeats();
     }
 
     // ---- what is known ----

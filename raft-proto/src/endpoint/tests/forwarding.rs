@@ -225,7 +225,7 @@ fn an_answer_for_an_applied_entry_or_other_term_is_unknown() {
         let endpoint = cluster.endpoint(follower);
         let request = ForwardId {
             incarnation: endpoint.shared.server.incarnation.number,
-            number: endpoint.groups.get(GROUP).expect("a group").group.forwarding.last_number(),
+            number: endpoint.shared.peers.forwards,
         };
         let route = cluster.heard_on(leader, follower);
         let answer = ForwardAnswer::Taken(position);

@@ -1,5 +1,6 @@
 //! Whole endpoints in one process. The tests play the host, the disks and the network, and set the time.
 
+mod deletion;
 mod digests;
 mod disk;
 mod elections;
@@ -12,6 +13,7 @@ mod payloads;
 mod peers;
 mod quiescence;
 mod requests;
+mod ticks;
 mod wall_time;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -27,8 +29,8 @@ use super::{
 use crate::apply::{self, Completion, Ends, Executor, Recipient, Stop, Task, TaskResult, Work};
 use crate::memory_disk::Disk;
 use crate::types::{
-    ClusterId, Commands, DiskStep, DiskWork, DiskWorkId, Entry, EntryKind, GroupId, GroupSettings, Index, MemberChange,
-    Message, NewEntry, ReadPoint, ServerId, SnapshotSection, Time,
+    ClusterId, Commands, Deadline, DiskStep, DiskWork, DiskWorkId, Entry, EntryKind, GroupId, GroupSettings, Index,
+    LogTime, MemberChange, Message, NewEntry, ReadPoint, ServerId, SnapshotSection, Time,
 };
 
 const GROUP: GroupId = GroupId(7);
@@ -84,6 +86,12 @@ struct Server {
     applied: Vec<Entry>,
     /// The kinds of the entries in each batch that it was given.
     batches: Vec<Vec<EntryKind>>,
+    /// The timers of its state machine. The command `timer N` sets one in N milliseconds, and a tick ends those that are due.
+    timers: BTreeSet<LogTime>,
+    /// The log times of the ticks that it applied.
+    ticks: Vec<LogTime>,
+    /// Why groups were not started, if the test expects that.
+    refusals: Option<Vec<String>>,
     /// What its host was notified of.
     host_events: Vec<HostEvent>,
     /// The addresses that it dialled.
@@ -133,6 +141,8 @@ struct Cluster {
     digests: BTreeMap<u64, Option<u64>>,
     now: Time,
     last_tag: u64,
+    /// The state machines end no timer.
+    ignores_ticks: bool,
     /// The length of a snapshot of any state machine, in bytes.
     state_bytes: usize,
     /// If the state machines have nothing to give for their snapshots yet: how often they have said so.
@@ -306,7 +316,11 @@ impl Cluster {
             Effect::Complete { request_ids, outcome, .. } => {
                 request_ids.into_iter().for_each(|request_id| server.end(request_id, End::Ended(outcome.clone())));
             }
-            Effect::Started { result, .. } => result.expect("the group starts"),
+            Effect::Started { result, .. } => match &mut server.refusals {
+                Some(refusals) => refusals.extend(result.err()),
+                None => result.expect("the group starts"),
+            },
+            Effect::Ended { group, .. } => drop(server.executors.remove(&group)),
             Effect::HostEvent(host_event) => server.host_events.push(host_event),
             other => panic!("unexpected effect: {other:?}"),
         }
@@ -319,8 +333,10 @@ impl Cluster {
         if let Work::Apply { entries, .. } = &work {
             server.batches.push(entries.iter().map(|entry| entry.kind).collect());
             server.applied.extend(entries.iter().filter(|entry| entry.kind == EntryKind::Commands).cloned());
+            entries.iter().for_each(|entry| server.keep_timers(entry, self.ignores_ticks));
         }
         let mut executor = server.executors.remove(&group).unwrap_or_else(|| Executor::new(0, 0));
+        executor.set_deadline(server.timers.first().map_or(Deadline::NEVER, |&at| at.into()));
         executor.push(work);
         while let Some(task) = executor.next(self.server(id)) {
             let result = match task {
@@ -657,12 +673,25 @@ impl Server {
             endpoint,
             applied: Vec::new(),
             batches: Vec::new(),
+            timers: BTreeSet::new(),
+            ticks: Vec::new(),
+            refusals: None,
             host_events: Vec::new(),
             dialled: Vec::new(),
             ends: BTreeMap::new(),
             next_accepted: 1,
             executors: BTreeMap::new(),
             reports: Vec::new(),
+        }
+    }
+
+    fn keep_timers(&mut self, entry: &Entry, ignores_ticks: bool) {
+        if entry.kind == EntryKind::Tick {
+            self.ticks.push(entry.log_time);
+            self.timers.retain(|at| ignores_ticks || *at > entry.log_time);
+        } else if let Some(milliseconds) = command_in(entry).strip_prefix(b"timer ") {
+            let milliseconds = String::from_utf8_lossy(milliseconds).parse().expect("a number");
+            self.timers.insert(entry.log_time + Duration::from_millis(milliseconds));
         }
     }
 

@@ -178,7 +178,7 @@ fn clocks_that_were_ahead_before_quiescence_move_no_command() {
             cluster.propose_one(leader, b"has the time of day");
             cluster.pass(1_000);
         }
-        let clock = |cluster: &Cluster| cluster.servers[&leader].executors[&GROUP].applier().clock();
+        let clock = |cluster: &Cluster| cluster.servers[&leader].executors[&GROUP].applier().time().clock;
         let before = clock(&cluster).shown();
         set_day(&mut cluster, days);
         let commit = cluster.status(leader).commit;
@@ -215,7 +215,7 @@ fn a_leader_whose_clock_is_behind_costs_no_entry_at_each_wake() {
         cluster.propose_one(follower, b"wakes it");
         // What the voters have reported is too old at the next wake.
         cluster.pass(11_000);
-        let shown = cluster.servers[&leader].executors[&GROUP].applier().clock().shown();
+        let shown = cluster.servers[&leader].executors[&GROUP].applier().time().clock.shown();
         let days = shown.0.checked_sub(slow.0).map(|ns| ns / (24 * 3600 * 1_000_000_000));
         (cluster.status(leader).commit - before, days)
     });

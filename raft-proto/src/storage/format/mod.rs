@@ -14,3 +14,4 @@ pub(super) mod segment;
 pub(super) mod snapshot_file;
 pub(super) mod stamps;
 pub(super) mod state;
+pub(super) mod tombstones;

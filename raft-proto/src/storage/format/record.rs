@@ -72,6 +72,13 @@ pub enum Record {
         /// The latest confirmed incarnation of that directory.
         incarnation: Incarnation,
     },
+    /// Replaces everything of a group by its id and its lineage. No record of the group may follow.
+    Tombstone {
+        /// The group, which need not have other records.
+        group: GroupId,
+        /// Its lineage.
+        lineage: Lineage,
+    },
 }
 
 /// Every record that is not an entry, as the control area of a batch holds it. The order of the variants is on disk.
@@ -91,6 +98,8 @@ pub(crate) enum Control {
     Lineage { group: GroupId, lineage: Lineage },
     /// A snapshot mark.
     Snapshot { group: GroupId, meta: SnapshotMeta, bootstrap_entry: StoredEntry, lineage: Lineage },
+    /// The group is deleted.
+    Tombstone { group: GroupId, lineage: Lineage },
 }
 
 /// An entry as a control record, a checkpoint or a snapshot's header holds it.

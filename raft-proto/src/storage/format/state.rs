@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::outline::LogOutline;
 use super::record::{Control, StoredEntry};
+use super::tombstones::Tombstones;
 use crate::codec;
 use crate::types::{
     Configuration, Entry, EntryKind, FIRST_INDEX, GroupId, HardState, Identity, Incarnation, Index, Lineage,
@@ -34,6 +35,7 @@ pub(crate) struct ServerState {
     pub(crate) incarnations: Vec<Incarnation>,
     /// The latest confirmed incarnation of each peer.
     pub(crate) peers: BTreeMap<Identity, Incarnation>,
+    pub(crate) tombstones: Tombstones,
 }
 
 /// The state of one group.
@@ -64,6 +66,8 @@ pub(crate) enum LogChange {
     Marked { group: GroupId, through: Index },
     /// A snapshot replaced the whole log.
     Replaced { group: GroupId },
+    /// A tombstone replaced the group.
+    Deleted { group: GroupId },
 }
 
 impl State {
@@ -99,6 +103,13 @@ impl State {
                 state.commit = state.commit.max(*index);
             }
             Control::Lineage { group, lineage } => self.group(*group).lineage = Some(*lineage),
+            Control::Tombstone { group, lineage } => {
+                if !self.server.tombstones.insert(*group, *lineage) {
+                    return Err(format!("group {group} is deleted twice"));
+                }
+                self.groups.remove(group);
+                return Ok(LogChange::Deleted { group: *group });
+            }
             Control::Snapshot { group, meta, bootstrap_entry, lineage } => {
                 let state = self.group(*group);
                 let keeps = state.outline.mark(meta.position)?;
@@ -192,7 +203,11 @@ mod tests {
     fn a_checkpoint_of_any_length_can_be_read() {
         let incarnation = Incarnation { number: 1, nonce: 2, mac: [3; 16] };
         let peer = |number: u32| (Identity(std::array::from_fn(|at| number.to_le_bytes()[at % 4])), incarnation);
-        let server = ServerState { incarnations: vec![incarnation], peers: (0..400_000).map(peer).collect() };
+        let server = ServerState {
+            incarnations: vec![incarnation],
+            peers: (0..400_000).map(peer).collect(),
+            ..ServerState::default()
+        };
         let state = State { server, groups: BTreeMap::new() };
         let frames = state.frames();
         assert!(frames[0].len() > codec::MAX_ENCODED_BYTES);

@@ -342,7 +342,7 @@ impl Storage {
     /// [`Storage::can_spare`] their length. A damaged entry is copied as it is.
     pub fn relocate(&mut self, group: GroupId) {
         let Some(oldest) = self.oldest_segment_in_use() else { return };
-        if self.reads.is_moving(group) {
+        if self.reads.is_moving(group) || self.deleting.contains_key(&group) {
             return;
         }
         let Some(log) = self.groups.get(&group).filter(|log| !log.locations.damaged.lacks_a_row()) else { return };

@@ -254,6 +254,12 @@ impl Storage {
         })
     }
 
+    /// A group as an open would find it now, if no record of it is pending. But its tail is empty, and so the log time and the
+    /// revision of its last entry are not known.
+    pub fn stored_group(&self, group: GroupId) -> Option<RecoveredGroup> {
+        self.report_group(group, self.state.groups.get(&group)?, Vec::new()).ok()
+    }
+
     fn report_group(
         &self,
         group: GroupId,

@@ -389,6 +389,7 @@ impl ReplayedLog {
             LogChange::None => {}
             LogChange::Truncated { group, from } => locations.entry(group).or_default().truncate(from, live),
             LogChange::Replaced { group } => locations.entry(group).or_default().truncate(0, live),
+            LogChange::Deleted { group } => locations.remove(&group).unwrap_or_default().truncate(0, live),
             LogChange::Marked { group, through } => locations.entry(group).or_default().compact(through, live),
         }
         Ok(())

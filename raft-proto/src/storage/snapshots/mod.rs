@@ -212,6 +212,29 @@ impl Storage {
         }
     }
 
+    /// The group does not run any more: drops its unfinished snapshots, and what it kept for other servers.
+    pub fn release(&mut self, group: GroupId) {
+        for origin in [SnapshotOrigin::Host, SnapshotOrigin::Peer] {
+            // The file may be getting its final name right now.
+            let storing = self.snapshots.storing.get(&(group, origin));
+            let meta = storing.and_then(|it| it.verified.reader.meta(it.file_bytes, it.expected_crc()));
+            let renamed = meta.map(|meta| SnapshotKey::from(&meta)).filter(|key| !self.is_stored(group, *key));
+            self.abort_snapshot(group, origin);
+            self.work.remove(renamed.map(|key| snapshot_name(group, key)));
+        }
+        self.compact(group, Index::MAX, &[]);
+    }
+
+    /// The group's tombstone is durable.
+    pub(super) fn remove_snapshots(&mut self, group: GroupId) {
+        self.release(group);
+        let Snapshots { stored, interrupted, doubted, damaged, .. } = &mut self.snapshots;
+        let files = stored.remove(&group).into_iter().flatten().map(|key| snapshot_name(group, key));
+        self.work.remove(files.chain(interrupted.remove(&group).map(|(file, _)| file)));
+        doubted.remove(&group);
+        damaged.remove(&group);
+    }
+
     /// Reads bytes of a stored snapshot file, to send them. [`StorageEvent::SnapshotRead`] follows. `meta` is what
     /// [`Storage::snapshot`] returned when the transfer began. If [`Storage::compact`] has removed the file, the result
     /// is [`ReadError::Changed`].

@@ -165,6 +165,7 @@ impl World {
                 log.bootstrap_entry = Some(bootstrap_entry);
             }
             Record::Lineage { group, .. } => drop(model.entry(group).or_default()),
+            Record::Tombstone { group, .. } => drop(model.remove(&group)),
             Record::PeerIncarnation { .. } => {}
         }
         self.history.push(model);

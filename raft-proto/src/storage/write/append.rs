@@ -61,6 +61,7 @@ impl Storage {
                 Control::Snapshot { group, meta, bootstrap_entry: StoredEntry::from(&bootstrap_entry), lineage }
             }
             Record::PeerIncarnation { identity, incarnation } => Control::PeerIncarnation { identity, incarnation },
+            Record::Tombstone { group, lineage } => Control::Tombstone { group, lineage },
         };
         self.append_control(control)
     }
@@ -79,6 +80,11 @@ impl Storage {
                     self.forget_reads(*group, 0);
                 }
                 kept.map(drop)
+            }
+            Control::Tombstone { group, lineage } => {
+                self.forget_reads(*group, 0);
+                self.deleting.insert(*group, *lineage);
+                Ok(())
             }
             _ => Ok(()),
         };
@@ -106,6 +112,11 @@ impl Storage {
     pub(in crate::storage) fn push_pending(&mut self, pending: Pending) {
         self.pending_bytes += pending.cost_bytes();
         self.pending.push_back(pending);
+    }
+
+    /// Changes [`StorageOptions::planned_bytes`](crate::storage::StorageOptions::planned_bytes).
+    pub fn set_planned_bytes(&mut self, bytes: u64) {
+        self.options.planned_bytes = bytes;
     }
 
     /// The size of the records that are in no write yet, in bytes. An estimate.

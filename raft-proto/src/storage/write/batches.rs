@@ -33,6 +33,8 @@ pub(crate) struct WriteInFlight {
     moved: Vec<Move>,
     /// The snapshot marks in it.
     marks: Vec<(GroupId, SnapshotKey)>,
+    /// The groups whose tombstones are in it.
+    deleted: Vec<GroupId>,
     is_done: bool,
 }
 
@@ -95,12 +97,12 @@ impl Storage {
         }
     }
 
-    /// Whether the last space of the active segment is for the mark of a snapshot, which frees some. If the mark waits already,
+    /// Whether the last space of the active segment is for the mark of a snapshot, or for a tombstone. Both free some. If one waits already,
     /// the records before it come first. If a part of a spare file can give way, there is space for a short segment. Before
     /// the first part is written, the disk may already be full.
     pub(in crate::storage) fn keeps_capacity_for_mark(&self) -> bool {
         let is_mark = |record: &Pending| match record {
-            Pending::Control(control) => matches!(**control, Control::Snapshot { .. }),
+            Pending::Control(control) => matches!(**control, Control::Snapshot { .. } | Control::Tombstone { .. }),
             Pending::Entry { .. } | Pending::Moved { .. } => false,
         };
         self.is_ready && !self.rotation.has_spare_bytes() && !self.pending.iter().any(is_mark)
@@ -191,6 +193,7 @@ impl Storage {
             groups: BTreeSet::new(),
             moved: Vec::new(),
             marks: Vec::new(),
+            deleted: Vec::new(),
             is_done: false,
         };
         let block = (offset / BLOCK_BYTES) as u32;
@@ -281,6 +284,10 @@ impl Storage {
                     Ok(LogChange::Marked { group, .. }) => {
                         write.groups.insert(group);
                     }
+                    Ok(LogChange::Deleted { group }) => {
+                        self.groups.get_or_default(group).locations.truncate(0, &mut self.live);
+                        write.deleted.push(group);
+                    }
                     Ok(LogChange::Replaced { group }) => {
                         self.groups.get_or_default(group).locations.truncate(0, &mut self.live);
                         write.groups.insert(group);
@@ -330,6 +337,11 @@ impl Storage {
             let log = self.groups.get_or_default(group);
             log.written(write.through);
             groups.push((group, log.durable()));
+        }
+        for group in write.deleted {
+            self.deleting.remove(&group);
+            self.groups.remove(&group);
+            self.remove_snapshots(group);
         }
         if !self.is_ready && write.through >= RecordNumber(1) {
             self.is_ready = true;

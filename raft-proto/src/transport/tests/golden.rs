@@ -70,6 +70,12 @@ const FRAMES: &[(&str, &str)] = &[
         "726674 01 11 000000 0700000000000000 20000000 00000000 fba66dc7 \
          000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f",
     ),
+    ("DeletionQuery", "726674 01 12 000000 0700000000000000 00000000 00000000 d77e894f"),
+    (
+        "Deleted",
+        "726674 01 13 000000 0700000000000000 20000000 00000000 5e395c8a \
+         000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f",
+    ),
     (
         "Introduce, not bootstrapped",
         "726674 01 18 000000 0700000000000000 21000000 00000000 e129cd69 \
@@ -322,6 +328,8 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
     vec![
         ("Lineage", PeerMessage::Lineage(lineage)),
         ("LineageRefused", PeerMessage::LineageRefused(lineage)),
+        ("DeletionQuery", PeerMessage::DeletionQuery),
+        ("Deleted", PeerMessage::Deleted(lineage)),
         ("Introduce, not bootstrapped", PeerMessage::Introduce { digest, bootstrapped: None }),
         ("Introduce, bootstrapped", PeerMessage::Introduce { digest, bootstrapped: Some(lineage) }),
         ("BootstrapEntryRequest", PeerMessage::BootstrapEntryRequest { digest: Some(digest) }),

@@ -35,6 +35,10 @@ pub enum EntryKind {
     DigestRequest = 9,
     /// A [`crate::types::ConsistencyCheck`] in which replicas differ. A replica whose state differs from the majority's stops here.
     CheckResult = 10,
+    /// Wakes the state machine, because its [`crate::types::Deadline`] has come. It takes a revision, as a command does. Empty.
+    Tick = 11,
+    /// Deletes the group. No state machine gets this entry, nor a later one. Empty.
+    Deletion = 12,
 }
 
 impl EntryKind {
@@ -51,13 +55,15 @@ impl EntryKind {
             8 => Some(Self::Recovery),
             9 => Some(Self::DigestRequest),
             10 => Some(Self::CheckResult),
+            11 => Some(Self::Tick),
+            12 => Some(Self::Deletion),
             _ => None,
         }
     }
 
     /// Whether hosts propose such entries. The engine makes all others by itself.
     pub fn is_proposed(self) -> bool {
-        matches!(self, Self::Commands | Self::SessionOpen | Self::SessionRenewal | Self::SessionClose)
+        matches!(self, Self::Commands | Self::SessionOpen | Self::SessionRenewal | Self::SessionClose | Self::Deletion)
     }
 
     /// Whether such an entry is the last one in a batch for the state machine, because it concerns the state exactly
@@ -72,6 +78,7 @@ impl EntryKind {
             Self::BootstrapEntry | Self::Configuration | Self::Recovery | Self::CheckResult => count == 0,
             Self::NoOp => (matches!(payload, [] | Reading::RESET) || Reading::read(payload).is_some()) && count == 0,
             Self::DigestRequest => payload.is_empty() && count == 0,
+            Self::Tick | Self::Deletion => payload.is_empty() && count == 1,
             Self::Commands => Commands::read(payload).is_some_and(|commands| commands.count() == count),
             Self::SessionOpen => ClientName::read(payload).is_some() && count == 1,
             Self::SessionRenewal => SessionId::read_renewal(payload).is_some() && count == 1,
@@ -168,6 +175,16 @@ impl NewEntry {
     /// Ends a session.
     pub fn session_close(id: SessionId) -> Self {
         Self { kind: EntryKind::SessionClose, count: 1, payload: id.payload() }
+    }
+
+    /// A tick.
+    pub fn tick() -> Self {
+        Self { kind: EntryKind::Tick, count: 1, payload: Bytes::new() }
+    }
+
+    /// Deletes the group.
+    pub fn deletion() -> Self {
+        Self { kind: EntryKind::Deletion, count: 1, payload: Bytes::new() }
     }
 
     /// An entry of the engine, which takes no revision.

@@ -12,6 +12,9 @@ const EARLIEST_SET: WallTime = WallTime(1_577_836_800_000_000_000);
 /// While the clocks are too far ahead, the wall time makes one longest jump in so much log time.
 const JUMP_INTERVAL: Duration = Duration::from_secs(3600);
 
+/// More than the half speed loses by rounding, which is half a nanosecond at each entry.
+const ROUNDING: Duration = Duration::from_millis(1);
+
 /// A longer jump is worth a warning.
 const FAR_JUMP: Duration = Duration::from_secs(3600);
 
@@ -45,16 +48,10 @@ impl GroupClock {
 
     /// Takes the next entry, which comes `step` of log time after the one before.
     pub fn pass(&mut self, entry: &Entry, step: Duration) {
-        let has_commands = entry.kind == EntryKind::Commands;
-        let step = if has_commands { step } else { step.min(Self::LONGEST_STEP) };
-        self.held = if self.is_held() { self.held + step.min(JUMP_INTERVAL).as_nanos() as u64 } else { 0 };
-        self.steady = self.steady + step;
-        (self.estimate, self.settled, self.slow) = (self.estimate + step, self.settled + step, self.slow + step / 2);
-        if Duration::from_nanos(self.held) >= JUMP_INTERVAL {
-            (self.held, self.steady) = (0, self.steady + Self::LONGEST_JUMP);
-        }
+        let has_commands = matches!(entry.kind, EntryKind::Commands | EntryKind::Tick);
+        self.run(if has_commands { step } else { step.min(Self::LONGEST_STEP) });
         if has_commands {
-            self.shown = if self.is_held() { self.steady } else { self.estimate.max(self.slow) };
+            self.shown = self.present();
             if self.steady >= EARLIEST_SET && self.shown > self.steady + FAR_JUMP {
                 self.jump = (entry.term, self.shown.0 - self.steady.0);
             }
@@ -69,6 +66,35 @@ impl GroupClock {
                 *self =
                     Self { shown: time, estimate: time, settled: time, slow: time, steady: time, ..Self::default() };
             }
+        }
+    }
+
+    fn run(&mut self, step: Duration) {
+        self.held = if self.is_held() { self.held + step.min(JUMP_INTERVAL).as_nanos() as u64 } else { 0 };
+        self.steady = self.steady + step;
+        (self.estimate, self.settled, self.slow) = (self.estimate + step, self.settled + step, self.slow + step / 2);
+        if Duration::from_nanos(self.held) >= JUMP_INTERVAL {
+            (self.held, self.steady) = (0, self.steady + Self::LONGEST_JUMP);
+        }
+    }
+
+    /// What a command would show now.
+    fn present(&self) -> WallTime {
+        if self.is_held() { self.steady } else { self.estimate.max(self.slow) }
+    }
+
+    /// The wall time of a command that comes `step` of log time after the last entry.
+    pub fn after(mut self, step: Duration) -> WallTime {
+        self.run(step);
+        self.present()
+    }
+
+    /// After how much log time a command shows `time` or a later one, unless the clocks are read before.
+    pub fn time_until(&self, time: WallTime) -> Duration {
+        match time.since(self.slow) {
+            _ if self.is_held() => time.since(self.steady),
+            Duration::ZERO => Duration::ZERO,
+            at_half_speed => time.since(self.estimate).min(2 * at_half_speed + ROUNDING),
         }
     }
 

@@ -127,6 +127,16 @@ impl Invariants {
         self.record.last_committed()
     }
 
+    /// Whether a server may say that the group is deleted. The old group commits by itself, after a recovery.
+    pub(crate) fn may_be_deleted(&self, server: usize) -> bool {
+        self.record.deletion.is_some() || self.was_left_behind(server)
+    }
+
+    /// The members when the deletion of the group was committed, if it is.
+    pub(crate) fn members_at_deletion(&self) -> Option<&Configuration> {
+        self.record.deletion.as_ref().map(|(_, members)| &**members)
+    }
+
     /// The revision of the last command up to a committed index. 0 also while the bootstrap entry is not on the disks of a
     /// majority.
     pub fn revision_at(&self, index: Index) -> Revision {
@@ -246,9 +256,9 @@ impl Invariants {
         if before == Some(*view) || self.copies[server].is_of_old_group {
             return Ok(changed);
         }
-        self.in_bounds(server, view)?;
         let is_same_leader =
             |before: &Observed| before.role == Role::Leader && view.role == Role::Leader && before.term == view.term;
+        self.in_bounds(server, view, before.filter(is_same_leader))?;
         if let Some(before) = before {
             never_back(server, &before, view)?;
             if is_same_leader(&before) && (before.truncations != view.truncations || view.last < before.last) {
@@ -362,6 +372,10 @@ impl Invariants {
                 if id.entry.kind == EntryKind::Commands && !Label::is_in(&id.entry.first_bytes) {
                     history.committed(id.entry.payload_crc, id.entry.last_revision)?;
                 }
+                if id.entry.kind == EntryKind::Deletion && self.record.deletion.is_none() {
+                    let members = configurations.iter().rfind(|(at, _)| *at < index).or(configurations.first());
+                    self.record.deletion = members.map(|(_, members)| (index, members.clone()));
+                }
                 // Any configuration that the server knows will do: it may have passed several in one step.
                 let holds = |other: ServerId| self.copies[at(other)].holds(index, id);
                 if !configurations.iter().any(|(_, configuration)| is_quorum(configuration, holds)) {
@@ -425,7 +439,8 @@ impl Invariants {
         Ok(())
     }
 
-    fn in_bounds(&self, server: usize, view: &Observed) -> Checked {
+    /// `as_leader`: what the server showed last, if it has led in this term before.
+    fn in_bounds(&self, server: usize, view: &Observed, as_leader: Option<Observed>) -> Checked {
         // A host with durable state has already applied entries that this process did not hand to it.
         let fits = view.applied <= view.delivered.max(self.copies[server].held)
             && view.delivered <= view.commit
@@ -441,7 +456,11 @@ impl Invariants {
         // A follower that stayed up keeps them all until one is committed. And it may learn late that they are.
         let leaders = (view.last.term - view.base.term + 1).max(2) as usize;
         let cached_bytes = self.limits.cached_bytes + leaders * self.limits.leader_bytes;
-        if view.uncommitted_bytes > self.limits.uncommitted_bytes || view.cached_bytes > cached_bytes {
+        // If that follower is elected, they are its uncommitted entries, and it takes no proposal.
+        let inherited_bytes = as_leader.map_or(view.cached_bytes, |before| before.uncommitted_bytes);
+        if view.uncommitted_bytes > self.limits.uncommitted_bytes.max(inherited_bytes)
+            || view.cached_bytes > cached_bytes
+        {
             return broken("queues stay in their budgets", format!("server {server}: {view:?}, {:?}", self.limits));
         }
         Ok(())
@@ -466,6 +485,9 @@ impl Invariants {
                 );
             }
             copy.handed = entry.index;
+            if self.record.deletion.as_ref().is_some_and(|(index, _)| *index <= entry.index) {
+                return broken("a deleted group never returns", format!("server {server} applies {}", entry.index));
+            }
             let id = EntryId::of(entry);
             let is_right = match self.record.committed(entry.index) {
                 Some(committed) => committed == id && entry.is_intact(),

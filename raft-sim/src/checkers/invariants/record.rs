@@ -3,9 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
+use std::sync::Arc;
 
 use raft_proto::endpoint::ObservedEntry;
-use raft_proto::types::{EntryKind, FIRST_INDEX, Index, Position, Revision, SessionId, SessionKey, Term};
+use raft_proto::types::{
+    Configuration, EntryKind, FIRST_INDEX, Index, Position, Revision, SessionId, SessionKey, Term,
+};
 
 use super::super::violation::{Checked, ELECTION_SAFETY, LOG_MATCHING};
 use super::{EntryId, broken};
@@ -53,6 +56,8 @@ pub(super) struct Record {
     recoveries: BTreeSet<Index>,
     /// The latest of them.
     pub(super) last_recovery: Index,
+    /// The first committed entry that deletes the group, and the members then.
+    pub(super) deletion: Option<(Index, Arc<Configuration>)>,
 }
 
 impl Record {
@@ -149,6 +154,7 @@ impl Record {
         self.sessions.split_off(&(through + 1));
         self.effects.retain(|_, (applied, _)| *applied <= revision);
         self.abandoned.retain(|_, answered| *answered <= revision);
+        self.deletion.take_if(|(index, _)| *index > through);
         self.recoveries.insert(by);
         self.last_recovery = by;
     }

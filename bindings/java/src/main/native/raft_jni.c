@@ -95,6 +95,15 @@ static void throw_error(JNIEnv *env, raft_error *error) {
         if ((call) != RAFT_OK) throw_error(env, error); \
     } while (0)
 
+/* Returns `into` with the two times of a deadline, or NULL if there is none. */
+static const raft_time *deadline_of(JNIEnv *env, jlongArray given, raft_time *into) {
+    if (given == NULL) return NULL;
+    jlong times[2];
+    (*env)->GetLongArrayRegion(env, given, 0, 2, times);
+    *into = (raft_time){(uint64_t)times[0], (uint64_t)times[1]};
+    return into;
+}
+
 /* ---- Servers ---- */
 
 NATIVE(jlong, open)
@@ -119,7 +128,7 @@ NATIVE(jlong, open)
 /* Returns the group; or, with settings for coordination, its client. */
 NATIVE(jlong, start)
 (JNIEnv *env, jclass class, jlong server, jlong group, jint mode, jlongArray ids, jobjectArray addresses,
- jobjectArray shared, jobjectArray coordination) {
+ jobjectArray shared, jobjectArray coordination, jlongArray deadline) {
     list contacts = borrow_all(env, addresses);
     size_t count = contacts.count;
     jlong *numbers = (*env)->GetLongArrayElements(env, ids, NULL);
@@ -128,6 +137,8 @@ NATIVE(jlong, start)
         members[i] = (raft_member){.id = (uint64_t)numbers[i], .address = contacts.texts[i], .priority = RAFT_PRIORITY_DEFAULT};
     }
     raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = (uint64_t)group, .mode = (uint32_t)mode};
+    raft_time next;
+    start.deadline = deadline_of(env, deadline, &next);
     list settings = borrow_all(env, shared);
     if (mode == RAFT_START_BOOTSTRAP) {
         start.members = members, start.member_count = count;
@@ -160,6 +171,12 @@ NATIVE(void, free)(JNIEnv *env, jclass class, jlong server) {
 
 NATIVE(void, reloadCredentials)(JNIEnv *env, jclass class, jlong server) {
     TRY(raft_server_reload_credentials((raft_server *)(intptr_t)server, &error));
+}
+
+NATIVE(void, set)(JNIEnv *env, jclass class, jlong server, jobjectArray settings) {
+    list words = borrow_all(env, settings);
+    TRY(raft_server_set((raft_server *)(intptr_t)server, SETTINGS(words), words.count / 2, &error));
+    give_back_all(env, words);
 }
 
 NATIVE(jbyteArray, metrics)(JNIEnv *env, jclass class, jlong server) {
@@ -224,7 +241,8 @@ NATIVE(jbyteArray, clientOf)(JNIEnv *env, jclass class, jlong work) {
 /* The keys follow the results. */
 NATIVE(void, done)
 (JNIEnv *env, jclass class, jlong work, jbyteArray results, jint count, jint key_count, jbyteArray data, jint length,
- jbyteArray failure) {
+ jbyteArray failure, jlongArray deadline) {
+    raft_time next;
     bytes parts[] = {borrow(env, results), borrow(env, data), borrow(env, failure)};
     raft_work_answer answer = {
         .size = sizeof answer,
@@ -235,6 +253,7 @@ NATIVE(void, done)
         .length = (size_t)length,
         .failure = text(parts[2]),
         .key_count = (size_t)key_count,
+        .deadline = deadline_of(env, deadline, &next),
     };
     if (key_count > 0) answer.keys = answer.results + count;
     TRY(raft_work_done((const raft_work *)(intptr_t)work, &answer, &error));
@@ -313,7 +332,8 @@ NATIVE(void, operate)(JNIEnv *env, jclass class, jlong handle, jlong tag, jint w
     case 1: TRY(raft_group_cancel_change_submit(group, (uint64_t)tag, -1, &error)); break;
     case 2: TRY(raft_group_transfer_leadership_submit(group, (uint64_t)tag, (uint64_t)to, timeout_ms, &error)); break;
     case 3: TRY(raft_group_cancel_transfer_submit(group, (uint64_t)tag, -1, &error)); break;
-    default: TRY(raft_group_check_consistency_submit(group, (uint64_t)tag, timeout_ms, &error)); break;
+    case 4: TRY(raft_group_check_consistency_submit(group, (uint64_t)tag, timeout_ms, &error)); break;
+    case 5: TRY(raft_group_delete_submit(group, (uint64_t)tag, timeout_ms, &error)); break;
     }
 }
 
@@ -349,6 +369,15 @@ NATIVE(jbyteArray, status)(JNIEnv *env, jclass class, jlong group) {
     raft_group_info info = {.size = sizeof info};
     TRY(raft_group_status((raft_group *)(intptr_t)group, &info, &error));
     return (*env)->ExceptionCheck(env) ? NULL : copy(env, &info, sizeof info);
+}
+
+NATIVE(jlongArray, time)(JNIEnv *env, jclass class, jlong group) {
+    raft_time now = {0, 0};
+    TRY(raft_group_time((raft_group *)(intptr_t)group, &now, &error));
+    jlong times[] = {(jlong)now.log_time, (jlong)now.wall_time};
+    jlongArray array = (*env)->ExceptionCheck(env) ? NULL : (*env)->NewLongArray(env, 2);
+    if (array != NULL) (*env)->SetLongArrayRegion(env, array, 0, 2, times);
+    return array;
 }
 
 /* For each member its struct, its address and its metadata. Releases the members. */

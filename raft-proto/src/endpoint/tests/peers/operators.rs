@@ -63,7 +63,7 @@ fn operators_get_what_hosts_get() {
         panic!("no status")
     };
     let own = cluster.status(leader);
-    assert_eq!(*status, crate::types::GroupStatus { may_have_old_holders: None, ..own });
+    assert_eq!(*status, crate::types::GroupStatus { may_have_old_holders: None, log_clock: None, ..own });
     let changes = vec![MemberChange::SetPriority { id: ServerId(follower), priority: 9 }];
     let timeout = Duration::from_secs(5);
     let request = OperatorRequest::ChangeMembers { changes, timeout };

@@ -215,8 +215,10 @@ impl Words<'_> {
             delivered,
             compacted,
             truncations: _, // Raft itself never reads it.
-            group_time: _,  // It decides nothing here: all entries have the same time.
-            clocks: _,      // No server has a wall clock.
+            knows_time_since: _,
+            next_tick: _,
+            group_time: _, // It decides nothing here: all entries have the same time.
+            clocks: _,     // No server has a wall clock.
             configurations,
             pending_restore,
             has_capacity,
@@ -280,7 +282,8 @@ impl Words<'_> {
             last_reading: _,    // No server has a wall clock.
             has_doubted: _,
             is_reading_due: _,
-            uncommitted_bytes: _, // Never near its budget.
+            last_tick_or_no_op: _, // No state machine has a deadline.
+            uncommitted_bytes: _,  // Never near its budget.
             freed_through,
             reads,
         } = leader;

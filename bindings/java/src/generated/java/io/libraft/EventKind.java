@@ -12,7 +12,7 @@ public enum EventKind {
      * has them. Adding a voter gives two events: it is a learner until it has caught up.
      */
     MEMBERS(3),
-    /** The group stopped on this server until the server is opened again; `message` says why. */
+    /** A failure or an operator has stopped the group on this server; `message` says why. See {@code stop}. */
     GROUP_STOPPED(4),
     /** The server stopped: its log failed, or it may not take part. `message` says why. */
     SERVER_STOPPED(5),
@@ -40,7 +40,9 @@ public enum EventKind {
      */
     SNAPSHOT(10),
     /** Requests were refused with {@link Status#OVERLOADED}, and now the server takes requests again. */
-    WRITABLE(11);
+    WRITABLE(11),
+    /** The group is deleted, and this server never starts it again. Remove what you keep of it. `destroy` follows. */
+    DELETED(12);
 
     final int number;
 

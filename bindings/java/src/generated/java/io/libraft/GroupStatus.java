@@ -8,7 +8,7 @@ import java.nio.ByteBuffer;
  *
  * @param group The group's id.
  * @param role What this server does in the group.
- * @param stopped Whether the group stopped on this server because of a failure.
+ * @param stopped Whether the group has stopped on this server, or is deleted.
  * @param term The current term.
  * @param leader The leader, as far as this server knows; else 0.
  * @param lastIndex The last entry of the log.

@@ -12,7 +12,10 @@ public enum Status {
      * does not know.
      */
     STRUCT_SIZE(-3),
-    /** There is no setting of this name, its value is invalid, or two settings contradict each other. */
+    /**
+     * There is no setting of this name, its value is invalid, or two settings contradict each other. Or the setting
+     * does not change while the server runs.
+     */
     SETTING(-4),
     /** There is not enough memory for a buffer. */
     MEMORY(-5),
@@ -71,7 +74,7 @@ public enum Status {
     BUSY(-20),
     /** The group is not bootstrapped yet: its initial members have not all connected to each other. */
     BOOTSTRAPPING(-21),
-    /** The group or the server stopped because of a failure. Its status says why. */
+    /** The group or the server has stopped, by a failure or by a request. Its status says why. */
     STOPPED(-22),
     /** A callback of the state machine reported a failure, or a snapshot could not be written. The message says why. */
     CALLBACK(-23),
@@ -156,7 +159,9 @@ public enum Status {
      * The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong. Or
      * its credentials are read-only.
      */
-    AUTH(-46);
+    AUTH(-46),
+    /** The group is deleted. No server starts a group with its id again. */
+    DELETED(-47);
 
     final int number;
 

@@ -12,9 +12,11 @@ import java.util.function.Consumer;
  *     operator resets it, and follows the median of the voters' clocks
  * @param data what was proposed; yours to keep
  * @param client the name of the client that proposed it; empty if a member did
+ * @param isTick the leader made it, because {@link StateMachine#deadline} has come; it has no data, and its result is dropped
  * @param woken gets the keys of {@link #wake}
  */
-public record Command(long revision, long term, long logTime, long wallTime, byte[] data, String client, Consumer<String> woken) {
+public record Command(long revision, long term, long logTime, long wallTime, byte[] data, String client, boolean isTick,
+        Consumer<String> woken) {
     /** Says that this command has changed a key: the queries that wait for a prefix of it are asked again. Only in {@code apply}. */
     public void wake(String key) {
         woken.accept(key);

@@ -143,6 +143,23 @@ public class Group {
         return operate(4, 0).thenApply(end -> status().checkResult());
     }
 
+    /**
+     * Deletes the group on all its members, for ever. Completes when that is committed, which needs a quorum. Each member frees its
+     * log and its snapshots, and gets {@link EventKind#DELETED}. {@link Status#DELETED} says that it was deleted before.
+     */
+    public CompletableFuture<Void> delete() {
+        return operate(5, 0).thenApply(end -> null);
+    }
+
+    /**
+     * Returns the group's time now: what a command would get at this moment. Does not wait. It is this server's estimate, so a state
+     * machine must not use it. Fails with {@link Status#NOT_LEADER} until this server has applied an entry of a leader that it heard.
+     */
+    public GroupTime time() {
+        long[] now = requests.use(Native::time);
+        return new GroupTime(now[0], now[1]);
+    }
+
     /** Returns the state of the group. Does not wait. */
     public GroupStatus status() {
         return GroupStatus.read(Native.struct(requests.use(Native::status)));

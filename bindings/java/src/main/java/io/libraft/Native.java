@@ -89,13 +89,18 @@ final class Native {
 
     static native long open(byte[] cluster, long id, byte[] directory, byte[] listen, byte[][] settings);
 
-    static native long start(long server, long group, int mode, long[] ids, byte[][] addresses, byte[][] settings, byte[][] coordination);
+    static native long start(long server, long group, int mode, long[] ids, byte[][] addresses, byte[][] settings, byte[][] coordination,
+            long[] deadline);
 
     static native void close(long server);
 
     static native void free(long server);
 
     static native void reloadCredentials(long server);
+
+    static native void set(long server, byte[][] settings);
+
+    static native long[] time(long group);
 
     static native byte[] metrics(long server);
 
@@ -109,7 +114,8 @@ final class Native {
 
     static native byte[][] event(long work);
 
-    static native void done(long work, byte[] results, int count, int keyCount, byte[] data, int length, byte[] failure);
+    static native void done(long work, byte[] results, int count, int keyCount, byte[] data, int length, byte[] failure,
+            long[] deadline);
 
     static native int readSnapshot(long work, byte[] into, int offset, int length);
 

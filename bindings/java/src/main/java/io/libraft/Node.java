@@ -1,5 +1,7 @@
 package io.libraft;
 
+import java.util.Map;
+
 /** An open server with one group. It has all methods of {@link Group}. */
 public final class Node extends Group implements AutoCloseable {
     private final long server;
@@ -16,11 +18,12 @@ public final class Node extends Group implements AutoCloseable {
      * members once. Requests wait for that.
      */
     public static Node open(Config config, StateMachine machine) {
+        long[] deadline = machine.deadline().words();
         long server = config.openServer(key -> true);
         Node node = new Node(server, machine);
         node.worker.start();
         try {
-            node.requests.start(config.startGroup(server, null));
+            node.requests.start(config.startGroup(server, null, deadline));
         } catch (RuntimeException failure) {
             node.closeAndWait();
             throw failure;
@@ -34,6 +37,15 @@ public final class Node extends Group implements AutoCloseable {
      */
     public void reloadCredentials() {
         requests.call(group -> Native.reloadCredentials(server));
+    }
+
+    /**
+     * Changes timeouts and limits until the server is closed: all of them, or none. Other settings fail with {@link Status#SETTING},
+     * and the reason. The election timeout of every member must stay three times as long as the heartbeat interval of any: raise
+     * timeouts first, and lower them last.
+     */
+    public void set(Map<String, String> settings) {
+        requests.call(group -> Native.set(server, Native.words(settings, key -> true)));
     }
 
     /** Returns the numbers of the server and of its group, in the text format that Prometheus reads. */

@@ -31,6 +31,19 @@ public interface StateMachine {
     /** Replaces the whole state by a snapshot. */
     void restore(InputStream snapshot) throws Exception;
 
+    /**
+     * Returns when the state next has work to do without a command; by default never. It is called at the start, and after {@link
+     * #apply} and {@link #restore}. It must depend only on the state, and be fast.
+     *
+     * <p>When the deadline has come, the leader appends a tick. Every server gets it through {@link #apply}, as a command with {@link
+     * Command#isTick}, and with the same revision and times. Do all that is due at those times then. So a timer in your state fires
+     * exactly once, whatever fails. A tick may find nothing to do, if a command has just cancelled the timer. Ticks are a
+     * millisecond apart at least. While they leave the deadline in the past, the pause grows to a second.
+     */
+    default GroupTime deadline() {
+        return GroupTime.NEVER;
+    }
+
     /** Answers a question about the state, for {@link Group#query} and {@link Client#query}. */
     default byte[] query(Query query) throws Exception {
         throw new UnsupportedOperationException("the state machine answers no queries");

@@ -119,7 +119,7 @@ final class Worker {
         } catch (Throwable thrown) {
             failure = logged("a piece of work failed", thrown);
         }
-        Native.done(fields[0], null, 0, 0, null, 0, Native.text(failure));
+        Native.done(fields[0], null, 0, 0, null, 0, Native.text(failure), null);
     }
 
     private void complete(Work piece) {
@@ -159,6 +159,7 @@ final class Worker {
         private byte[] data = new byte[4096];
         private int count;
         private int length;
+        private long[] deadline;
         /** The ends of the commands that were proposed here, by their tags. */
         private final Map<Long, Requests.End> ends = new LinkedHashMap<>();
 
@@ -171,6 +172,7 @@ final class Worker {
             ends.clear();
             count = 0;
             length = 0;
+            deadline = null;
         }
 
         private void add(byte[] result, RejectedException rejected) {
@@ -253,11 +255,11 @@ final class Worker {
         answer.keys.forEach(key -> answer.add(key.getBytes(UTF_8), null));
         try {
             Native.done(piece.handle(), answer.results.array(), count, answer.count - count, answer.data, answer.length,
-                    Native.text(failure));
+                    Native.text(failure), answer.deadline);
             return failure == null;
         } catch (RaftException wrong) {
             logged("the state machine gave a wrong answer", wrong);
-            Native.done(piece.handle(), null, 0, 0, null, 0, Native.text(wrong.getMessage()));
+            Native.done(piece.handle(), null, 0, 0, null, 0, Native.text(wrong.getMessage()), null);
             return false;
         }
     }
@@ -273,7 +275,8 @@ final class Worker {
             Command command = new Command(items.getLong(at + WORK_ITEM_REVISION), items.getLong(at + WORK_ITEM_TERM),
                     items.getLong(at + WORK_ITEM_LOG_TIME), items.getLong(at + WORK_ITEM_WALL_TIME),
                     Arrays.copyOfRange(piece.data(), from, from + length),
-                    named == 0 ? "" : new String(piece.data(), from - named, named, UTF_8), woken);
+                    named == 0 ? "" : new String(piece.data(), from - named, named, UTF_8),
+                    (items.getInt(at + WORK_ITEM_FLAGS) & COMMAND_TICK) != 0, woken);
             int begin = answer.length;
             RejectedException failure = null;
             try {
@@ -307,6 +310,9 @@ final class Worker {
             case WORK_RESTORE -> machine.restore(new BufferedInputStream(new Reader(piece.handle()), SNAPSHOT_BYTES));
             case WORK_SNAPSHOT -> snapshot(piece.writer());
             default -> throw new IllegalStateException("this version does not know work of kind " + piece.kind());
+        }
+        if (piece.kind() == WORK_APPLY || piece.kind() == WORK_RESTORE) {
+            answer.deadline = machine.deadline().words();
         }
     }
 

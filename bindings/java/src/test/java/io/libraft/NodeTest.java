@@ -180,6 +180,68 @@ class NodeTest {
         assertTrue(get(proposed.get(0)).revision() < get(proposed.get(1)).revision());
     }
 
+    /** Has one timer, which any command sets. */
+    private static final class Alarm implements StateMachine {
+        private long due = Long.MAX_VALUE;
+        private final List<Command> ticks = Collections.synchronizedList(new ArrayList<>());
+
+        @Override
+        public byte[] apply(Command command) {
+            if (command.isTick()) {
+                assertTrue(command.logTime() >= due);
+                ticks.add(command);
+            }
+            due = command.isTick() ? Long.MAX_VALUE : command.logTime() + TimeUnit.SECONDS.toNanos(1);
+            return new byte[0];
+        }
+
+        @Override
+        public GroupTime deadline() {
+            return GroupTime.atLogTime(due);
+        }
+
+        @Override
+        public Snapshot snapshot() {
+            long copied = due;
+            return out -> new DataOutputStream(out).writeLong(copied);
+        }
+
+        @Override
+        public void restore(InputStream snapshot) throws IOException {
+            due = new DataInputStream(snapshot).readLong();
+        }
+    }
+
+    @Test
+    void aTimerFiresAfterARestoreAndAfterACommand() throws Exception {
+        Config.Builder config = config(1, addresses(1));
+        try (Node first = open(config, new Alarm())) {
+            get(first.propose(new byte[0]));
+            get(first.snapshot());
+        }
+        Alarm machine = new Alarm();
+        Node node = open(config, machine);
+        for (int count : new int[] {1, 2}) {
+            until(() -> machine.ticks.size() == count);
+            get(node.propose(new byte[0]));
+            assertTrue(node.time().logTime() >= machine.ticks.get(count - 1).logTime());
+        }
+    }
+
+    @Test
+    void settingsChangeAndAGroupIsDeleted() throws Exception {
+        Config.Builder config = config(1, addresses(1));
+        Node node = open(config, new Journal());
+        assertEquals(Status.SETTING, assertThrows(RaftException.class, () -> node.set(Map.of("listen", "127.0.0.1:1"))).status());
+        node.set(Map.of("max_entry_bytes", "4096"));
+        assertEquals(Status.TOO_LARGE, failure(node.propose(new byte[5000])).status());
+        get(node.delete());
+        until(() -> node.status().stopped());
+        assertEquals(Status.DELETED, failure(node.propose(new byte[0])).status());
+        node.close();
+        assertEquals(Status.DELETED, assertThrows(RaftException.class, () -> open(config, new Journal())).status());
+    }
+
     @Test
     void everyRequestWorks() throws Exception {
         Journal machine = new Journal();

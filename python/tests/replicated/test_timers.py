@@ -1,0 +1,132 @@
+"""`after`, `at`, and the expiry of locks."""
+
+from __future__ import annotations
+
+import datetime
+import time
+
+import pytest
+import raft_engine
+from cluster import SECONDS, until
+from raft_engine import GroupTime, List, Lock, Rejected, Replicated, Timer, command
+from raft_engine.testing import simulate
+from .test_replicated import copy_of, open_shop, open_shops
+
+HOUR = 3600
+
+
+class Kitchen(Replicated):
+    rung: List[tuple[str, float, float]]
+    oven: Lock
+
+    @command
+    def ring(self, name: str) -> None:
+        self.rung.append((name, self.now, self.wall_time))
+        if name == "rejected":
+            raise Rejected("it changes nothing")
+
+    @command
+    def set(self, seconds: float, name: str, then_reject: bool = False) -> tuple[Timer, float]:
+        timer = self.after(seconds, self.ring, name)
+        if then_reject:
+            raise Rejected("no timer")
+        return timer, self.now + seconds
+
+    @command
+    def set_at(self, when: datetime.datetime) -> None:
+        self.at(when, self.ring, name="at")
+
+    @command
+    def cancel(self, timer: Timer) -> bool:
+        return self.cancel_timer(timer)
+
+
+def names(kitchen):
+    return [name for name, _, _ in kitchen.rung]
+
+
+def leap(kitchen, seconds):
+    """Give an object in memory a tick from the future, as after a jump of the log time."""
+    core = kitchen._core
+    now = GroupTime(*(at + seconds * 10**9 for at in core.transactions.time))
+    return list(core.machine.apply([raft_engine.Command(kitchen.revision + 1, 1, now.log_time, b"", now.wall_time, is_tick=True)]))
+
+
+@pytest.fixture(params=["in memory", "on a server"])
+def kitchen(request, cluster):
+    return cluster.enter_context(Kitchen()) if request.param == "in memory" else open_shop(cluster, Kitchen, 1, cluster.addresses(1))
+
+
+def test_timers_fire_in_order_and_never_early(kitchen):
+    cancelled, _ = kitchen.set(HOUR, "cancelled", timeout=SECONDS)
+    assert [kitchen.cancel(cancelled), kitchen.cancel(cancelled)] == [True, False]
+    with pytest.raises(Rejected):
+        kitchen.set(0, "undone", True)
+    kitchen.set(0, "rejected")
+    timers = {name: kitchen.set(seconds, name) for name, seconds in [("late", 0.3), ("soon", 0.1)]}
+    until(lambda: len(kitchen.rung) == 2, "both timers")
+    assert names(kitchen) == sorted(timers, key=lambda name: timers[name][1])
+    assert all(now >= timers[name][1] for name, now, _ in kitchen.rung)
+    assert not kitchen.cancel(timers["soon"][0])
+
+
+def test_a_time_of_day_needs_a_zone(kitchen):
+    with pytest.raises(Rejected, match="zone"):
+        kitchen.set_at(datetime.datetime(2030, 1, 1), timeout=SECONDS)
+    when = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(seconds=0.1)
+    kitchen.set_at(when)
+    [(_, _, wall_time)] = until(lambda: list(kitchen.rung), "the timer")
+    assert when.timestamp() <= wall_time < time.time() + 1
+
+
+def test_timers_are_set_only_in_commands(kitchen):
+    with pytest.raises(raft_engine.NotInCommandError):
+        kitchen.after(1, kitchen.ring, "a")
+    with pytest.raises(TypeError, match="@command"):
+        kitchen.after(1, print)
+
+
+def test_a_snapshot_has_the_timers_and_their_numbers():
+    with Kitchen() as kitchen:
+        timers = [kitchen.set(hours * HOUR, str(hours))[0] for hours in (3, 1, 2)]
+        kitchen.cancel(timers[2])
+        with copy_of(kitchen) as copy:
+            assert copy._core.machine.digest() == kitchen._core.machine.digest()
+            leap(copy, 4 * HOUR)
+            assert names(copy) == ["1", "3"]
+            assert copy.set(HOUR, "new")[0] not in timers
+
+
+def test_a_timer_fires_once_on_all_servers_after_a_failover(cluster):
+    kitchens = open_shops(cluster, Kitchen, cluster.addresses(3))
+    kitchens[1].set(1, "once", timeout=SECONDS)
+    kitchens.pop(kitchens[1].node.wait_for_leader(SECONDS)).close()
+    first, second = kitchens.values()
+    until(lambda: first.rung and second.rung, "the timer")
+    assert names(first) == ["once"]
+    assert list(first.rung) == list(second.rung)
+
+
+def test_the_simulator_runs_timers():
+    def commands(kitchen, random):
+        kitchen.set(random.randrange(HOUR), "a") if random.random() < 0.7 else kitchen.cancel(random.randrange(20))
+
+    report = simulate(Kitchen, commands, seeds=range(5))
+    assert "no difference" in str(report)
+    assert "ticks" in str(report)
+
+
+def test_a_jump_of_the_time_ends_no_lock():
+    with Kitchen() as kitchen:
+        kitchen.oven.take(1, HOUR, "baker")
+        leap(kitchen, 2 * HOUR)
+        kitchen._core._tick_here()
+        assert kitchen.oven.holder == "baker"
+        assert kitchen.oven.take(2, HOUR, "thief").token == 0
+
+
+def test_a_lock_expires_without_another_command(kitchen):
+    began = time.monotonic()
+    kitchen.oven.take(1, 0.2, "dead", timeout=SECONDS)
+    until(lambda: kitchen.oven.holder is None, "the expiry")
+    assert time.monotonic() - began >= 0.2

@@ -1,0 +1,72 @@
+//! Which settings change while the server runs: timeouts, limits, and the level of the log.
+
+use super::{CLIENT_PORT, Config, ConfigError, ENCRYPTION, Plaintext};
+
+impl Config {
+    /// The configuration of a running server, after these settings have changed.
+    pub(crate) fn changed<'a>(
+        &self,
+        settings: impl IntoIterator<Item = (&'a str, &'a str)>,
+    ) -> Result<Self, ConfigError> {
+        let mut changed = self.clone();
+        for (key, value) in settings {
+            match self.reason_for_restart(key) {
+                Some(reason) => return Err(ConfigError::NeedsRestart { key: key.into(), reason }),
+                None => changed.set(key, value)?,
+            }
+        }
+        changed.check()?;
+        changed.settings.check().map_err(|message| ConfigError::Conflict { message })?;
+        Ok(changed)
+    }
+
+    /// Whether every peer must prove its name. Otherwise any program could claim that of a member, and replace it.
+    pub(crate) fn proves_names(&self) -> bool {
+        !self.sources.is_empty() && self.plaintext != Plaintext::Migrate
+    }
+
+    fn reason_for_restart(&self, key: &str) -> Option<&'static str> {
+        let is_of_peer = key.strip_prefix("peer.").is_some_and(|id| id.parse::<u64>().is_ok());
+        Some(match key {
+            "id" | "name" | "data_dir" => "it belongs to the data directory",
+            "listen" | "client_listen" | "client_address" | "initial_members" => {
+                "peers and clients know it from their handshakes. Restart the server with the new value"
+            }
+            "segment_bytes" => {
+                "the files of the log are prepared with this length. Restart the server with the new value"
+            }
+            "forwarding" | "dispatch" => "open requests rely on it. Restart the server with the new value",
+            "replace_after_ms" if !self.proves_names() => "it is off, because peers need not prove their names here",
+            _ if is_of_peer => "connections rely on it. Restart the server with the new value, or move the member",
+            _ if ENCRYPTION.contains(&key) || CLIENT_PORT.contains(&key) => {
+                "connections rely on it. Restart the server with the new value. Files with credentials may change at any time"
+            }
+            _ => return None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::table;
+    use super::*;
+
+    #[test]
+    fn a_new_setting_must_be_declared_live_or_not() {
+        let config = Config::new("cluster", 1, "data", "127.0.0.1:0");
+        let live: Vec<_> =
+            table::names().into_iter().filter(|name| config.reason_for_restart(name).is_none()).collect();
+        let is_limit = |name: &&str| name.ends_with("_ms") || name.contains("_bytes");
+        let others: Vec<_> = live.into_iter().filter(|name| !is_limit(name)).collect();
+        assert_eq!(others, ["revision_floor", "balance_leaders", "log_level", "client_connections"]);
+    }
+
+    #[test]
+    fn settings_that_fit_only_together_change_together() {
+        let config = Config::new("cluster", 1, "data", "127.0.0.1:0");
+        let (heartbeat, timeout) = (("heartbeat_ms", "1000"), ("election_timeout_ms", "3000"));
+        assert!(matches!(config.changed([heartbeat]), Err(ConfigError::Conflict { .. })));
+        assert_eq!(config.changed([heartbeat, timeout]).unwrap().settings.heartbeat_interval.as_secs(), 1);
+        assert!(matches!(config.changed([timeout, ("peer.2", "a:1")]), Err(ConfigError::NeedsRestart { .. })));
+    }
+}

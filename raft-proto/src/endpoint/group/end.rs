@@ -1,0 +1,78 @@
+//! The end of a group at this server: by a failure, by a request, or by its deletion.
+
+use super::Group;
+use crate::apply::Work;
+use crate::endpoint::context::Context;
+use crate::endpoint::event::HostEvent;
+use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId, Unknown};
+use crate::types::Lineage;
+
+impl Group {
+    /// The group takes no part any more, and its requests end. The other groups continue.
+    pub(crate) fn stop(&mut self, cx: &mut Context<'_>, reason: String) {
+        cx.common.stopped.get_or_insert(reason);
+        match cx.common.is_deleted {
+            true => self.end_requests(cx, Unknown::Deleted, &NotApplied::Deleted),
+            false => self.end_requests(cx, Unknown::Stopped, &NotApplied::Stopped),
+        }
+        self.snapshots.end(cx);
+    }
+
+    /// The host or an operator stops the group. A leader hands over first.
+    pub(super) fn stop_for(&mut self, cx: &mut Context<'_>, request_id: RequestId) {
+        if cx.server.is_closed {
+            return cx.refuse([request_id], NotApplied::Closed);
+        }
+        cx.common.run(|raft| raft.resign(cx.now, |_| true));
+        self.carry_out(cx);
+        let (group, by) = (cx.id(), if request_id.is_of_client() { "an operator" } else { "the host" });
+        let reason = format!("{by} has stopped group {group} on this server");
+        if cx.common.stopped.is_none() {
+            self.is_stop_notified = true;
+            if request_id.is_of_client() {
+                cx.host_event(HostEvent::GroupStopped { group, reason: reason.clone() });
+            }
+        }
+        self.stop(cx, reason);
+        cx.common.stops.push(request_id);
+        cx.log.stop(group);
+    }
+
+    /// The deletion entry of this lineage is committed (`../deletion.rs`).
+    pub(crate) fn delete(&mut self, cx: &mut Context<'_>, lineage: Lineage) {
+        let group = cx.id();
+        cx.common.run(|raft| raft.resign(cx.now, |_| false));
+        (cx.common.is_deleted, self.is_stop_notified) = (true, true);
+        let reason = format!("group {group} is deleted");
+        cx.common.stopped = Some(reason.clone());
+        self.stop(cx, reason);
+        cx.log.delete(group, lineage);
+        cx.peers.announce_deletion((group, lineage), cx.effects);
+    }
+
+    /// A group that has stopped leaves the server: gives back what it holds there.
+    pub(crate) fn release(&mut self, cx: &mut Context<'_>) {
+        // The report of a query that has just begun to wait would come too late.
+        let reason = cx.check_open().err().unwrap_or(NotApplied::Stopped);
+        cx.execute(Work::EndWaits { request_ids: None, reason });
+        self.quiescence.decide(cx, false);
+        cx.campaigns.end(cx.common.id, &mut self.campaign, false);
+        cx.log.storage.release(cx.common.id);
+    }
+
+    /// Ends every open request.
+    pub(crate) fn end_requests(&mut self, cx: &mut Context<'_>, unknown: Unknown, not_applied: &NotApplied) {
+        self.proposals.end(cx, unknown);
+        self.forwarding.end(cx, unknown, not_applied);
+        let mut rest = self.reads.end();
+        rest.extend(cx.common.requests.take_waiting_reads());
+        rest.extend(self.snapshots.take_waiting());
+        self.membership.end(cx, unknown, not_applied);
+        self.digests.end(cx, unknown);
+        cx.refuse(rest, not_applied.clone());
+        cx.end_waits(not_applied.clone());
+        let (maybe_applied, refused) = cx.common.requests.end();
+        cx.end(maybe_applied, Outcome::Unknown(unknown));
+        cx.end(refused, Outcome::NotApplied(not_applied.clone()));
+    }
+}

@@ -1,0 +1,146 @@
+//! A group is stopped on one server, or deleted on all.
+
+use super::*;
+
+impl Cluster {
+    fn succeeds(&mut self, id: u64, request: Request, outcome: Outcome) {
+        let tag = self.ask_for(id, request, 5_000);
+        self.pass(200);
+        assert_eq!(self.end_of(id, tag), Some(&End::Ended(outcome)));
+    }
+
+    fn delete(&mut self, id: u64) {
+        self.succeeds(id, Request::Delete, Outcome::GroupDeleted);
+    }
+
+    /// Whether a server has told its host that the group is deleted, and has none of it.
+    fn has_deleted(&mut self, id: u64) -> bool {
+        let has_snapshot = self.disk(id).names().iter().any(|file| file.0.starts_with("snapshot-"));
+        let server = self.server(id);
+        server.host_events.contains(&HostEvent::Deleted { group: GROUP })
+            && !server.endpoint.is_started(GROUP)
+            && !has_snapshot
+    }
+
+    /// Starts a server again, and returns why it does not start the group, if so.
+    fn restart(&mut self, id: u64, mode: StartMode) -> Option<String> {
+        self.kill(id);
+        self.run(id, id, usual_settings(), [id as u8 + 100; 32]);
+        self.server(id).refusals = Some(Vec::new());
+        self.start_group(id, GROUP, mode);
+        self.pass(500);
+        self.server(id).refusals.take()?.pop()
+    }
+}
+
+#[test]
+fn a_stopped_group_starts_again_with_its_log() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, _) = cluster.roles();
+    cluster.assert_applies(leader, b"before", 5);
+    cluster.succeeds(leader, Request::Stop, Outcome::GroupStopped);
+    assert_eq!(cluster.end_of_proposal(leader, b"refused"), Some(&refused(NotApplied::Stopped)));
+    cluster.assert_applies(follower, b"meanwhile", 5);
+
+    cluster.server(leader).applied.clear();
+    cluster.start_group(leader, GROUP, StartMode::Restart);
+    cluster.pass(500);
+    assert_eq!(cluster.applied(leader), [&b"before"[..], b"meanwhile"]);
+}
+
+#[test]
+fn a_group_that_starts_again_at_once_lets_the_loop_sleep() {
+    let mut cluster = Cluster::of_groups(1, 300, |_, _| {});
+    for group in cluster.group_ids() {
+        let request_id = RequestId(cluster.next_tag());
+        cluster.handle(1, Event::Request { group, request_id, request: Request::Stop, deadline: None });
+    }
+    cluster.flush(1).into_iter().for_each(|effect| cluster.carry_out(1, effect));
+    cluster.group_ids().into_iter().skip(1).for_each(|group| cluster.start_group(1, group, StartMode::Restart));
+    cluster.start_group(1, GROUP, StartMode::Restart);
+    cluster.start_group(1, GroupId(1_000), bootstrap([1]));
+    cluster.until_led();
+}
+
+#[test]
+fn any_member_deletes_the_group_on_all() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, _) = cluster.roles();
+    cluster.assert_applies(leader, b"x", 5);
+    cluster.ask(leader, Request::Snapshot);
+    cluster.pass(50);
+    assert!(cluster.disk(leader).names().iter().any(|file| file.0.starts_with("snapshot-")));
+    cluster.delete(follower);
+    assert!((1..=3).all(|id| cluster.has_deleted(id)));
+    assert_eq!(cluster.end_of_proposal(leader, b"y"), Some(&refused(NotApplied::Deleted)));
+    cluster.delete(leader);
+}
+
+#[test]
+fn a_minority_deletes_nothing() {
+    let mut cluster = Cluster::new(3);
+    let (leader, ..) = cluster.roles();
+    cluster.cut_off(leader);
+    let tag = cluster.ask_for(leader, Request::Delete, 3_000);
+    cluster.pass(4_000);
+    assert!(matches!(cluster.end_of(leader, tag), Some(End::Ended(Outcome::Unknown(_)))));
+    cluster.held.clear();
+    cluster.until_led();
+    cluster.assert_applies(leader, b"x", 100);
+}
+
+#[test]
+fn a_deleted_group_never_returns() {
+    let mut cluster = Cluster::new(3);
+    cluster.delete(1);
+    let join = StartMode::Join { contacts: vec!["host:1".into()] };
+    for mode in [StartMode::Restart, bootstrap(1..=3), bootstrap([2]), join] {
+        assert!(cluster.restart(2, mode).is_some_and(|refusal| refusal.contains("deleted")));
+    }
+}
+
+#[test]
+fn a_member_that_was_down_learns_of_the_deletion() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, other) = cluster.roles();
+    cluster.kill(follower);
+    cluster.delete(leader);
+    [leader, other].into_iter().for_each(|id| drop(cluster.restart(id, StartMode::Restart)));
+    assert_eq!(cluster.restart(follower, StartMode::Restart), None);
+    assert!(cluster.has_deleted(follower));
+}
+
+#[test]
+fn a_member_that_has_stopped_the_group_learns_of_it() {
+    let mut cluster = Cluster::of_groups(3, 2, |_, _| {});
+    let (leader, follower, _) = cluster.roles();
+    cluster.succeeds(follower, Request::Stop, Outcome::GroupStopped);
+    cluster.cut_off(follower);
+    cluster.delete(leader);
+    (1..=3).for_each(|other| cluster.break_streams(follower, other));
+    cluster.held.clear();
+    cluster.pass(3_000);
+    assert!(cluster.has_deleted(follower));
+}
+
+#[test]
+fn a_server_that_waits_to_be_added_learns_of_it() {
+    let mut cluster = Cluster::new(3);
+    cluster.delete(1);
+    cluster.start_joiner(4, 4);
+    cluster.pass(3_000);
+    assert!(cluster.has_deleted(4), "no member has its address, so the answer takes its own connection");
+}
+
+#[test]
+fn only_a_member_of_the_same_lineage_deletes_a_group() {
+    let mut cluster = Cluster::unstarted(2, 1, |_, _| {});
+    for id in 1..=2 {
+        cluster.run(id, id, usual_settings(), [id as u8; 32]);
+        cluster.start_group(id, GROUP, bootstrap([id]));
+        cluster.start_group(id, GroupId(1), bootstrap(1..=2));
+    }
+    cluster.pass(3_000);
+    cluster.delete(1);
+    cluster.assert_applies(2, b"x", 5);
+}

@@ -1,0 +1,145 @@
+//! What hosts and operators do to servers that go on running, whatever else happens: they stop a group and start it again, delete
+//! a group, and change settings.
+//!
+//! A group that was stopped must be as after a restart. For a deleted group, these must hold:
+//!
+//! - no server says that it is deleted before the deletion is committed, and no host gets an entry behind that;
+//! - a server that has told its host never starts the group again;
+//! - when the faults have ended, every member knows it, and has no snapshot of it.
+
+use std::time::Duration;
+
+use raft_proto::endpoint::{Event, Request as Wish, Settings};
+
+use crate::checkers::history::Request;
+use crate::checkers::invariants::at as server_at;
+use crate::checkers::violation::Violation;
+use crate::cluster::scheduled::{Due, Scheduled};
+use crate::cluster::{Checked, World, group_id};
+use crate::run::trace::Kind;
+
+impl World {
+    /// Something is done to some server, and the next time is scheduled.
+    pub(crate) fn administer(&mut self) -> Checked {
+        let Some(interval) = self.profile.administration_interval else { return Ok(()) };
+        let rng = &mut self.administration_rng;
+        self.queue.after(rng.delay(interval), Scheduled::Administer);
+        let (group, any) = (rng.usize(..self.profile.groups), rng.usize(..self.profile.servers));
+        let server = self.leaders[group].filter(|_| rng.u8(..3) == 0).unwrap_or(any);
+        let deletes = self.profile.deletion.filter(|(after, _)| self.queue.now().0 >= after.as_nanos() as u64);
+        match (rng.u8(..4), deletes) {
+            (0, _) => self.change_settings(server),
+            (1 | 2, Some((_, group))) => self.delete_group(server, group % self.profile.groups),
+            _ => self.stop_group(server, group),
+        }
+    }
+
+    fn stop_group(&mut self, server: usize, group: usize) -> Checked {
+        // What this iteration has committed is checked only while the group is there.
+        self.end_iteration(server)?;
+        let Some((tag, request_id)) = self.begin_operation(server, group, Request::Stop) else { return Ok(()) };
+        self.note(server, Kind::StopGroup, [tag, group as u64 + 1]);
+        self.ask(server, group, request_id, Wish::Stop, None)
+    }
+
+    fn delete_group(&mut self, server: usize, group: usize) -> Checked {
+        let Some((tag, request_id)) = self.begin_operation(server, group, Request::Delete) else { return Ok(()) };
+        self.note(server, Kind::DeleteGroup, [tag, group as u64 + 1]);
+        let timeout = Duration::from_millis(self.administration_rng.u64(20..2_000));
+        self.ask(server, group, request_id, Wish::Delete, Some(timeout))
+    }
+
+    /// Gives a server lower limits than those of the profile, and somewhat longer timeouts.
+    fn change_settings(&mut self, server: usize) -> Checked {
+        let (mut settings, rng) = (self.usual_settings(server), &mut self.administration_rng);
+        let Settings { in_flight_bytes, uncommitted_bytes, cache_bytes, connection_bytes, forward_bytes, .. } =
+            &mut settings;
+        for limit in [in_flight_bytes, uncommitted_bytes, cache_bytes, connection_bytes, forward_bytes] {
+            *limit = if rng.bool() { rng.usize(4_096.min(*limit)..=*limit) } else { *limit };
+        }
+        settings.snapshot_log_bytes = rng.u64(4_000..=settings.snapshot_log_bytes);
+        settings.election_timeout += settings.election_timeout * rng.u32(..4) / 4;
+        settings.heartbeat_interval /= rng.u32(1..=2);
+        self.coverage.settings_changed += 1;
+        self.note(server, Kind::Configure, []);
+        self.feed(server, Event::Configure(Box::new(settings)))
+    }
+
+    /// The faults end, and all servers get their usual settings back.
+    pub(crate) fn reset_settings(&mut self) -> Checked {
+        for server in
+            (0..self.profile.servers).filter(|_| self.profile.administration_interval.is_some()).collect::<Vec<_>>()
+        {
+            self.feed(server, Event::Configure(Box::new(self.usual_settings(server))))?;
+        }
+        Ok(())
+    }
+
+    fn usual_settings(&self, server: usize) -> Settings {
+        self.servers[server].process.as_ref().map(|process| process.settings.clone()).unwrap_or_default()
+    }
+
+    // ---- what servers say ----
+
+    /// A group has ended on a server. Its host does the work that it has, and then [closes](Self::release_host).
+    pub(crate) fn group_ended(&mut self, server: usize, group: usize, is_deleted: bool) -> Checked {
+        self.note(server, Kind::GroupEnded, [group as u64 + 1, is_deleted.into()]);
+        if is_deleted {
+            self.check_deleted(server, group)?;
+        }
+        let Some(process) = &mut self.servers[server].process else { return Ok(()) };
+        (process.started[group], process.hosts[group].has_ended) = (false, true);
+        self.coverage.groups_stopped += u64::from(!is_deleted);
+        self.invariants[group].opened(server);
+        self.schedule_host(server, group);
+        Ok(())
+    }
+
+    /// The host of a group that has ended has no work left. All its requests end. Later it starts the group again, even a deleted one.
+    pub(crate) fn release_host(&mut self, server: usize, group: usize) -> Checked {
+        let epoch = self.servers[server].epoch;
+        self.close_host(server, group)?;
+        self.end_iteration(server)?;
+        if self.process(server, epoch).is_none() {
+            return Ok(());
+        }
+        if let Some(open) = self.history.first_open(server, epoch, Some(group)) {
+            let what = format!("server {server} has ended group {group}, and {open:?} has not ended");
+            return Err(Violation::new("every request ends with its group", what));
+        }
+        let millis = if self.administration_rng.bool() { 0 } else { self.administration_rng.u64(..1_000) };
+        self.schedule(server, Duration::from_millis(millis), Due::StartGroup { group });
+        Ok(())
+    }
+
+    /// A server says that a group is deleted.
+    pub(crate) fn check_deleted(&self, server: usize, group: usize) -> Checked {
+        if self.invariants[group].may_be_deleted(server) {
+            return Ok(());
+        }
+        Err(Violation::new("only a committed entry deletes a group", format!("server {server}, group {group}")))
+    }
+
+    /// A server has started a group.
+    pub(crate) fn check_not_deleted(&self, server: usize, group: usize) -> Checked {
+        if !self.servers[server].deleted.contains(&group) {
+            return Ok(());
+        }
+        Err(Violation::new("a deleted group never returns", format!("server {server} starts group {group}")))
+    }
+
+    /// If some member knows that a group is deleted: whether all do, and the reason if not.
+    pub(crate) fn is_deleted_everywhere(&self, group: usize) -> Option<Result<(), String>> {
+        let (invariants, id) = (&self.invariants[group], group_id(group));
+        let members = invariants.members_at_deletion()?.members.iter().map(|member| server_at(member.id));
+        let members = Vec::from_iter(members.filter(|&it| invariants.takes_part(it) && !self.servers[it].is_gone));
+        let knows = |server: usize| self.endpoint(server).is_some_and(|it| it.is_deleted(id));
+        members.iter().find(|&&server| knows(server) || self.servers[server].deleted.contains(&group))?;
+        let has_files = |server: usize| {
+            self.servers[server].disk.names().iter().any(|file| file.0.starts_with(&format!("snapshot-{id}-")))
+        };
+        let behind =
+            members.into_iter().find(|&server| !knows(server) || self.is_up(server, group) || has_files(server));
+        Some(behind.map_or(Ok(()), |server| Err(format!("group {group} is deleted, and server {server} still has it"))))
+    }
+}
