@@ -17,7 +17,7 @@ WARNINGS := -std=c11 -Wall -Wextra -Werror
 
 .PHONY: all run clean library
 
-all: $(BUILD)/floor $(BUILD)/bench-node $(BUILD)/bench-scale $(BUILD)/bench-node-rust
+all: $(BUILD)/floor $(BUILD)/bench-node $(BUILD)/bench-callers $(BUILD)/bench-scale $(BUILD)/bench-node-rust
 
 run: all
 	$(PYTHON) $(ROOT)/bench/run.py --bin $(BUILD) $(ARGS)
@@ -29,7 +29,7 @@ $(BUILD)/floor: $(ROOT)/bench/floor/floor.c
 	@mkdir -p $(BUILD)
 	$(CC) $(WARNINGS) $(CFLAGS) $< -o $@
 
-$(BUILD)/bench-node $(BUILD)/bench-scale: $(BUILD)/bench-%: $(ROOT)/bench/node/%.c library
+$(BUILD)/bench-node $(BUILD)/bench-callers $(BUILD)/bench-scale: $(BUILD)/bench-%: $(ROOT)/bench/node/%.c library
 	@mkdir -p $(BUILD)
 	$(CC) $(WARNINGS) $(CFLAGS) -I$(ROOT)/include $< $(TARGET)/$(PROFILE)/libraft.a -o $@ -lpthread -ldl -lm
 

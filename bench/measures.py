@@ -91,6 +91,11 @@ def measures() -> dict[str, Measure]:
             for row in writes
             for target in [0.98 if row.higher_is_better else 1.02]
         ),
+        # Their floor is the same engine with as many commands in arrays.
+        Measure("callers_threads_64", "64 threads that wait, to arrays", "commands/s", 0.55, True),
+        Measure("callers_session_256", "256 outstanding in a session, to arrays", "commands/s", 0.67, True),
+        Measure("callers_steady_p50", "5,000 a second at random times, p50", "us", None, False),
+        Measure("empty_server", "the files of an empty server", "MB", 4.0, False),
         Measure("first_seconds_p99", "256 outstanding in a new cluster, p99", "us", None, False),
         *read_measures(),
         Measure("failover", "SIGKILL of the leader to the next commit", "s", 0.05, False),
@@ -107,6 +112,8 @@ def measures() -> dict[str, Measure]:
         Measure("groups_idle_failover", "a server killed, until all are led", "s", 2.0, False),
         Measure("groups_idle_elections", "terms for each group that it led", "terms", 1.2, False),
         Measure("groups_idle_balance", "its start, until leaders are balanced", "s", None, False),
+        Measure("groups_crowded_start", "2,000 new groups beside 10 busy processes", "s", 15.0, False),
+        Measure("groups_crowded_terms", "terms for each of them", "terms", 3.0, False),
         Measure("groups_busy", "4,096 outstanding, 1,000 groups to one", "commands/s", 0.25, True),
         Measure("large_snapshot_time", "a snapshot, to a plain file", "s", 1.5, False),
         Measure("large_snapshot_p999", "p99.9 beside a snapshot, to a plain file", "ms", None, False),
@@ -123,6 +130,9 @@ def measures() -> dict[str, Measure]:
         Measure("abi_throughput_4096x128", "4,096 outstanding, 128 B, C to Rust", "commands/s", 0.97, True),
         # Their floor is the host in C.
         Measure("python_throughput_256x128", "256 awaited, 128 B, Python to C", "commands/s", 0.3, True),
+        Measure("python_timeouts_256x128", "the same with timeouts", "commands/s", 0.3, True),
+        Measure("python_dict_256x128", "the same in a replicated Dict", "commands/s", 0.08, True),
+        Measure("python_beside_p50_1x128", "1 awaited beside a busy thread, p50", "us", None, False),
         Measure("python_latency_p50_1x128", "1 awaited, 128 B, p50, Python to C", "us", 1.25, False),
         Measure("python_pysyncobj_256x128", "256 awaited, 128 B, PySyncObj to C", "commands/s", None, True),
         Measure("python_pysyncobj_p50_1x128", "1 awaited, 128 B, p50, PySyncObj to C", "us", None, False),

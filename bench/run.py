@@ -84,6 +84,8 @@ class Bench:
     def run(self) -> None:
         began, busy = time.monotonic(), busy_seconds()
         self.shapes()
+        self.callers()
+        self.empty()
         self.first_seconds()
         self.reads()
         self.failover()
@@ -152,6 +154,34 @@ class Bench:
                     for name in sorted(self.wanted & names.keys()):
                         self.keep(name, ours[names[name]], floor[names[name]])
             servers.check_replicas()
+
+    def callers(self) -> None:
+        """Measures threads that wait and a session against arrays from a callback, and commands that come at random times."""
+        if not any(name.startswith("callers_") for name in self.wanted):
+            return
+        print("callers", flush=True)
+        with Servers(self.node.with_name("bench-callers"), self.config) as callers, Servers(self.node, self.config) as arrays:
+            self.use_log(arrays)
+            for number in range(self.rounds):
+                for how, count in (("threads", 64), ("session", 256)):
+                    found = self.in_order(number, [(callers, how), (arrays, "run")], count, 128)
+                    self.keep(f"callers_{how}_{count}", *(figures["commands_per_s"] for figures in found))
+                self.keep("callers_steady_p50", self.ours(callers, "steady", 5000, 128)["p50_us"])
+            callers.check_replicas()
+
+    def in_order(self, number: int, loads: list[tuple[Servers, str]], commands: int, size: int) -> list[dict]:
+        """Returns the figures of these loads. They run backwards in every second round."""
+        step = -1 if number % 2 else 1
+        return [self.ours(servers, how, commands, size) for servers, how in loads[::step]][::step]
+
+    def empty(self) -> None:
+        """Measures the files of a server without commands, when it has had time to prepare its next segment."""
+        if "empty_server" not in self.wanted:
+            return
+        with Servers(self.node, self.config) as servers:
+            servers.settled()
+            time.sleep(IDLE_SECONDS)
+            self.keep("empty_server", sum(file.stat().st_size for file in (servers.folder / "1").iterdir()) / 1e6)
 
     def first_seconds(self) -> None:
         """Measures latencies in a new cluster, whose log files are still being filled."""
@@ -286,10 +316,9 @@ class Bench:
                 self.use_log(first, second)
                 for number in range(begin, min(begin + ROUNDS_OF_SERVERS, self.rounds)):
                     for (how, commands, size), names in wanted.items():
-                        order = [first, second] if number % 2 == 0 else [second, first]
-                        found = {servers: self.ours(servers, how, commands, size) for servers in order}
+                        found = self.in_order(number, [(first, how), (second, how)], commands, size)
                         for name in sorted(self.wanted & names.keys()):
-                            self.keep(name, found[first][names[name]], found[second][names[name]])
+                            self.keep(name, *(figures[names[name]] for figures in found))
                 first.check_replicas()
                 second.check_replicas()
 
@@ -313,23 +342,24 @@ class Bench:
 
     def python(self) -> None:
         """Measures hosts in Python against the host in C. They take turns, and the others are idle."""
-        shapes = {(256, 128): ("throughput_256x128", "256x128", "commands_per_s")}
-        shapes[1, 128] = ("latency_p50_1x128", "p50_1x128", "p50_us")
         if not any(name.startswith("python_") for name in self.wanted):
             return
         print("Python", flush=True)
         with (
             Servers(self.node, self.config) as c,
             Servers(HERE / "python" / "raft_engine_node.py", self.config) as python,
+            Servers(HERE / "python" / "replicated_node.py", self.config) as replicated,
             Servers(HERE / "python" / "pysyncobj_node.py", {}) as pysyncobj,
         ):
+            many = {"throughput": (python, "run"), "timeouts": (python, "timeouts"), "dict": (replicated, "run")}
+            many["pysyncobj"] = (pysyncobj, "run")
+            one = {"latency_p50": (python, "run"), "beside_p50": (python, "beside"), "pysyncobj_p50": (pysyncobj, "run")}
             for number in range(self.rounds):
-                for (commands, size), (name, short, key) in shapes.items():
-                    order = [c, python, pysyncobj] if number % 2 == 0 else [pysyncobj, python, c]
-                    found = {servers: self.ours(servers, "run", commands, size)[key] for servers in order}
-                    self.keep(f"python_{name}", found[python], found[c])
-                    self.keep(f"python_pysyncobj_{short}", found[pysyncobj], found[c])
-            for servers in (c, python, pysyncobj):
+                for loads, commands, key in ((many, 256, "commands_per_s"), (one, 1, "p50_us")):
+                    floor, *found = self.in_order(number, [(c, "run"), *loads.values()], commands, 128)
+                    for name, figures in zip(loads, found):
+                        self.keep(f"python_{name}_{commands}x128", figures[key], floor[key])
+            for servers in (c, python, replicated, pysyncobj):
                 servers.check_replicas()
 
     def scale(self) -> None:
@@ -337,6 +367,7 @@ class Bench:
         scale = Scale(self.node.with_name("bench-scale"), self.config, self.state_bytes, self.keep)
         parts = {
             "groups_idle": scale.idle_groups,
+            "groups_crowded": scale.crowded_start,
             "groups_busy": scale.busy_groups,
             "large_snapshot": scale.snapshot,
             "large_near": scale.near_transfer,

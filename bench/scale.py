@@ -7,6 +7,8 @@ import functools
 import os
 import queue
 import socket
+import subprocess
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -16,6 +18,7 @@ from servers import DATA, Node, NodeError, Servers
 from servers import until as until_true
 
 IDLE_GROUPS = 10_000
+CROWDED_GROUPS = 2_000
 BUSY_GROUPS = 1_000
 RUN_MS = 2000
 # Commands a second beside a snapshot or a long command.
@@ -62,6 +65,15 @@ class Scale:
             servers.start([1])
             until(lambda: max(each(servers, "leads")) <= 1.11 * IDLE_GROUPS / 3, "balanced leaders", interval=1)
             self.keep("groups_idle_balance", time.monotonic() - began)
+
+    def crowded_start(self) -> None:
+        with computing(10):
+            began = time.monotonic()
+            with Servers(self.program, self.config, ["--groups", str(CROWDED_GROUPS)]) as servers:
+                # A start that takes longer counts with this time, and misses its target.
+                until(lambda: min(each(servers, "led")) == CROWDED_GROUPS or time.monotonic() > began + 60, "leaders")
+                self.keep("groups_crowded_start", time.monotonic() - began)
+                self.keep("groups_crowded_terms", max(each(servers, "terms")) / CROWDED_GROUPS)
 
     def busy_groups(self) -> None:
         with self._led(BUSY_GROUPS) as many, self._led(1) as one:
@@ -139,6 +151,15 @@ def until_steady(servers: Servers) -> None:
         return len(terms) > 4 and terms[-5] == terms[-1]
 
     until(is_steady, "steady terms", interval=1)
+
+
+@contextlib.contextmanager
+def computing(count: int) -> Iterator[None]:
+    """So many processes compute meanwhile. Each has a session of its own, or Linux may schedule them as one group."""
+    with contextlib.ExitStack() as stack:
+        for _ in range(count):
+            stack.callback(stack.enter_context(subprocess.Popen([sys.executable, "-c", "while True: pass"], start_new_session=True)).kill)
+        yield
 
 
 def seconds(act: Callable[[], None]) -> float:

@@ -17,6 +17,8 @@ from collections.abc import Awaitable, Callable
 
 WARM_UP_SECONDS = 0.2
 
+Propose = Callable[[bytes], Awaitable[object]]
+
 
 def arguments() -> argparse.Namespace:
     """Return the arguments that bench/run.py gives to every server."""
@@ -32,7 +34,7 @@ def arguments() -> argparse.Namespace:
     return options
 
 
-async def load(propose: Callable[[bytes], Awaitable[object]], outstanding: int, size: int, ms: int) -> dict:
+async def load(propose: Propose, outstanding: int, size: int, ms: int) -> dict:
     """Keep so many awaited proposals in progress, and return how fast they were."""
     data = bytes([0x5A]) * size
     begin = time.perf_counter() + WARM_UP_SECONDS
@@ -53,8 +55,20 @@ async def load(propose: Callable[[bytes], Awaitable[object]], outstanding: int, 
     return {"commands_per_s": len(latencies) * 1000 / ms, "p50_us": cuts[49] * 1e6, "p99_us": cuts[98] * 1e6}
 
 
-async def serve(status: Callable[[], dict], propose: Callable[[bytes], Awaitable[object]]) -> None:
-    """Answer the requests on standard input, until it ends."""
+def compute(until: float) -> None:
+    """Hold the GIL as much as Python allows."""
+    while time.perf_counter() < until:
+        sum(range(100))
+
+
+def status_of(group, commands: int, checksum: int) -> dict:
+    """Return the answer to `status`, from the status of a group."""
+    position = {"term": group.term, "commit": group.commit, "applied": group.applied}
+    return {"role": group.role.value, "leader": group.leader or 0, **position, "commands": commands, "checksum": checksum}
+
+
+async def serve(status: Callable[[], dict], run: Propose, **others: Propose) -> None:
+    """Answer the requests on standard input, until it ends. `beside` is `run` beside a thread that computes."""
     # A thread reads the standard input, and would not let Python end.
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
     lines: asyncio.Queue[str] = asyncio.Queue()
@@ -68,6 +82,8 @@ async def serve(status: Callable[[], dict], propose: Callable[[bytes], Awaitable
     reader = loop.run_in_executor(None, read)
     while line := await lines.get():
         verb, *numbers = line.split()
-        answer = status() if verb == "status" else await load(propose, *map(int, numbers))
+        if verb == "beside":
+            loop.run_in_executor(None, compute, time.perf_counter() + WARM_UP_SECONDS + int(numbers[-1]) / 1000)
+        answer = status() if verb == "status" else await load(others.get(verb, run), *map(int, numbers))
         print(json.dumps({"reply": verb, **answer}), flush=True)
     await reader

@@ -6,7 +6,7 @@ from __future__ import annotations
 import asyncio
 
 import raft_engine
-from host import arguments, serve
+from host import arguments, serve, status_of
 
 
 class Machine(raft_engine.StateMachine):
@@ -32,20 +32,11 @@ async def main() -> None:
     options, machine = arguments(), Machine()
     config = raft_engine.Config(options.cluster, options.id, options.data, options.member, settings=options.config)
     async with raft_engine.Node.open(machine, config) as node:
-
-        def status() -> dict:
-            group = node.status()
-            return {
-                "role": group.role.value,
-                "leader": group.leader or 0,
-                "term": group.term,
-                "commit": group.commit,
-                "applied": group.applied,
-                "commands": machine.commands,
-                "checksum": machine.bytes,
-            }
-
-        await serve(status, node.aio.propose)
+        await serve(
+            lambda: status_of(node.status(), machine.commands, machine.bytes),
+            node.aio.propose,
+            timeouts=lambda data: node.aio.propose(data, 5),
+        )
 
 
 asyncio.run(main())

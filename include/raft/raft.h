@@ -527,9 +527,9 @@ int32_t raft_config_new(const char *cluster,
  * | in_flight_bytes           | 2097152    | entries sent to one peer and not acknowledged yet                       |
  * | connection_bytes          | 8388608    | messages that wait for one connection                                   |
  * | cache_bytes               | 16777216   | recent entries kept in memory                                           |
- * | segment_bytes             | 67108864   | length of one file of the log; a multiple of 4096                       |
+ * | segment_bytes             | 67108864   | length to which the files of the log grow; a multiple of 4096           |
  * | log_bytes                 | 1073741824 | target length of the log: plan for twice this; min. 2 * segment_bytes   |
- * | snapshot_log_bytes        | 268435456  | a group whose log is longer than this (and than 4 snapshots) takes one  |
+ * | snapshot_log_bytes        | 134217728  | a group whose log takes more disk (and more than 4 snapshots) takes one |
  * | snapshot_bytes_per_second | 0          | speed limit for sending a snapshot to one peer; 0: no limit             |
  * | balance_leaders           | on         | "on": with 16 groups or more, spread their leaders over the servers     |
  * | forwarding                | on         | "on": send requests to the leader; "off": only name the leader          |
@@ -2639,9 +2639,9 @@ int32_t raft_kv_connect(const char *cluster,
  * The group of a member's own client: for its status, its snapshots and its membership changes. Use only waiting
  * functions with it, and propose nothing.
  *
- * - `out`: receives the group, which belongs to the server.
+ * - `out`: receives the group. It is the same handle at each call, so release it only after the last use.
  *
- * Errors: RAFT_ERR_MODE (the client is no member).
+ * Errors: RAFT_ERR_MODE (the client is no member), RAFT_ERR_HANDLE (raft_group_free has released the group).
  */
 int32_t raft_kv_group(raft_kv *client,
                       raft_group **out,

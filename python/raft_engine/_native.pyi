@@ -87,8 +87,8 @@ class Group:
         self,
         first_tag: int,
         proposals: list[Any],
-        keys: Sequence[Optional[tuple[int, int, int]]],
         timeout: Optional[float],
+        keys: Sequence[Optional[tuple[int, int, int]]] = ...,
     ) -> None: ...
     def query(self, tag: int, request: Any, how: tuple[str, int, bool], timeout: Optional[float]) -> None: ...
     def read_barrier(self, tag: int, freshness: str, revision: int, timeout: Optional[float]) -> None: ...

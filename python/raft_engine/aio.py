@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Iterable
 from typing import Optional
 
@@ -40,12 +41,16 @@ class AsyncGroup(OfOneProcess):
     def __init__(self, native: _native.Group, requester: Requester) -> None:
         self._requester = requester
         self._calls = Calls(native)
+        self._propose = functools.partial(requester.bridge.requests.propose, native)
 
     async def propose(
         self, data: Bytes, timeout: Optional[float] = None, *, key: Optional[SessionKey] = None
     ) -> Applied:
         """As `Group.propose`."""
-        return await self._requester.wait_async(self._calls.propose(data, key), timeout)
+        if key is not None:
+            return await self._requester.wait_async(self._calls.propose(data, key), timeout)
+        completion = await self._propose(data, timeout)
+        return completion if type(completion) is Applied else self._requester.applied(completion)
 
     async def propose_many(
         self, proposals: Iterable[Bytes], timeout: Optional[float] = None, *, keys: Keys = ()

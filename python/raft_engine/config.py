@@ -35,9 +35,9 @@ class Config:
         settings: Settings of the engine by name. Servers on several machines need a secret that all of them share:
             `{"secret_file": "/etc/shop.secret"}`, see `generate_secret`. Others, with their defaults:
             `election_timeout_ms` (300): how soon a lost leader is replaced, at least three times `heartbeat_ms` (100).
-            `max_entry_bytes` (8 MiB): the longest command. `snapshot_log_bytes` (256 MiB): how long the log of the
-            group grows before the next snapshot. `segment_bytes` (64 MiB): the length of one file of the log; a
-            directory has at least one of them. `client_listen`: an address for programs that are no members.
+            `max_entry_bytes` (8 MiB): the longest command. `snapshot_log_bytes` (128 MiB): how long the log of the
+            group grows before the next snapshot. `segment_bytes` (64 MiB): the length to which the files of
+            the log grow. `client_listen`: an address for programs that are no members.
         group_settings: The settings of a new group, the same on all members.
         group: The group's id in the cluster.
     """

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Iterable
 from concurrent.futures import Future
 from typing import Optional
@@ -52,7 +53,7 @@ class Group(OfOneProcess):
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.group_id} on server {self._requester.status().id}>"
 
-    @property
+    @functools.cached_property
     def aio(self) -> AsyncGroup:
         """The requests of this group as coroutines, for asyncio."""
         return AsyncGroup(self._native, self._requester)

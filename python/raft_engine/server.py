@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import os
 import threading
 import warnings
@@ -345,7 +346,7 @@ class Node(Group):
         """Close the server, as `Server.close`."""
         self.server.close()
 
-    @property
+    @functools.cached_property
     def aio(self) -> AsyncNode:
         """The requests of this node, and `close`, as coroutines, for asyncio."""
         return AsyncNode(self)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Iterable
 from concurrent.futures import Future
 from typing import Optional
@@ -42,7 +43,7 @@ class Session(_Proposer):
     `Group.open_session`.
     """
 
-    @property
+    @functools.cached_property
     def aio(self) -> AsyncSession:
         """This session for asyncio."""
         return AsyncSession(self._native, self._requester)
@@ -74,7 +75,8 @@ class AsyncSession(_Proposer):
 
     async def propose(self, data: Bytes, timeout: Optional[float] = None) -> Applied:
         """As `Session.propose`."""
-        return await self._requester.wait_async(self._call("propose", [data]), timeout)
+        requester = self._requester
+        return requester.applied(await requester.bridge.requests.propose(self._native, data, timeout))
 
     async def propose_many(self, proposals: Iterable[Bytes], timeout: Optional[float] = None) -> list[Completion]:
         """As `Session.propose_many`."""

@@ -105,6 +105,7 @@ pub(crate) fn coordination(error: raft_coordination::Error) -> PyErr {
         Error::InCallback => class::InCallbackError::new_err(message),
         Error::Forked => class::ForkedError::new_err(message),
         Error::Closed => class::ClosedError::new_err(message),
+        Error::Deleted => class::DeletedError::new_err(message),
         _ => unreachable!("the lint finds a variant without an arm"),
     }
 }

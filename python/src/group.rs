@@ -31,12 +31,13 @@ impl Group {
 impl Group {
     /// Submits proposals under consecutive tags. `keys` is empty, or has one element a proposal: its session key, or
     /// `None`.
+    #[pyo3(signature = (first_tag, proposals, timeout, keys = Vec::new()))]
     fn propose(
         &self,
         first_tag: u64,
         proposals: &Bound<'_, PyList>,
-        keys: Vec<Option<KeyRow>>,
         timeout: Option<f64>,
+        keys: Vec<Option<KeyRow>>,
     ) -> PyResult<()> {
         let commands = proposals.iter().map(bytes_of).collect::<PyResult<Vec<_>>>()?;
         let keys = keys.iter().map(|key| key.map(session_key)).chain(std::iter::repeat(None));

@@ -220,7 +220,7 @@ impl Client {
     pub fn renew(&self, lease: u64, timeout: Duration) -> Result<(), Error> {
         let route = self.route()?;
         if self.remaining(lease).is_zero() || !route.renew(vec![lease], Deadline::after(timeout))?.is_empty() {
-            return Err(if route.holding.is_closed() { Error::Closed } else { Error::LeaseEnded(lease) });
+            return Err(route.holding.why_closed().unwrap_or(Error::LeaseEnded(lease)));
         }
         Ok(())
     }
@@ -403,6 +403,7 @@ fn no_thread(error: std::io::Error) -> Error {
 fn not_started(error: StartError) -> Error {
     match error {
         StartError::Refused(Refused::Closed) => Error::Closed,
+        StartError::Deleted(_) => Error::Deleted,
         StartError::Refused(Refused::InCallback) => Error::InCallback,
         StartError::Refused(Refused::Forked) => Error::Forked,
         other => Error::Start(other.to_string()),

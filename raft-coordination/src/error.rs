@@ -65,9 +65,12 @@ pub enum Error {
     /// The process was forked after the member was started.
     #[error("the member was started before a fork: it lives in the parent process only")]
     Forked,
-    /// The client or its server is closed, or the group is deleted.
-    #[error("the client or its server is closed, or the group is deleted")]
+    /// The client or its server is closed, or the host has stopped the group there.
+    #[error("the client or its server is closed, or the host has stopped the group there")]
     Closed,
+    /// The group is deleted.
+    #[error("the group is deleted")]
+    Deleted,
 }
 
 impl Error {
@@ -85,8 +88,8 @@ impl From<CallError> for Error {
     fn from(error: CallError) -> Self {
         let message = error.to_string();
         match error {
-            CallError::Refused(Refused::Closed | Refused::Deleted)
-            | CallError::NotApplied(NotApplied::Closed | NotApplied::Deleted) => Self::Closed,
+            CallError::Refused(Refused::Closed) | CallError::NotApplied(NotApplied::Closed) => Self::Closed,
+            CallError::Refused(Refused::Deleted) | CallError::NotApplied(NotApplied::Deleted) => Self::Deleted,
             CallError::Refused(Refused::InCallback) => Self::InCallback,
             CallError::Refused(Refused::Forked) => Self::Forked,
             CallError::Refused(Refused::TooLarge { .. } | Refused::BatchTooLarge { .. })

@@ -18,6 +18,8 @@ pub(crate) struct Holding {
     calls: Mutex<BTreeSet<u64>>,
     last_call: AtomicU64,
     is_closed: AtomicBool,
+    /// It is closed because the group is deleted.
+    pub(crate) is_deleted: AtomicBool,
 }
 
 impl Holding {
@@ -64,7 +66,7 @@ impl Holding {
         asked_at: Duration,
     ) -> Result<(), Error> {
         if !self.end_call(call) {
-            return Err(if self.is_closed() { Error::Closed } else { Error::LeaseEnded(lease) });
+            return Err(self.why_closed().unwrap_or(Error::LeaseEnded(lease)));
         }
         self.change(|holder, _| holder.granted(lease, options, asked_at));
         Ok(())
@@ -113,6 +115,10 @@ impl Holding {
 
     pub(crate) fn is_closed(&self) -> bool {
         self.is_closed.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn why_closed(&self) -> Option<Error> {
+        self.is_closed().then(|| if self.is_deleted.load(Ordering::Acquire) { Error::Deleted } else { Error::Closed })
     }
 
     pub(crate) fn close(&self) {

@@ -205,8 +205,10 @@ impl StateMachine for Machine {
     }
 
     fn event(&mut self, event: &Event) {
-        if matches!(event, Event::Role { .. }) {
-            self.0.bell.ring();
+        match event {
+            Event::Role { .. } => self.0.bell.ring(),
+            Event::Deleted { .. } => self.0.holding.is_deleted.store(true, Ordering::Release),
+            _ => {}
         }
     }
 }

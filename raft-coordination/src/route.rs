@@ -68,7 +68,7 @@ impl Route {
     /// Makes attempts until one is not *unavailable*, or until the deadline. There is always one.
     fn repeat<T>(&self, deadline: Deadline, attempt: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
         loop {
-            match if self.holding.is_closed() { Err(Error::Closed) } else { attempt() } {
+            match self.holding.why_closed().map_or_else(&attempt, Err) {
                 Err(error @ Error::Unavailable(_)) => {
                     self.holding.pause(PAUSE.min(deadline.left()));
                     if deadline.is_over() {

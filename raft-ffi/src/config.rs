@@ -125,9 +125,9 @@ pub unsafe extern "C" fn raft_config_new(
 /// | in_flight_bytes           | 2097152    | entries sent to one peer and not acknowledged yet                       |
 /// | connection_bytes          | 8388608    | messages that wait for one connection                                   |
 /// | cache_bytes               | 16777216   | recent entries kept in memory                                           |
-/// | segment_bytes             | 67108864   | length of one file of the log; a multiple of 4096                       |
+/// | segment_bytes             | 67108864   | length to which the files of the log grow; a multiple of 4096           |
 /// | log_bytes                 | 1073741824 | target length of the log: plan for twice this; min. 2 * segment_bytes   |
-/// | snapshot_log_bytes        | 268435456  | a group whose log is longer than this (and than 4 snapshots) takes one  |
+/// | snapshot_log_bytes        | 134217728  | a group whose log takes more disk (and more than 4 snapshots) takes one |
 /// | snapshot_bytes_per_second | 0          | speed limit for sending a snapshot to one peer; 0: no limit             |
 /// | balance_leaders           | on         | "on": with 16 groups or more, spread their leaders over the servers     |
 /// | forwarding                | on         | "on": send requests to the leader; "off": only name the leader          |

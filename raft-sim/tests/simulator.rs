@@ -468,8 +468,8 @@ fn seeds_with_long_links_pass() {
 /// A seed can take another course when the engine changes. If it no longer needs its exemption, look for one that does.
 #[test]
 fn the_operator_helps_as_the_docs_say() {
-    // A full disk was enlarged, and the recovery of a group then needed that space.
-    let report = run(Options { seed: 16_405, reductions: vec![Reduction::RemoteClients], ..Options::default() });
+    // A full disk is enlarged.
+    let report = run(Options { seed: 315, ..Options::default() });
     assert!(report.failure.is_none(), "{}", report.failure.unwrap());
     assert!(report.exemptions.contains(&Exemption::ShortSegments));
 }

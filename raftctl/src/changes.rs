@@ -93,19 +93,22 @@ fn delete_group(target: &Target, is_accepted: bool, limit: Duration, output: Out
     output.finish(&json!({ "group": group.0 }), &text)
 }
 
-/// Ends at the first server that refuses, and names those before it.
+/// Goes on after a server that is down or refuses, and fails in the end.
 fn set(target: &Target, settings: &[(String, String)], output: Output) -> Result<Exit, Failure> {
     credentials(target)?;
-    let mut servers = Vec::new();
+    let (mut servers, mut failures) = (Vec::new(), Vec::new());
     for address in &target.address {
         let set = connect(target, address).and_then(|mut operator| {
             operator.set(settings.to_vec(), timeout(target)).map_err(explained)?;
             Ok(operator.server().0)
         });
-        if set.is_err() && !servers.is_empty() {
+        set.map_or_else(|failure| failures.push(failure), |id| servers.push(id));
+    }
+    if let Some(first) = failures.into_iter().next() {
+        if !servers.is_empty() {
             output.note(format_args!("only these servers have the new settings: {}", list(&servers)));
         }
-        servers.push(set?);
+        return Err(first);
     }
     let text = format!("these servers have the new settings, until they restart: {}", list(&servers));
     output.finish(&json!({ "servers": servers }), &text)

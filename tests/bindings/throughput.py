@@ -3,11 +3,11 @@
     make bindings PROFILE=release
     PROFILE=release .venv/bin/python tests/bindings/throughput.py [LANGUAGE…]
 
-Each language has a group of three servers on this machine. Its leader keeps 256 proposals of 128 bytes in progress. The
-groups take turns, so that a busy moment of the machine meets all of them.
+Each language has a group of three servers on this machine, and its leader proposes commands of 128 bytes. The groups take turns, so
+that a busy moment of the machine meets all of them. There are two loads:
 
-C and Go propose arrays. In Go, the second figure is that of 256 goroutines that propose one command each. The other languages
-propose single commands, which their packages gather.
+- 256 proposals in progress. C and Go propose arrays. The others propose single commands, which their packages gather.
+- 64 callers that each wait for one proposal: threads in C and Java, goroutines, tasks or promises.
 """
 
 from __future__ import annotations
@@ -17,26 +17,24 @@ import sys
 
 from languages import LANGUAGES, Cluster, leader_of, start_group
 
-OUTSTANDING, BYTES, MILLISECONDS, ROUNDS = 256, 128, 2000, 7
-LOADS = {"Go": ["load", "load-each"]}
+BYTES, MILLISECONDS, ROUNDS = 128, 2000, 7
+WITH_THREADS = ("C", "Go", "Java")
 
 
 def main(languages: list[str]) -> None:
-    loads = [(language, load) for language in languages for load in LOADS.get(language, ["load"])]
-    speeds: dict[tuple[str, str], list[int]] = {load: [] for load in loads}
+    speeds: dict[tuple[int, str], list[int]] = {(count, language): [] for count in (256, 64) for language in languages}
     with Cluster() as cluster:
         groups = {language: start_group(cluster, language) for language in languages}
         for round in range(ROUNDS + 1):
-            for language, load in loads:
-                leader = leader_of(groups[language])
-                speed = int(leader.ask(f"{load} {OUTSTANDING} {BYTES} {MILLISECONDS}").removeprefix("ok "))
+            for (count, language), found in speeds.items():
+                load = "load-each" if count == 64 and language in WITH_THREADS else "load"
+                speed = int(leader_of(groups[language]).ask(f"{load} {count} {BYTES} {MILLISECONDS}").removeprefix("ok "))
                 # The first round warms up the compilers of Java and JavaScript.
                 if round > 0:
-                    speeds[language, load].append(speed)
-        in_c = speeds[loads[0]]
-        for (language, load), found in speeds.items():
-            share = statistics.median(speed / other for speed, other in zip(found, in_c))
-            print(f"{language:10} {load:10} {statistics.median(found):8.0f} a second, {share:.2f} of {languages[0]}")
+                    found.append(speed)
+    for (count, language), found in speeds.items():
+        share = statistics.median(speed / in_c for speed, in_c in zip(found, speeds[count, "C"]))
+        print(f"{count:3} at once in {language:10} {statistics.median(found):8.0f} a second, {share:.2f} of C")
 
 
 if __name__ == "__main__":

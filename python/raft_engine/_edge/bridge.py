@@ -110,7 +110,7 @@ class Bridge:
         self.is_bootstrapped = False
         self.has_task = False
         self._trouble: Optional[str] = None  # The latest problem, until there is a leader.
-        self.requests = Requests(lambda: self.failure)
+        self.requests = Requests(lambda: self.failure, self.grace)
         self.failure: Optional[BaseException] = None
         self.leader: Optional[int] = None
         self._end: Optional[errors.ClosedError] = None  # Why the group will have no leader any more.

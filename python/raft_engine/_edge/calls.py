@@ -56,13 +56,13 @@ class Calls:
 
     def propose(self, data: Bytes, key: Optional[SessionKey]) -> Call[Applied]:
         keys = () if key is None else (key,)
-        return Call("propose", lambda tag, end: self._native.propose(tag, [data], keys, end), unchanged)
+        return Call("propose", lambda tag, end: self._native.propose(tag, [data], end, keys), unchanged)
 
     def propose_many(self, proposals: Iterable[Bytes], keys: Keys) -> Call[Applied]:
         batch = list(proposals)
         if keys and len(keys) != len(batch):
             raise ValueError(f"expected a key for each of {len(batch)} proposals, got {len(keys)} keys")
-        return Call("propose_many", lambda tag, end: self._native.propose(tag, batch, keys, end), unchanged, len(batch))
+        return Call("propose_many", lambda tag, end: self._native.propose(tag, batch, end, keys), unchanged, len(batch))
 
     def open_session(self) -> Call[PortableSession]:
         return Call("open_session", self._native.open_session, _session)

@@ -42,7 +42,7 @@ class Requester:
     def wait(self, call: Call[_Result], timeout: Optional[float]) -> _Result:
         """Make a request, and wait in this thread."""
         [completion] = self.wait_all(call, timeout)
-        return call.convert(self._applied(completion))
+        return call.convert(self.applied(completion))
 
     async def wait_async(self, call: Call[_Result], timeout: Optional[float]) -> _Result:
         """Make a request, and wait in this coroutine."""
@@ -56,7 +56,7 @@ class Requester:
                 raise
         finally:
             request.future.cancel()  # If it is not done, this stops the timer of the timeout.
-        return call.convert(self._applied(completion))
+        return call.convert(self.applied(completion))
 
     def wait_all(self, call: Call[Any], timeout: Optional[float]) -> list[Completion]:
         """Make a batch of requests, and wait in this thread. Raises an exception if the whole batch is refused."""
@@ -101,7 +101,7 @@ class Requester:
         batch = BlockingBatch(1)
         with self.bridge.leader_wait(batch):
             [completion] = batch.wait(timeout)
-        return self._applied(completion).revision
+        return self.applied(completion).revision
 
     async def wait_for_leader_async(self, timeout: Optional[float]) -> int:
         """As `wait_for_leader`, in this coroutine."""
@@ -109,7 +109,7 @@ class Requester:
         request = AsyncRequest(timeout)
         with self.bridge.leader_wait(request):
             completion = await request.future
-        return self._applied(completion).revision
+        return self.applied(completion).revision
 
     def end_group(self, call: Call[None], done: tuple[type[Exception], ...], timeout: Optional[float]) -> bool:
         """Stop or delete the group. With the errors in `done`, that has happened. Return whether it was released in time."""
@@ -141,7 +141,7 @@ class Requester:
                 error.args = (f"{error}: {obstacle}",)
         return error
 
-    def _applied(self, completion: Completion) -> Applied:
+    def applied(self, completion: Completion) -> Applied:
         """Return a completion, or raise it if it is an exception."""
         if isinstance(completion, BaseException):
             raise self.explained(completion)

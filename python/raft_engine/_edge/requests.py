@@ -10,12 +10,15 @@ not interrupt. So a fork never leaves a locked lock in the child.
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import functools
 import itertools
+import operator
 import threading
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Any, Optional, TypeVar
+from typing import Any, Optional, Protocol, TypeVar
 
 from .. import errors
 from .._native import report_unraisable
@@ -23,9 +26,11 @@ from ..types import Applied, Completion
 
 _Result = TypeVar("_Result")
 
-_POSITION_BITS = 20
-MAX_BATCH = 1 << _POSITION_BITS
+MAX_BATCH = 1 << 20
 """The largest number of requests in one batch."""
+
+# Each batch has so many tags to itself. So those of two batches are never consecutive.
+_BATCH_TAGS = 2 * MAX_BATCH
 
 # The outcomes other than success, which is 0. src/outcome.rs has the same numbers.
 _FAILURES: dict[int, Callable[[Any], errors.RequestError]] = {
@@ -105,6 +110,21 @@ Grace = Callable[[], float]
 # The engine ends a request at its deadline, and only it knows the outcome. Its completion takes so many seconds to arrive.
 _DELIVERY = 0.003
 
+# The constructor of a named tuple is written in Python.
+_as_applied: Callable[[tuple[Any, int, int]], Applied] = functools.partial(tuple.__new__, Applied)
+
+# So many gathered proposals are submitted at once. The engine then works on them while the event loop makes more.
+_MOST_GATHERED = 128
+
+# Timeouts that differ by fewer seconds can be in one batch.
+_SAME_TIMEOUT = 0.0001
+
+
+class Proposer(Protocol):
+    """A group, a session or a client of the native part."""
+
+    def propose(self, first_tag: int, proposals: list[Any], timeout: Optional[float], /) -> None: ...
+
 
 def _no_grace() -> float:
     return 0.0
@@ -121,6 +141,11 @@ class Waiter:
     def complete(self, position: int, completion: Completion, wakeups: Wakeups) -> None:
         """Take the completion of one request. If an event loop must be woken for it, add to `wakeups`."""
         raise NotImplementedError
+
+    def complete_run(self, first: int, completions: list[Completion], wakeups: Wakeups) -> None:
+        """As `complete`, for consecutive requests."""
+        for position, completion in enumerate(completions, first):
+            self.complete(position, completion, wakeups)
 
 
 class Batch(Waiter):
@@ -154,15 +179,16 @@ class BlockingBatch(Batch):
 
     def __init__(self, count: int) -> None:
         super().__init__(count)
-        self._is_complete = threading.Event()
+        self._is_pending = threading.Lock()  # An `Event` is written in Python, and costs several times as much.
+        self._is_pending.acquire()
 
     def wake(self, wakeups: Wakeups) -> None:
-        self._is_complete.set()
+        self._is_pending.release()
 
     def wait(self, timeout: Optional[float], grace: Grace = _no_grace) -> list[Completion]:
         """Wait until all requests have completed, or until the timeout expires."""
-        if not self._is_complete.wait(None if timeout is None else min(timeout + _DELIVERY, threading.TIMEOUT_MAX)):
-            self._is_complete.wait(grace())
+        if not self._is_pending.acquire(timeout=-1 if timeout is None else min(max(timeout, 0) + _DELIVERY, threading.TIMEOUT_MAX)):
+            self._is_pending.acquire(timeout=grace())
         return self.so_far()
 
 
@@ -220,6 +246,52 @@ class AsyncBatch(Batch):
 
     def wake(self, wakeups: Wakeups) -> None:
         wakeups.setdefault(self._loop, []).append((self.future, self.so_far()))
+
+
+class Gathered(Waiter):
+    """Proposals that coroutines make in one round of their event loop. They share a call of the native part, and a timer."""
+
+    __slots__ = ("commands", "futures", "loop", "proposer", "timeout", "_all_done", "_remaining")
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, proposer: Proposer, timeout: Optional[float]) -> None:
+        self.loop, self.proposer, self.timeout = loop, proposer, timeout
+        self.commands: list[object] = []
+        self.futures: list[asyncio.Future[Completion]] = []
+        self._all_done: Optional[asyncio.Future[None]] = None
+
+    def takes(self, timeout: Optional[float]) -> bool:
+        """Return whether another timeout is nearly that of this batch, as what is left of equal ones is. The longer one counts."""
+        if timeout is None or self.timeout is None or not (timeout > 0 and abs(timeout - self.timeout) < _SAME_TIMEOUT):
+            return False
+        self.timeout = max(self.timeout, timeout)
+        return True
+
+    def seal(self, grace: Grace) -> None:
+        """No more proposals are added, and their timeout begins."""
+        self.count = self._remaining = len(self.futures)
+        if self.timeout is not None:
+            self._all_done = self.loop.create_future()
+            end_after(self.timeout + _DELIVERY, self._all_done, self._time_out, grace)
+
+    def abandon(self) -> None:
+        """The engine has refused them."""
+        if self._all_done is not None:
+            self._all_done.cancel()
+
+    def _time_out(self) -> None:
+        for future in self.futures:
+            if not future.done():
+                future.set_result(timeout_error())
+
+    def complete(self, position: int, completion: Completion, wakeups: Wakeups) -> None:
+        self.complete_run(position, [completion], wakeups)
+
+    def complete_run(self, first: int, completions: list[Completion], wakeups: Wakeups) -> None:
+        results = wakeups.setdefault(self.loop, [])
+        results += zip(self.futures[first : first + len(completions)], completions)
+        self._remaining -= len(completions)
+        if self._remaining == 0 and self._all_done is not None:
+            results.append((self._all_done, None))
 
 
 def end_after(
@@ -299,33 +371,76 @@ class Wakers:
 class Requests:
     """The pending requests of one group. `failure` returns the exception that stopped the group, if there is one."""
 
-    def __init__(self, failure: Callable[[], Optional[BaseException]]) -> None:
+    def __init__(self, failure: Callable[[], Optional[BaseException]], grace: Grace) -> None:
         self.wakers = Wakers()
         self._failure = failure
+        self._grace = grace
+        self._gathering: dict[int, Gathered] = {}  # By thread.
         self._numbers = itertools.count(1)
         self._pending: dict[int, tuple[Waiter, int]] = {}
 
     def __len__(self) -> int:
         return len(self._pending)
 
+    def propose(self, proposer: Proposer, data: object, timeout: Optional[float]) -> asyncio.Future[Completion]:
+        """Make a proposal for a coroutine. While other requests are pending, it waits for the end of this round of the event loop."""
+        loop, thread = running_loop(), threading.get_ident()
+        future: asyncio.Future[Completion] = asyncio.Future(loop=loop)
+        batch = self._gathering.get(thread)
+        if batch is None or batch.proposer is not proposer or batch.loop is not loop or (batch.timeout != timeout and not batch.takes(timeout)):
+            self._submit_gathered()
+            batch = self._gathering[thread] = Gathered(loop, proposer, timeout)
+            if self._pending:
+                loop.call_soon(self._submit_gathered)
+        batch.commands.append(data)
+        batch.futures.append(future)
+        # Other kinds of bytes could change meanwhile.
+        if not self._pending or type(data) is not bytes or len(batch.futures) >= _MOST_GATHERED:
+            self._submit_gathered()
+        return future
+
+    def _submit_gathered(self) -> None:
+        batch = self._gathering.pop(threading.get_ident(), None)
+        if batch is not None and not batch.loop.is_closed():
+            self._submit_or_end(batch)
+
+    def _submit_or_end(self, batch: Gathered) -> None:
+        """Submit proposals. If they are refused together, try each alone: one caller must not get the error of another."""
+        commands, batch.commands = batch.commands, []
+        try:
+            batch.seal(self._grace)
+            self.submit(batch, lambda tag: batch.proposer.propose(tag, commands, batch.timeout))
+        except Exception as error:
+            batch.abandon()
+            if len(commands) == 1:
+                with contextlib.suppress(asyncio.InvalidStateError):  # It is cancelled.
+                    batch.futures[0].set_exception(error)
+                return
+            for command, future in zip(commands, batch.futures):
+                alone = Gathered(batch.loop, batch.proposer, batch.timeout)
+                alone.commands, alone.futures = [command], [future]
+                self._submit_or_end(alone)
+
     def submit(self, waiter: Waiter, send: Callable[[int], None]) -> int:
         """Register a waiter, and submit its requests by `send`, which gets the first of their tags. Return that.
 
         If `send` raises, the waiter is forgotten.
         """
+        if self._gathering:
+            self._submit_gathered()  # The requests of one thread keep their order.
         count = waiter.count
         if count > MAX_BATCH:
             raise errors.TooLargeError(f"the batch has {count} proposals, more than {MAX_BATCH}")
         number = next(self._numbers)
         self._pending[number] = (waiter, count)
         try:
-            send(number << _POSITION_BITS)
+            send(number * _BATCH_TAGS)
         except BaseException as error:
             self._pending.pop(number, None)
             if isinstance(error, errors.ClosedError):
                 raise error from self._failure()
             raise
-        return number << _POSITION_BITS
+        return number * _BATCH_TAGS
 
     def completed(
         self, tags: list[int], codes: list[int], details: list[Any], revisions: list[int], terms: list[int]
@@ -334,20 +449,25 @@ class Requests:
 
         Only one thread calls this at a time.
         """
-        pending = self._pending
+        completions: list[Completion] = list(map(_as_applied, zip(details, revisions, terms)))
+        for at in itertools.compress(itertools.count(), codes):
+            completions[at] = self._failed(codes[at], details[at])
+        pending, at = self._pending, 0
         wakeups: Wakeups = {}
-        for tag, code, detail, revision, term in zip(tags, codes, details, revisions, terms):
-            batch = tag >> _POSITION_BITS
+        # Where a run of consecutive tags ends.
+        breaks = map(operator.ne, map(operator.sub, tags[1:], tags), itertools.repeat(1))
+        for end in (*itertools.compress(itertools.count(1), breaks), len(tags)):
+            batch, position = divmod(tags[at], _BATCH_TAGS)
+            run, at = completions[at:end], end
             registered = pending.get(batch)
             if registered is None:
                 continue  # An exception, such as KeyboardInterrupt, ended `submit` after the engine had the batch.
             waiter, left = registered
-            if left == 1:
+            if left == len(run):
                 del pending[batch]
             else:
-                pending[batch] = (waiter, left - 1)
-            completion = self._failed(code, detail) if code else Applied(detail, revision, term)
-            waiter.complete(tag & (MAX_BATCH - 1), completion, wakeups)
+                pending[batch] = (waiter, left - len(run))
+            waiter.complete_run(position, run, wakeups)
         if wakeups:
             self.wakers.wake(wakeups)
 

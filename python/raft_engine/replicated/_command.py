@@ -178,6 +178,7 @@ class Version:
         self.number = number
         self._function = function
         self._owner = owner
+        self._what, self._what_result = f"{name}()", f"the result of {name}()"
         place = f"command {name}" if number else f"query {name}"
         parameters = list(inspect.signature(function).parameters.values())[1:]
         fields: list[Any] = []
@@ -206,8 +207,8 @@ class Version:
         Raises a TypeError if the arguments do not fit, and `Rejected` if they are nested too deep.
         """
         try:
-            encoded = encode_for(f"{self.name}()", self._arguments(*args, **kwargs), is_argument=True)
-            self._nesting.check(encoded, f"{self.name}()")
+            encoded = encode_for(self._what, self._arguments(*args, **kwargs), is_argument=True)
+            self._nesting.check(encoded, self._what)
             self._decoder.decode(encoded)
         except (msgspec.ValidationError, TypeError, OverflowError, UnicodeError) as error:
             raise TypeError(f"{self.name}(): {error}") from None
@@ -219,7 +220,7 @@ class Version:
 
     def run(self, arguments: msgspec.Raw) -> bytes:
         """Run the command in a transaction, and return the bytes of its result."""
-        self._nesting.check(arguments, f"{self.name}()")
+        self._nesting.check(arguments, self._what)
         try:
             values = msgspec.structs.astuple(self._decoder.decode(arguments))
         except msgspec.ValidationError as error:
@@ -236,7 +237,7 @@ class Version:
             result = self._function(self._owner, *values)
         if result is None:
             return b""
-        what = f"the result of {self.name}()"
+        what = self._what_result
         encoded = encode_for(what, result)
         self._result_nesting.check(encoded, what)
         if self.number and len(encoded) > MAX_RESULT_BYTES:

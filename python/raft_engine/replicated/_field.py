@@ -140,10 +140,10 @@ class Running:
 
     __slots__ = ("_random", "changed", "held_before", "is_kept", "revision", "time", "timer")
 
-    def __init__(self, revision: int, time: GroupTime, held_before: Optional[int]) -> None:
+    def __init__(self, revision: int, time: GroupTime, timer: int, held_before: Optional[int]) -> None:
         self.revision = revision
         self.time = time
-        self.timer = 0
+        self.timer = timer
         self.held_before = held_before
         self.is_kept = False
         self.changed: dict[int, Field[Any]] = {}
@@ -180,20 +180,31 @@ class Transactions:
         self.is_querying = False
         self._held_by: Optional[int] = None  # The thread that runs a command, or that has frozen the state.
 
-    def run(self, command: Callable[[], _Result], revision: int, time: GroupTime, is_dry_run: bool = False) -> _Result:
+    def run(
+        self,
+        command: Callable[[Any], _Result],
+        arguments: object,
+        revision: int,
+        time: GroupTime,
+        is_dry_run: bool = False,
+        client: Optional[str] = None,
+        timer: int = 0,
+    ) -> _Result:
         """Run a command. If it raises an exception, or if it is only a dry run, it has changed nothing."""
         with self.lock:
-            self.settle()
-            running = Running(revision, time, self._held_by)
+            if self.running is not None:
+                self.settle()
+            running, self.client = Running(revision, time, timer, self._held_by), client
             try:
                 try:
                     self.running, self._held_by = running, threading.get_ident()
-                    result = command()
+                    result = command(arguments)
                     running.is_kept = not is_dry_run
                 finally:
                     self.settle()
             finally:
-                self.settle()  # Does something only if Ctrl-C has ended the first one.
+                if self.running is not None:  # Ctrl-C has ended the first one.
+                    self.settle()
             return result
 
     def settle(self) -> None:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import hashlib
 import os
 import threading
@@ -76,28 +77,26 @@ class Machine(StateMachine):
     # ---- Commands ----
 
     def apply(self, commands: Sequence[Command]) -> Iterable[Union[bytes, Rejected]]:
+        log_time = wall_time = None
         for command in commands:
-            now = GroupTime(command.log_time, command.wall_time)
+            if command.log_time != log_time or command.wall_time != wall_time:
+                log_time, wall_time = now = GroupTime(command.log_time, command.wall_time)
             try:
                 if command.is_tick:
                     self.tick(command.revision, now)
                     self._core.expire_locks()
-                yield b"" if command.is_tick else self.run(command.data, command.revision, now, client=command.client)
+                    yield b""
+                else:
+                    yield self.run(command.data, command.revision, now, False, command.client)
             except Rejected as rejected:
                 yield rejected
 
     def run(self, data: bytes, revision: int, now: GroupTime, is_dry_run: bool = False, client: Optional[str] = None, timer: int = 0) -> bytes:
         """Run a command, and return the bytes of its result."""
         name, version, arguments = _opened(data, "command")
-        command, transactions = self._find(name, version), self._core.transactions
-
-        def run() -> bytes:
-            assert transactions.running is not None, "it is a command"
-            transactions.client, transactions.running.timer = client, timer
-            return command.run(arguments)
-
-        result = transactions.run(run, revision, now, is_dry_run)
-        if name.startswith(".") and not is_dry_run:
+        command = self._find(name, version)
+        result = self._core.transactions.run(command.run, arguments, revision, now, is_dry_run, client, timer)
+        if name[0] == "." and not is_dry_run:
             self._core.use_common_versions()
         return result
 
@@ -105,7 +104,7 @@ class Machine(StateMachine):
         """Do all that is due."""
         core = self._core
         with core.transactions.lock:
-            core.transactions.run(lambda: [lock._tick() for lock in core.locks], revision, now)
+            core.transactions.run(lambda locks: [lock._tick() for lock in locks], core.locks, revision, now)
             for timer, data in core.timers.take_due(now):
                 with contextlib.suppress(Rejected):
                     self.run(data, revision, now, timer=timer)
@@ -462,19 +461,18 @@ class Core:
 
     async def call_async(self, name: str, args: Any, kwargs: Any, timeout: Optional[float]) -> Any:
         """Run a command on all servers, and wait in this coroutine."""
-
-        def late() -> RequestError:
-            return self._not_in_time(name) if self._choose(name, args, kwargs) is None else _busy(name)
-
         deadline = Deadline(timeout)
         chosen = None if self._turns else self._choose(name, args, kwargs)
         if chosen is None or self.fails(*chosen, _BRIEFLY):
-            with deadline.ends_awaits(late):
+            with deadline.ends_awaits(functools.partial(self._too_late, name, args, kwargs)):
                 chosen = await self._choose_in_turn(name, args, kwargs)
         version, data = chosen
         if self._session is None:
             return version.result(self.run_here(data))
         return version.result((await self._session.aio.propose(data, deadline.left())).result)
+
+    def _too_late(self, name: str, args: Any, kwargs: Any) -> RequestError:
+        return self._not_in_time(name) if self._choose(name, args, kwargs) is None else _busy(name)
 
     async def _choose_in_turn(self, name: str, args: Any, kwargs: Any) -> tuple[Version, bytes]:
         """Wait until a command can be proposed. Later tasks of the event loop wait behind it, to keep their order."""
@@ -575,8 +573,9 @@ class Core:
         try:
             if not transactions.lock.acquire(timeout=seconds):
                 return False
-            with contextlib.suppress(Rejected):
-                version.result(self.machine.run(data, transactions.revision + 1, transactions.time, is_dry_run=True))
+            version.result(self.machine.run(data, transactions.revision + 1, transactions.time, True))
+            return True
+        except Rejected:
             return True
         finally:
             try:  # The first call here, so that Ctrl-C cannot come before it.

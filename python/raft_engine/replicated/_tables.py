@@ -52,10 +52,10 @@ class _Table(Field[Changed[_Key, _Value]], Generic[_Key, _Value]):
             value: _Value = items.get(key, _GONE)
             return value
 
-    def _put(self, key: _Key, keep: Callable[[], _Value]) -> None:
+    def _put(self, key: _Key, value: Any, keep: Callable[[Any], _Value]) -> None:
         with self._lock:
-            self._change()
-            key, value = self._keys.keep(key), keep()
+            self._transactions.change(self)
+            key, value = self._keys.keep(key), keep(value)
             old: Any = self._items.get(key, _ABSENT)
             self._before.setdefault(key, old)
             self._items[key] = value
@@ -141,7 +141,7 @@ class Dict(_Table[_Key, _Value], MutableMapping[_Key, _Value]):
         return value
 
     def __setitem__(self, key: _Key, value: _Value) -> None:
-        self._put(key, lambda: self._values.keep(value))
+        self._put(key, value, self._values.keep)
 
     def __delitem__(self, key: _Key) -> None:
         self._remove(key)
@@ -199,7 +199,7 @@ class Set(_Table[_Key, bool], MutableSet[_Key]):
 
     def add(self, value: _Key) -> None:
         """Add an element."""
-        self._put(value, lambda: True)
+        self._put(value, True, bool)
 
     def discard(self, value: _Key) -> None:
         """Remove an element, if the set has it."""

@@ -7,7 +7,7 @@ describes the bytes.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any, Generic, TypeVar, Union
 
 import msgspec
@@ -119,6 +119,10 @@ def _is_shallow(encoded: memoryview) -> bool:
     return True
 
 
+# Which values of these types come back from their bytes as they are.
+_PLAIN: dict[type, Callable[[Any], bool]] = {str: str.isascii, bytes: bool, int: range(-(1 << 63), 1 << 64).__contains__}
+
+
 class Codec(Generic[_Value]):
     """Checks and encodes the values of one type that are kept in replicated state."""
 
@@ -128,12 +132,16 @@ class Codec(Generic[_Value]):
         _require_immutable(inspect.type_info(kind), place, set())
         self._nesting = Nesting(kind)
         self._place = place
+        self._is_plain = _PLAIN.get(kind) if isinstance(kind, type) else None
+        self._kind = kind
 
     def keep(self, value: _Value) -> _Value:
         """Return the value as every server will have it after a restart.
 
         Raises a TypeError if it has another type, and `Rejected` if it is nested too deep or has too large an integer.
         """
+        if type(value) is self._kind and self._is_plain is not None and self._is_plain(value):
+            return value
         try:
             encoded = encode_for(self._place, value)
             self._nesting.check(encoded, self._place)

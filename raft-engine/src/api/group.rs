@@ -21,8 +21,8 @@ use crate::monitoring::history::PastEvent;
 use crate::monitoring::metrics::GroupMetrics;
 use crate::monitoring::peers::PeerStatus;
 use crate::os::sync::lock;
-use crate::requests::proposal::{OpenEntry, Proposal};
-use crate::requests::responder::{Responder, Waiter};
+use crate::requests::proposal::{OpenEntry, Proposal, Responders};
+use crate::requests::responder::{Responder, Seat};
 use crate::requests::table::{OpenRequest, RequestKind};
 use crate::runtime::cell::GroupCell;
 use crate::runtime::input::{Input, Way};
@@ -180,11 +180,9 @@ impl Group {
     /// Also [`CallError::NotApplied`], at once, if this server cannot take the command now, or an earlier one waits to be
     /// tried again.
     pub fn propose_once(&self, data: impl AsRef<[u8]>, timeout: Duration) -> Result<Applied, CallError> {
-        let proposal = std::iter::once(Proposal { tag: 0, data: data.as_ref(), session: None });
         self.refuse_in_callback()?;
-        let waiter = Arc::new(Waiter::default());
-        self.submit_proposals(proposal, Some(Responder::Waiter(waiter.clone())), Way::Once)?;
-        result_of(waiter.wait(timeout).ok_or(CallError::Unknown(Unknown::TimedOut))?).map(Applied::of)
+        let (waiter, place) = self.submit_to_wait(Proposal::new(0, data.as_ref()), Way::Once)?;
+        result_of(waiter.wait(place, timeout).ok_or(CallError::Unknown(Unknown::TimedOut))?).map(Applied::of)
     }
 
     /// Submits many proposals, in this order. All of them are accepted or none, and each has a completion of its own.
@@ -203,24 +201,28 @@ impl Group {
     where
         P: IntoIterator<Item = Proposal<'a>, IntoIter: Clone>,
     {
-        self.submit_proposals(proposals.into_iter(), None, Way::Until(self.deadline(timeout)))
+        self.submit_proposals(proposals.into_iter(), Way::Until(self.deadline(timeout)), |_| ())
     }
 
     pub(crate) fn propose_and_wait(&self, proposal: Proposal<'_>, timeout: Duration) -> Result<Applied, CallError> {
         let deadline = self.deadline(timeout);
-        let submit = |waiter| {
-            self.submit_proposals(std::iter::once(proposal), Some(Responder::Waiter(waiter)), Way::Until(deadline))
-        };
-        self.wait_by(deadline, submit).map(Applied::of)
+        self.wait_at(deadline, || self.submit_to_wait(proposal, Way::Until(deadline))).map(Applied::of)
     }
 
-    /// Copies proposals into the queue, behind the last commands of this group that wait there. The answers go to the
-    /// host's completion stream, or to `responder`. Those of a session object hold a part of the group's budget until then.
+    /// Submits a proposal whose answer this thread waits for.
+    pub(crate) fn submit_to_wait(&self, proposal: Proposal<'_>, way: Way) -> Result<Seat, Refused> {
+        let mut seat = None;
+        self.submit_proposals(std::iter::once(proposal), way, |responders| seat = Some(responders.seat_of_last()))?;
+        Ok(seat.expect("it was added"))
+    }
+
+    /// Copies proposals into the queue, behind the last commands of this group that wait there. `added` then gets
+    /// the responders of the last entry. Commands of a session object hold a part of the group's budget until they are answered.
     pub(crate) fn submit_proposals<'a>(
         &self,
         proposals: impl Iterator<Item = Proposal<'a>> + Clone,
-        responder: Option<Responder>,
         way: Way,
+        added: impl FnOnce(&mut Responders),
     ) -> Result<(), Refused> {
         let limit_bytes = self.shared.max_entry_bytes();
         let (mut cost_bytes, mut packed_bytes, mut count) = (Proposal::CALL_BYTES, 0, 0);
@@ -247,16 +249,20 @@ impl Group {
             .then(|| self.shared.charge_sessions(&self.cell, cost_bytes))
             .transpose()?;
         let add = |entries: &mut Vec<OpenEntry>| {
-            OpenEntry::add(entries, (count, packed_bytes), proposals, responder.as_ref());
-            entries.last_mut().expect("there is a command").responders.charges.extend(charge);
+            OpenEntry::add(entries, (count, packed_bytes), proposals);
+            let responders = &mut entries.last_mut().expect("there is a command").responders;
+            responders.charges.extend(charge);
+            added(responders);
         };
         let (group, mut entries) = (self.id(), Vec::new());
         if packed_bytes > CommandsBuilder::MOST_BYTES {
             // A long copy must not keep the queue locked.
             add(&mut entries);
-            return self.shared.submit_to(&self.cell, cost_bytes, |_| Some(Input::Propose { group, entries, way }));
+            return self
+                .shared
+                .submit_to(&self.cell, (count, cost_bytes), |_| Some(Input::Propose { group, entries, way }));
         }
-        self.shared.submit_to(&self.cell, cost_bytes, |last| match last {
+        self.shared.submit_to(&self.cell, (count, cost_bytes), |last| match last {
             Some(Input::Propose { entries, way: of_last, .. }) if can_join(*of_last, way) => {
                 add(entries);
                 None
@@ -271,7 +277,7 @@ impl Group {
     /// Submits an entry that opens, renews or closes a session. Commands that come later do not join earlier ones.
     pub(crate) fn submit_session(&self, entry: NewEntry, responder: Responder, deadline: Time) -> Result<(), Refused> {
         let (group, bytes) = (self.id(), entry.cost_bytes());
-        self.shared.submit_to(&self.cell, bytes, |_| Some(Input::Session { group, entry, responder, deadline }))
+        self.shared.submit_to(&self.cell, (1, bytes), |_| Some(Input::Session { group, entry, responder, deadline }))
     }
 
     /// Asks the state machine, by [`StateMachine::query`](crate::StateMachine::query), and returns its answer. Waits.
@@ -484,7 +490,9 @@ impl Group {
     /// So a state machine must not use it: it has the times of its commands. `None` from the start of the group until this server has
     /// heard a leader and has applied an entry of its term.
     pub fn time(&self) -> Option<GroupTime> {
-        self.cell.time(self.shared.clock.now())
+        self.cell
+            .time(self.shared.clock.now())
+            .filter(|_| !self.shared.is_closed.load(std::sync::atomic::Ordering::Acquire))
     }
 
     /// Submits reads: each has a tag, a consistency and a kind.

@@ -185,7 +185,7 @@ impl Server {
         let answer = Arc::new(Waiter::default());
         let start = Box::new(Start { group, host, state, mode, answer: answer.clone() });
         shared.submit(&Gate::new(), Input::Start(start), START_BYTES)?;
-        let cell = answer.wait(Duration::MAX).expect("a wait without an end")?;
+        let cell = answer.wait(0, Duration::MAX).expect("a wait without an end")?;
         Ok(Group::new(shared.clone(), cell))
     }
 

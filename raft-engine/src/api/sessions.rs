@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use raft_proto::apply::Completion;
 use raft_proto::endpoint::SessionHandle;
-use raft_proto::types::{NewEntry, PortableSession, SessionId, SessionKey, Time};
+use raft_proto::types::{NewEntry, PortableSession, SessionId, SessionKey};
 
 use super::group::{Applied, Group};
 use crate::error::{CallError, Refused};
@@ -46,9 +46,8 @@ impl Session {
     /// [`session_reply_bytes`](crate::GroupSettings::session_reply_bytes).
     pub fn propose(&self, data: impl AsRef<[u8]>, timeout: Duration) -> Result<Applied, CallError> {
         let deadline = self.group.deadline(timeout);
-        let proposal = Proposal { tag: 0, data: data.as_ref(), session: None };
-        let submit = |waiter| self.submit(std::iter::once(proposal), Some(Responder::Waiter(waiter)), deadline);
-        self.group.wait_by(deadline, submit).map(Applied::of)
+        let (proposal, way) = (without_key(Proposal::new(0, data.as_ref())), Way::InSession(self.handle, deadline));
+        self.group.wait_at(deadline, || self.group.submit_to_wait(proposal, way)).map(Applied::of)
     }
 
     /// Submits many commands, in this order. All of them are accepted or none, and each has a completion of its own.
@@ -60,18 +59,14 @@ impl Session {
     where
         P: IntoIterator<Item = Proposal<'a>, IntoIter: Clone>,
     {
-        self.submit(proposals.into_iter(), None, self.group.deadline(timeout))
+        let way = Way::InSession(self.handle, self.group.deadline(timeout));
+        self.group.submit_proposals(proposals.into_iter().map(without_key), way, |_| ())
     }
+}
 
-    fn submit<'a>(
-        &self,
-        proposals: impl Iterator<Item = Proposal<'a>> + Clone,
-        responder: Option<Responder>,
-        deadline: Time,
-    ) -> Result<(), Refused> {
-        let proposals = proposals.map(|proposal| Proposal { session: Some(SessionKey::PLACEHOLDER), ..proposal });
-        self.group.submit_proposals(proposals, responder, Way::InSession(self.handle, deadline))
-    }
+/// The endpoint gives the command its key later.
+fn without_key(proposal: Proposal<'_>) -> Proposal<'_> {
+    proposal.with_session(Some(SessionKey::PLACEHOLDER))
 }
 
 impl Drop for Session {

@@ -14,7 +14,7 @@ use raft_proto::types::{ServerId, Time};
 use super::group::Group;
 use crate::callback::is_in_callback;
 use crate::error::{CallError, Refused, result_of};
-use crate::requests::responder::Waiter;
+use crate::requests::responder::{Seat, Waiter};
 use crate::runtime::cell::Leadership;
 
 /// While the queue is full, a thread tries again after this time.
@@ -79,15 +79,26 @@ impl Group {
         deadline: Time,
         submit: impl Fn(Arc<Waiter>) -> Result<(), Refused>,
     ) -> Result<Completion, CallError> {
-        self.refuse_in_callback()?;
         let waiter = Arc::new(Waiter::default());
-        while let Err(refused) = submit(waiter.clone()) {
-            if !matches!(refused, Refused::Full { .. }) || self.left(deadline).is_zero() {
-                return Err(refused.into());
+        self.wait_at(deadline, || submit(waiter.clone()).map(|()| (waiter.clone(), 0)))
+    }
+
+    /// As [`Group::wait_by`], but `submit` says where to wait.
+    pub(crate) fn wait_at(
+        &self,
+        deadline: Time,
+        submit: impl Fn() -> Result<Seat, Refused>,
+    ) -> Result<Completion, CallError> {
+        self.refuse_in_callback()?;
+        let (waiter, place) = loop {
+            match submit() {
+                Ok(seat) => break seat,
+                Err(Refused::Full { .. }) if !self.left(deadline).is_zero() => (),
+                Err(refused) => return Err(refused.into()),
             }
             let seen = Leadership::of(self.cell().status().as_deref());
             self.cell().wait_for_leadership(seen, PAUSE.min(self.left(deadline)));
-        }
-        result_of(waiter.wait_for_endpoint(self.left(deadline)).ok_or(CallError::Unknown(Unknown::TimedOut))?)
+        };
+        result_of(waiter.wait_for_endpoint(place, self.left(deadline)).ok_or(CallError::Unknown(Unknown::TimedOut))?)
     }
 }

@@ -7,7 +7,7 @@ use raft_proto::apply::Completion;
 use raft_proto::types::{CommandsBuilder, Entry, SessionKey};
 
 use super::budget::Charge;
-use super::responder::Responder;
+use super::responder::{Responder, Seat, Waiter};
 
 /// The most commands of sessions in one entry. Several such entries fit the window of a session, so that it never stands still.
 const MOST_IN_SESSION: u64 = SessionKey::WINDOW / 4;
@@ -55,8 +55,10 @@ impl<'a> Proposal<'a> {
 pub(crate) struct Responders {
     /// The tag of each request; 0 if its answer does not go to the completion stream.
     tags: Vec<u64>,
-    /// Where the other answers go, by the position of their request, ascending.
-    others: Vec<(u32, Responder)>,
+    /// The positions of the other requests, ascending.
+    others: Vec<u32>,
+    /// Where their threads wait, in that order.
+    waiter: Option<Arc<Waiter>>,
     /// What the commands of a session object hold of its budget, until they are answered.
     pub(crate) charges: Vec<Arc<Charge>>,
 }
@@ -64,22 +66,23 @@ pub(crate) struct Responders {
 impl Responders {
     /// The responder of an entry with one request.
     pub(crate) fn one(responder: Responder) -> Self {
-        let mut responders = Self::default();
         match responder {
-            Responder::Stream(tag) => responders.tags.push(tag),
-            other => responders.push_other(other),
+            Responder::Stream(tag) => Self { tags: vec![tag], ..Self::default() },
+            Responder::Waiter(waiter) => {
+                Self { tags: vec![0], others: vec![0], waiter: Some(waiter), ..Self::default() }
+            }
         }
-        responders
     }
 
-    fn push_other(&mut self, responder: Responder) {
-        self.others.push((u32::try_from(self.tags.len()).expect("an entry holds fewer requests"), responder));
-        self.tags.push(0);
+    /// A thread waits for the answer to the last request.
+    pub(crate) fn seat_of_last(&mut self) -> Seat {
+        self.others.push(u32::try_from(self.tags.len() - 1).expect("an entry holds fewer requests"));
+        (self.waiter.get_or_insert_default().clone(), self.others.len() - 1)
     }
 
     /// The state machine gets their entry next.
     pub(crate) fn leave_endpoint(&self) {
-        self.others.iter().for_each(|(_, responder)| responder.leave_endpoint());
+        self.waiter.iter().for_each(|waiter| waiter.leave_endpoint());
     }
 
     /// How many requests there are.
@@ -90,7 +93,7 @@ impl Responders {
     /// The requests within `range` whose answers go to the host's completion stream: their positions and their tags.
     pub(crate) fn stream_tags(&self, range: Range<usize>) -> impl Iterator<Item = (usize, u64)> {
         // They are the runs between the other requests, and mostly there is one run.
-        let others = || self.others.iter().map(|(position, _)| *position as usize);
+        let others = || self.others.iter().map(|position| *position as usize);
         let runs = std::iter::once(0).chain(others().map(|other| other + 1)).zip(others().chain([self.tags.len()]));
         runs.flat_map(move |(start, end)| {
             let run = start.max(range.start)..end.min(range.end);
@@ -111,12 +114,16 @@ impl Responders {
         let is_due = |(_, position): &(u64, usize)| is_due(*position);
         let mut answered = 0;
         let mut tags = self.tags.into_iter();
-        for (position, responder) in self.others {
+        let mut answers = Vec::with_capacity(self.others.len());
+        for position in self.others {
             let before = tags.by_ref().take(position as usize - answered);
             stream.extend(before.zip(answered..).filter(is_due).map(|(tag, position)| end(position, tag)));
             answered = position as usize + 1;
             let tag = tags.next().expect("there is a tag for each request");
-            responder.answer(end(position as usize, tag), stream);
+            answers.push(Some(end(position as usize, tag)));
+        }
+        if let Some(waiter) = self.waiter {
+            waiter.complete_all(answers);
         }
         stream.extend(tags.zip(answered..).filter(is_due).map(|(tag, position)| end(position, tag)));
     }
@@ -137,12 +144,11 @@ pub(crate) struct OpenEntry {
 impl OpenEntry {
     /// Adds `more` proposals to the last of these entries as long as they fit, and then to new ones. `more_bytes` is what
     /// they add together. Commands with and without a session are kept apart, because only the former may be tried
-    /// again at any time. The answers go to the host's completion stream, or to `responder`.
+    /// again at any time.
     pub(crate) fn add<'a>(
         entries: &mut Vec<Self>,
         (mut more, mut more_bytes): (usize, usize),
         proposals: impl Iterator<Item = Proposal<'a>>,
-        responder: Option<&Responder>,
     ) {
         for proposal in proposals {
             let bytes = proposal.packed_bytes();
@@ -163,10 +169,7 @@ impl OpenEntry {
             }
             let last = entries.last_mut().expect("there is one now");
             last.commands.push(proposal.session.as_ref(), proposal.data);
-            match responder {
-                None => last.responders.tags.push(proposal.tag),
-                Some(responder) => last.responders.push_other(responder.clone()),
-            }
+            last.responders.tags.push(proposal.tag);
             more -= 1;
             more_bytes -= bytes;
         }
@@ -175,7 +178,6 @@ impl OpenEntry {
 
 #[cfg(test)]
 mod tests {
-    use super::super::responder::Waiter;
     use super::*;
     use raft_proto::types::{Commands, NewEntry};
 
@@ -184,7 +186,7 @@ mod tests {
         let proposals =
             (tag..).zip(lengths).map(|(tag, &length)| Proposal { tag, data: &data[..length], session: None });
         let more_bytes = proposals.clone().map(|proposal| proposal.packed_bytes()).sum();
-        OpenEntry::add(entries, (lengths.len(), more_bytes), proposals, None);
+        OpenEntry::add(entries, (lengths.len(), more_bytes), proposals);
     }
 
     #[test]
@@ -212,10 +214,11 @@ mod tests {
 
     #[test]
     fn a_waiting_thread_gets_the_answer_to_its_own_request() {
-        let waiter = Arc::new(Waiter::default());
         let mut responders = Responders::one(Responder::Stream(5));
-        responders.push_other(Responder::Waiter(waiter.clone()));
-        responders.tags.push(6);
+        responders.tags.push(0);
+        let first = responders.seat_of_last();
+        responders.tags.extend([6, 0]);
+        let second = responders.seat_of_last();
         assert_eq!(responders.stream_tags(0..9).collect::<Vec<_>>(), [(0, 5), (2, 6)]);
         assert_eq!(responders.stream_tags(1..3).collect::<Vec<_>>(), [(2, 6)]);
         assert_eq!(responders.stream_tags(0..2).collect::<Vec<_>>(), [(0, 5)]);
@@ -224,6 +227,7 @@ mod tests {
             |position, tag| Completion::new(raft_proto::apply::Outcome::Applied, 10 + position as u64).with_tag(tag);
         responders.answer(&mut stream, |_| true, end);
         assert_eq!(stream.iter().map(|it| (it.tag, it.revision)).collect::<Vec<_>>(), [(5, 10), (6, 12)]);
-        assert_eq!(waiter.wait(std::time::Duration::ZERO).unwrap().revision, 11);
+        let revision = |(waiter, place): Seat| waiter.wait(place, std::time::Duration::ZERO).unwrap().revision;
+        assert_eq!([second, first].map(revision), [13, 11]);
     }
 }

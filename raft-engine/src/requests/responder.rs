@@ -20,11 +20,7 @@ impl Responder {
     /// The state machine gets the request next.
     pub(crate) fn leave_endpoint(&self) {
         if let Self::Waiter(waiter) = self {
-            let mut state = lock(&waiter.state);
-            state.has_left_endpoint = true;
-            if state.is_late {
-                waiter.changed.notify_one();
-            }
+            waiter.leave_endpoint();
         }
     }
 
@@ -37,17 +33,17 @@ impl Responder {
     }
 }
 
-/// An answer that one thread waits for.
+/// Answers that threads wait for, each at its own place. They come together, so one system call wakes all.
 pub(crate) struct Waiter<T = Completion> {
     state: Mutex<State<T>>,
     changed: Condvar,
 }
 
 struct State<T> {
-    answer: Option<T>,
+    answers: Vec<Option<T>>,
     /// The state machine has the request, and no other answer comes than its own.
     has_left_endpoint: bool,
-    /// The deadline has passed, and the thread waits for the endpoint's answer.
+    /// The deadline has passed, and a thread waits for the endpoint's answer.
     is_late: bool,
 }
 
@@ -58,46 +54,66 @@ const LOOP_HELD_UP: Duration = Duration::from_millis(250);
 impl<T> Default for Waiter<T> {
     fn default() -> Self {
         Self {
-            state: Mutex::new(State { answer: None, has_left_endpoint: false, is_late: false }),
+            state: Mutex::new(State { answers: Vec::new(), has_left_endpoint: false, is_late: false }),
             changed: Condvar::new(),
         }
     }
 }
 
 impl<T> Waiter<T> {
-    /// Gives the answer, and ends the wait.
+    /// Gives the only thread its answer.
     pub(crate) fn complete(&self, answer: T) {
-        lock(&self.state).answer = Some(answer);
-        self.changed.notify_one();
+        self.complete_all(vec![Some(answer)]);
     }
 
-    /// Waits for the answer. `None` after `timeout`; a later answer is lost.
-    pub(crate) fn wait(&self, timeout: Duration) -> Option<T> {
-        self.wait_unless(timeout, |_| false)
+    /// Gives each thread its answer, by place.
+    pub(crate) fn complete_all(&self, answers: Vec<Option<T>>) {
+        lock(&self.state).answers = answers;
+        self.changed.notify_all();
+    }
+
+    /// The state machine gets the requests next.
+    pub(crate) fn leave_endpoint(&self) {
+        let mut state = lock(&self.state);
+        state.has_left_endpoint = true;
+        if state.is_late {
+            self.changed.notify_all();
+        }
+    }
+
+    /// Waits for the answer at a place. `None` after `timeout`; a later answer is lost.
+    pub(crate) fn wait(&self, place: usize, timeout: Duration) -> Option<T> {
+        self.wait_unless(place, timeout, |_| false)
     }
 
     /// As [`Waiter::wait`], for a request that the endpoint ends after `timeout`. Only it knows whether an attempt was made.
-    pub(crate) fn wait_for_endpoint(&self, timeout: Duration) -> Option<T> {
-        self.wait(timeout).or_else(|| {
+    pub(crate) fn wait_for_endpoint(&self, place: usize, timeout: Duration) -> Option<T> {
+        self.wait(place, timeout).or_else(|| {
             lock(&self.state).is_late = true;
-            self.wait_unless(LOOP_HELD_UP, |state| state.has_left_endpoint)
+            self.wait_unless(place, LOOP_HELD_UP, |state| state.has_left_endpoint)
         })
     }
 
     #[allow(clippy::disallowed_methods, reason = "a host's timeout is real time")]
-    fn wait_unless(&self, timeout: Duration, is_in_vain: impl Fn(&State<T>) -> bool) -> Option<T> {
+    fn wait_unless(&self, place: usize, timeout: Duration, is_in_vain: impl Fn(&State<T>) -> bool) -> Option<T> {
         // If the deadline is beyond the range of the clock, there is none.
         let deadline = Instant::now().checked_add(timeout);
         let mut state = lock(&self.state);
         loop {
+            if let Some(answer) = state.answers.get_mut(place) {
+                return answer.take();
+            }
             let remaining = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
-            if state.answer.is_some() || is_in_vain(&state) || remaining.is_some_and(|remaining| remaining.is_zero()) {
-                return state.answer.take();
+            if is_in_vain(&state) || remaining.is_some_and(|remaining| remaining.is_zero()) {
+                return None;
             }
             state = wait(&self.changed, state, remaining);
         }
     }
 }
+
+/// Where a thread waits for its answer.
+pub(crate) type Seat = (Arc<Waiter>, usize);
 
 #[cfg(test)]
 mod tests {
@@ -105,6 +121,6 @@ mod tests {
 
     #[test]
     fn a_wait_without_an_answer_times_out() {
-        assert_eq!(Waiter::<Completion>::default().wait(Duration::ZERO), None);
+        assert_eq!(Waiter::<Completion>::default().wait(0, Duration::ZERO), None);
     }
 }

@@ -17,6 +17,7 @@ use raft_proto::types::{GroupId, GroupMap, NewEntry, Time};
 use super::cell::GroupCell;
 use super::dispatch::Queue;
 use super::input::{Input, Start, StartAnswer, Way};
+use super::linger::Linger;
 use super::machine::Host;
 use super::poll::Poller;
 use super::shared::{Shared, Stream};
@@ -68,6 +69,7 @@ pub(crate) struct EventLoop {
     spare_inputs: Vec<(Input, usize)>,
     /// Bytes that were given to the endpoint since the inbox was last told.
     processed_bytes: usize,
+    linger: Linger,
     events: Vec<Event>,
     /// Work that gathers for the dispatch.
     work: Vec<Work>,
@@ -123,6 +125,7 @@ impl EventLoop {
             inputs: VecDeque::new(),
             spare_inputs: Vec::new(),
             processed_bytes: 0,
+            linger: Linger::default(),
             events: Vec::new(),
             work: Vec::new(),
             postponed: Vec::new(),
@@ -151,6 +154,8 @@ impl EventLoop {
             self.publish();
         }
         self.sleep()?;
+        self.linger
+            .wait(&self.shared.expected, &self.clock, || self.shared.inbox.queued_bytes() - self.processed_bytes);
         self.take_polled();
         self.take_inputs();
         self.run_endpoint();

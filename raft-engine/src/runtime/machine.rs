@@ -107,6 +107,9 @@ impl Machine {
     /// Takes work for the executor, and the requests in it.
     pub(crate) fn push(&mut self, work: apply::Work, requests: Vec<(RequestId, Open)>, shared: &Shared) {
         self.executor.set_result_limit(shared.max_entry_bytes().max(LEAST_RESULT_LIMIT_BYTES));
+        let commands =
+            |(_, open): &(_, Open)| if let Open::Entry { responders, .. } = open { responders.len() } else { 0 };
+        shared.expected.answering(requests.iter().map(commands).sum(), &shared.clock);
         self.outlet.requests.extend(requests);
         self.executor.push(work);
     }

@@ -10,6 +10,7 @@ pub(crate) mod cell;
 pub(crate) mod dispatch;
 pub(crate) mod event_loop;
 pub(crate) mod input;
+mod linger;
 pub(crate) mod machine;
 #[cfg(test)]
 mod model;

@@ -10,6 +10,7 @@ use raft_proto::types::GroupId;
 
 use super::cell::GroupCell;
 use super::input::Input;
+use super::linger::Expected;
 use super::signal::{Reason, Signal};
 use super::submission::{Gate, Inbox, Rejection, Wake};
 use crate::config::{Config, ConfigError, Dispatch};
@@ -36,6 +37,7 @@ impl Wake for LoopWaker {
 /// Everything that the threads of one server share.
 pub(crate) struct Shared {
     pub(crate) inbox: Arc<Inbox<Input, LoopWaker>>,
+    pub(crate) expected: Expected,
     pub(crate) signal: Arc<Signal>,
     pub(crate) dispatch: Dispatch,
     max_entry_bytes: AtomicUsize,
@@ -88,6 +90,7 @@ impl Shared {
     ) -> Self {
         Self {
             inbox,
+            expected: Expected::default(),
             signal,
             dispatch: config.dispatch,
             max_entry_bytes: config.settings.max_entry_bytes.into(),
@@ -154,15 +157,17 @@ impl Shared {
         self.submit_by(cost_bytes, |inbox| inbox.submit(gate, input, cost_bytes))
     }
 
-    /// Puts proposals of a group into the queue, or adds them to those that wait there. `add` gets the last ones, and
+    /// Puts so many proposals of a group into the queue, or adds them to those that wait there. `add` gets the last ones, and
     /// returns what to queue.
     pub(crate) fn submit_to(
         &self,
         cell: &GroupCell,
-        cost_bytes: usize,
+        (count, cost_bytes): (usize, usize),
         add: impl FnOnce(Option<&mut Input>) -> Option<Input>,
     ) -> Result<(), Refused> {
-        self.submit_by(cost_bytes, |inbox| inbox.submit_to(&cell.gate, cell.id.0, cost_bytes, add))
+        self.submit_by(cost_bytes, |inbox| inbox.submit_to(&cell.gate, cell.id.0, cost_bytes, add))?;
+        self.expected.came(count);
+        Ok(())
     }
 
     /// Takes what a read, a query or an operation costs until it is answered.

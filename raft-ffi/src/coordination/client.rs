@@ -149,9 +149,9 @@ pub unsafe extern "C" fn raft_kv_connect(
 /// The group of a member's own client: for its status, its snapshots and its membership changes. Use only waiting
 /// functions with it, and propose nothing.
 ///
-/// - `out`: receives the group, which belongs to the server.
+/// - `out`: receives the group. It is the same handle at each call, so release it only after the last use.
 ///
-/// Errors: RAFT_ERR_MODE (the client is no member).
+/// Errors: RAFT_ERR_MODE (the client is no member), RAFT_ERR_HANDLE (raft_group_free has released the group).
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_kv_group(
     client: *mut raft_kv,
@@ -160,7 +160,7 @@ pub unsafe extern "C" fn raft_kv_group(
 ) -> i32 {
     let body = || match live::kv(client)?.group {
         0 => Err(Failure::new(error::RAFT_ERR_MODE, "this client is no member, and has no group")),
-        group => live::refuse_forked().map(|()| ptr::without_provenance_mut(group)),
+        group => live::group(ptr::without_provenance(group)).map(|_| ptr::without_provenance_mut(group)),
     };
     // SAFETY: `out` and `error` are as the header asks.
     unsafe { entry(error, || give(out, body)) }
@@ -294,6 +294,7 @@ impl From<Error> for Failure {
             Error::InCallback => with(error::RAFT_ERR_IN_CALLBACK),
             Error::Forked => with(error::RAFT_ERR_FORKED),
             Error::Closed => with(error::RAFT_ERR_CLOSED),
+            Error::Deleted => with(error::RAFT_ERR_DELETED),
             _ => unreachable!("the lint finds a variant without an arm"),
         }
     }

@@ -237,13 +237,11 @@ impl Log {
 
     /// The next group that ends. If the server does not run, none waits for the log.
     pub(super) fn next_ended(&mut self, is_running: bool) -> Option<GroupId> {
-        let (record, group) = *self.ending.first().filter(|(record, _)| *record <= self.durable || !is_running)?;
+        // Otherwise a host that starts and stops a group quickly would pile up reads.
+        let is_read = |group: &GroupId| self.reads.values().any(|(of, _)| of == group);
+        let is_over = |(record, group): &&(_, _)| *record <= self.durable && !is_read(group) || !is_running;
+        let (record, group) = *self.ending.first().filter(is_over)?;
         self.ending.remove(&(record, group)).then_some(group)
-    }
-
-    /// A group has ended. Its reads must not reach it when it is started again.
-    pub(super) fn forget(&mut self, group: GroupId) {
-        self.reads.retain(|_, (of, _)| *of != group);
     }
 
     // ---- reading ----

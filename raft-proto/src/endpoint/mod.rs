@@ -160,6 +160,7 @@ impl Endpoint {
             cluster: me.cluster.clone(),
             server: me.id,
             segment_bytes: settings.segment_bytes,
+            first_segment_bytes: settings.first_segment_bytes,
             planned_bytes: settings.planned_bytes(),
             batch_bytes: settings.write_bytes(),
             ignores_refusal: false,

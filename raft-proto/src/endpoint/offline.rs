@@ -272,6 +272,7 @@ fn open(
         cluster,
         server,
         segment_bytes,
+        first_segment_bytes: segment_bytes,
         planned_bytes: u64::MAX,
         batch_bytes,
         ignores_refusal: true,

@@ -54,9 +54,11 @@ pub struct Settings {
     /// The most bytes queued for one connection. Entries may fill half of it. Others wait in the log until there is
     /// capacity.
     pub connection_bytes: usize,
-    /// The length of a log segment in bytes; a multiple of 4 KiB.
+    /// The length to which the segments of the log grow, in bytes; a multiple of 4 KiB.
     pub segment_bytes: u64,
-    /// A snapshot is taken when the log after the last one is longer than this, in bytes, and longer than four times
+    /// The length of the first one, unless that is less. Only tests change it.
+    pub first_segment_bytes: u64,
+    /// A snapshot is taken when the log after the last one takes more of the disk than this, in bytes, and more than four times
     /// that snapshot.
     pub snapshot_log_bytes: u64,
     /// The highest rate at which a snapshot is sent to one peer, in bytes a second; 0 for no limit.
@@ -111,7 +113,8 @@ impl Default for Settings {
             cache_bytes: 16 << 20,
             connection_bytes: 8 << 20,
             segment_bytes: 64 << 20,
-            snapshot_log_bytes: 256 << 20,
+            first_segment_bytes: 1 << 20,
+            snapshot_log_bytes: 128 << 20,
             snapshot_bytes_per_second: 0,
             log_bytes: 1 << 30,
             batch_bytes: 1536 << 10,

@@ -1,8 +1,8 @@
 //! How a group leaves a server that goes on: because the host stops it here, or because it is deleted (`deletion.rs`).
 //!
-//! The group takes no part from the first moment on, and its requests end. It *ends* when the log has made its last record durable.
-//! Then nothing of it is under way, and a group that was only stopped is as an open of the directory would find it. The host
-//! can start it again in the same way.
+//! The group takes no part from the first moment on, and its requests end. It *ends* when the log has made its last record durable,
+//! and has ended its reads. Then nothing of it is under way, and a group that was only stopped is as an open of the directory would find
+//! it. The host can start it again in the same way.
 
 use super::Endpoint;
 use super::event::{Effect, HostEvent};
@@ -33,7 +33,6 @@ impl Endpoint {
         self.forwarding.remove(&id);
         self.memory.forget(id);
         self.backlog.count(&mut self.groups, &self.shared, id);
-        self.shared.log.forget(id);
         self.shared.peers.choose_again();
         let bootstrapped = self.groups.remove(id).and_then(|common| common.bootstrapped);
         let Some(mut stored) = self.shared.log.storage.stored_group(id).filter(|_| !is_deleted) else { return };

@@ -296,8 +296,10 @@ impl Leader {
 impl Raft {
     /// Whether the group, as this server knows it, neither names this server nor has removed it.
     pub fn waits_to_be_added(&self) -> bool {
-        let (id, committed) = (self.replica.id, self.replica.configuration_at(self.replica.commit).1);
-        self.configuration().member(id).is_none() && committed.member(id).is_none() && !committed.removed.contains(&id)
+        let id = self.replica.id;
+        let is_stranger =
+            |committed: &Configuration| committed.member(id).is_none() && !committed.removed.contains(&id);
+        self.configuration().member(id).is_none() && is_stranger(self.replica.configuration_at(self.replica.commit).1)
     }
 
     /// Whether the committed configuration gives a server [its place](Configuration::is_placed).

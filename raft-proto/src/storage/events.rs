@@ -18,8 +18,10 @@ pub struct StorageOptions {
     pub cluster: ClusterId,
     /// The server's id. A directory of another server is refused.
     pub server: ServerId,
-    /// The length of a new segment in bytes: a multiple of 4 KiB, at least 64 KiB, at most 2 GiB.
+    /// The length to which segments grow, in bytes: a multiple of 4 KiB, at least 64 KiB, at most 2 GiB.
     pub segment_bytes: u64,
+    /// The length of the first segment, unless `segment_bytes` is less. Each further one is twice as long as the longest before it.
+    pub first_segment_bytes: u64,
     /// How many bytes of segments the disk is meant to hold. A longer log may fill it, so it keeps a spare file in reserve.
     pub planned_bytes: u64,
     /// The length of a write in bytes, about. A longer entry gets a write of its own.
@@ -28,6 +30,13 @@ pub struct StorageOptions {
     pub ignores_refusal: bool,
     /// How many bytes of entries [`Recovered`] holds, about: the latest ones of each group.
     pub tail_bytes: usize,
+}
+
+impl StorageOptions {
+    /// The length of a spare file, if the longest segment so far has this length.
+    pub(super) fn spare_bytes(&self, longest_bytes: u64) -> u64 {
+        (2 * longest_bytes).max(self.first_segment_bytes).min(self.segment_bytes)
+    }
 }
 
 /// What a data directory held when it was opened.

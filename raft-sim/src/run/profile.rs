@@ -129,7 +129,7 @@ impl Profile {
         settings.cache_bytes = rng.usize(1_000..60_000);
         settings.connection_bytes = rng.usize(300_000..1_000_000);
         settings.segment_bytes = if has_large_entries { 1 << 20 } else { (64 << 10) << rng.u32(..2) };
-        settings.snapshot_log_bytes = if rng.u8(..5) == 0 { 10 << 20 } else { rng.u64(4_000..120_000) };
+        settings.snapshot_log_bytes = if rng.u8(..5) == 0 { 10 << 20 } else { 8 * rng.u64(4_000..120_000) };
         settings.log_bytes = settings.segment_bytes * rng.u64(3..8);
         let is_lossy = rng.u8(..3) != 0;
         let permille = |rng: &mut Rng, most: u32| if is_lossy && rng.bool() { rng.u32(..most) } else { 0 };
@@ -194,7 +194,7 @@ impl Profile {
         // A snapshot takes the place of its entries at once.
         settings.cache_bytes = 0;
         settings.segment_bytes = 64 << 10;
-        settings.snapshot_log_bytes = 32 << 10;
+        settings.snapshot_log_bytes = 512 << 10;
         settings.log_bytes = 1 << 20;
         settings.scrub_interval = None;
         settings.revision_floor = 0;
@@ -308,6 +308,8 @@ impl Profile {
         self.has_files = stream(0x66_696c_6573).u8(..3) == 0;
         // In half, state machines have timers.
         self.has_timers = stream(0x7469_6d65_7273).bool();
+        // In half, segments begin as short as they can be.
+        self.settings.first_segment_bytes = if stream(0x6772_6f77).bool() { 64 << 10 } else { u64::MAX };
         self
     }
 
@@ -440,7 +442,7 @@ impl Profile {
         self.max_command_bytes = self.max_command_bytes.min(800);
         self.max_batch = self.max_batch.min(4);
         self.request_interval = self.request_interval.max(Duration::from_millis(10));
-        self.settings.snapshot_log_bytes = self.settings.snapshot_log_bytes.min(20_000);
+        self.settings.snapshot_log_bytes = self.settings.snapshot_log_bytes.min(160_000);
         self.fault_interval = self.fault_interval.min(Duration::from_millis(300));
         self.faults_end /= 3;
         self

@@ -77,6 +77,7 @@ impl Present<'_> {
                 Finding::degraded("disk-full", format!("the disk of {name} is full, so it takes no more entries"))
                     .seen(error)
                     .step(format!("Free space on the disk of {directory}, or make it larger. Delete no file in that directory."))
+                    .step("If the program has stopped a group with a long log, let it start that group: only then can its log be freed.")
                     .step("The server continues by itself when there is space. Until then, let its clients use another one."),
             );
         } else if health.is_disk_stalled {

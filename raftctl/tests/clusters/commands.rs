@@ -170,4 +170,7 @@ fn an_operator_changes_settings() {
     cluster.ask(2, "set election_timeout_ms=5432 segment_bytes=2097152").says(1, &["segment_bytes", "Restart"]);
     cluster.ask(2, "set heartbeat_ms=4000").says(1, &["heartbeat"]);
     cluster.ask(2, "settings").says(0, &["4321"]);
+    let both = format!("set election_timeout_ms=6543 --address {},{}", cluster.address(9), cluster.address(2));
+    assert_ne!(cluster.ask(9, &both).code, 0);
+    cluster.ask(2, "settings").says(0, &["6543"]);
 }

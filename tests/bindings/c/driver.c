@@ -186,6 +186,26 @@ static void run_load(raft_group *group, size_t outstanding, size_t size, uint64_
     pthread_mutex_unlock(&load.lock);
 }
 
+static void *call_until_end(void *unused) {
+    uint64_t count = 0;
+    while (now_ns() < load.end_ns) count += raft_group_propose(load.group, load.data, load.size, -1, NULL, NULL) == RAFT_OK;
+    pthread_mutex_lock(&load.lock);
+    load.completed += count;
+    pthread_mutex_unlock(&load.lock);
+    return unused;
+}
+
+/* The same with a thread for each proposal in flight. */
+static void run_threads(raft_group *group, size_t count, size_t size, uint64_t ms, char *text) {
+    pthread_t threads[4096];
+    memset(load.data, 'x', size);
+    memcpy(load.data, "load ", 5);
+    load.group = group, load.size = size, load.completed = 0, load.end_ns = now_ns() + ms * 1000000;
+    for (size_t i = 0; i < count; i++) pthread_create(&threads[i], NULL, call_until_end, NULL);
+    for (size_t i = 0; i < count; i++) pthread_join(threads[i], NULL);
+    sprintf(text, "%" PRIu64, load.completed * 1000 / ms);
+}
+
 /* ---- Requests ---- */
 
 static raft_server *server;
@@ -255,10 +275,10 @@ static int32_t obey(const char *verb, char *rest, char *text, raft_error **error
         sprintf(text, "%s %" PRIu64, raft_name(RAFT_ENUM_ROLE, info.role), info.leader);
     } else if (strcmp(verb, "state") == 0) {
         sprintf(text, "%016" PRIx64, hash());
-    } else if (strcmp(verb, "load") == 0) {
+    } else if (strcmp(verb, "load") == 0 || strcmp(verb, "load-each") == 0) {
         size_t outstanding = 0, size = 0, ms = 0;
         sscanf(rest, "%zu %zu %zu", &outstanding, &size, &ms);
-        run_load(group, outstanding, size, ms, text);
+        (strcmp(verb, "load") == 0 ? run_load : run_threads)(group, outstanding, size, ms, text);
     }
     if (result != NULL) sprintf(text, "%.*s", (int)raft_result_length(result), (const char *)raft_result_data(result));
     raft_result_free(result);

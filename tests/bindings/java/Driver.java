@@ -98,12 +98,20 @@ public final class Driver {
     }
 
     /** Keeps so many proposals in progress: the next one goes when one has completed. */
-    private static CompletableFuture<String> load(Node node, int outstanding, int size, long ms) {
+    private static CompletableFuture<String> load(Node node, int outstanding, int size, long ms, boolean hasThreads) {
         byte[] data = bytes("load " + "x".repeat(size - 5));
         long end = System.nanoTime() + ms * 1_000_000;
         AtomicLong completed = new AtomicLong();
         CompletableFuture<?>[] clients = new CompletableFuture<?>[outstanding];
         for (int i = 0; i < outstanding; i++) {
+            if (hasThreads) {
+                clients[i] = CompletableFuture.runAsync(() -> {
+                    for (; System.nanoTime() < end; completed.incrementAndGet()) {
+                        node.propose(data).join();
+                    }
+                }, caller -> new Thread(caller).start());
+                continue;
+            }
             clients[i] = new CompletableFuture<Void>();
             step(node, data, end, completed, clients[i]);
         }
@@ -142,9 +150,9 @@ public final class Driver {
             case "status" -> CompletableFuture.completedFuture(
                     node.status().role().name().toLowerCase().replace('_', '-') + " " + node.status().leader());
             case "state" -> CompletableFuture.completedFuture(String.format("%016x", machine.hash()));
-            case "load" -> {
+            case "load", "load-each" -> {
                 String[] numbers = rest.split(" ");
-                yield load(node, Integer.parseInt(numbers[0]), Integer.parseInt(numbers[1]), Long.parseLong(numbers[2]));
+                yield load(node, Integer.parseInt(numbers[0]), Integer.parseInt(numbers[1]), Long.parseLong(numbers[2]), !verb.equals("load"));
             }
             default -> CompletableFuture.completedFuture("");
         };

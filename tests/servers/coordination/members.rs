@@ -150,6 +150,6 @@ fn a_deleted_group_ends_the_calls_of_members_and_clients() {
     put(&remote, "key", b"value");
     members.group(1).delete(BOUND).unwrap();
     for client in [own, remote] {
-        until("a refusal", || matches!(client.put("key", b"other", BOUND), Err(Error::Closed)));
+        until("a refusal", || matches!(client.put("key", b"other", BOUND), Err(Error::Deleted)));
     }
 }

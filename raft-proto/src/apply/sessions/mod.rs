@@ -288,6 +288,10 @@ impl Sessions {
         if !self.admit_plain(&mut admitted, included) {
             admitted.commands.clear();
             let entries = std::mem::take(&mut admitted.entries);
+            let requests = entries.iter().map(|entry| entry.count as usize).sum();
+            admitted.commands.reserve(requests);
+            admitted.decisions.reserve(requests);
+            changes.0.reserve(2 * requests);
             for (at, entry) in entries.iter().enumerate() {
                 self.admit_one(at as u32, entry, included, &mut admitted, &mut changes);
             }

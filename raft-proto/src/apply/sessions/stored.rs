@@ -64,8 +64,8 @@ pub struct FrozenSessions {
     head: Option<Head>,
     sessions: btree_map::IntoIter<SessionId, Arc<Session>>,
     replies: BTreeMap<SessionId, Arc<Kept>>,
-    /// The replies of the last session, and the revision of the last one that was written.
-    current: Option<(Arc<Kept>, Revision)>,
+    /// The replies of the last session, and how many of them were written.
+    current: Option<(Arc<Kept>, usize)>,
     digests: btree_map::IntoIter<Index, StateDigest>,
 }
 
@@ -77,7 +77,7 @@ impl FrozenSessions {
             max_sessions: table.bounds.sessions,
             reply_bytes: replies.bound,
             sessions: table.sessions.len() as u64,
-            replies: replies.sessions.values().map(|kept| kept.replies.len() as u64).sum(),
+            replies: replies.sessions.values().map(|kept| kept.len() as u64).sum(),
             clock,
             beginning: table.beginning,
         };
@@ -108,10 +108,10 @@ impl FrozenSessions {
         if let Some(head) = self.head.take() {
             return Some(Record::Head(head));
         }
-        if let Some((kept, last)) = &mut self.current {
-            if let Some((&revision, reply)) = kept.replies.range(*last + 1..).next() {
-                *last = revision;
-                return Some(Record::Reply(reply.clone()));
+        if let Some((kept, written)) = &mut self.current {
+            if let Some(reply) = kept.get(*written) {
+                *written += 1;
+                return Some(Record::Reply(reply));
             }
             self.current = None;
         }
@@ -120,7 +120,7 @@ impl FrozenSessions {
             return Some(Record::Digest { index, digest });
         };
         self.current = self.replies.remove(&id).map(|kept| (kept, 0));
-        let applied = session.applied.iter().map(|(&sequence, &revision)| (sequence, revision)).collect();
+        let applied = session.applied.iter().copied().collect();
         let abandoned = session.abandoned.iter().copied().collect();
         let &Session { used: (used_by, used_at), lowest, known_from, client, .. } = &*session;
         Some(Record::Session { id, used_by, used_at, lowest, applied, known_from, abandoned, client })
@@ -208,9 +208,8 @@ impl SessionsReader {
                 }
                 self.last = id;
                 self.unanswered = applied.iter().map(|&(_, revision)| revision).collect();
-                let applied = applied.into_iter().collect();
-                let abandoned = abandoned.into();
-                table.insert(id, Session { client, used: (used_by, used_at), lowest, applied, abandoned, known_from });
+                let (applied, abandoned, new) = (applied.into(), abandoned.into(), Session::new((used_by, used_at)));
+                table.insert(id, Session { client, lowest, applied, abandoned, known_from, ..new });
             }
             (Record::Reply(Reply { revision, term, rejected, bytes }), Some((_, missing @ 1..))) => {
                 *missing -= 1;

@@ -50,17 +50,19 @@ pub(super) enum Classification {
 }
 
 /// One session.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Session {
     /// The client that it belongs to; `None` if a host opened it.
     pub(super) client: Option<ClientName>,
     /// The last request that used the session, and its log time.
     pub(super) used: (Revision, LogTime),
+    /// Its key in [`Table::by_use`]: a request after which no other session was used before `used`.
+    pub(super) listed_at: Revision,
     /// The client will not propose a sequence below this one again. No command with such a sequence is applied any
     /// more.
     pub(super) lowest: u64,
-    /// The applied sequences from `lowest` on, and the revisions of their commands.
-    pub(super) applied: BTreeMap<u64, Revision>,
+    /// The applied sequences from `lowest` on, ascending, and the revisions of their commands.
+    pub(super) applied: VecDeque<(u64, Revision)>,
     /// The sequences below `lowest` that were never applied, as ranges in order: the first sequence, and the one behind
     /// the last. All other sequences from `known_from` to `lowest` were applied.
     pub(super) abandoned: VecDeque<(u64, u64)>,
@@ -77,7 +79,7 @@ pub(super) struct Table {
     pub(super) now: LogTime,
     /// Shared with a snapshot that is being written.
     pub(super) sessions: BTreeMap<SessionId, Arc<Session>>,
-    /// The sessions by the last entry that used them. The first one expires first, and is evicted first.
+    /// The sessions in the order of their last use. The first one expires first, and is evicted first.
     by_use: BTreeMap<Revision, SessionId>,
     /// How many sessions each name has.
     counts: BTreeMap<Option<ClientName>, usize>,
@@ -163,14 +165,14 @@ impl Table {
         self.sessions.get(&id)?.client.as_ref()
     }
 
-    /// Whether the last use of some session is by this request.
+    /// Whether the last use of some session is by this request. Only for a table that is being read from a snapshot.
     pub(super) fn is_used_by(&self, revision: Revision) -> bool {
         self.by_use.contains_key(&revision)
     }
 
     /// Adds a session.
     pub(super) fn insert(&mut self, id: SessionId, session: Session) {
-        self.by_use.insert(session.used.0, id);
+        self.by_use.insert(session.listed_at, id);
         *self.counts.entry(session.client).or_default() += 1;
         let former = self.sessions.insert(id, Arc::new(session));
         assert!(former.is_none(), "each session has its own id");
@@ -179,18 +181,24 @@ impl Table {
 
     /// Notes that the request with this revision uses this session. Returns whether the session exists.
     pub(super) fn touch(&mut self, id: SessionId, revision: Revision) -> bool {
-        let Some(session) = self.sessions.get_mut(&id) else { return false };
-        let session = Arc::make_mut(session);
-        self.by_use.remove(&session.used.0);
+        self.used(id, revision).is_some()
+    }
+
+    fn used(&mut self, id: SessionId, revision: Revision) -> Option<&mut Session> {
+        let session = Arc::make_mut(self.sessions.get_mut(&id)?);
         session.used = (revision, self.now);
-        self.by_use.insert(revision, id);
-        true
+        // Commands of one session mostly come together.
+        if self.by_use.last_key_value() != Some((&session.listed_at, &id)) {
+            self.by_use.remove(&std::mem::replace(&mut session.listed_at, revision));
+            self.by_use.insert(revision, id);
+        }
+        Some(session)
     }
 
     /// Ends a session. Returns whether it existed.
     pub(super) fn end(&mut self, id: SessionId) -> bool {
         let Some(session) = self.sessions.remove(&id) else { return false };
-        self.by_use.remove(&session.used.0);
+        self.by_use.remove(&session.listed_at);
         if let Some(count @ 2..) = self.counts.remove(&session.client) {
             self.counts.insert(session.client, count - 1);
         }
@@ -205,15 +213,12 @@ impl Table {
         revision: Revision,
         forgotten: &mut impl FnMut(Revision),
     ) -> Classification {
-        if !self.touch(key.session, revision) {
-            return Classification::Unknown;
-        }
-        let session = self.sessions.get_mut(&key.session).expect("`touch` found the session");
-        let session = Arc::make_mut(session);
+        let Some(session) = self.used(key.session, revision) else { return Classification::Unknown };
         session.raise_lowest(key.lowest_outstanding.min(key.sequence), forgotten);
         let class = session.classify(key.sequence);
         if class == Classification::New {
-            session.applied.insert(key.sequence, revision);
+            let at = session.find(key.sequence).expect_err("it is new");
+            session.applied.insert(at, (key.sequence, revision));
         }
         class
     }
@@ -223,7 +228,16 @@ impl Session {
     /// A session that was opened by this request.
     pub(super) fn new(used: (Revision, LogTime)) -> Self {
         // Sequences begin at 1.
-        Self { client: None, used, lowest: 1, applied: BTreeMap::new(), abandoned: VecDeque::new(), known_from: 1 }
+        let (applied, abandoned) = Default::default();
+        Self { client: None, used, listed_at: used.0, lowest: 1, applied, abandoned, known_from: 1 }
+    }
+
+    /// The place of a sequence among the applied ones, or where it would be.
+    fn find(&self, sequence: u64) -> Result<usize, usize> {
+        match self.applied.back() {
+            Some(&(last, _)) if last >= sequence => self.applied.binary_search_by_key(&sequence, |&(it, _)| it),
+            _ => Err(self.applied.len()),
+        }
     }
 
     fn classify(&self, sequence: u64) -> Classification {
@@ -232,11 +246,11 @@ impl Session {
         } else if sequence < self.lowest {
             let is_abandoned = self.abandoned.iter().any(|&(first, end)| (first..end).contains(&sequence));
             if is_abandoned { Classification::Abandoned } else { Classification::Forgotten }
-        } else if let Some(&revision) = self.applied.get(&sequence) {
-            Classification::Repeats { revision }
+        } else if let Ok(at) = self.find(sequence) {
+            Classification::Repeats { revision: self.applied[at].1 }
         } else if sequence - self.lowest >= SessionKey::WINDOW {
             Classification::Ignored
-        } else if self.client.is_some() && sequence > self.lowest && !self.applied.contains_key(&(sequence - 1)) {
+        } else if self.client.is_some() && sequence > self.lowest && self.find(sequence - 1).is_err() {
             // A client's attempts go through many connections and members. Only here do they have one order.
             Classification::Early
         } else {
@@ -246,10 +260,7 @@ impl Session {
 
     /// Notes that the client will not propose a sequence below `lowest` again.
     fn raise_lowest(&mut self, lowest: u64, forgotten: &mut impl FnMut(Revision)) {
-        while let Some(first) = self.applied.first_entry()
-            && *first.key() < lowest
-        {
-            let (sequence, revision) = first.remove_entry();
+        while let Some((sequence, revision)) = self.applied.pop_front_if(|(first, _)| *first < lowest) {
             forgotten(revision);
             self.abandon_below(sequence);
             self.lowest = sequence + 1;

@@ -242,7 +242,6 @@ fn snapshot_longest(groups: &Groups, shared: &Shared) -> VecDeque<Step> {
         let state_bytes = slot.group.snapshots.last_bytes();
         match storage.has_capacity() {
             true => bytes >= state_bytes.min(shared.settings.log_bytes / 8),
-            // Short entries take much more of the disk than they have bytes, because each write takes whole blocks.
             // A snapshot of a group that is not in the oldest segment frees nothing, and uses some of the last free space.
             false => storage.log_bytes() >= state_bytes && pinned.contains(&slot.common.id),
         }

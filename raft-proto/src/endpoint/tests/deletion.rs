@@ -49,6 +49,29 @@ fn a_stopped_group_starts_again_with_its_log() {
 }
 
 #[test]
+fn a_stop_waits_for_the_reads_of_its_group() {
+    let mut cluster = Cluster::with_settings(3, |_, settings| settings.cache_bytes = 0);
+    let (leader, behind, _) = cluster.roles();
+    cluster.kill(behind);
+    (0..3).for_each(|_| cluster.assert_applies(leader, &[7; 5_000], 150));
+    cluster.pass(1_000);
+    cluster.slow_reads = Some(Vec::new());
+    cluster.start(behind);
+    for _ in 0..400 {
+        if cluster.slow_reads.iter().flatten().any(|(of, ..)| *of == leader) {
+            break;
+        }
+        cluster.pass(5);
+    }
+
+    let tag = cluster.ask_for(leader, Request::Stop, 5_000);
+    cluster.settle();
+    assert_eq!(cluster.end_of(leader, tag), None);
+    cluster.pass(200);
+    assert_eq!(cluster.end_of(leader, tag), Some(&End::Ended(Outcome::GroupStopped)));
+}
+
+#[test]
 fn a_group_that_starts_again_at_once_lets_the_loop_sleep() {
     let mut cluster = Cluster::of_groups(1, 300, |_, _| {});
     for group in cluster.group_ids() {

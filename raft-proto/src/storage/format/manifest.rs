@@ -64,6 +64,11 @@ impl LiveSegment {
 }
 
 impl Manifest {
+    /// The length of the longest segment.
+    pub(crate) fn longest_bytes(&self) -> u64 {
+        self.segments.iter().map(|segment| segment.bytes).max().unwrap_or(0)
+    }
+
     /// Whether a group may start on this directory.
     pub(crate) fn admits(&self, group: GroupId) -> bool {
         self.refused.is_none() && (self.recovered.is_empty() || self.recovered.contains(&group))

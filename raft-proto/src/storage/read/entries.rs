@@ -277,7 +277,7 @@ impl Storage {
     /// The size of the group's entries behind its latest snapshot, in bytes. An estimate of what its next snapshot
     /// frees.
     pub fn group_log_bytes(&self, group: GroupId) -> u64 {
-        self.groups.get(&group).map_or(0, |log| log.locations.bytes().saturating_sub(log.kept_bytes))
+        self.groups.get(&group).map_or(0, |log| log.locations.disk_bytes().saturating_sub(log.kept_bytes))
     }
 
     /// The size of the group's entries from `from` through `through` that were put into writes, in bytes. An estimate.

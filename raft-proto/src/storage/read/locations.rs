@@ -55,6 +55,11 @@ impl Run {
         self.first + u64::from(self.count) - 1
     }
 
+    /// What the entries take of the disk, in bytes, about. The first run of a batch pays for its two copies of the tables.
+    pub(crate) fn disk_bytes(&self) -> u64 {
+        u64::from(self.bytes) + if self.location.row == 0 { 2 * BLOCK_BYTES } else { 0 }
+    }
+
     /// The location of the entry at `index`, which must be in the run.
     pub(crate) fn location_of(&self, index: Index) -> Location {
         Location { row: self.location.row + (index - self.first) as u32, ..self.location }
@@ -99,6 +104,7 @@ impl LiveEntries {
 pub(crate) struct Locations {
     runs: VecDeque<Run>,
     bytes: u64,
+    disk_bytes: u64,
     /// The entries whose bytes in these locations are not what was written.
     pub(crate) damaged: DamagedEntries,
 }
@@ -107,6 +113,11 @@ impl Locations {
     /// The size of all entries in bytes. An estimate.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// What they take of the disk, in bytes. An estimate.
+    pub(crate) fn disk_bytes(&self) -> u64 {
+        self.disk_bytes
     }
 
     /// The runs, in order of index.
@@ -214,11 +225,13 @@ impl Locations {
     fn forget(&mut self, run: &Run, live: &mut LiveEntries) {
         live.remove(run);
         self.bytes -= u64::from(run.bytes).min(self.bytes);
+        self.disk_bytes = self.disk_bytes.saturating_sub(run.disk_bytes());
     }
 
     fn remember(&mut self, run: &Run, live: &mut LiveEntries) {
         live.add(run);
         self.bytes += u64::from(run.bytes);
+        self.disk_bytes += run.disk_bytes();
     }
 }
 

@@ -101,7 +101,8 @@ pub(crate) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Re
     let tail = (synced, tail.into());
     check_complete(&log)?;
     check_snapshots(files, &log.state, &listed)?;
-    let (spares, leftovers) = sort_out(files, &manifest, &log.state, &listed, options.segment_bytes);
+    let (spares, leftovers) =
+        sort_out(files, &manifest, &log.state, &listed, options.spare_bytes(manifest.longest_bytes()));
     let is_incoming = |(file, _): &(FileName, u64)| incoming(file).is_some();
     let incoming = listed.into_iter().filter(is_incoming).collect();
     Ok(Directory::Known(Box::new(Found { manifest, log, end, torn_tail, tail, spares, leftovers, incoming })))

@@ -151,6 +151,7 @@ impl Storage {
         // written.
         last.end = None;
         storage.active = ActiveSegment { named: tail.0, ..ActiveSegment::new(last.id(), last.bytes, end) };
+        storage.rotation.longest_bytes = storage.manifest.longest_bytes();
         for (file, bytes) in spares {
             storage.rotation.adopt_spare(file, bytes);
         }

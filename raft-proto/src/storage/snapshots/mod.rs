@@ -265,7 +265,7 @@ impl Storage {
         let through = through.min(marked.index);
         log.locations.compact(through, &mut self.live);
         log.readable_from = log.readable_from.max(through + 1);
-        log.kept_bytes = log.locations.range(0, marked.index).map(|run| u64::from(run.bytes)).sum();
+        log.kept_bytes = log.locations.range(0, marked.index).map(|run| run.disk_bytes()).sum();
         if let Some(stored) = self.snapshots.stored.get_mut(&group) {
             let kept: Vec<_> = kept.iter().map(SnapshotKey::from).chain([marked]).chain(latest).collect();
             // What replaces a damaged snapshot may have its index, and is stored before it is marked.

@@ -377,3 +377,26 @@ fn a_read_is_correct_although_the_log_changes() {
     read(&mut world, index, 40, usize::MAX);
     assert_eq!(answer(&mut world), Err(ReadError::Damaged { group: GROUP, index }));
 }
+
+#[test]
+fn segments_begin_short_and_grow_with_the_log() {
+    let growing = || StorageOptions { first_segment_bytes: 64 << 10, segment_bytes: 512 << 10, ..options() };
+    let lengths = |world: &World| world.storage.manifest.segments.iter().map(|it| it.bytes >> 10).collect::<Vec<_>>();
+    let mut world = ready_with(Disk::default(), 1, growing());
+    assert_eq!(lengths(&world), [64]);
+    write_while(&mut world, 8_000, |world| lengths(world).len() < 2);
+    let disk = world.crash(Crash::Kill, &mut fastrand::Rng::with_seed(1)).0;
+    let mut world = ready_with(disk, 2, growing());
+    write_while(&mut world, 8_000, |world| lengths(world).len() < 5);
+    assert_eq!(lengths(&world), [64, 128, 256, 512, 512]);
+}
+
+#[test]
+fn short_writes_count_with_the_blocks_that_they_take() {
+    let mut world = ready_with(Disk::default(), 1, StorageOptions { segment_bytes: 1 << 20, ..options() });
+    let before_bytes = world.storage.active.offset;
+    (1..=50).for_each(|index| write(&mut world, index, index, 1, 100));
+    let (counted_bytes, taken_bytes) =
+        (world.storage.group_log_bytes(GROUP), world.storage.active.offset - before_bytes);
+    assert!(counted_bytes.abs_diff(taken_bytes) < taken_bytes / 10, "{counted_bytes} for {taken_bytes}");
+}

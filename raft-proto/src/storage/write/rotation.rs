@@ -79,6 +79,8 @@ pub(crate) struct Rotation {
     /// Dead segments that are being renamed to spare files.
     recycling: Vec<(FileName, u64)>,
     next_spare: u64,
+    /// The length of the longest segment that the log has had since it was opened.
+    pub(crate) longest_bytes: u64,
     /// The disk had no space for something, and there were not enough spare files since. So it is not certain that there is a
     /// next segment. Until then, the spare files give way to all other work, and entries leave the rest of the active
     /// segment to votes and to records that free space.
@@ -209,7 +211,7 @@ impl Rotation {
 impl Storage {
     /// Creates the first segment of a new directory.
     pub(in crate::storage) fn create_first_segment(&mut self) {
-        let (file, bytes) = (self.next_spare_name(), self.options.segment_bytes);
+        let (file, bytes) = (self.next_spare_name(), self.spare_bytes());
         self.submit_segment(0, file, bytes, true);
     }
 
@@ -346,6 +348,7 @@ impl Storage {
             closed.end = Some(self.active.offset);
         }
         self.active = ActiveSegment::new(next.id(), next.bytes, offset);
+        self.rotation.longest_bytes = self.rotation.longest_bytes.max(next.bytes);
         self.next_sequence += 1;
         self.manifest.segments.push(next);
         let dead = self.take_dead();
@@ -445,7 +448,7 @@ impl Storage {
         for segment in dead {
             let file = segment_name(segment.number);
             let spares = self.rotation.ready.len() + self.rotation.recycling.len();
-            if spares < MAX_SPARES && segment.bytes == self.options.segment_bytes {
+            if spares < MAX_SPARES && segment.bytes == self.spare_bytes() {
                 let to = self.next_spare_name();
                 self.rotation.recycling.push((to.clone(), segment.bytes));
                 renamed.push(to.clone());
@@ -551,8 +554,12 @@ impl Storage {
 
     fn new_filling(&mut self) -> Filling {
         let file = self.next_spare_name();
-        let (bytes, since) = (self.options.segment_bytes, self.active.offset);
+        let (bytes, since) = (self.spare_bytes(), self.active.offset);
         Filling { file, filled: 0, bytes, since, is_under_way: false, is_abandoned: false }
+    }
+
+    fn spare_bytes(&self) -> u64 {
+        self.options.spare_bytes(self.rotation.longest_bytes)
     }
 
     fn next_spare_name(&mut self) -> FileName {
@@ -599,7 +606,7 @@ impl Storage {
     /// active one is then for votes, truncations and the marks of snapshots. Storage tries again by itself
     /// ([`Storage::tick`]).
     pub fn has_capacity(&self) -> bool {
-        let is_near_end = self.active.left_bytes() < self.options.segment_bytes / 4;
+        let is_near_end = self.active.left_bytes() < self.options.segment_bytes.min(self.rotation.longest_bytes) / 4;
         let is_needed = |purpose: &Purpose| match purpose {
             // Writing a spare file failed for another cause than a full disk. The log continues in the active segment until that ends.
             Purpose::Fill => is_near_end,

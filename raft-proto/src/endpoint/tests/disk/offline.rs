@@ -33,6 +33,7 @@ pub(in crate::endpoint::tests) fn request() -> RecoveryRequest {
 
 pub(in crate::endpoint::tests) fn options() -> StorageOptions {
     StorageOptions {
+        first_segment_bytes: u64::MAX,
         cluster: cluster_id(),
         server: ME,
         segment_bytes: 64 << 10,

@@ -1,0 +1,155 @@
+/*
+ * A server of the benchmark whose load comes as in most programs. It takes the arguments of node.c, and these requests:
+ *
+ *   threads COUNT BYTES MS    so many threads wait in raft_group_propose
+ *   session COUNT BYTES MS    so many commands are outstanding in one session
+ *   steady RATE BYTES MS      so many commands a second, at random times
+ *   status
+ */
+#include "common.h"
+
+#include <math.h>
+
+/* A tag below MOST is a place in `proposed_ns`. Any other is the time of its proposal. */
+enum { MOST = 4096, TIMEOUT_MS = 10000 };
+
+static struct host host;
+static struct raft_group *group;
+static struct raft_session *session;
+static uint8_t data[1 << 16];
+static size_t bytes;
+static uint64_t begin_ns, end_ns, proposed_ns[MOST];
+static atomic_uint_fast64_t buckets[BUCKETS], failures, outstanding, applied;
+
+static void note(uint64_t since, uint64_t now) {
+    if (now >= begin_ns && now < end_ns) atomic_fetch_add_explicit(&buckets[bucket_of(now - since)], 1, memory_order_relaxed);
+}
+
+static size_t apply(void *user, const struct raft_command *commands, size_t count, struct raft_results *results) {
+    (void)user;
+    for (size_t i = 0; i < count; i++) raft_results_set(results, i, (const uint8_t *)&commands[i].revision, 8);
+    applied += count;
+    return count;
+}
+
+static int32_t snapshot_begin(void *user, void **snapshot) {
+    (void)user;
+    *snapshot = allocate(1, sizeof(uint64_t));
+    *(uint64_t *)*snapshot = applied;
+    return 0;
+}
+
+static int32_t snapshot_write(void *user, void *snapshot, uint8_t *buffer, size_t capacity, size_t *written, bool *done) {
+    (void)user, (void)capacity;
+    memcpy(buffer, snapshot, *written = sizeof(uint64_t));
+    *done = true;
+    return 0;
+}
+
+static int32_t restore(void *user, struct raft_snapshot_reader *reader) {
+    (void)user;
+    uint64_t count = 0;
+    size_t length;
+    int32_t status = raft_snapshot_reader_read(reader, (uint8_t *)&count, sizeof count, &length);
+    applied = count;
+    return status;
+}
+
+static void submit_in_session(const struct raft_proposal *proposals, size_t count, uint64_t now) {
+    for (size_t i = 0; i < count; i++) proposed_ns[proposals[i].tag] = now;
+    struct raft_error *error = NULL;
+    must(raft_session_propose_submit(session, proposals, count, sizeof *proposals, TIMEOUT_MS, &error), &error, "proposing");
+}
+
+static void completed(void *user, const struct raft_completion *completions, size_t count) {
+    (void)user;
+    static struct raft_proposal again[MOST];
+    uint64_t now = now_ns();
+    size_t more = 0;
+    for (size_t i = 0; i < count; i++) {
+        uint64_t tag = completions[i].tag;
+        if (completions[i].outcome != RAFT_OUTCOME_APPLIED) failures++;
+        note(tag < MOST ? proposed_ns[tag] : tag, now);
+        if (tag < MOST && now < end_ns) again[more++] = (struct raft_proposal){.tag = tag, .data = data, .length = bytes};
+    }
+    if (more > 0) submit_in_session(again, more, now);
+    outstanding -= count - more;
+}
+
+static void *call(void *unused) {
+    for (uint64_t since = now_ns(), now; since < end_ns; since = now) {
+        struct raft_result *result = NULL;
+        if (raft_group_propose(group, data, bytes, TIMEOUT_MS, &result, NULL) != RAFT_OK) failures++;
+        raft_result_free(result);
+        note(since, now = now_ns());
+    }
+    return unused;
+}
+
+static void from_threads(size_t count) {
+    static pthread_t threads[MOST];
+    for (size_t i = 0; i < count; i++) {
+        if (pthread_create(&threads[i], NULL, call, NULL) != 0) exit(1);
+    }
+    for (size_t i = 0; i < count; i++) pthread_join(threads[i], NULL);
+}
+
+static void in_session(size_t count) {
+    static struct raft_proposal first[MOST];
+    for (size_t i = 0; i < count; i++) first[i] = (struct raft_proposal){.tag = i, .data = data, .length = bytes};
+    outstanding = count;
+    submit_in_session(first, count, now_ns());
+}
+
+static void at_random_times(size_t rate) {
+    for (uint64_t due = now_ns(); (due += (uint64_t)(-log(1 - drand48()) * 1e9 / (double)rate)) < end_ns;) {
+        clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &(struct timespec){(time_t)(due / 1000000000), (long)(due % 1000000000)}, NULL);
+        struct raft_proposal proposal = {.tag = now_ns(), .data = data, .length = bytes};
+        struct raft_error *error = NULL;
+        outstanding++;
+        must(raft_group_propose_submit(group, &proposal, 1, sizeof proposal, TIMEOUT_MS, &error), &error, "proposing");
+    }
+}
+
+static void load(const char *name, size_t count, uint64_t ms) {
+    static struct histogram all;
+    memset(buckets, 0, sizeof buckets);
+    failures = 0;
+    begin_ns = now_ns() + WARM_UP_NS;
+    end_ns = begin_ns + ms * 1000000;
+    (strcmp(name, "steady") == 0 ? at_random_times : strcmp(name, "session") == 0 ? in_session : from_threads)(count);
+    while (outstanding > 0) usleep(10000);
+    all.count = 0;
+    for (size_t i = 0; i < BUCKETS; i++) all.count += all.buckets[i] = buckets[i];
+    if (failures > 0) {
+        answer("{\"reply\": \"%s\", \"error\": \"some commands were not applied\"}", name);
+    } else {
+        answer("{\"reply\": \"%s\", \"commands_per_s\": %" PRIu64 ", \"p50_us\": %.1f, \"p99_us\": %.1f}", name,
+               all.count * 1000 / ms, percentile_us(&all, 0.5), percentile_us(&all, 0.99));
+    }
+}
+
+int main(int argc, char **argv) {
+    open_host(&host, argc, argv);
+    struct raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .apply = apply, .completed = completed, .restore = restore,
+                                         .snapshot_begin = snapshot_begin, .snapshot_write = snapshot_write,
+                                         .snapshot_release = snapshot_release};
+    struct raft_error *error = NULL;
+    group = start_group(&host, 1, &machine);
+    must(raft_session_new(group, &session, &error), &error, "making a session");
+    for (char line[MAX_LINE], name[16]; fgets(line, sizeof line, stdin) != NULL;) {
+        size_t count;
+        uint64_t ms;
+        if (sscanf(line, "%15s %zu %zu %" SCNu64, name, &count, &bytes, &ms) == 4) {
+            if (bytes > sizeof data || (count > MOST && strcmp(name, "steady") != 0)) return 2;
+            load(name, count, ms);
+            continue;
+        }
+        struct raft_group_info info = {.size = sizeof info};
+        must(raft_group_status(group, &info, &error), &error, "the status");
+        answer("{\"reply\": \"status\", \"role\": \"%s\", \"term\": %" PRIu64 ", \"leader\": %" PRIu64 ", \"commit\": %" PRIu64
+               ", \"applied\": %" PRIu64 ", \"commands\": %" PRIu64 ", \"checksum\": 0}",
+               raft_name(RAFT_ENUM_ROLE, info.role), info.term, info.leader, info.commit_index, info.applied_index, (uint64_t)applied);
+    }
+    return raft_server_free(host.server, NULL);
+}

@@ -1,0 +1,145 @@
+//! Lets callers that were answered together propose together again.
+//!
+//! Threads that wait come back one after the other. If the loop took the first at once, a log write would carry a few of their commands,
+//! and the others would wait for the next one. So the loop waits until as many commands have come as were just answered.
+//!
+//! It waits only after a batch of several commands, and only for a moment from then on. So a command that comes alone never waits. If
+//! the callers stay away, it does not try again for many batches.
+
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use raft_proto::types::Time;
+
+use crate::os::clock::Clock;
+use crate::os::sync::{Condvar, Mutex, lock, wait};
+
+/// The time that a caller has to get its answer and to propose again, and the time that all have together.
+const FOR_EACH: Duration = Duration::from_micros(15);
+const LONGEST: Duration = Duration::from_millis(1);
+
+/// More commands or bytes than these are worth a write of their own.
+const MOST_COMMANDS: usize = 256;
+const MOST_BYTES: usize = 64 << 10;
+
+/// After a wait in vain, so many are left out.
+const LEFT_OUT: u32 = 32;
+
+/// The callers of a server that are likely to propose in a moment.
+#[derive(Default)]
+pub(crate) struct Expected {
+    commands: AtomicUsize,
+    /// The [`Time`] until which they are.
+    until: AtomicU64,
+    /// Whether the loop waits for them.
+    is_awaited: Mutex<bool>,
+    all_came: Condvar,
+}
+
+impl Expected {
+    /// So many commands that were proposed here are about to be answered.
+    pub(crate) fn answering(&self, commands: usize, clock: &Clock) {
+        if commands < 2 {
+            return;
+        }
+        let (now, commands) = (clock.now(), commands.min(MOST_COMMANDS));
+        self.until.store((now + (FOR_EACH * commands as u32).min(LONGEST)).0, Ordering::Relaxed);
+        self.commands.store(commands, Ordering::Relaxed);
+    }
+
+    /// So many commands are in the queue now.
+    #[inline]
+    pub(crate) fn came(&self, commands: usize) {
+        let fewer = |missing: usize| (missing > 0).then(|| missing.saturating_sub(commands));
+        let before = self.commands.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fewer);
+        if before.is_ok_and(|missing| missing <= commands) && *lock(&self.is_awaited) {
+            self.all_came.notify_one();
+        }
+    }
+
+    /// Returns how many are still missing.
+    fn wait_for_all(&self, until: Time, clock: &Clock) -> usize {
+        let mut is_awaited = lock(&self.is_awaited);
+        *is_awaited = true;
+        while self.commands.load(Ordering::Relaxed) > 0 && clock.now() < until {
+            is_awaited = wait(&self.all_came, is_awaited, Some(until.since(clock.now())));
+        }
+        *is_awaited = false;
+        self.commands.swap(0, Ordering::Relaxed)
+    }
+}
+
+/// What the loop remembers of its waits.
+#[derive(Default)]
+pub(super) struct Linger {
+    to_leave_out: u32,
+}
+
+impl Linger {
+    /// Waits for the expected commands, if the first of them are in the queue. `queued_bytes` tells that.
+    pub(super) fn wait(&mut self, expected: &Expected, clock: &Clock, queued_bytes: impl FnOnce() -> usize) {
+        let missing = expected.commands.load(Ordering::Relaxed);
+        if missing == 0 {
+            return;
+        }
+        let (until, queued_bytes) = (Time(expected.until.load(Ordering::Relaxed)), queued_bytes());
+        if queued_bytes == 0 && clock.now() < until {
+            return;
+        }
+        if clock.now() >= until || queued_bytes > MOST_BYTES || self.to_leave_out > 0 {
+            self.to_leave_out = self.to_leave_out.saturating_sub(1);
+            expected.commands.store(0, Ordering::Relaxed);
+        } else if 2 * expected.wait_for_all(until, clock) > missing {
+            self.to_leave_out = LEFT_OUT;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Expects commands for ever, so that only they can end a wait.
+    fn patient(commands: usize, clock: &Clock) -> Expected {
+        let expected = Expected::default();
+        expected.answering(commands, clock);
+        expected.until.store((clock.now() + Duration::from_secs(3600)).0, Ordering::Relaxed);
+        expected
+    }
+
+    #[test]
+    fn the_last_expected_command_ends_the_wait() {
+        let clock = Clock::new();
+        let expected = patient(3, &clock);
+        expected.came(1);
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                while !*lock(&expected.is_awaited) {
+                    std::thread::yield_now();
+                }
+                expected.came(1);
+                expected.came(5);
+            });
+            Linger::default().wait(&expected, &clock, || 100);
+        });
+    }
+
+    #[test]
+    fn no_command_waits_alone_or_with_many_bytes() {
+        let clock = Clock::new();
+        for (answered, queued_bytes) in [(1, 100), (64, 0), (64, MOST_BYTES + 1)] {
+            Linger::default().wait(&patient(answered, &clock), &clock, || queued_bytes);
+        }
+    }
+
+    #[test]
+    fn callers_that_stay_away_are_not_awaited_again() {
+        let (clock, mut linger) = (Clock::new(), Linger::default());
+        while linger.to_leave_out == 0 {
+            let expected = Expected::default();
+            expected.answering(64, &clock);
+            linger.wait(&expected, &clock, || 100);
+        }
+        (0..LEFT_OUT).for_each(|_| linger.wait(&patient(64, &clock), &clock, || 100));
+    }
+}
