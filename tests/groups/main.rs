@@ -125,8 +125,8 @@ fn a_deleted_group_leaves_at_most_100_bytes() {
     let limit_bytes = 100 * groups * (ROUNDS - 1);
     let (first, last) = (sizes[0], sizes[sizes.len() - 1]);
     // Tables and queues still grow after the first round, which only many groups outweigh. The log grows by whole segments.
-    let warm_up_bytes = if groups < 10_000 { 1 << 20 } else { 0 };
-    for (at, slack_bytes) in [warm_up_bytes, 0, 3 * (4 << 20)].into_iter().enumerate() {
+    let slack = if groups < 10_000 { [1 << 20, 0, 3 * (4 << 20)] } else { [0, 0, 4 << 20] };
+    for (at, slack_bytes) in slack.into_iter().enumerate() {
         assert!(last[at] <= first[at] + limit_bytes + slack_bytes, "{sizes:?}");
     }
 }
