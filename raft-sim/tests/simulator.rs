@@ -7,8 +7,7 @@ use std::sync::Arc;
 use raft_proto::endpoint::{Observed, ObservedEntry, Role};
 use raft_proto::types::{Configuration, Entry, EntryKind, Identity, Index, LogTime, Member, Position, ServerId};
 use raft_sim::{
-    Ended, EntryId, Exemption, History, Invariants, Limits, Lost, Options, Reduction, Request, Scale, Seen, Violation,
-    run,
+    Ended, EntryId, Exemption, History, Invariants, Limits, Lost, Options, Request, Scale, Seen, Violation, run,
 };
 
 #[test]
@@ -29,11 +28,8 @@ fn clocks_beyond_the_bound_give_stale_reads() {
     let mut stale = 0;
     for seed in 0..60 {
         let failure = run(Options { seed, clocks_beyond_bound: true, ..Options::default() }).failure;
-        // The wall time relies on the rates, too. So do its timers, as in seed 35 (docs/timers.md, "A known fault").
-        let of_wall_time = ["within a quarter of a second", "has a timer left: Some(Deadline { log_time: None"];
-        let Some(failure) = failure.filter(|it| !of_wall_time.iter().any(|rule| it.what.contains(rule))) else {
-            continue;
-        };
+        // The wall time relies on the rates, too.
+        let Some(failure) = failure.filter(|it| !it.what.contains("within a quarter of a second")) else { continue };
         assert!(rules.iter().any(|rule| failure.what.contains(rule)), "seed {seed}: {}", failure.what);
         stale += 1;
     }

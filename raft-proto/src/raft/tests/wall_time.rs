@@ -94,7 +94,7 @@ fn a_wall_time_that_is_ahead_runs_at_half_speed() {
     (1..=3).for_each(|id| cluster.set_clock(id, 0));
     cluster.pass(200);
     let ahead = cluster.error_at(1);
-    assert_eq!(ahead, 10 * SECOND - 200, "it has not gone back");
+    assert_eq!(ahead, 10 * SECOND - 100, "it has not gone back");
     cluster.pass(4_000);
     assert_eq!(cluster.error_at(1), ahead - 2 * SECOND);
     cluster.elect(2);
@@ -102,6 +102,18 @@ fn a_wall_time_that_is_ahead_runs_at_half_speed() {
     assert_eq!(cluster.error_at(2), ahead - 4 * SECOND);
     cluster.pass(20_000);
     assert_eq!(cluster.error_at(2), 0);
+}
+
+/// Otherwise a timer would wait for the clocks, however far behind they are.
+#[test]
+fn readings_do_not_stop_a_wall_time_that_is_ahead() {
+    let mut cluster = Cluster::with_clocks(&[HOUR]);
+    assert_eq!(cluster.error_at(1), HOUR);
+    for second in 0..10 {
+        cluster.set_clock(1, -second * SECOND);
+        cluster.pass(1_000);
+    }
+    assert_eq!(cluster.error_at(1), HOUR - 5 * SECOND);
 }
 
 /// Log time stands still while all servers are stopped. To Raft, that is a step of all wall clocks.

@@ -37,6 +37,8 @@ pub struct GroupClock {
     jump: (Term, u64),
     /// An operator has asked for a reset. The next reading of a quorum of clocks makes it.
     is_resetting: bool,
+    /// The term of the last reading.
+    read_in: Term,
 }
 
 impl GroupClock {
@@ -60,11 +62,15 @@ impl GroupClock {
             self.is_resetting = true;
         } else if let Some(reading) = Reading::in_entry(entry) {
             self.estimate = self.settled.min(reading.latest).max(reading.earliest);
-            self.slow = self.shown;
+            // A new leader undoes the steps of entries that a confused member may have left. Within a term they count, or
+            // readings that come often would stop the wall time.
+            if std::mem::replace(&mut self.read_in, entry.term) != entry.term {
+                self.slow = self.shown;
+            }
             if self.is_resetting && reading.earliest > Reading::ANY.earliest && reading.latest < Reading::ANY.latest {
                 let time = self.estimate;
-                *self =
-                    Self { shown: time, estimate: time, settled: time, slow: time, steady: time, ..Self::default() };
+                let fresh = Self { read_in: entry.term, ..Self::default() };
+                *self = Self { shown: time, estimate: time, settled: time, slow: time, steady: time, ..fresh };
             }
         }
     }

@@ -86,7 +86,7 @@ fn sessions_have_the_documented_bytes() {
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     let expected = [
         // Length, head: log time, expiry, most sessions, bytes of replies, sessions, replies.
-        "7d000000",
+        "85000000",
         "00000000",
         "0300000000000000",
         "0201000000000000",
@@ -95,10 +95,11 @@ fn sessions_have_the_documented_bytes() {
         "0100000000000000",
         "0100000000000000",
         // The clock: the wall time of the last command, two estimates, the times at half and at full speed. No jump is held
-        // back, there was none, and no reset waits.
+        // back, there was none, no reset waits, and no term had a reading.
         &"0300000000000000".repeat(5),
         &"0000000000000000".repeat(3),
         "00",
+        "0000000000000000",
         // The revision at which the lineage began, and its first bytes.
         "0000000000000000",
         "0000000000000000",
