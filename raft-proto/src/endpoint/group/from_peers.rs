@@ -12,7 +12,7 @@ use crate::endpoint::host_events::Topic;
 use crate::endpoint::peers::validation::Follows;
 use crate::endpoint::requests::outcome::{Outcome, Unknown};
 use crate::transport::PeerMessage;
-use crate::types::{ServerId, Term};
+use crate::types::{Message, ServerId, Term};
 
 impl Group {
     /// Messages can go to this peer now.
@@ -93,6 +93,12 @@ impl Group {
         match message {
             PeerMessage::Raft(message) => {
                 let (now, has_capacity) = (cx.now, cx.lacks_capacity().is_none());
+                if let Message::Append { previous, .. } = &message
+                    && !has_capacity
+                    && cx.common.raft().is_some_and(|raft| raft.term_at(previous.index) == Some(previous.term))
+                {
+                    self.snapshots.free_part(cx);
+                }
                 cx.common.run(|raft| {
                     raft.note_capacity(has_capacity);
                     raft.receive(now, from, message);

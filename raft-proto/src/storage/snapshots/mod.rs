@@ -278,7 +278,7 @@ impl Storage {
     }
 
     /// Drops what a leader sent in part of a snapshot that includes no entry behind `through`.
-    fn drop_outdated(&mut self, group: GroupId, through: Index) {
+    pub fn drop_outdated(&mut self, group: GroupId, through: Index) {
         let storing = self.snapshots.storing.get(&(group, SnapshotOrigin::Peer));
         if storing.and_then(|it| it.announced.as_ref()).is_some_and(|meta| meta.position.index <= through) {
             self.abort_snapshot(group, SnapshotOrigin::Peer);

@@ -18,7 +18,7 @@ use crate::endpoint::context::Context;
 use crate::endpoint::event::ConnectionId;
 use crate::endpoint::requests::outcome::RequestId;
 use crate::storage::{SnapshotError, SnapshotOrigin};
-use crate::types::{Index, ServerId, Time};
+use crate::types::{Index, Role, ServerId, Time};
 
 pub(crate) use self::receive::Start;
 
@@ -54,6 +54,9 @@ impl Snapshots {
             self.compact_all(cx);
         } else if self.to_cover.is_some() || is_damaged(cx) {
             self.take(cx);
+        }
+        if cx.common.role() == Role::Leader {
+            self.free_part(cx);
         }
         self.taking.tick(cx);
         if self.retained.take_due(cx.now) {

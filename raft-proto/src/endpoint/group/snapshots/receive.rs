@@ -1,7 +1,7 @@
 //! A snapshot from a leader: its file is received in chunks, and then replaces the log and the state machine.
 //!
 //! If the connection ends, the part that has arrived stays in a temporary file. The next stream of the same snapshot
-//! continues there, even after a restart.
+//! continues there, even after a restart. On a full disk it stays only while the log cannot go on without it.
 //!
 //! If the host has files, this server may have most of their blocks already. Then it asks for the others only.
 //!
@@ -185,6 +185,13 @@ impl Snapshots {
             self.receiving.installing = Some((file, stream));
         } else {
             stream.report(cx, stream.start.meta.file_bytes, true);
+        }
+    }
+
+    /// The log can go on without a snapshot. So a part of one whose stream has ended does not keep the disk full.
+    pub(crate) fn free_part(&self, cx: &mut Context<'_>) {
+        if self.receiving.stream.is_none() && !cx.log.storage.has_capacity() {
+            cx.log.storage.drop_outdated(cx.common.id, Index::MAX);
         }
     }
 

@@ -104,3 +104,28 @@ fn the_commit_index_outlives_a_restart_on_full_disks() {
     cluster.start(leader);
     assert_eq!(cluster.observed(leader).commit, applied);
 }
+
+/// The part would wait for its next stream for ever. Until then the disk counts as full.
+#[test]
+fn a_part_of_a_snapshot_does_not_keep_a_disk_full() {
+    let mut cluster = Cluster::with_settings(3, |_, settings| {
+        (settings.snapshot_bytes_per_second, settings.cache_bytes) = (50 << 10, 64 << 10);
+    });
+    cluster.state_bytes = 400 << 10;
+    let (leader, other, full) = cluster.roles();
+    cluster.kill(full);
+    (0..3).for_each(|_| cluster.assert_applies(leader, &[7; 50_000], 1_000));
+    cluster.take_snapshot(leader);
+    cluster.start(full);
+    cluster.pass(1_000);
+    cluster.disk(full).set_capacity(Some(0));
+    cluster.pass(2_000);
+    let has_part = |cluster: &mut Cluster| cluster.disk(full).names().iter().any(|name| name.0.starts_with("incoming"));
+    assert!(has_part(&mut cluster) && !cluster.endpoint(full).has_capacity_on_disk());
+    // The next leader still has the entries.
+    cluster.kill(leader);
+    cluster.disk(full).set_capacity(None);
+    assert_eq!(cluster.until_led(), other);
+    cluster.assert_applies(other, b"needs both", 3_000);
+    assert!(!has_part(&mut cluster));
+}
