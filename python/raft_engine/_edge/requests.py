@@ -187,7 +187,8 @@ class BlockingBatch(Batch):
 
     def wait(self, timeout: Optional[float], grace: Grace = _no_grace) -> list[Completion]:
         """Wait until all requests have completed, or until the timeout expires."""
-        if not self._is_pending.acquire(timeout=-1 if timeout is None else min(max(timeout, 0) + _DELIVERY, threading.TIMEOUT_MAX)):
+        seconds = -1 if timeout is None else min(max(timeout, 0) + _DELIVERY, threading.TIMEOUT_MAX)
+        if not self._is_pending.acquire(timeout=seconds):
             self._is_pending.acquire(timeout=grace())
         return self.so_far()
 
@@ -259,12 +260,16 @@ class Gathered(Waiter):
         self.futures: list[asyncio.Future[Completion]] = []
         self._all_done: Optional[asyncio.Future[None]] = None
 
-    def takes(self, timeout: Optional[float]) -> bool:
-        """Return whether another timeout is nearly that of this batch, as what is left of equal ones is. The longer one counts."""
-        if timeout is None or self.timeout is None or not (timeout > 0 and abs(timeout - self.timeout) < _SAME_TIMEOUT):
+    def takes(self, loop: asyncio.AbstractEventLoop, proposer: Proposer, timeout: Optional[float]) -> bool:
+        """Return whether a proposal fits this batch. Of two timeouts that are nearly equal, the longer one counts."""
+        if loop is not self.loop or proposer is not self.proposer:
             return False
-        self.timeout = max(self.timeout, timeout)
-        return True
+        if timeout is None or self.timeout is None or timeout == self.timeout:
+            return timeout == self.timeout
+        is_near = timeout > 0 and abs(timeout - self.timeout) < _SAME_TIMEOUT
+        if is_near:
+            self.timeout = max(self.timeout, timeout)
+        return is_near
 
     def seal(self, grace: Grace) -> None:
         """No more proposals are added, and their timeout begins."""
@@ -387,15 +392,17 @@ class Requests:
         loop, thread = running_loop(), threading.get_ident()
         future: asyncio.Future[Completion] = asyncio.Future(loop=loop)
         batch = self._gathering.get(thread)
-        if batch is None or batch.proposer is not proposer or batch.loop is not loop or (batch.timeout != timeout and not batch.takes(timeout)):
+        is_alone = False
+        if batch is None or not batch.takes(loop, proposer, timeout):
             self._submit_gathered()
             batch = self._gathering[thread] = Gathered(loop, proposer, timeout)
-            if self._pending:
+            is_alone = not self._pending  # Other threads change it, so it is read once.
+            if not is_alone:
                 loop.call_soon(self._submit_gathered)
         batch.commands.append(data)
         batch.futures.append(future)
         # Other kinds of bytes could change meanwhile.
-        if not self._pending or type(data) is not bytes or len(batch.futures) >= _MOST_GATHERED:
+        if is_alone or type(data) is not bytes or len(batch.futures) >= _MOST_GATHERED:
             self._submit_gathered()
         return future
 

@@ -1,0 +1,93 @@
+"""Proposals that coroutines make in one round of their event loop go to the engine together."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+import raft_engine
+from cluster import SECONDS
+from raft_engine._edge.requests import Requests
+from support import open_leader
+
+
+class Recorder:
+    """Takes the place of the engine: it notes the calls, and completes nothing."""
+
+    def __init__(self) -> None:
+        self.calls: list[tuple[list[object], float | None]] = []
+
+    def propose(self, first_tag: int, proposals: list[object], timeout: float | None) -> None:
+        self.calls.append((proposals, timeout))
+
+
+@pytest.fixture
+def requests():
+    return Requests(failure=lambda: None, grace=lambda: 0.0)
+
+
+async def test_a_lone_proposal_does_not_wait_for_others(requests):
+    engine = Recorder()
+    for command in (b"a", b"b", b"c"):
+        requests.propose(engine, command, None)
+    assert engine.calls == [([b"a"], None)]
+    await asyncio.sleep(0)
+    assert engine.calls[1:] == [([b"b", b"c"], None)]
+
+
+async def test_a_request_of_another_thread_strands_no_proposal(requests):
+    class Raced(dict):
+        """Another thread registers a request just after each look."""
+
+        def __bool__(self) -> bool:
+            had_requests = len(self) > 0
+            self[0] = None
+            return had_requests
+
+    engine, requests._pending = Recorder(), Raced()
+    requests.propose(engine, b"a", None)
+    await asyncio.sleep(0)
+    assert engine.calls == [([b"a"], None)]
+
+
+async def test_each_proposal_keeps_its_own_timeout(requests):
+    engine = Recorder()
+    timeouts = [None, 0.01, 0.01, 1000, None, 0.01]
+    futures = [requests.propose(engine, b"%d" % number, timeout) for number, timeout in enumerate(timeouts)]
+    assert isinstance(await futures[-1], raft_engine.RequestTimeoutError)
+    assert engine.calls == [([b"0"], None), ([b"1", b"2"], 0.01), ([b"3"], 1000), ([b"4"], None), ([b"5"], 0.01)]
+    assert [future.done() for future in futures] == [timeout == 0.01 for timeout in timeouts]
+
+
+async def test_a_refused_proposal_fails_alone(cluster, machine):
+    node = open_leader(cluster, machine, max_entry_bytes=100)
+    commands = [b"first", b"a", bytes(101), b"b", "text", b"c"]
+    found = await asyncio.gather(*(node.aio.propose(command, SECONDS) for command in commands), return_exceptions=True)
+    applied = raft_engine.Applied
+    assert list(map(type, found)) == [applied, applied, raft_engine.TooLargeError, applied, TypeError, applied]
+    assert machine.applied == [b"first", b"a", b"b", b"c"]
+
+
+async def test_a_call_that_waits_follows_gathered_proposals(node, machine):
+    async def propose_and_block():
+        node.propose(b"c", SECONDS)
+
+    await asyncio.gather(node.aio.propose(b"a"), node.aio.propose(b"b"), propose_and_block())
+    assert machine.applied == [b"a", b"b", b"c"]
+
+
+async def test_a_buffer_is_read_when_it_is_proposed(node, machine):
+    buffer = bytearray(b"b")
+
+    async def overwrite():
+        buffer[:] = b"x"
+
+    await asyncio.gather(node.aio.propose(b"a"), node.aio.propose(buffer), overwrite())
+    assert machine.applied == [b"a", b"b"]
+
+
+async def test_a_cancelled_task_leaves_its_batch_alone(node, machine):
+    tasks = [asyncio.create_task(node.aio.propose(b"%d" % number, SECONDS)) for number in range(4)]
+    await asyncio.sleep(0)
+    tasks.pop(2).cancel()
+    assert [applied.result for applied in await asyncio.gather(*tasks)] == [b"1", b"2", b"4"]
