@@ -35,7 +35,9 @@ class AsyncGroup(OfOneProcess):
     the same way, while a `timeout` raises `RequestTimeoutError`. After any of these, a command of a session can safely
     be proposed again.
 
-    The event loop wakes once for all requests that complete together.
+    While other requests are pending, proposals wait for the end of this round of the event loop, and are submitted
+    together. So a loop that is blocked or stopped holds them back, and a request of another thread can pass them. The
+    event loop wakes once for all requests that complete together.
     """
 
     def __init__(self, native: _native.Group, requester: Requester) -> None:

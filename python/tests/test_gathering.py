@@ -68,6 +68,12 @@ async def test_a_refused_proposal_fails_alone(cluster, machine):
     assert machine.applied == [b"first", b"a", b"b", b"c"]
 
 
+async def test_a_wrong_timeout_fails_its_own_proposal_only(node):
+    calls = (node.aio.propose(b"a", timeout) for timeout in (SECONDS, "5", SECONDS))
+    found = await asyncio.gather(*calls, return_exceptions=True)
+    assert list(map(type, found)) == [raft_engine.Applied, TypeError, raft_engine.Applied]
+
+
 async def test_a_call_that_waits_follows_gathered_proposals(node, machine):
     async def propose_and_block():
         node.propose(b"c", SECONDS)

@@ -27,7 +27,8 @@ pub unsafe extern "C" fn raft_session_new(
 /// - `data`, `length`, `out`: as in raft_group_propose.
 ///
 /// Errors: RAFT_ERR_TOO_LARGE, RAFT_ERR_REJECTED, RAFT_ERR_SESSION_EXPIRED (the outcome is unknown),
-/// RAFT_ERR_REPLY_FORGOTTEN (the command is applied, and its result is longer than `session_reply_bytes`).
+/// RAFT_ERR_REPLY_FORGOTTEN (the command is applied, but a retry found its result gone: the outstanding results of the
+/// session were longer than `session_reply_bytes` together).
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_session_propose(
     session: *mut raft_session,

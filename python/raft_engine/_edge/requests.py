@@ -396,7 +396,8 @@ class Requests:
         if batch is None or not batch.takes(loop, proposer, timeout):
             self._submit_gathered()
             batch = self._gathering[thread] = Gathered(loop, proposer, timeout)
-            is_alone = not self._pending  # Other threads change it, so it is read once.
+            # Other threads change `_pending`, so it is read once. A timeout of another type cannot be compared.
+            is_alone = not self._pending or not (timeout is None or isinstance(timeout, (float, int)))
             if not is_alone:
                 loop.call_soon(self._submit_gathered)
         batch.commands.append(data)

@@ -42,7 +42,7 @@ impl Session {
     ///
     /// # Errors
     /// As [`Group::propose`]. [`Unknown::SessionExpired`](crate::Unknown::SessionExpired): see [`Session`].
-    /// [`CallError::ReplyForgotten`]: the command was applied, and its result is longer than
+    /// [`CallError::ReplyForgotten`]: a retry found the command applied, and the session's outstanding results were longer than
     /// [`session_reply_bytes`](crate::GroupSettings::session_reply_bytes).
     pub fn propose(&self, data: impl AsRef<[u8]>, timeout: Duration) -> Result<Applied, CallError> {
         let deadline = self.group.deadline(timeout);

@@ -87,7 +87,8 @@ impl Client {
     /// # Errors
     /// [`CallError::Rejected`]: the state machine rejected the command; if the revision is 0, in its
     /// [check](crate::StateMachine::check). [`CallError::Unknown`]: the time or the session ended, or a retry was refused.
-    /// [`CallError::ReplyForgotten`]: a retry found the command applied, and its result is longer than `session_reply_bytes`.
+    /// [`CallError::ReplyForgotten`]: a retry found the command applied, and the outstanding results were longer than
+    /// `session_reply_bytes` together.
     pub fn propose(&self, data: impl AsRef<[u8]>, timeout: Duration) -> Result<Applied, CallError> {
         let (data, event_loop) = (data.as_ref(), self.for_waiting()?);
         let (cost, deadline) = (Cost::Commands(cost_bytes([data.len()])?), event_loop.clock.now() + timeout);

@@ -56,7 +56,7 @@ impl Leader {
             last_reading: (Reading::ANY, LogTime(0)),
             has_doubted: false,
             is_reading_due: false,
-            last_tick_or_no_op: last + 1,
+            last_tick_or_no_op: 0,
         }
     }
 

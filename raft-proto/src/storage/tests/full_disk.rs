@@ -108,6 +108,21 @@ fn a_log_longer_than_planned_leaves_capacity_for_a_snapshot() {
 }
 
 #[test]
+fn segments_do_not_outgrow_a_small_disk() {
+    for disk_bytes in [1 << 20, 2500 << 10, 3 << 20, 5 << 20] {
+        let mut disk = Disk::default();
+        disk.set_capacity(Some(disk_bytes));
+        let options = StorageOptions { first_segment_bytes: 256 << 10, segment_bytes: 4 << 20, ..options() };
+        let mut world = ready_with(disk, 1, options);
+        for round in 0..8 {
+            let last = write_while(&mut world, 10_000, |world| world.storage.has_capacity());
+            assert!(takes_snapshot(&mut world, last, &[7; 100]));
+            assert!(world.storage.has_capacity(), "{disk_bytes} bytes, round {round}");
+        }
+    }
+}
+
+#[test]
 fn entries_leave_capacity_for_votes_on_a_full_disk() {
     let mut world = ready(Disk::default(), 1);
     world.disk.set_capacity(Some(200 << 10));

@@ -79,7 +79,7 @@ pub(crate) struct Rotation {
     /// Dead segments that are being renamed to spare files.
     recycling: Vec<(FileName, u64)>,
     next_spare: u64,
-    /// The length of the longest segment that the log has had since it was opened.
+    /// The length of the longest segment that the log has had since it was opened, or since it outgrew the disk.
     pub(crate) longest_bytes: u64,
     /// The disk had no space for something, and there were not enough spare files since. So it is not certain that there is a
     /// next segment. Until then, the spare files give way to all other work, and entries leave the rest of the active
@@ -549,7 +549,23 @@ impl Storage {
             self.lack_capacity();
         }
         self.postpone(lacking, Purpose::Fill);
+        if has_no_space {
+            self.shorten_spare();
+        }
         self.advance_rotation();
+    }
+
+    /// The disk has no space for a spare file. If the log has only its active segment, no snapshot frees any: segments have outgrown the
+    /// disk. So they begin to grow again, with one that leaves half of the space to snapshots.
+    fn shorten_spare(&mut self) {
+        let Some(Filling { filled, bytes, .. }) = self.rotation.filling else { return };
+        let shortest_bytes = self.options.spare_bytes(0);
+        let is_all_freed = self.manifest.segments.len() == 1 && !self.rotation.is_recycling();
+        if is_all_freed && filled >= shortest_bytes && bytes > shortest_bytes {
+            self.rotation.longest_bytes = filled / 4;
+            self.give_way();
+            self.fill_again();
+        }
     }
 
     fn new_filling(&mut self) -> Filling {
