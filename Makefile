@@ -34,7 +34,7 @@ MINUTES ?= 10
 DECODERS ?= $(notdir $(wildcard fuzz/corpus/*))
 
 .DEFAULT_GOAL := help
-.PHONY: help test test-all check demo build sim exhaustive torture bench bench-languages kills locks losses kubernetes large-state fuzz hostile mutants fmt lint header library install uninstall abi \
+.PHONY: help test test-all check demo build sim exhaustive torture bench bench-python bench-languages kills locks losses kubernetes large-state fuzz hostile mutants fmt lint header library install uninstall abi \
     deny kv-c examples python wheel wheels mypy pytests gunicorn scheduler churn fragments patroni patroni-behaviours patroni-failovers bindings \
     lab wasm picture browser lab-budgets runtimes venv tools clean
 
@@ -76,6 +76,10 @@ torture: ## Damages small directories at every place, or at one in STEP=n, and s
 
 bench: ## Measures against the floor; ARGS go to bench/run.py
 	@$(MAKE) --no-print-directory -C bench run ARGS="$(ARGS)"
+
+bench-python: python ## Measures hosts in Python beside the one in C, and PySyncObj
+	@$(VENV_PYTHON) -m pip install --quiet --disable-pip-version-check pysyncobj==0.3.17
+	@PATH="$(VENV)/bin:$$PATH" $(MAKE) --no-print-directory -C bench run ARGS="--python $(ARGS)"
 
 bench-languages: ## Measures proposals in Python, Go, Java and Node.js beside those in C
 	@$(MAKE) --no-print-directory PROFILE=release drivers

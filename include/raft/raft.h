@@ -1506,7 +1506,8 @@ int32_t raft_session_new(raft_group *group, raft_session **out, raft_error **err
  * - `data`, `length`, `out`: as in raft_group_propose.
  *
  * Errors: RAFT_ERR_TOO_LARGE, RAFT_ERR_REJECTED, RAFT_ERR_SESSION_EXPIRED (the outcome is unknown),
- * RAFT_ERR_REPLY_FORGOTTEN (the command is applied, and its result is longer than `session_reply_bytes`).
+ * RAFT_ERR_REPLY_FORGOTTEN (the command is applied, but a retry found its result gone: the outstanding results of the
+ * session were longer than `session_reply_bytes` together).
  */
 int32_t raft_session_propose(raft_session *session,
                              const uint8_t *data,
