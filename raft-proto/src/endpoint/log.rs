@@ -218,7 +218,8 @@ impl Log {
 
     // ---- the end of a group ----
 
-    /// A group has stopped, and appends nothing more. It ends when all that it has appended is durable.
+    /// A group has stopped, and appends nothing more. It ends when all that it has appended is durable. Call this once: a second end
+    /// could meet the group after its next start.
     pub(super) fn stop(&mut self, group: GroupId) {
         let of_raft = self.write_ids.iter().map(|&(record, group, _)| (record, group));
         let records = of_raft.chain(self.bootstrapping.iter().chain(&self.snapshots).copied());
@@ -239,8 +240,8 @@ impl Log {
     pub(super) fn next_ended(&mut self, is_running: bool) -> Option<GroupId> {
         // Otherwise a host that starts and stops a group quickly would pile up reads.
         let is_read = |group: &GroupId| self.reads.values().any(|(of, _)| of == group);
-        let is_over = |(record, group): &&(_, _)| *record <= self.durable && !is_read(group) || !is_running;
-        let (record, group) = *self.ending.first().filter(is_over)?;
+        let mut written = self.ending.iter().take_while(|(record, _)| *record <= self.durable || !is_running);
+        let (record, group) = *written.find(|(_, group)| !is_running || !is_read(group))?;
         self.ending.remove(&(record, group)).then_some(group)
     }
 

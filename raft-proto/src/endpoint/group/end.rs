@@ -34,8 +34,10 @@ impl Group {
             }
         }
         self.stop(cx, reason);
+        if cx.common.stops.is_empty() {
+            cx.log.stop(group);
+        }
         cx.common.stops.push(request_id);
-        cx.log.stop(group);
     }
 
     /// The deletion entry of this lineage is committed (`../deletion.rs`).

@@ -72,6 +72,31 @@ fn a_stop_waits_for_the_reads_of_its_group() {
 }
 
 #[test]
+fn a_stop_waits_for_no_read_of_another_group() {
+    let mut cluster = Cluster::of_groups(3, 2, |_, settings| settings.cache_bytes = 0);
+    let ((leader, behind, _), other) = (cluster.roles(), GroupId(GROUP.0 + 1));
+    cluster.kill(behind);
+    (0..3).for_each(|_| cluster.assert_applies(leader, &[7; 5_000], 150));
+    cluster.pass(1_000);
+    cluster.slow_reads = Some(Vec::new());
+    cluster.start(behind);
+    while !cluster.slow_reads.iter().flatten().any(|(of, ..)| *of == leader) {
+        cluster.pass(5);
+    }
+    // Each group stops with a record that is not durable, and the first one with a read.
+    cluster.slow_log = Some((leader, Vec::new()));
+    for group in [GROUP, other] {
+        cluster.propose_in(group, leader, &[b"last"]);
+        cluster.settle();
+        let (request_id, deadline) = (RequestId(cluster.next_tag()), None);
+        cluster.handle(leader, Event::Request { group, request_id, request: Request::Stop, deadline });
+    }
+    cluster.end_slow_work();
+    cluster.settle();
+    assert!(cluster.endpoint(leader).is_started(GROUP) && !cluster.endpoint(leader).is_started(other));
+}
+
+#[test]
 fn a_group_that_starts_again_at_once_lets_the_loop_sleep() {
     let mut cluster = Cluster::of_groups(1, 300, |_, _| {});
     for group in cluster.group_ids() {
