@@ -8,7 +8,7 @@ use super::Clients;
 use super::connection::Client;
 use crate::client::wire::{Reply, View, write_frame};
 use crate::endpoint::Endpoint;
-use crate::types::{ConnectionId, GroupId, Member, ServerId, Time};
+use crate::types::{ConnectionId, FIRST_INDEX, GroupId, Member, ServerId, Time};
 
 /// A group that has clients.
 pub(super) struct Served {
@@ -58,6 +58,10 @@ impl Endpoint {
             return Err(format!("group {group} has stopped on this server"));
         }
         let bootstrapped = slot.common.active().ok_or_else(|| format!("group {group} is not bootstrapped yet"))?;
+        // Until then, the others may bootstrap the group again without this member. A client of its lineage would refuse theirs.
+        if bootstrapped.raft.last().index <= FIRST_INDEX {
+            return Err("the member has no entry of a leader yet".into());
+        }
         let first_revision = slot.common.machine.beginning.of(bootstrapped.lineage);
         let first_revision = first_revision.ok_or("the member is still catching up with its group")?;
         let address = |member: &Member| match member.id == me {
@@ -75,7 +79,7 @@ impl Endpoint {
     }
 
     /// The view for a new client, and its versions.
-    pub(super) fn view_for_welcome(&mut self, group: GroupId) -> Result<(View, (u64, u64)), String> {
+    pub(in crate::endpoint) fn view_for_welcome(&mut self, group: GroupId) -> Result<(View, (u64, u64)), String> {
         let view = self.view(group)?;
         if self.is_removed(group) {
             return Err(format!("group {group} has removed this server"));

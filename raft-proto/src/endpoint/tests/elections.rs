@@ -72,3 +72,14 @@ fn a_leader_that_lost_its_quorum_says_so_when_it_leads_again() {
     cluster.start(first);
     assert_eq!(next_leader(&mut cluster), (leader, Some(ElectionReason::SteppedDown)));
 }
+
+/// The others may bootstrap the group again without this member. A client that knew its lineage would refuse theirs.
+#[test]
+fn a_member_takes_no_client_before_the_first_leader() {
+    let mut cluster = Cluster::unstarted(3, 1, |_, _| {});
+    (1..=3).for_each(|id| cluster.start(id));
+    let refusal = cluster.endpoint(1).view_for_welcome(GROUP).err();
+    assert_eq!(refusal.as_deref(), Some("the member has no entry of a leader yet"));
+    cluster.until_led();
+    assert!(cluster.endpoint(1).view_for_welcome(GROUP).is_ok());
+}
