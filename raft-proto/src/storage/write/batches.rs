@@ -76,15 +76,25 @@ impl Storage {
             return None;
         }
         let plan = self.plan(self.capacity_for_records());
-        let left_bytes = self.active.left_bytes();
-        if left_bytes >= MARK_BYTES && left_bytes < MARK_BYTES + plan.total_bytes && self.keeps_capacity_for_mark() {
+        if self.would_take_place_of_mark(plan.total_bytes) {
             return None;
         }
-        if plan.total_bytes > left_bytes {
+        if plan.total_bytes > self.active.left_bytes() {
             self.begin_rotation(plan.total_bytes);
             return None;
         }
         Some(self.write(plan))
+    }
+
+    fn would_take_place_of_mark(&self, write_bytes: u64) -> bool {
+        (MARK_BYTES..MARK_BYTES + write_bytes).contains(&self.active.left_bytes()) && self.keeps_capacity_for_mark()
+    }
+
+    /// Whether records wait, even votes, because the rest of the active segment is for the mark of a snapshot.
+    pub fn holds_back_records(&self) -> bool {
+        self.rotation.lacks_capacity
+            && !self.pending.is_empty()
+            && self.would_take_place_of_mark(self.plan(self.capacity_for_records()).total_bytes)
     }
 
     /// How many bytes the next write may have. On a full disk, it takes only what the active segment has left, so that it needs

@@ -55,7 +55,8 @@ impl Snapshots {
         } else if self.to_cover.is_some() || is_damaged(cx) {
             self.take(cx);
         }
-        if cx.common.role() == Role::Leader {
+        // A server that cannot record a term answers no leader, and so gets no further stream.
+        if cx.common.role() == Role::Leader || cx.log.storage.holds_back_records() {
             self.free_part(cx);
         }
         self.taking.tick(cx);

@@ -188,7 +188,7 @@ impl Snapshots {
         }
     }
 
-    /// The log can go on without a snapshot. So a part of one whose stream has ended does not keep the disk full.
+    /// The log can go on without a snapshot, or cannot go on to get one. So a part of one whose stream has ended does not keep the disk full.
     pub(crate) fn free_part(&self, cx: &mut Context<'_>) {
         if self.receiving.stream.is_none() && !cx.log.storage.has_capacity() {
             cx.log.storage.drop_outdated(cx.common.id, Index::MAX);

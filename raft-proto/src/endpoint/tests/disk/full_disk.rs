@@ -108,11 +108,19 @@ fn the_commit_index_outlives_a_restart_on_full_disks() {
 /// The part would wait for its next stream for ever. Until then the disk counts as full.
 #[test]
 fn a_part_of_a_snapshot_does_not_keep_a_disk_full() {
+    // Near the end of the active segment, the next vote must wait for space, too.
+    [0, 976, 984, 992, 1_000].into_iter().for_each(|kib| frees_the_part_after(kib << 10));
+}
+
+fn frees_the_part_after(log_bytes: u64) {
     let mut cluster = Cluster::with_settings(3, |_, settings| {
         (settings.snapshot_bytes_per_second, settings.cache_bytes) = (50 << 10, 64 << 10);
     });
     cluster.state_bytes = 400 << 10;
     let (leader, other, full) = cluster.roles();
+    while cluster.endpoint(full).shared.log.storage.log_bytes() < log_bytes {
+        cluster.assert_applies(leader, b"short", 5);
+    }
     cluster.kill(full);
     (0..3).for_each(|_| cluster.assert_applies(leader, &[7; 50_000], 1_000));
     cluster.take_snapshot(leader);
