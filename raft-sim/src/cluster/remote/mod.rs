@@ -210,6 +210,7 @@ impl World {
     }
 
     fn close_client(&mut self, client: usize) -> Checked {
+        self.remote.closed_at = self.queue.now();
         self.remote.clients[client].is_closed = true;
         self.with_client(client, |it, _| it.close())?;
         let open = self.remote.clients[client].calls.keys().next();
@@ -379,10 +380,7 @@ impl World {
         let remote = &mut self.remote.clients[client];
         match remote.last_calls {
             _ if !remote.calls.is_empty() => {}
-            (_, is_served) if is_served || !working.contains(&remote.group) => {
-                self.remote.closed_at = self.queue.now();
-                self.close_client(client)?;
-            }
+            (_, is_served) if is_served || !working.contains(&remote.group) => self.close_client(client)?,
             // Its session may have ended, and a check may reject a command.
             (0..4, _) => {
                 remote.last_calls.0 += 1;
