@@ -185,7 +185,11 @@ pub(super) fn serve() {
                 0
             }
             "forget" => hosted.forget(&server) as u64,
-            "snapshot" => hosted.groups[&GroupId(1)].snapshot(BOUND).unwrap(),
+            "snapshot" => match hosted.groups[&GroupId(1)].snapshot(BOUND) {
+                // The engine takes one by itself.
+                Err(raft_engine::CallError::NotApplied(raft_engine::NotApplied::Busy)) => 0,
+                taken => taken.unwrap(),
+            },
             "heap" => crate::heap::live_bytes(),
             "files" => file_bytes(id),
             "leads" => hosted.leads() as u64,

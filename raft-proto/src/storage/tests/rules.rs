@@ -400,3 +400,15 @@ fn short_writes_count_with_the_blocks_that_they_take() {
         (world.storage.group_log_bytes(GROUP), world.storage.active.offset - before_bytes);
     assert!(counted_bytes.abs_diff(taken_bytes) < taken_bytes / 10, "{counted_bytes} for {taken_bytes}");
 }
+
+#[test]
+fn a_long_checkpoint_leaves_space_for_many_writes() {
+    let mut world = ready(Disk::default(), 1);
+    for group in 100..200 {
+        world.append(Record::Entries { group: GroupId(group), entries: vec![entry(1, 0, 2_000)] });
+        world.settle_all();
+    }
+    let before = world.storage.active.id.number;
+    (1..=20).for_each(|index| write(&mut world, index, index, 1, 100));
+    assert!(world.storage.active.id.number <= before + 1, "the checkpoint is longer than `segment_bytes`");
+}

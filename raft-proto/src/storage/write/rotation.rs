@@ -296,6 +296,8 @@ impl Storage {
         let head = self.next_head(BatchKind::Checkpoint, id);
         let checkpoint = batch::encode(&head, std::iter::empty(), &frames);
         let offset = BLOCK_BYTES + checkpoint.len() as u64;
+        // However many groups there are, a segment has as much space for records. Else each write would need a rotation.
+        let need = if self.rotation.lacks_capacity { need } else { need.max(checkpoint.len() as u64) };
         let bytes = file_bytes.max(offset + need).next_multiple_of(BLOCK_BYTES);
         let mut data = encode_header(id, self.manifest.identity, bytes);
         data.extend_from_slice(checkpoint.as_slice());
