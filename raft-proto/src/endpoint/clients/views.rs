@@ -58,7 +58,7 @@ impl Endpoint {
             return Err(format!("group {group} has stopped on this server"));
         }
         let bootstrapped = slot.common.active().ok_or_else(|| format!("group {group} is not bootstrapped yet"))?;
-        // Until then, the others may bootstrap the group again without this member. A client of its lineage would refuse theirs.
+        // Before the first leader, the other servers may bootstrap the group again. A client of this lineage would refuse theirs.
         if bootstrapped.raft.last().index <= FIRST_INDEX {
             return Err("the member has no entry of a leader yet".into());
         }

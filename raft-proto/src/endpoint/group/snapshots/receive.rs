@@ -1,7 +1,7 @@
 //! A snapshot from a leader: its file is received in chunks, and then replaces the log and the state machine.
 //!
 //! If the connection ends, the part that has arrived stays in a temporary file. The next stream of the same snapshot
-//! continues there, even after a restart. On a full disk it stays only while the log cannot go on without it.
+//! continues there, even after a restart. On a full disk it stays only while the log needs it, and no vote waits for space.
 //!
 //! If the host has files, this server may have most of their blocks already. Then it asks for the others only.
 //!
@@ -188,7 +188,7 @@ impl Snapshots {
         }
     }
 
-    /// The log can go on without a snapshot, or cannot go on to get one. So a part of one whose stream has ended does not keep the disk full.
+    /// On a full disk, drops the part of a snapshot whose stream has ended. The caller knows that no further stream will come.
     pub(crate) fn free_part(&self, cx: &mut Context<'_>) {
         if self.receiving.stream.is_none() && !cx.log.storage.has_capacity() {
             cx.log.storage.drop_outdated(cx.common.id, Index::MAX);
