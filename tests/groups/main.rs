@@ -112,10 +112,17 @@ fn a_deleted_group_leaves_at_most_100_bytes() {
         ask(&cluster, 1, &format!("use {range}"));
         ask(&cluster, 1 + round % 3, &format!("delete {range}"));
         (1..=3).for_each(|id| until("only one group is left", || ask(&cluster, id, "forget") == 1));
-        // Dead segments wait for the next one, and entries leave the cache when others come.
+        // Entries leave the cache when others come, and dead segments leave the log when the next one begins.
         ask(&cluster, 1, "busy 40 524288");
-        (1..=3).for_each(|id| _ = ask(&cluster, id, "snapshot"));
-        let size = [ask(&cluster, 2, "heap"), ask(&cluster, 2, "files"), ask(&cluster, 2, "logbytes")];
+        let mut log_bytes = [0, 0];
+        until("a new segment", || {
+            (1..=3).for_each(|id| _ = ask(&cluster, id, "snapshot"));
+            ask(&cluster, 1, "busy 1 262144");
+            log_bytes = [log_bytes[1], ask(&cluster, 2, "logbytes")];
+            log_bytes[1] < log_bytes[0]
+        });
+        ask(&cluster, 1, "busy 1 262144");
+        let size = [ask(&cluster, 2, "heap"), ask(&cluster, 2, "files"), log_bytes[1]];
         println!(
             "round {round}: heap, other files and log {size:?}, resident {:?}",
             resident_bytes(cluster.process(2))
@@ -124,8 +131,8 @@ fn a_deleted_group_leaves_at_most_100_bytes() {
     }
     let limit_bytes = 100 * groups * (ROUNDS - 1);
     let (first, last) = (sizes[0], sizes[sizes.len() - 1]);
-    // Tables and queues still grow after the first round, which only many groups outweigh. The log grows by whole segments.
-    let slack = if groups < 10_000 { [1 << 20, 0, 3 * (4 << 20)] } else { [0, 0, 4 << 20] };
+    // Queues still grow after the first round, which only many groups outweigh. A snapshot that was under way keeps a segment.
+    let slack = if groups < 10_000 { [1 << 20, 0, 2 * (4 << 20)] } else { [0; 3] };
     for (at, slack_bytes) in slack.into_iter().enumerate() {
         assert!(last[at] <= first[at] + limit_bytes + slack_bytes, "{sizes:?}");
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use mio::{Events, Poll, Token};
 use raft_proto::apply::{self, Completion, OpenQuery, Report, Unknown};
 use raft_proto::endpoint::{self, Effect, Endpoint, Event, HostEvent, NotApplied, Request, RequestId};
-use raft_proto::types::{GroupId, GroupMap, NewEntry, Time};
+use raft_proto::types::{GroupId, GroupMap, NewEntry, Time, Trim};
 
 use super::cell::GroupCell;
 use super::dispatch::Queue;
@@ -166,6 +166,11 @@ impl EventLoop {
         self.announce_capacity();
         self.publish();
         lock(&self.shared.peers).update(&self.endpoint, &self.clock);
+        self.inputs.trim();
+        self.spare_inputs.trim();
+        self.events.trim();
+        self.work.trim();
+        self.polled_work.trim();
         Ok(())
     }
 

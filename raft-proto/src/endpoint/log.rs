@@ -10,7 +10,7 @@ use super::requests::outcome::NotApplied;
 use super::settings::Settings;
 use crate::raft::WriteId;
 use crate::storage::{ReadToken, Record, RecordNumber, Storage};
-use crate::types::{Entry, GroupId, GroupMap, Index, Lineage, ServerId, SnapshotMeta, Time};
+use crate::types::{Entry, GroupId, GroupMap, Index, Lineage, ServerId, SnapshotMeta, Time, Trim};
 
 /// An idle server records its synced position after this time.
 const WATERMARK_AFTER: Duration = Duration::from_millis(100);
@@ -196,6 +196,7 @@ impl Log {
         while let Some((_, group, write_id)) = self.write_ids.pop_front_if(|(record, ..)| *record <= through) {
             write_ids.insert(group, write_id);
         }
+        self.write_ids.trim();
         Durable { bootstrapped, write_ids, snapshots }
     }
 

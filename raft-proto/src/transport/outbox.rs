@@ -11,7 +11,7 @@ use super::fragment::Fragmenter;
 use super::frame::{Frame, HEADER_BYTES, MAX_FRAME_BYTES};
 use super::heartbeats::{HeartbeatReplyRow, HeartbeatRow, MOST_ROWS, OF_ALL_GROUPS, ROW_BYTES};
 use super::message::{Encoded, PeerMessage};
-use crate::types::{GroupId, Message};
+use crate::types::{GroupId, Message, Trim};
 
 /// Bulk frames are released while fewer bytes than this are released and unsent.
 pub(super) const RELEASE_BELOW_BYTES: usize = 256 << 10;
@@ -149,9 +149,11 @@ impl Outbox {
         } else if let Some((frame, cost)) = self.gathered.next_frame() {
             self.queued_bytes -= cost;
             frame
-        } else if self.unsent_bytes < self.release_below {
+        } else if self.unsent_bytes < self.release_below && !self.bulk.is_empty() {
             self.next_bulk()?
         } else {
+            self.prompt.trim();
+            self.bulk.trim();
             return None;
         };
         self.unsent_bytes += frame.len();
@@ -255,6 +257,8 @@ impl Gathered {
             let count = rows.len();
             (PeerMessage::HeartbeatReplies(rows), count)
         } else {
+            self.heartbeats.trim();
+            self.replies.trim();
             return None;
         };
         Some((message.encode().into_frame(OF_ALL_GROUPS), FRAME_COST_BYTES + rows * ROW_BYTES))

@@ -57,6 +57,9 @@ impl<V> GroupMap<V> {
 
     pub fn remove(&mut self, id: &GroupId) -> Option<V> {
         self.ids.remove(id);
+        if self.values.capacity() > 8 * (self.values.len() + 8) {
+            self.values.shrink_to(2 * self.values.len());
+        }
         self.values.remove(id)
     }
 

@@ -17,6 +17,7 @@ mod session;
 mod status;
 mod text;
 mod time;
+mod trim;
 
 pub(crate) use configuration::nanoseconds;
 pub use configuration::{Change, Configuration, GroupSettings, Member, MemberChange, MemberRole};
@@ -45,3 +46,4 @@ pub use status::{ClientCounts, GroupStatus, GroupSummary, Role, ServerStatus};
 pub use text::is_plain;
 pub(crate) use text::{cut, received, to_plain};
 pub use time::{LeaderContact, LogClock, LogTime, Time, WallTime};
+pub use trim::Trim;

@@ -24,11 +24,6 @@ impl Tombstones {
         true
     }
 
-    /// What they take in a checkpoint, with the copy of its tables, in bytes.
-    pub(crate) fn checkpoint_bytes(&self) -> u64 {
-        2 * size_of_val(&self.0[..]) as u64
-    }
-
     fn find(&self, group: GroupId) -> Result<usize, usize> {
         self.0.binary_search_by_key(&group, |(id, _)| *id)
     }

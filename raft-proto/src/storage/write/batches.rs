@@ -15,7 +15,7 @@ use crate::storage::format::state::LogChange;
 use crate::storage::read::locations::{Location, Run};
 use crate::storage::work::Purpose;
 use crate::storage::{RecordNumber, Storage, StorageEvent, WriteNumber};
-use crate::types::{DiskError, DiskWork, Entry, GroupId, Index, LogData};
+use crate::types::{DiskError, DiskWork, Entry, GroupId, Index, LogData, Trim};
 
 /// A write with the mark of a snapshot takes about so many bytes.
 pub(crate) const MARK_BYTES: u64 = 2 * batch::LEAST_BYTES;
@@ -83,7 +83,9 @@ impl Storage {
             self.begin_rotation(plan.total_bytes);
             return None;
         }
-        Some(self.write(plan))
+        let number = self.write(plan);
+        self.pending.trim();
+        Some(number)
     }
 
     fn would_take_place_of_mark(&self, write_bytes: u64) -> bool {

@@ -237,9 +237,6 @@ impl Storage {
         if self.has_enough_spares()
             && let Some((file, bytes)) = self.rotation.ready.pop_front()
         {
-            // However many groups were deleted, a segment is mostly for records.
-            let tombstone_bytes = self.state.server.tombstones.checkpoint_bytes();
-            let need = if self.rotation.lacks_capacity { need } else { need.max(2 * tombstone_bytes) };
             self.submit_segment(need, file, bytes, false);
             return;
         }
