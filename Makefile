@@ -34,7 +34,7 @@ MINUTES ?= 10
 DECODERS ?= $(notdir $(wildcard fuzz/corpus/*))
 
 .DEFAULT_GOAL := help
-.PHONY: help test test-all check demo build sim exhaustive torture bench bench-python bench-languages kills locks losses kubernetes large-state fuzz hostile mutants fmt lint header library install uninstall abi \
+.PHONY: help test test-all check demo build sim exhaustive torture bench bench-python bench-languages kills witness locks losses kubernetes large-state fuzz hostile mutants fmt lint header library install uninstall abi \
     deny kv-c examples python wheel wheels mypy pytests gunicorn scheduler churn fragments patroni patroni-behaviours patroni-failovers bindings \
     lab wasm picture browser lab-budgets runtimes venv tools clean
 
@@ -88,6 +88,10 @@ bench-languages: ## Measures proposals in Python, Go, Java and Node.js beside th
 kills: examples ## Kills random servers under load KILLS=200 times, with each disk back end
 	RAFT_TEST_KILLS=$(KILLS) RAFT_TEST_PAUSES=50 RAFT_TEST_LEADER_KILLS=100 $(CARGO) test $(CHECKED) --test processes kills:: -- \
 	    --test-threads=1 --nocapture
+
+witness: kv-c ## Two servers and a witness: FAULTS=1000 faults of real processes, then 10 GB and an outage of 1 GB (15 minutes)
+	RAFT_TEST_WITNESS_FAULTS=$(or $(FAULTS),1000) RAFT_TEST_WITNESS_MEGABYTES=10000 RAFT_RAFTCTL="$(BUILT)/raftctl" \
+	    $(CARGO) test $(CHECKED) --test processes witness:: -- --test-threads=1 --nocapture
 
 kubernetes: kv-c $(VENV)/ready ## Checks the example for Kubernetes, and plays its life in network namespaces
 	@$(VENV_PYTHON) examples/kubernetes/life.py "$(BUILT)" build/kv-c
@@ -199,9 +203,10 @@ patroni-behaviours: patroni-installed ## Tests switchover, failover, pause and m
 	@tests/tools.sh etcd
 	@$(PATRONI) -m pytest -vv -s $(PATRONI_TESTS)/behaviours.py
 
-patroni-failovers: patroni-installed ## Kills FAILOVERS=50 primaries on libraft, and as many on etcd (10 minutes)
+patroni-failovers: patroni-installed ## Kills FAILOVERS=50 primaries on libraft, as many on etcd, and 20 beside a witness (15 minutes)
 	@tests/tools.sh etcd
 	@$(PATRONI) $(PATRONI_TESTS)/failovers.py --failovers $(FAILOVERS)
+	@$(PATRONI) $(PATRONI_TESTS)/failovers.py --failovers 20 --witness
 
 .PHONY: patroni-installed
 patroni-installed: python

@@ -287,6 +287,8 @@ type Member struct {
 	Lag time.Duration
 	// Only for a client of coordination: whether the leader hears the member.
 	IsAlive bool
+	// Only in the members of a group: whether it is a witness, which has no state machine and serves no requests.
+	IsWitness bool
 }
 
 func newMember(from *C.raft_member) (to Member) {
@@ -300,6 +302,7 @@ func newMember(from *C.raft_member) (to Member) {
 	to.DurableIndex = uint64(from.durable_index)
 	to.Lag = time.Duration(from.lag_ms) * time.Millisecond
 	to.IsAlive = from.is_alive != 0
+	to.IsWitness = from.is_witness != 0
 	return to
 }
 

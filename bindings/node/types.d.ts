@@ -298,6 +298,8 @@ export interface Member {
   lagMs: number;
   /** Only for a client of coordination: whether the leader hears the member. */
   isAlive: boolean;
+  /** Only in the members of a group: whether it is a witness, which has no state machine and serves no requests. */
+  isWitness: boolean;
 }
 
 /**

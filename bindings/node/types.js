@@ -233,6 +233,7 @@ exports.readMember = (from, address, metadata) => ({
   durableIndex: read64(from, 48),
   lagMs: read64(from, 56),
   isAlive: from.readUInt32LE(64) !== 0,
+  isWitness: from.readUInt32LE(68) !== 0,
 });
 
 exports.readEvent = (from, message) => ({

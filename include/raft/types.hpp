@@ -317,6 +317,8 @@ struct member {
     std::chrono::milliseconds lag{};
     /// Only for a client of coordination: whether the leader hears the member.
     bool is_alive = false;
+    /// Only in the members of a group: whether it is a witness, which has no state machine and serves no requests.
+    bool is_witness = false;
 };
 
 inline member from_c(const raft_member &from) {
@@ -331,6 +333,7 @@ inline member from_c(const raft_member &from) {
     to.durable_index = from.durable_index;
     to.lag = std::chrono::milliseconds(from.lag_ms);
     to.is_alive = from.is_alive != 0;
+    to.is_witness = from.is_witness != 0;
     return to;
 }
 

@@ -19,7 +19,7 @@ import { keyed, pressable, set, svg, termClass, write } from "./dom.js";
  * @property {"leader" | "follower" | "candidate" | "pre-candidate" | "bootstrapping"} [role]
  * @property {number | string} [term]
  * @property {"up" | "down" | "paused" | "unreachable" | "stopped"} [state]  "up" if absent; any other replaces the role
- * @property {"voter" | "learner" | "outside"} [membership]  "voter" if absent
+ * @property {"voter" | "witness" | "learner" | "outside"} [membership]  "voter" if absent
  * @property {number} [timer]  the part of its election timeout that is left, from 0 to 1
  * @property {string} [note]  a few words beside it; cut after 18 characters
  * @property {boolean} [alert]  something is wrong with it
@@ -77,7 +77,7 @@ const nameOf = (id) => (`${id}`.length > 3 ? `…${`${id}`.slice(-3)}` : `S${id}
 export function caption({ role = "bootstrapping", state = "up", membership = "voter" }) {
   if (state !== "up") return state;
   if (membership === "voter" || role === "leader") return role;
-  return membership === "learner" ? "learner" : "not a member";
+  return membership === "outside" ? "not a member" : membership;
 }
 
 function makeServer({ id }, onServer) {

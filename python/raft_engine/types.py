@@ -69,7 +69,8 @@ class Member:
         metadata: Up to 1,024 bytes of your own that all members see, such as an address for clients.
         role: Whether it votes. The initial members of a group are voters.
         priority: How much it is preferred as the leader, from 0 to 255. A voter with priority 0 leads only while no
-            other voter can. The priority affects nothing else.
+            other voter can. Leadership returns to a voter with a higher one.
+        is_witness: It has no state machine, and serves no requests. The group learns that from the server itself.
     """
 
     id: int
@@ -77,6 +78,7 @@ class Member:
     metadata: bytes = b""
     role: MemberRole = MemberRole.VOTER
     priority: int = 1
+    is_witness: bool = False
 
 
 @dataclass(frozen=True)

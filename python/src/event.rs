@@ -6,7 +6,7 @@ use raft_engine::{Event, Member, MemberRole, ServerId};
 
 use crate::digest;
 
-/// A row for each member: id, address, metadata, role, priority.
+/// A row for each member: id, address, metadata, role, priority, whether it is a witness.
 #[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn members<'py>(py: Python<'py>, members: &[Member]) -> PyResult<Bound<'py, PyList>> {
     let row = |member: &Member| {
@@ -15,7 +15,14 @@ pub(crate) fn members<'py>(py: Python<'py>, members: &[Member]) -> PyResult<Boun
             MemberRole::Learner => "learner",
             _ => unreachable!("the lint finds a variant without an arm"),
         };
-        (member.id.0, member.address.clone(), PyBytes::new(py, &member.metadata), role, member.priority)
+        (
+            member.id.0,
+            member.address.clone(),
+            PyBytes::new(py, &member.metadata),
+            role,
+            member.priority,
+            member.is_witness,
+        )
     };
     PyList::new(py, members.iter().map(row))
 }

@@ -40,6 +40,7 @@ place_link() {
 fill_in() {
     quote() { printf '%s' "$1" | sed 's/[&|\\]/\\&/g'; }
     sed -e "s|@NAME@|lib$name|g" -e "s|@LIBRARY@|$name|g" -e "s|@VERSION@|$version|g" -e "s|@PREFIX@|$(quote "$PREFIX")|g" \
+        -e "s|@BINDIR@|$(quote "$BINDIR")|g" \
         -e "s|@LIBDIR@|$(quote "$LIBDIR")|g" -e "s|@INCLUDEDIR@|$(quote "$INCLUDEDIR")|g" "$root/raft-ffi/install/$1" >"$work/$1"
 }
 
@@ -66,7 +67,7 @@ prepare() {
     for shell in bash zsh fish; do
         "$built/raftctl" completions $shell >"$work/raftctl.$shell"
     done
-    for template in pkgconfig.in config.cmake.in config-version.cmake.in; do
+    for template in pkgconfig.in config.cmake.in config-version.cmake.in raft-witness.service.in; do
         fill_in $template
     done
 }
@@ -111,6 +112,7 @@ place 644 "$work/pkgconfig.in" "$LIBDIR/pkgconfig/lib$name.pc"
 place 644 "$work/config.cmake.in" "$LIBDIR/cmake/lib$name/lib$name-config.cmake"
 place 644 "$work/config-version.cmake.in" "$LIBDIR/cmake/lib$name/lib$name-config-version.cmake"
 place 755 "$work/raftctl" "$BINDIR/raftctl"
+place 644 "$work/raft-witness.service.in" "$PREFIX/lib/systemd/system/raft-witness.service"
 place 644 "$work/raftctl.1" "$PREFIX/share/man/man1/raftctl.1"
 place 644 "$work/raftctl.bash" "$PREFIX/share/bash-completion/completions/raftctl"
 place 644 "$work/raftctl.zsh" "$PREFIX/share/zsh/site-functions/_raftctl"

@@ -130,6 +130,7 @@ pub unsafe extern "C" fn raft_config_new(
 /// | snapshot_log_bytes        | 134217728  | a group whose log takes more disk (and more than 4 snapshots) takes one |
 /// | snapshot_bytes_per_second | 0          | speed limit for sending a snapshot to one peer; 0: no limit             |
 /// | balance_leaders           | on         | "on": with 16 groups or more, spread their leaders over the servers     |
+/// | return_leadership_after_ms | 10000     | a voter of higher priority that keeps up so long leads; or "off"        |
 /// | forwarding                | on         | "on": send requests to the leader; "off": only name the leader          |
 /// | forward_bytes             | 8388608    | proposals sent to the leader and not answered yet; more are refused     |
 /// | log_level                 | info       | what the log of raft_config_set_log gets: "error", "warning" or "info"  |

@@ -184,6 +184,7 @@ impl From<OfflineError> for Failure {
                     RecoveryRefusal::NoServer
                     | RecoveryRefusal::NoGroup { .. }
                     | RecoveryRefusal::OtherPosition { .. }
+                    | RecoveryRefusal::Witness
                     | RecoveryRefusal::NotMember { .. }
                     | RecoveryRefusal::OnlyVoter { .. }
                     | RecoveryRefusal::HighFloor

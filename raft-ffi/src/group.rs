@@ -56,8 +56,8 @@ pub struct raft_member {
     pub lag_ms: u64,
     /// Only for a client of coordination: 1 if the leader hears the member; else 0.
     pub is_alive: u32,
-    /// Zero.
-    pub reserved0: u32,
+    /// Only in the members of a group: 1 if it is a witness, which has no state machine and serves no requests; else 0.
+    pub is_witness: u32,
 }
 
 // SAFETY: whole numbers and pointers, without padding.
@@ -94,6 +94,7 @@ impl raft_members {
                 priority: priority_number(member.priority),
                 becomes: becomes.map_or(0, role_number),
                 votes: configuration.is_voter(member.id).into(),
+                is_witness: member.is_witness.into(),
                 durable_index: lag.map_or(0, |lag| last.saturating_sub(lag.entries)),
                 lag_ms: lag.map_or(0, |lag| milliseconds(lag.time)),
                 ..raft_member::default()

@@ -249,7 +249,7 @@ unsafe fn member(given: &raft_member) -> Result<MemberSpec, Failure> {
     if given.role != 0 && given.role != RAFT_MEMBER_VOTER {
         return Err(argument(format!("member {}: the initial members of a group are voters", given.id)));
     }
-    if (given.becomes, given.votes, given.durable_index, given.lag_ms, given.is_alive, given.reserved0)
+    if (given.becomes, given.votes, given.durable_index, given.lag_ms, given.is_alive, given.is_witness)
         != (0, 0, 0, 0, 0, 0)
     {
         return Err(argument(format!("member {}: the fields from `becomes` on must be 0", given.id)));

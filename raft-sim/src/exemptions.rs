@@ -88,8 +88,8 @@ exemptions! {
     /// So many servers have refused their directories that the operator recovers the group.
     MajorityRefused: "operations.md",
         "If they are lost for ever, you can make one of the remaining servers the only member of the group.";
-    /// No member of a group has a directory left. The group is not checked any more.
-    NoDirectoryLeft: "operations.md", "If no member has a directory left, only a [backup](#backup-and-restore) helps.";
+    /// No full member of a group has a directory left. The group is not checked any more.
+    NoDirectoryLeft: "operations.md", "If no member but a witness has a directory left, only a [backup](#backup-and-restore) helps.";
     /// No member has an intact copy of an entry. The operator recovers the group, which drops the log from there on.
     NoIntactCopy: "operations.md", "That keeps the log before the first damaged entry, and **drops the rest**.";
     /// The operator removes the state that a host keeps on disk, because it differs or has dropped commands.

@@ -457,6 +457,17 @@ fn copies_that_do_not_shorten_the_log_end() {
 
 /// In seed 56, two servers gave each other the same groups without end, to balance their leaders.
 #[test]
+fn seeds_with_witnesses_pass() {
+    let mut coverage = raft_sim::Coverage::default();
+    for seed in 0..100 {
+        let report = run(Options { seed, scale: Scale::Witnesses, ..Options::default() });
+        assert!(report.failure.is_none(), "{}", report.failure.unwrap());
+        coverage.add(&report.coverage);
+    }
+    assert!(coverage.witnesses_elected > 0 && coverage.snapshots_for_witnesses > 0, "{coverage}");
+}
+
+#[test]
 fn seeds_with_long_links_pass() {
     for seed in 30..60 {
         let report = run(Options { seed, scale: Scale::LongLinks, ..Options::default() });

@@ -141,6 +141,16 @@ pub(crate) enum Command {
     ///
     /// It needs --cluster and --group. `raftctl inspect` prints the whole command.
     Recover(Recovery),
+    /// Run a witness: the third vote of two servers. It needs no state machine, and stores commands only during an outage
+    ///
+    /// Each file describes the witness of one cluster, in lines NAME=VALUE: cluster, id, listen, data_dir, secret_file, and any other
+    /// setting of a server. The witness takes part in all groups that have it as a member. It runs until a signal ends it, which loses
+    /// nothing. docs/witness.md has a guide.
+    Witness {
+        /// One for each cluster
+        #[arg(required = true, value_name = "FILE")]
+        files: Vec<PathBuf>,
+    },
     /// Make a secret for a cluster. Every holder can pose as every server
     Secret {
         /// A new file for it, which only you can read; without one, it is printed
@@ -201,6 +211,13 @@ pub(crate) enum Change {
         /// Where the other members connect to it from now on
         #[arg(value_name = "HOST:PORT")]
         member_address: String,
+    },
+    /// Say how much a voter is preferred as the leader. Leadership returns to the highest priority
+    Priority {
+        /// The member
+        id: u64,
+        /// From 0 to 255. Members begin with 1
+        priority: u8,
     },
     /// Cancel the membership change that is in progress
     Cancel,

@@ -51,6 +51,10 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
             let text = format!("server {id} has the address {address} now");
             change_members(vec![MemberChange::SetAddress { id: ServerId(id), address }], text)
         }
+        Change::Priority { id, priority } => {
+            let text = format!("server {id} has the priority {priority} now");
+            change_members(vec![MemberChange::SetPriority { id: ServerId(id), priority }], text)
+        }
         Change::ResetTime => change_members(
             vec![MemberChange::ResetWallTime],
             "the wall time is set to the voters' clocks, with their next heartbeat".into(),

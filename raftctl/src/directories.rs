@@ -78,6 +78,7 @@ impl<'a> Read<'a> {
             "problem": self.problem().as_ref().map(Finding::json),
             "cluster": report.map(|report| report.cluster.as_str()),
             "server": report.map(|report| report.server.0),
+            "witness": report.map(|report| report.is_witness),
             "identity": report.map(|report| report.identity.to_string()),
             "groups": report.map(|report| report.groups.iter().map(group_json).collect::<Value>()),
         })
@@ -201,13 +202,14 @@ pub(crate) fn inspect(paths: &[PathBuf], output: Output) -> Result<Exit, Failure
         .sort_by_key(|(_, it, group)| (it.cluster.as_str(), group.group, Reverse((group.last.term, group.last.index))));
     let mut rows = vec![heading("CLUSTER GROUP SERVER LAST COMMIT TERM SNAPSHOT VOTERS LINEAGE DIRECTORY")];
     for (path, report, group) in &groups {
-        let mut row = vec![report.cluster.to_string(), group.group.to_string(), report.server.to_string(), last(group)];
+        let server = format!("{}{}", report.server, if report.is_witness { " (witness)" } else { "" });
+        let mut row = vec![report.cluster.to_string(), group.group.to_string(), server, last(group)];
         row.extend([group.commit, group.term, group.snapshot.index].map(|number| number.to_string()));
         let recovered = if group.is_recovered { " (recovered)" } else { "" };
         row.extend([list(voters(group)), format!("{}{recovered}", group.lineage), plain(path.display())]);
         rows.push(row);
     }
-    groups.retain(|(_, report, group)| group.configuration.member(report.server).is_some());
+    groups.retain(|(_, report, group)| group.configuration.member(report.server).is_some() && !report.is_witness);
     groups.dedup_by_key(|(_, report, group)| (report.cluster.clone(), group.group));
     groups.retain(|(_, report, group)| {
         voters(group) != [report.server.0] || group.behind_damage > 0 || group.needs_recovery
@@ -215,7 +217,7 @@ pub(crate) fn inspect(paths: &[PathBuf], output: Output) -> Result<Exit, Failure
     let mut text = table(&rows);
     if !groups.is_empty() {
         text += "\nOnly if a majority of a group is lost for good, or every copy of an entry: compare LAST (TERM:INDEX) of all \
-                 remaining servers, the term first, and recover the group on the highest. Among these directories, that is:\n";
+                 remaining full servers, the term first, and recover the group on the highest. Among these directories, that is:\n";
     }
     for (path, report, group) in groups {
         text += &format!("  {}\n", recovery(&quoted(path.display()), report, group));

@@ -1,7 +1,7 @@
 //! `raftctl`, the command for operators: it finds what is wrong with a cluster, and says what to do.
 //!
-//! It uses the public API of `raft-engine` alone: `operator` for servers that run, and `offline` for the data directories of
-//! those that do not. It is a library, so that the Python package can ship the same program.
+//! It uses the public API of `raft-engine` alone: `operator` for servers that run, `offline` for the data directories of
+//! those that do not, and `Server` for witnesses. It is a library, so that the Python package can ship the same program.
 //!
 //! | module | holds |
 //! |---|---|
@@ -13,6 +13,7 @@
 //! | `changes` | the commands that change a group |
 //! | `keys` | the commands of a client of `raft-coordination` |
 //! | `directories`, `secret` | the commands that need no server |
+//! | `witness` | runs witnesses |
 //! | `output` | text or JSON, and exit codes |
 
 #![forbid(unsafe_code)]
@@ -31,6 +32,7 @@ mod secret;
 mod status;
 mod survey;
 mod view;
+mod witness;
 
 use std::ffi::OsString;
 
@@ -40,7 +42,7 @@ use self::arguments::{Arguments, Command};
 use self::output::{Exit, Failure, Output};
 
 /// Runs the program with these arguments, which do not include its name, and returns its exit code. Prints to the standard
-/// output and the standard error of the process. Blocks until the command is done; `watch` and `view` never are.
+/// output and the standard error of the process. Blocks until the command is done; `watch`, `view` and `witness` never are.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
     let arguments = match Arguments::try_parse_from([OsString::from("raftctl")].into_iter().chain(arguments)) {
         Ok(arguments) => arguments,
@@ -70,6 +72,7 @@ fn carry_out(Arguments { command, target, .. }: Arguments, output: Output) -> Re
         Command::Verify { directories } => directories::verify(&directories, output),
         Command::Inspect { directories } => directories::inspect(&directories, output),
         Command::Recover(recovery) => directories::recover(&target, &recovery, output),
+        Command::Witness { files } => witness::run(&files, output),
         Command::Secret { file } => secret::secret(file.as_deref(), output),
         Command::Credentials { name, file, client_secret_file, read_only } => {
             secret::credentials(&target, &name, read_only, &client_secret_file, file.as_deref(), output)

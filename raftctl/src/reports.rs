@@ -47,7 +47,7 @@ pub(crate) fn events(target: &Target, only_warnings: bool, last: usize, output: 
     let mut rows = vec![heading("TIME SERVER LEVEL EVENT")];
     let mut json = Vec::new();
     for (server, event) in &events[events.len().saturating_sub(last)..] {
-        rows.push(vec![time_of(event), server.to_string(), level_of(event).into(), event.text.clone()]);
+        rows.push(vec![time_of(event), server.to_string(), level_of(event.level).into(), event.text.clone()]);
         let mut event = event_json(event);
         event["server"] = server.0.into();
         json.push(event);
@@ -88,8 +88,8 @@ fn time_of(event: &EventReport) -> String {
 }
 
 #[deny(clippy::wildcard_enum_match_arm)]
-fn level_of(event: &EventReport) -> &'static str {
-    match event.level {
+pub(crate) fn level_of(level: LogLevel) -> &'static str {
+    match level {
         LogLevel::Error => "error",
         LogLevel::Warning => "warning",
         LogLevel::Info => "info",
@@ -113,7 +113,7 @@ pub(crate) fn event_json(event: &EventReport) -> Value {
         EventKind::Writable => "writable",
     };
     let (group, peer) = (event.group.map(|id| id.0), event.peer.map(|id| id.0));
-    json!({ "time": time_of(event), "level": level_of(event), "kind": kind, "group": group, "peer": peer, "text": event.text })
+    json!({ "time": time_of(event), "level": level_of(event.level), "kind": kind, "group": group, "peer": peer, "text": event.text })
 }
 
 /// Each sample under its name and labels.

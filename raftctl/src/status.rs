@@ -8,7 +8,7 @@ use raft_engine::{GroupStatus, Member, MemberRole, ServerId};
 use serde_json::{Value, json};
 
 use crate::arguments::Target;
-use crate::diagnosis::{Finding, Health, diagnose, latest_event, not_ready};
+use crate::diagnosis::{Finding, Health, diagnose, latest_event, not_ready, spare_voters};
 use crate::output::{Exit, Failure, Output, heading, list, table};
 use crate::survey::{Answer, Asked, Scope, Survey};
 
@@ -58,12 +58,16 @@ pub(crate) fn described(survey: &Survey) -> (Value, String, Health) {
     text += &problems(&findings);
     if findings.is_empty() {
         text += "\nNo problem was found. If servers give different answers, run `raftctl check-consistency`.\n";
-        if survey.configuration.as_ref().is_some_and(|configuration| configuration.voters().count() < 3) {
-            text += "With fewer than three voters, the group survives no failure. `raftctl add` adds servers.\n";
-        }
         let warnings =
             survey.servers.iter().filter_map(|asked| latest_event(asked, |it| it.kind == EventKind::Warning));
         text.extend(warnings.map(|warning| format!("A recent warning, which may be over: {warning}\n")));
+    }
+    if spare_voters(survey) == Some(0) {
+        text += "\nWARNING: one more loss would stop the group. ";
+        text += match survey.configuration.as_ref().is_some_and(|it| it.voters().count() < 3) {
+            true => "It has fewer than three voters: `raftctl add` adds a server or a witness.\n",
+            false => "Stop no other voter until the problems above are mended.\n",
+        };
     }
     (status_json(survey, &findings), text, Health::of(&findings))
 }
@@ -97,6 +101,7 @@ fn summary(survey: &Survey, findings: &[Finding]) -> Value {
         "health": Health::of(findings).name(),
         "leader": survey.leader().map(|id| id.0),
         "term": survey.best_informed().map(|(_, status)| status.term),
+        "spare_voters": spare_voters(survey),
         "problems": findings.iter().map(Finding::json).collect::<Value>(),
     })
 }
@@ -104,6 +109,7 @@ fn summary(survey: &Survey, findings: &[Finding]) -> Value {
 #[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn role_of(member: &Member) -> &'static str {
     match member.role {
+        MemberRole::Voter if member.is_witness => "witness",
         MemberRole::Voter => "voter",
         MemberRole::Learner => "learner",
         _ => unreachable!("the lint finds a variant without an arm"),
@@ -125,8 +131,9 @@ fn row(asked: &Asked) -> Vec<String> {
     let mut row =
         vec![list(asked.id()), asked.address.clone(), list(asked.member.as_ref().map(role_of)), state_of(asked)];
     if let Some(Answer { server, group: Some(status), .. }) = asked.answer() {
-        let numbers = [status.term, status.commit, status.durable, status.applied, status.snapshot];
-        row.extend(numbers.iter().map(u64::to_string).chain([list(&server.connected_peers)]));
+        row.extend([status.term, status.commit, status.durable].map(|number| number.to_string()));
+        let applied = Some(status.applied).filter(|_| !asked.is_witness());
+        row.extend([list(applied), status.snapshot.to_string(), list(&server.connected_peers)]);
     }
     row
 }

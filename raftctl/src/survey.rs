@@ -116,6 +116,13 @@ impl Asked {
         self.result.as_ref().ok()
     }
 
+    pub(crate) fn is_witness(&self) -> bool {
+        match self.answer() {
+            Some(answer) => answer.setting("kind") == Some("witness"),
+            None => self.member.as_ref().is_some_and(|member| member.is_witness),
+        }
+    }
+
     /// "server 3", or "the server at host:port".
     pub(crate) fn name(&self) -> String {
         self.id().map_or_else(|| format!("the server at {}", self.address), |id| format!("server {id}"))
@@ -336,12 +343,12 @@ impl Inquiry {
 /// Whether the cluster gives a reason to wait for a server that has not answered: a member hears it, or no member can tell.
 fn is_answer_likely(results: &Results) -> bool {
     let answers = results.values().flatten().flatten();
-    let witnesses: Vec<_> = answers.filter(|answer| answer.active().is_some()).collect();
-    let hears_awaited = |witness: &&Answer| {
-        let heard = witness.health.heard_peers.iter().filter_map(|&id| witness.configuration()?.member(id));
+    let active: Vec<_> = answers.filter(|answer| answer.active().is_some()).collect();
+    let hears_awaited = |answer: &&Answer| {
+        let heard = answer.health.heard_peers.iter().filter_map(|&id| answer.configuration()?.member(id));
         heard.into_iter().any(|member| matches!(results.get(&member.address), Some(None)))
     };
-    witnesses.is_empty() || witnesses.iter().any(hears_awaited)
+    active.is_empty() || active.iter().any(hears_awaited)
 }
 
 /// What an error says about its server. Fails if it is about the user's credentials instead.

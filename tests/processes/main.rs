@@ -12,6 +12,7 @@ mod locks;
 mod members;
 mod operators;
 mod syscalls;
+mod witness;
 
 use raft_tests::kv::KvCluster;
 use raft_tests::workload::{Record, Workload};

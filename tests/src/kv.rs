@@ -20,11 +20,19 @@ pub fn program() -> String {
     program
 }
 
+/// The program `raftctl`: `RAFT_RAFTCTL` if it is set, else the one that was built with this test.
+fn raftctl() -> PathBuf {
+    let built = || std::env::current_exe().expect("a test").ancestors().nth(2).expect("a folder").join("raftctl");
+    std::env::var_os("RAFT_RAFTCTL").map_or_else(built, PathBuf::from)
+}
+
 /// How a cluster is set up.
 #[derive(Clone, Debug)]
 pub struct Setup {
     /// How many members there are at the beginning. Their ids begin at 1.
     pub members: u64,
+    /// The last of them is a witness. [`KvCluster::ids`] leaves it out.
+    pub has_witness: bool,
     /// `--config KEY=VALUE` of every server.
     pub settings: Vec<(&'static str, String)>,
     /// A command that runs each server. `{id}` in it becomes the member's id.
@@ -35,7 +43,7 @@ impl Setup {
     /// Members with election timeouts of a second, for tests that do not measure failover.
     pub fn new(members: u64) -> Self {
         let settings = vec![("election_timeout_ms", "1000".to_owned())];
-        Self { members, settings, wrapper: Vec::new() }
+        Self { members, has_witness: false, settings, wrapper: Vec::new() }
     }
 
     /// Sets `key` on every server.
@@ -109,7 +117,7 @@ impl Status {
 impl KvCluster {
     /// Starts nothing.
     pub fn prepare(setup: Setup) -> Self {
-        let (ids, last_id) = ((1..=setup.members).collect(), setup.members);
+        let (ids, last_id) = ((1..=setup.members - u64::from(setup.has_witness)).collect(), setup.members);
         Self { processes: Cluster::default(), setup, ids, last_id, own_settings: Vec::new() }
     }
 
@@ -123,7 +131,7 @@ impl KvCluster {
     /// Starts all members, and waits until each is ready and one leads.
     #[track_caller]
     pub fn start_all(&mut self) {
-        self.ids().into_iter().for_each(|id| self.launch(id));
+        self.witness().into_iter().chain(self.ids()).for_each(|id| self.launch(id));
         self.ids().into_iter().for_each(|id| self.wait_ready(id));
         self.leader();
     }
@@ -230,6 +238,12 @@ impl KvCluster {
 
     /// Starts a member's process, without waiting.
     pub fn launch(&mut self, id: u64) {
+        if self.witness() == Some(id) {
+            let (file, data) = (self.folder().join("witness.conf"), self.data(id));
+            let first = format!("cluster=test\nid={id}\nlisten={}\ndata_dir={}\n", self.address(id), data.display());
+            std::fs::write(&file, first + &self.settings_of(id).join("\n")).expect("a file");
+            return self.spawn(id, Command::new(raftctl()).arg("witness").arg(file));
+        }
         let others = self.others(id).into_iter();
         let contacts = others.flat_map(|other| ["--join".to_owned(), self.address(other).to_string()]).collect();
         self.launch_with(id, &if id > self.setup.members { contacts } else { self.member_arguments() });
@@ -244,11 +258,19 @@ impl KvCluster {
         command.arg("--data").arg(self.data(id));
         command.args(["--raft", &self.address(id).to_string(), "--resp", &self.client_address(id).to_string()]);
         command.args(members);
-        let own = self.own_settings.iter().filter(|(of, _)| *of == id).map(|(_, setting)| setting.clone());
-        for setting in self.setup.settings.iter().map(|(key, value)| format!("{key}={value}")).chain(own) {
+        for setting in self.settings_of(id) {
             command.args(["--config", &setting]);
         }
         self.spawn(id, &mut command);
+    }
+
+    fn settings_of(&self, id: u64) -> Vec<String> {
+        let own = self.own_settings.iter().filter(|(of, _)| *of == id).map(|(_, setting)| setting.clone());
+        self.setup.settings.iter().map(|(key, value)| format!("{key}={value}")).chain(own).collect()
+    }
+
+    fn witness(&self) -> Option<u64> {
+        self.setup.has_witness.then_some(self.setup.members)
     }
 
     /// Starts a member's process and waits until it is ready.
@@ -260,7 +282,8 @@ impl KvCluster {
     /// Waits until a server prints that it is ready.
     #[track_caller]
     pub fn wait_ready(&self, id: u64) {
-        self.wait_line(id, "its ready line", |line| (line.contains("ready") && !line.starts_with("! ")).then_some(()));
+        let word = if self.witness() == Some(id) { "the witness runs" } else { "ready" };
+        self.wait_line(id, "its ready line", |line| (line.contains(word) && !line.starts_with("! ")).then_some(()));
     }
 
     /// The status of a server; `None` while it does not answer.

@@ -8,13 +8,16 @@
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError, mpsc};
+use std::time::{Duration, Instant};
 
 /// Whether a link forwards bytes.
 #[derive(Debug, Default)]
 struct Gate {
     is_cut: Mutex<bool>,
     changed: Condvar,
+    /// How long bytes take.
+    delay: Duration,
 }
 
 impl Gate {
@@ -51,12 +54,17 @@ impl Links {
 
     /// The same, with a tap on every link.
     pub fn tapped(servers: &[(u64, SocketAddr)], tap: Tap) -> Self {
+        Self::delayed(servers, tap, Duration::ZERO)
+    }
+
+    /// The same, and bytes take so long in each direction.
+    pub fn delayed(servers: &[(u64, SocketAddr)], tap: Tap, delay: Duration) -> Self {
         let (mut gates, mut addresses) = (BTreeMap::new(), BTreeMap::new());
         for &(from, _) in servers {
             for &(to, target) in servers.iter().filter(|(to, _)| *to != from) {
                 let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
                 addresses.insert((from, to), listener.local_addr().expect("it is bound"));
-                let gate = Arc::new(Gate::default());
+                let gate = Arc::new(Gate { delay, ..Gate::default() });
                 gates.insert((from, to), Arc::clone(&gate));
                 std::thread::spawn(move || accept(&listener, target, &gate, tap));
             }
@@ -98,10 +106,33 @@ fn accept(listener: &TcpListener, target: SocketAddr, gate: &Arc<Gate>, tap: Tap
     }
 }
 
-fn copy(mut from: TcpStream, mut to: TcpStream, gate: &Gate, mut record: impl FnMut(&[u8])) {
+/// What comes from a connection, as it comes out of a long cable.
+fn delayed(mut from: TcpStream, delay: Duration) -> impl Read {
+    let (reader, mut writer) = std::io::pipe().expect("a pipe");
+    let (sender, pieces) = mpsc::channel::<(Instant, Vec<u8>)>();
+    std::thread::spawn(move || {
+        let mut piece = vec![0; 64 << 10];
+        while let Ok(length @ 1..) = from.read(&mut piece)
+            && sender.send((Instant::now() + delay, piece[..length].to_vec())).is_ok()
+        {}
+    });
+    std::thread::spawn(move || {
+        pieces.into_iter().try_for_each(|(at, piece)| {
+            std::thread::sleep(at.saturating_duration_since(Instant::now()));
+            writer.write_all(&piece)
+        })
+    });
+    reader
+}
+
+fn copy(from: TcpStream, mut to: TcpStream, gate: &Gate, mut record: impl FnMut(&[u8])) {
     let _ = to.set_nodelay(true);
+    let mut source: Box<dyn Read> = match from.try_clone() {
+        Ok(from) if !gate.delay.is_zero() => Box::new(delayed(from, gate.delay)),
+        _ => Box::new(&from),
+    };
     let mut piece = vec![0; 64 << 10];
-    while let Ok(length @ 1..) = from.read(&mut piece) {
+    while let Ok(length @ 1..) = source.read(&mut piece) {
         record(&piece[..length]);
         gate.pass();
         if to.write_all(&piece[..length]).is_err() {

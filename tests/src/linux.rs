@@ -11,8 +11,17 @@ const ESTABLISHED: &str = "01";
 
 /// The resident memory of a process, in bytes; `None` if it has ended.
 pub fn resident_bytes(process: u32) -> Option<u64> {
+    status_bytes(process, "VmRSS:")
+}
+
+/// As [`resident_bytes`], without the pages of files, such as its code. The kernel shares these, and drops them when it needs memory.
+pub fn anonymous_bytes(process: u32) -> Option<u64> {
+    status_bytes(process, "RssAnon:")
+}
+
+fn status_bytes(process: u32, name: &str) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix(name))?;
     let kib: u64 = line.split_whitespace().next()?.parse().ok()?;
     Some(kib << 10)
 }

@@ -58,7 +58,8 @@ impl Opening {
             None => Scale::Usual,
             Some("many-groups") => Scale::ManyGroups,
             Some("long-links") => Scale::LongLinks,
-            Some(other) => return Err(format!("the scale is many-groups or long-links, not {other:?}")),
+            Some("witnesses") => Scale::Witnesses,
+            Some(other) => return Err(format!("the scale is witnesses, many-groups or long-links, not {other:?}")),
         };
         let names = self.without.iter().flat_map(|list| list.split(','));
         let reductions = names.map(str::parse).collect::<Result<_, _>>()?;

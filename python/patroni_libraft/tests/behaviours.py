@@ -124,7 +124,7 @@ def test_patronictl_changes_the_cluster():
         assert promoted(cluster, leader) is replica
 
 
-def test_two_databases_fail_over_with_a_third_member():
+def test_two_databases_fail_over_with_a_witness():
     with Patronis(databases=2) as cluster:
         old = cluster.settled()
         old.kill()

@@ -2,7 +2,7 @@
 
 PostgreSQL, Patroni and the member of libraft or etcd on that machine get SIGKILL together. When another primary takes
 writes, the machine starts again. The run fails if an acknowledged row is lost, if two primaries accept writes, or if the
-median time until writes work again is longer with libraft.
+median time until writes work again is longer with libraft. With `--witness`, there are two databases and a witness, and no etcd.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ from writers import Writers
 STORES = ("libraft", "etcd3")
 
 
-def fail_over(store: str, phases: list[float]) -> tuple[list[float], int]:
+def fail_over(store: str, databases: int, phases: list[float]) -> tuple[list[float], int]:
     """Kill one primary for each phase. Return the seconds without writes, and the count of acknowledged rows.
 
     A phase says how much of `loop_wait` passes between a renewal and the kill. The rest of the `ttl` depends on it, so
     both stores get the same ones.
     """
     outages = []
-    with Patronis(store, synchronous_mode=True, synchronous_mode_strict=True) as cluster:
+    with Patronis(store, databases, synchronous_mode=True, synchronous_mode_strict=databases > 2) as cluster:
         with Writers(cluster) as writers:
             primaries = [writers.next_acknowledged().machine]
             for phase in phases:
@@ -52,12 +52,14 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--failovers", type=int, default=50, help="for each store")
     parser.add_argument("--clusters", type=int, default=3, help="for each store, side by side")
+    parser.add_argument("--witness", action="store_true", help="in place of the third database")
     arguments = parser.parse_args()
+    stores, databases = (STORES[:1], 2) if arguments.witness else (STORES, 3)
     phases = [(place + 0.5) / arguments.failovers for place in range(arguments.failovers)]
     shares = [phases[first :: arguments.clusters] for first in range(arguments.clusters)]
     python()
-    with ThreadPoolExecutor(len(STORES) * len(shares)) as pool:
-        runs = {store: [pool.submit(fail_over, store, share) for share in shares] for store in STORES}
+    with ThreadPoolExecutor(len(stores) * len(shares)) as pool:
+        runs = {store: [pool.submit(fail_over, store, databases, share) for share in shares] for store in stores}
     print(f"\nSeconds from the kill to the next acknowledged insert, with ttl {TTL} and loop_wait {LOOP_WAIT}:")
     medians = {}
     for store, ended in runs.items():
@@ -68,7 +70,7 @@ def main() -> None:
             f"{store:8} {len(outages)} failovers: least {min(outages):.2f}, median {medians[store]:.2f}, "
             f"mean {statistics.mean(outages):.2f}, most {max(outages):.2f}; none of {rows} acknowledged rows is lost"
         )
-    if medians["libraft"] > medians["etcd3"]:
+    if medians["libraft"] > min(medians.values()):
         sys.exit("a failover takes longer with libraft than with etcd")
 
 

@@ -32,11 +32,11 @@ SMALL_POSTGRESQL = {
 
 
 class Patronis(Cluster):
-    """Three machines. A `with` statement starts them, and prints the ends of the logs after a failure.
+    """Three machines, or one. A `with` statement starts them, and prints the ends of the logs after a failure.
 
     Args:
         store: `libraft` or `etcd3`: the name of the section in Patroni's configuration.
-        databases: How many machines have a PostgreSQL. The others have only a member.
+        databases: How many machines have a PostgreSQL. The third of two runs a witness.
         dynamic: Patroni's dynamic configuration.
     """
 
@@ -45,7 +45,7 @@ class Patronis(Cluster):
         self.store = store
         self.dynamic = {"ttl": TTL, "loop_wait": LOOP_WAIT, "retry_timeout": RETRY_TIMEOUT, **dynamic}
         give_away(self.folder)
-        self.machines = [Machine(self, id) for id in (1, 2, 3)]
+        self.machines = [Machine(self, id) for id in ((1, 2, 3) if databases > 1 else (1,))]
         self.databases = self.machines[:databases]
         for name in ("members.secret", "clients.secret"):
             (self.folder / name).touch(0o600)
@@ -67,7 +67,7 @@ class Patronis(Cluster):
         return {machine.id: machine.address[purpose] for machine in self.machines}
 
     def _store_for_clients(self) -> dict[str, Any]:
-        addresses = list(self._addresses("clients").values())
+        addresses = [machine.address["clients"] for machine in self.databases]
         if self.store == "etcd3":
             return {"hosts": addresses}
         return {"hosts": addresses, "credentials_file": str(self.folder / "patroni.pem")}
@@ -122,7 +122,13 @@ class Patronis(Cluster):
             if machine in self.databases:
                 machine.start("patroni", python(), "-m", "patroni", machine.config_file)
             else:
-                machine.start("member", python(), "-m", "patroni_libraft", machine.config_file)
+                self._start_witness(machine)
+
+    def _start_witness(self, machine: Machine) -> None:
+        section = {**self._store(machine), "cluster": "patroni", "listen": machine.address["peers"]}
+        file = machine.folder / "patroni.conf"
+        file.write_text("".join(f"{key}={section[key]}\n" for key in ("cluster", "id", "listen", "data_dir", "secret_file")))
+        machine.start("witness", python(), "-m", "raft_engine", "witness", give_away(file))
 
     def _start_etcd(self, machine: Machine) -> None:
         peers, clients = (f"http://{machine.address[purpose]}" for purpose in ("peers", "clients"))

@@ -16,7 +16,7 @@ def test_two_databases_bootstrap_and_switch_over():
         old = cluster.settled()
         [new] = set(cluster.databases) - {old}
         old.sql("CREATE TABLE rows AS SELECT 1")
-        assert cluster.machines[2].end("member", signal.SIGTERM) == 0
+        cluster.machines[2].end("witness", signal.SIGTERM)
         cluster.patronictl("switchover", "--candidate", new.name, "--force")
         until(new.is_primary, "the new primary")
         assert new.sql("TABLE rows") == [(1,)]

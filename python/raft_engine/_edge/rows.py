@@ -33,7 +33,7 @@ from ..types import (
     SetSettings,
 )
 
-MemberRow = tuple[int, str, bytes, str, int]
+MemberRow = tuple[int, str, bytes, str, int, bool]
 """A member: id, address, metadata, role, priority."""
 
 CheckRow = tuple[int, str, list[tuple[int, str, Optional[bytes], int, bool]]]
@@ -46,7 +46,8 @@ EventRow = tuple[str, str, Optional[str], int, Optional[int], Optional[int], Ite
 def members_of(rows: Iterable[MemberRow]) -> tuple[Member, ...]:
     """Return the members that the rows describe."""
     return tuple(
-        Member(id, address, metadata, MemberRole(role), priority) for id, address, metadata, role, priority in rows
+        Member(id, address, metadata, MemberRole(role), priority, is_witness)
+        for id, address, metadata, role, priority, is_witness in rows
     )
 
 

@@ -32,7 +32,7 @@ from ..errors import (
 from ..machine import Command, Request, SnapshotReader, StateMachine, Wait
 from ..server import Node
 from ..types import Deadline as StateDeadline
-from ..types import Event, EventKind, GroupTime
+from ..types import Event, EventKind, GroupTime, Member
 from ._command import BoundCommand, Version, hints_of
 from ._field import Alarm, Field, Transactions, Waiting, Watch
 from ._locks import Election, Lock
@@ -351,7 +351,7 @@ class Core:
 
     def usable(self) -> Known:
         """Return the versions of the commands that clients may use."""
-        return {} if self.node is None else self.versions.usable(member.id for member in self.node.status().members)
+        return {} if self.node is None else self.versions.usable(_replicas(self.node.status().members))
 
     def _answer_usable(self) -> Known:
         return self.usable() or self.versions.wait_for_change()
@@ -362,7 +362,7 @@ class Core:
             return
         with contextlib.suppress(RaftError):  # The server is closed, or the next event tries again.
             status = self.node.status()
-            common = self.versions.common(member.id for member in status.members)
+            common = self.versions.common(_replicas(status.members))
             if common and status.leader == self._id:
                 self.submit(".use", common)
 
@@ -426,7 +426,7 @@ class Core:
             error = NotLeaderError(status.leader) if status.members else BootstrappingError("the group is not bootstrapped yet")
             return self.node._requester.explained(error)
         latest = max(self.known[name])
-        without = self.versions.without(name, latest, (member.id for member in status.members))
+        without = self.versions.without(name, latest, _replicas(status.members))
         which = " and ".join(map(str, without))
         return DeadlineExceededError(
             f"version {latest} of {name} is not in use yet: the program of server {which} does not know it"
@@ -612,3 +612,8 @@ async def _next(watch: Watch[Any], default: object) -> object:
     async for seen in watch:
         return seen
     return default
+
+
+def _replicas(members: Iterable[Member]) -> list[int]:
+    """Return the ids of the members that apply commands."""
+    return [member.id for member in members if not member.is_witness]

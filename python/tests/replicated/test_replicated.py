@@ -6,6 +6,7 @@ import asyncio
 import io
 import math
 import random
+import sys
 import threading
 from collections import deque
 from dataclasses import dataclass
@@ -14,7 +15,7 @@ from unittest.mock import Mock
 
 import pytest
 import raft_engine
-from cluster import SECONDS, until
+from cluster import SECONDS, Process, until
 from raft_engine import (
     Config,
     Counter,
@@ -788,6 +789,17 @@ def test_named_servers_agree_on_versions_under_their_drawn_ids(cluster):
         shops[name].close()
         shops[name] = start(New, name, directory)
     assert shops["c"].double(timeout=SECONDS) == 2
+
+
+def test_two_programs_and_a_witness_use_their_commands(cluster):
+    addresses = cluster.addresses(3)
+    file = cluster.folder / "witness.conf"
+    file.write_text(f"cluster=shop\nid=3\nlisten={addresses[3]}\ndata_dir={cluster.folder / 'witness'}")
+    Process(cluster, "witness", sys.executable, "-m", "raft_engine", "witness", file)
+    first, second = (open_shop(cluster, New, id, addresses) for id in (1, 2))
+    assert first.add(1, "a", timeout=SECONDS) == 1
+    first.close()
+    assert second.double(timeout=SECONDS) == 2
 
 
 def test_an_old_program_stops_at_a_command_that_it_does_not_know(cluster):

@@ -18,6 +18,7 @@ pub(crate) fn settings(config: &Config) -> Vec<(String, String)> {
         ("data_dir", config.data_dir.display().to_string()),
         ("listen", config.listen.clone()),
         ("dispatch", dispatch.to_owned()),
+        ("kind", if config.settings.is_witness { "witness" } else { "full" }.to_owned()),
     ];
     listed.extend(table::fields(&mut config.clone()).map(|(name, field)| (name, field.text())));
     listed.push(("plaintext", plaintext(config.plaintext).to_owned()));

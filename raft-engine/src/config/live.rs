@@ -28,7 +28,7 @@ impl Config {
     fn reason_for_restart(&self, key: &str) -> Option<&'static str> {
         let is_of_peer = key.strip_prefix("peer.").is_some_and(|id| id.parse::<u64>().is_ok());
         Some(match key {
-            "id" | "name" | "data_dir" => "it belongs to the data directory",
+            "id" | "name" | "kind" | "data_dir" => "it belongs to the data directory",
             "listen" | "client_listen" | "client_address" | "initial_members" => {
                 "peers and clients know it from their handshakes. Restart the server with the new value"
             }

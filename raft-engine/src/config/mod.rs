@@ -122,6 +122,20 @@ impl Config {
         }
     }
 
+    /// As [`Config::new`], for a *witness*: a member without a state machine, which stores commands only while a full server lacks
+    /// them (`docs/witness.md`). It takes part in every group that names it, so start none. Its files and its cache are small.
+    pub fn witness(
+        cluster: impl Into<String>,
+        id: u64,
+        data_dir: impl Into<PathBuf>,
+        listen: impl Into<String>,
+    ) -> Self {
+        let mut config = Self::new(cluster, id, data_dir, listen);
+        let settings = &mut config.settings;
+        (settings.is_witness, settings.segment_bytes, settings.cache_bytes) = (true, 2 << 20, 1 << 20);
+        config
+    }
+
     /// Changes one setting by its name, as an operator writes it. Sizes are in bytes and times in milliseconds.
     ///
     /// | names | values |
@@ -133,6 +147,7 @@ impl Config {
     /// | `snapshot_bytes_per_second` | a size; 0 is no limit |
     /// | `revision_floor` | a new group gives only revisions above this; at most 2^53 - 2^50 |
     /// | `forwarding`, `balance_leaders` | `on`, `off` |
+    /// | `return_leadership_after_ms` | how long a voter with a higher priority must keep up before it gets the leadership; or `off` |
     /// | `log_level` | `error`, `warning`, `info` |
     /// | `id` | a number, or `auto`: the data directory draws one. It replaces [`Config::id`] |
     /// | `name` | with `id` = `auto`: the name of this server, such as `shop-2` |
@@ -208,6 +223,9 @@ impl Config {
                 settings.election_timeout.as_millis(),
                 settings.heartbeat_interval.as_millis()
             ));
+        }
+        if settings.is_witness && self.client_listen.is_some() {
+            return conflict("a witness serves no clients: remove `client_listen`".into());
         }
         if settings.disk_stall_timeout.is_zero() {
             return conflict("disk_stall_timeout_ms must be positive".into());

@@ -13,7 +13,7 @@ const LEVELS: [(&str, LogLevel); 3] =
     [("error", LogLevel::Error), ("warning", LogLevel::Warning), ("info", LogLevel::Info)];
 
 /// Each setting with its field, in the order in which operators see them.
-pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 26] {
+pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 27] {
     let Config { id, settings, log_level, .. } = config;
     [
         ("election_timeout_ms", Field::Time(&mut settings.election_timeout)),
@@ -34,6 +34,7 @@ pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 26] {
         ("forwarding", Field::Flag(&mut settings.forwarding)),
         ("forward_bytes", Field::MemorySize(&mut settings.forward_bytes)),
         ("balance_leaders", Field::Flag(&mut settings.balance_leaders)),
+        ("return_leadership_after_ms", Field::TimeOrOff(&mut settings.return_leadership_after)),
         ("log_level", Field::Level(log_level)),
         ("id", Field::Id(id)),
         ("name", Field::Name(&mut settings.name)),

@@ -456,7 +456,7 @@ impl EventLoop {
                 Effect::HostEvent(host_event) => self.notify(host_event),
             }
         }
-        if !self.cells.is_empty() {
+        if !self.cells.is_empty() || self.endpoint.is_witness() {
             // Before that, there is no state machine that could receive them.
             self.sockets.take_host_events().into_iter().for_each(|host_event| self.notify(host_event));
         }

@@ -32,6 +32,7 @@ pub(crate) fn answer(shared: &Shared, group: GroupId, question: Question) -> Ope
 
 fn events(shared: &Shared, group: GroupId, least: LogLevel) -> Vec<EventReport> {
     let mut events = shared.history.reports(least);
+    events.retain(|event| event.group.is_none_or(|of| of == group));
     events.extend(shared.cell(group).into_iter().flat_map(|cell| cell.history.reports(least)));
     events.sort_by_key(|event| event.at_ms);
     events

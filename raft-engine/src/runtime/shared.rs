@@ -267,7 +267,11 @@ impl Shared {
     /// Keeps an event in the history of its group, or else of the server, and writes it to the host's log.
     pub(crate) fn record(&self, event: &HostEvent) {
         let past = PastEvent::now(event.clone());
-        match event.group() {
+        let config = lock(&self.config);
+        let (log, least, is_witness) = (config.log.clone(), config.log_level, config.settings.is_witness);
+        drop(config);
+        // The groups of a witness have no cells.
+        match event.group().filter(|_| !is_witness) {
             Some(group) => {
                 if let Some(cell) = self.cell(group) {
                     cell.counters.count_event(event);
@@ -276,9 +280,6 @@ impl Shared {
             }
             None => self.history.add(past),
         }
-        let config = lock(&self.config);
-        let (log, least) = (config.log.clone(), config.log_level);
-        drop(config);
         log.inspect(|log| log.record(event, least));
     }
 

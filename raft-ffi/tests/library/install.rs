@@ -83,6 +83,7 @@ fn uninstall_removes_what_install_installed_and_no_more() {
             "lib/libraft.so",
             "lib/pkgconfig/libraft.pc",
             "lib/pkgconfig/raft.pc",
+            "lib/systemd/system/raft-witness.service",
             "share/bash-completion/completions/raftctl",
             "share/fish/vendor_completions.d/raftctl.fish",
             "share/man/man1/raftctl.1",

@@ -363,9 +363,11 @@ impl Context<'_> {
         }
     }
 
-    /// Gives the state machine work.
+    /// Gives the state machine work, if there is one.
     pub(super) fn execute(&mut self, work: Work) {
-        self.effects.push(Effect::Execute { group: self.common.id, work });
+        if !self.settings.is_witness {
+            self.effects.push(Effect::Execute { group: self.common.id, work });
+        }
     }
 
     /// What the state machine has applied when it comes to the work that it gets now; `None` while it is being restored.

@@ -42,7 +42,7 @@ impl Endpoint {
                 StorageEvent::Damage { group } => self.report_damage(now, group),
                 StorageEvent::SnapshotDamaged { group, file } => {
                     self.shared.warn(format!(
-                        "group {group}: the disk has damaged {}. This server takes a new snapshot if the group runs, and would \
+                        "group {group}: the disk has damaged {}. This server gets a new snapshot if the group runs, and would \
                          not start before that. Look for errors of this disk in the system's log",
                         file.0
                     ));

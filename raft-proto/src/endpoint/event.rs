@@ -289,6 +289,7 @@ impl fmt::Display for HostEvent {
             Self::Configuration { group, configuration } => {
                 let id = |it: &Member| it.name.map_or(it.id.to_string(), |name| format!("{} ({name})", it.id));
                 let name = |member: &Member| match member.role {
+                    MemberRole::Voter if member.is_witness => format!("{} (witness)", id(member)),
                     MemberRole::Voter => id(member),
                     MemberRole::Learner => format!("{} (learner)", id(member)),
                 };

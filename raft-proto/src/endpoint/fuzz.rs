@@ -72,8 +72,10 @@ pub(crate) mod tests {
     pub(crate) fn examples() -> Vec<(&'static str, String, Vec<u8>)> {
         let (cluster, group, identity) = (ClusterId::new("demo").unwrap(), GroupId(7), Identity([0x11; 16]));
         let members = [MemberSpec::new(ServerId(1), "a:1"), MemberSpec::new(ServerId(2), "b:2")];
-        let identities = BTreeMap::from([(ServerId(1), identity), (ServerId(2), Identity([0x22; 16]))]);
-        let first = BootstrapEntry::new(&cluster, group, &members, &GroupSettings::default(), &identities, 0);
+        let directories = [(ServerId(1), identity), (ServerId(2), Identity([0x22; 16]))];
+        let directories =
+            BTreeMap::from(directories.map(|(id, identity)| (id, crate::raft::Directory::plain(identity))));
+        let first = BootstrapEntry::new(&cluster, group, &members, &GroupSettings::default(), &directories, 0);
         let stable = first.configuration().clone();
         let change = Change { target: stable.members[..1].to_vec(), added: vec![ServerId(2)], deadline: LogTime(9) };
         let joint = Configuration { outgoing_voters: vec![ServerId(1)], change: Some(change), ..stable.clone() };

@@ -139,6 +139,8 @@ pub struct Endpoint {
     certificates: Certificates<u64>,
     /// What the host must hear about the directory. It gets events only once it has started a group.
     warnings: Vec<String>,
+    /// This is a witness that has not started its groups yet.
+    is_new_witness: bool,
     /// Why this server only joins groups, although it may be an initial member.
     bootstraps_no_group: Option<String>,
     /// The warning about tables that recovery took from their copies, until the host gets it.
@@ -156,9 +158,11 @@ impl Endpoint {
     /// A setting is out of its bounds, or the directory cannot be used. Nothing in it was changed.
     pub fn open(settings: Settings, me: Me, files: &mut dyn ReadFiles, seed: [u8; 32]) -> Result<Self, OpenError> {
         settings.check().map_err(OpenError::Settings)?;
+        let is_new_witness = settings.is_witness;
         let options = StorageOptions {
             cluster: me.cluster.clone(),
             server: me.id,
+            is_witness: settings.is_witness,
             segment_bytes: settings.segment_bytes,
             first_segment_bytes: settings.first_segment_bytes,
             planned_bytes: settings.planned_bytes(),
@@ -220,6 +224,7 @@ impl Endpoint {
             clients: Clients::default(),
             certificates: Certificates::default(),
             warnings: truncation.into_iter().collect(),
+            is_new_witness,
             bootstraps_no_group: None,
             damaged_tables,
             is_settled: false,
@@ -276,7 +281,12 @@ impl Endpoint {
             }
             Event::Closed { connection, refused } => self.on_closed(now, connection, refused),
             Event::StartGroup { group, mode, applied } => {
-                let result = self.start_group(now, group, mode, applied);
+                let result = match self.shared.settings.is_witness {
+                    true => {
+                        Err("this server is a witness: it has no state machine, and starts its groups itself".into())
+                    }
+                    false => self.start_group(now, group, mode, applied),
+                };
                 let warnings = if result.is_ok() { std::mem::take(&mut self.warnings) } else { Vec::new() };
                 self.shared.effects.push(Effect::Started { group, result });
                 warnings.into_iter().for_each(|message| self.shared.warn(message));
@@ -314,6 +324,9 @@ impl Endpoint {
     /// begin. Frames come before the write, so that peers work while this disk does. Groups to which nothing happened,
     /// and whose time has not come, cost nothing.
     pub fn flush(&mut self, now: Time) {
+        if std::mem::take(&mut self.is_new_witness) {
+            self.start_witness(now);
+        }
         if std::mem::replace(&mut self.is_settled, true) && now < self.deadline() {
             return;
         }

@@ -35,6 +35,8 @@ pub struct DirectoryReport {
     pub cluster: ClusterId,
     /// The server's id.
     pub server: ServerId,
+    /// Whether the server is a witness. No group is recovered in such a directory.
+    pub is_witness: bool,
     /// The random identity that was made with the directory.
     pub identity: Identity,
     /// The number of its last incarnation: how often the directory was opened, unless it is a copy that was accepted.
@@ -151,6 +153,9 @@ pub enum RecoveryRefusal {
         /// Where it ends.
         found: Position,
     },
+    /// The directory has no state of the group.
+    #[error("this is the directory of a witness, which has no state machine: recover the group on a full server")]
+    Witness,
     /// By its own log, the server is not a member.
     #[error(
         "server {server}, with this data directory, is not a member of group {group}, as the last configuration in its log \
@@ -211,9 +216,10 @@ pub enum RecoveryRefusal {
 /// # Errors
 /// No server was ever opened on the directory, or the directory cannot be used.
 pub fn inspect(files: &mut dyn ReadFiles) -> Result<DirectoryReport, RecoveryRefusal> {
-    let Owner { cluster, server, refused, segment_bytes } = owner(files)?;
+    let owner = owner(files)?;
     // The random bytes only go into what is written, and nothing is written here.
-    let (storage, recovered) = open(files, cluster.clone(), server, segment_bytes, [0; 32])?;
+    let (storage, recovered) = open(files, owner.clone(), [0; 32])?;
+    let Owner { cluster, server, is_witness, refused, .. } = owner;
     let bootstrapped = recovered.groups.iter().filter(|group| group.bootstrap_entry.is_some());
     let tables = recovered.damaged_tables.iter();
     let tables =
@@ -227,6 +233,7 @@ pub fn inspect(files: &mut dyn ReadFiles) -> Result<DirectoryReport, RecoveryRef
         repairable: tables.chain(entries).collect(),
         cluster,
         server,
+        is_witness,
         identity: recovered.identity,
         incarnation: recovered.history.iter().rev().nth(1).map_or(0, |last| last.number),
         refused,
@@ -262,15 +269,14 @@ fn owner(files: &mut dyn ReadFiles) -> Result<Owner, RecoveryRefusal> {
 
 fn open(
     files: &mut dyn ReadFiles,
-    cluster: ClusterId,
-    server: ServerId,
-    segment_bytes: u64,
+    Owner { cluster, server, is_witness, segment_bytes, .. }: Owner,
     seed: [u8; 32],
 ) -> Result<(Storage, crate::storage::Recovered), RecoveryRefusal> {
     let batch_bytes = Settings::default().batch_bytes;
     let options = StorageOptions {
         cluster,
         server,
+        is_witness,
         segment_bytes,
         first_segment_bytes: segment_bytes,
         planned_bytes: u64::MAX,
@@ -347,8 +353,11 @@ impl Recovery {
         if request.options.revision_floor > MAX_REVISION_FLOOR {
             return Err(RecoveryRefusal::HighFloor);
         }
-        let segment_bytes = owner(files)?.segment_bytes;
-        let (storage, recovered) = open(files, request.cluster.clone(), server, segment_bytes, seed)?;
+        let owner = owner(files)?;
+        if owner.is_witness {
+            return Err(RecoveryRefusal::Witness);
+        }
+        let (storage, recovered) = open(files, Owner { cluster: request.cluster.clone(), server, ..owner }, seed)?;
         let bootstrapped = || recovered.groups.iter().filter(|group| group.bootstrap_entry.is_some());
         let Some(found) = bootstrapped().find(|recovered| recovered.group == group) else {
             return Err(RecoveryRefusal::NoGroup { group, known: bootstrapped().map(|group| group.group).collect() });

@@ -28,7 +28,8 @@ impl Endpoint {
         let server = &self.shared.server;
         let local = Local::new(server.me.cluster.clone(), server.me.id, server.identity, server.incarnation);
         let (name, client_address) = (self.shared.settings.name, self.shared.settings.client_address.clone());
-        Local { address: self.own_address().unwrap_or_default(), client_address, name, ..local }
+        let (address, is_witness) = (self.own_address().unwrap_or_default(), self.shared.settings.is_witness);
+        Local { address, client_address, name, is_witness, ..local }
     }
 
     /// The address at which peers dial this server: the one that its operator set, that of the first group that
@@ -55,6 +56,7 @@ impl Endpoint {
     pub(super) fn tick_peers(&mut self, now: Time) {
         if self.shared.peers.take_outdated() {
             let (wanted, is_joining) = self.groups.wanted_peers();
+            let is_joining = is_joining || self.shared.settings.is_witness && wanted.is_empty();
             let address = self.own_address();
             self.shared.peers.choose(wanted, is_joining, address.as_deref(), &mut self.shared.effects);
         }
@@ -285,6 +287,12 @@ impl Endpoint {
         let is_news = named.is_some_and(|lineage| self.shared.peers.note_lineage(connection, id, lineage));
         if !self.shared.server.is_running() {
             return false;
+        }
+        if matches!(
+            message,
+            PeerMessage::Lineage(_) | PeerMessage::Introduce { .. } | PeerMessage::NamedBootstrap { .. }
+        ) {
+            self.join_as_witness(now, id);
         }
         match message {
             PeerMessage::Deleted(lineage) => {

@@ -89,6 +89,10 @@ pub struct Settings {
     /// How long a member must be silent before this server, as the leader, lets an empty server with its name replace it.
     /// `None`: never. A server sets this if its connections do not prove names.
     pub replace_after: Option<Duration>,
+    /// How long a voter with a higher priority must keep up before this server gives it the leadership. `None`: never.
+    pub return_leadership_after: Option<Duration>,
+    /// This server is a witness: it has no state machine, and starts the groups that its peers name.
+    pub is_witness: bool,
     /// The address at which clients dial this server, as `host:port`. Members tell their clients. A host of `0.0.0.0` or `[::]`
     /// stands for the one by which peers know this server.
     pub client_address: Option<String>,
@@ -127,6 +131,8 @@ impl Default for Settings {
             name: None,
             initial_members: Vec::new(),
             replace_after: Some(Duration::from_secs(30)),
+            return_leadership_after: Some(Duration::from_secs(10)),
+            is_witness: false,
             client_address: None,
             client_connections: 16_384,
             client_bytes: 64 << 20,
@@ -140,6 +146,12 @@ impl Settings {
         self.initial_members.iter().find(|member| member.name == name)
     }
 
+    /// The addresses of the initial members besides this server.
+    pub(super) fn other_initial_addresses(&self) -> Vec<String> {
+        let others = self.initial_members.iter().filter(|member| Some(member.name) != self.name);
+        others.map(|member| member.address.clone()).collect()
+    }
+
     /// The most records in one log write, in bytes. A write that does not fit leaves the rest of its segment unused, so only long
     /// segments get writes above 512 KiB.
     pub(super) fn write_bytes(&self) -> usize {
@@ -149,6 +161,11 @@ impl Settings {
     /// How many bytes of segments the disk is meant to hold.
     pub(super) fn planned_bytes(&self) -> u64 {
         self.log_bytes.saturating_mul(2)
+    }
+
+    /// A longer log is shortened. A witness must wait for the snapshots of its leaders, and so begins earlier.
+    pub(super) fn long_log_bytes(&self) -> u64 {
+        if self.is_witness { self.log_bytes / 2 } else { self.log_bytes }
     }
 
     /// The settings of a group's Raft instance.
@@ -162,6 +179,8 @@ impl Settings {
             cache_bytes: self.cache_bytes,
             // A member that lives is heard once in an election timeout.
             replace_after: self.replace_after.map(|after| after.max(self.election_timeout)),
+            return_leadership_after: self.return_leadership_after,
+            is_witness: self.is_witness,
         }
     }
 
@@ -196,7 +215,21 @@ impl Settings {
         if let Some(address) = &self.client_address {
             MemberSpec::check_address(address).map_err(|error| format!("client_address: {error}"))?;
         }
+        if self.is_witness {
+            self.check_witness()?;
+        }
         self.check_initial_members()
+    }
+
+    fn check_witness(&self) -> Result<(), String> {
+        let first = self.initial_members.iter().map(|member| member.name).min();
+        match self.name.filter(|&name| first == Some(name)) {
+            Some(name) => Err(format!(
+                "{name} is the first name in `initial_members`, and that server bootstraps the groups, which a witness cannot: \
+                 give the witness a later name, such as `witness`"
+            )),
+            None => Ok(()),
+        }
     }
 
     fn check_initial_members(&self) -> Result<(), String> {

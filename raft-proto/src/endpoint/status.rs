@@ -62,7 +62,8 @@ impl Endpoint {
             leader_silence_ms,
             damage: group.repair.describe(raft).or_else(|| {
                 let file = self.shared.log.storage.damaged_snapshot(id)?;
-                Some(format!("{} is damaged, and server {} takes a new snapshot", file.0, raft.id()))
+                let remedy = if raft.is_witness() { "waits for" } else { "takes" };
+                Some(format!("{} is damaged, and server {} {remedy} a new snapshot", file.0, raft.id()))
             }),
             wall_time_fault: group.wall_time.fault(),
             contact: contact.clone(),

@@ -32,7 +32,7 @@ impl Replica {
     /// Answers a leader of an earlier term. That leader needs only the current term: it then steps down. The conflict
     /// in the answer is a dummy. The answer does not repeat the number of the request: its receiver may by now lead the
     /// current term, with request numbers that began anew.
-    fn refuse_old_term(&mut self, to: ServerId) {
+    pub(super) fn refuse_old_term(&mut self, to: ServerId) {
         let outcome = AppendOutcome::Conflict { previous: 0, hint: Position::default(), last: 0 };
         self.send_after(WriteId(0), to, Message::AppendReply { term: self.hard_state.term, number: 0, outcome });
     }

@@ -5,14 +5,14 @@ use crate::types::{Entry, Index};
 
 impl Raft {
     /// The next committed entries for the state machine, at most about `max_bytes` of them. Entries that are not on
-    /// this server's disk yet are left for later.
+    /// this server's disk yet are left for later. A witness has none.
     ///
     /// # Errors
     /// The next entries are no longer in memory: read this range (first and last index) from the log first.
     pub fn deliverable(&self, max_bytes: usize) -> Result<Vec<Entry>, (Index, Index)> {
         let replica = &self.replica;
         let through = replica.before_damage(replica.commit.min(replica.durability.durable()));
-        if replica.delivered >= through || replica.pending_restore.is_some() {
+        if replica.delivered >= through || replica.pending_restore.is_some() || replica.options.is_witness {
             return Ok(Vec::new());
         }
         let from = replica.delivered + 1;

@@ -8,7 +8,9 @@ use crate::types::{Index, Message, ServerId, Time};
 impl Leader {
     /// Raises the commit index, then continues a membership change that waited for it.
     pub(super) fn advance_commit(&mut self, replica: &mut Replica, now: Time) -> Result<(), StepDown> {
-        if self.count_commit(replica) { self.advance_change(replica, now) } else { Ok(()) }
+        let has_risen = self.count_commit(replica);
+        self.watch_full_voters(replica, now);
+        if has_risen { self.advance_change(replica, now) } else { Ok(()) }
     }
 
     /// Raises the commit index to the last entry that a quorum has on disk. This server counts like any other: only up

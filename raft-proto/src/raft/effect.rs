@@ -39,7 +39,7 @@ pub enum Effect {
         number: u64,
     },
     /// An installed snapshot and its record in the log are durable. Replace the state machine by it now, and not before
-    /// (§7).
+    /// (§7). A witness only frees what its log has before it.
     Restore(SnapshotMeta),
     /// Serve this read once `index` is applied (dissertation §6.4).
     ReadReady {

@@ -32,11 +32,11 @@ impl Raft {
     }
 
     /// How much longer this server waits than the voters of the highest priority: one election timeout for each
-    /// priority above its own, at most three. With priority 0, or a disk that is full or stuck, it waits four election
-    /// timeouts longer.
+    /// priority above its own, at most three. A witness, a server with priority 0, and one whose disk is full or stuck wait four
+    /// election timeouts longer.
     fn handicap(&self) -> Duration {
         let timeouts = match self.levels_above() {
-            _ if !self.replica.can_write() => 4,
+            _ if !self.replica.can_write() || self.is_witness() => 4,
             0 => 0,
             _ if self.replica.priority_of(self.replica.id) == 0 => 4,
             levels => levels,
@@ -44,11 +44,13 @@ impl Raft {
         self.replica.options.election_timeout * timeouts
     }
 
-    /// How many different priorities above its own the voters have, at most three.
+    /// How many different priorities above its own the voters have, at most three. Its leader does not count: the wait is for
+    /// the case that it is gone.
     pub(super) fn levels_above(&self) -> u32 {
         let own = self.replica.priority_of(self.replica.id);
-        let others = self.configuration().voters().map(|id| self.replica.priority_of(id));
-        let above: BTreeSet<u8> = others.filter(|&priority| priority > own).collect();
+        let others = self.configuration().voters().filter(|&id| self.leader() != Some(id));
+        let above: BTreeSet<u8> =
+            others.map(|id| self.replica.priority_of(id)).filter(|&priority| priority > own).collect();
         above.len().min(3) as u32
     }
 
@@ -180,6 +182,9 @@ impl Raft {
         let granted = campaign_term > term && self.is_up_to_date(last) && !has_leader;
         if granted && self.steps_back_for(from, last) {
             self.role = RoleState::Follower { leader: None };
+        }
+        if !has_leader {
+            self.campaign_for_newer_log(now, last);
         }
         self.replica.send(from, Message::PreVoteReply { term, campaign_term, granted });
     }

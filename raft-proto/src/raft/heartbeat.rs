@@ -113,7 +113,8 @@ impl Raft {
                 Message::AppendReply { term, outcome: AppendOutcome::Matched { through }, .. },
                 RoleState::Leader(leader),
             ) => {
-                let is_steady = leader.transfer.is_none() && self.replica.configuration().change.is_none();
+                let is_steady =
+                    leader.transfer.is_none() && self.configuration().change.is_none() && !self.is_witness();
                 let needs_nothing = |peer: &Progress| {
                     peer.is_replicated()
                         && peer.next > self.replica.log.last().index

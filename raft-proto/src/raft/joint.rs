@@ -10,10 +10,25 @@ use crate::types::{
     Change, Configuration, GroupSettings, Identity, LogTime, Member, MemberChange, MemberRole, ServerId, ServerName,
 };
 
-/// What the handshakes of servers told: the data directory and the name of each.
-pub type Identities = BTreeMap<ServerId, (Identity, Option<ServerName>)>;
+/// What the handshake of a server told of its data directory. The fields are those of [`Member`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Directory {
+    pub(crate) identity: Identity,
+    pub(crate) name: Option<ServerName>,
+    pub(crate) is_witness: bool,
+}
 
-/// The members and settings that `changes` lead to, the members in order of id. `identities` are those of the servers
+impl Directory {
+    /// That of a full server without a name.
+    pub(crate) fn plain(identity: Identity) -> Self {
+        Self { identity, name: None, is_witness: false }
+    }
+}
+
+/// The data directories of servers.
+pub type Directories = BTreeMap<ServerId, Directory>;
+
+/// The members and settings that `changes` lead to, the members in order of id. `directories` are those of the servers
 /// to add.
 ///
 /// # Errors
@@ -21,7 +36,7 @@ pub type Identities = BTreeMap<ServerId, (Identity, Option<ServerName>)>;
 pub(super) fn target_of(
     configuration: &Configuration,
     changes: &[MemberChange],
-    identities: &Identities,
+    directories: &Directories,
 ) -> Result<(Vec<Member>, GroupSettings), String> {
     let mut members: BTreeMap<_, _> = configuration.members.iter().map(|member| (member.id, member.clone())).collect();
     let mut settings = configuration.settings.clone();
@@ -38,12 +53,12 @@ pub(super) fn target_of(
                          and an empty directory"
                     ));
                 }
-                let Some(&(identity, name)) = identities.get(id) else {
+                let Some(&Directory { identity, name, is_witness }) = directories.get(id) else {
                     return Err(format!("server {id} did not complete the handshake at {address}"));
                 };
                 let (id, role, priority) = (*id, *role, *priority);
                 let (address, metadata) = (address.clone(), metadata.clone());
-                members.insert(id, Member { id, role, priority, identity, address, metadata, name });
+                members.insert(id, Member { id, role, priority, identity, address, metadata, name, is_witness });
             }
             MemberChange::Remove { id } => {
                 members.remove(id).ok_or_else(|| unknown(*id))?;
@@ -69,6 +84,7 @@ pub(super) fn target_of(
     if !members.iter().any(|member| member.role == MemberRole::Voter) {
         return Err("the group would have no voter".into());
     }
+    Configuration::check_witnesses(&members)?;
     let mut names: Vec<_> = members.iter().filter(|it| it.role == MemberRole::Voter).filter_map(|it| it.name).collect();
     names.sort_unstable();
     if let Some(pair) = names.windows(2).find(|pair| pair[0] == pair[1]) {
@@ -160,8 +176,8 @@ mod tests {
     /// Voters 1, 2 and 3 become 2, 3 and 10.
     fn replace_1_by_10() -> (Configuration, Vec<Member>) {
         let changes = [remove(1), add(10, MemberRole::Voter)];
-        let identities = BTreeMap::from([(ServerId(10), (Identity([10; 16]), None))]);
-        let (target, settings) = target_of(&configuration(1..=3), &changes, &identities).expect("a valid change");
+        let directories = BTreeMap::from([(ServerId(10), Directory::plain(Identity([10; 16])))]);
+        let (target, settings) = target_of(&configuration(1..=3), &changes, &directories).expect("a valid change");
         (configuration(1..=3).learning(target.clone(), LogTime(9), settings), target)
     }
 
@@ -174,8 +190,8 @@ mod tests {
         let (learning, target) = replace_1_by_10();
         let replaced = learning.reached(target, learning.settings.clone());
         let add = |id| {
-            let identities = BTreeMap::from([(ServerId(id), (Identity([10; 16]), None))]);
-            target_of(&replaced, &[add(id, MemberRole::Voter)], &identities)
+            let directories = BTreeMap::from([(ServerId(id), Directory::plain(Identity([10; 16])))]);
+            target_of(&replaced, &[add(id, MemberRole::Voter)], &directories)
         };
         assert!(add(4).is_ok() && add(u64::MAX).is_ok());
         assert!(add(1).expect_err("a refusal").contains("never used again"));

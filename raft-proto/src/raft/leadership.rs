@@ -4,6 +4,7 @@
 //! - when it hears of a higher term (§5.1),
 //! - when no quorum answers it (dissertation §6.2),
 //! - when its own disk is stuck or a damaged entry blocks it, and no voter takes over from it (`transfer.rs`),
+//! - when it is a witness, and no full voter takes over from it (`transfer.rs`),
 //! - when the group takes its vote away (§6), and
 //! - when the state of its state machine differs from the majority's (`Raft::resign` in `transfer.rs`).
 
@@ -12,6 +13,7 @@ use super::membership::ChangeState;
 use super::progress::Progress;
 use super::read::Reads;
 use super::replica::Replica;
+use super::witness::Witnesses;
 use super::{Leader, Raft, RoleState, StepDown, quorum};
 use crate::types::{Entry, EntryKind, LogTime, Reading, ServerId, Time};
 
@@ -20,9 +22,13 @@ impl Raft {
     pub(super) fn lead(&mut self, now: Time) {
         let replica = &mut self.replica;
         let mut leader = Leader::new(replica, now);
+        if let RoleState::Candidate { granted, .. } = &self.role {
+            leader.note_voters(replica, now, granted);
+        }
         let no_op = leader.no_op_with_reading(replica, now);
         let no_op = replica.next_entries(leader.log_time(replica, now), vec![no_op]);
         leader.append(replica, no_op);
+        leader.choose_log_start(replica);
         leader.send_heartbeats(replica, now);
         self.role = RoleState::Leader(Box::new(leader));
     }
@@ -33,8 +39,8 @@ impl Leader {
     fn new(replica: &Replica, now: Time) -> Self {
         let last = replica.log.last().index;
         let freed_through = replica.commit.min(replica.durability.durable());
-        let members = replica.configuration().members.iter().map(|member| member.id);
-        let peers = members.filter(|&id| id != replica.id).map(|id| (id, Progress::new(now, last + 1)));
+        let members = replica.configuration().members.iter().filter(|member| member.id != replica.id);
+        let peers = members.map(|member| (member.id, Progress::new(now, last + 1, member.is_witness)));
         Self {
             peers: peers.collect(),
             first_of_term: last + 1,
@@ -57,6 +63,7 @@ impl Leader {
             has_doubted: false,
             is_reading_due: false,
             last_tick_or_no_op: 0,
+            witnesses: Witnesses::default(),
         }
     }
 
@@ -76,7 +83,8 @@ impl Leader {
     /// When [`Leader::tick`] has something to do.
     pub(super) fn deadline(&self, replica: &Replica) -> Time {
         let retry = self.peers.values().map(|peer| peer.deadline(replica.options.election_timeout)).min();
-        self.heartbeat_at.min(retry.unwrap_or(Time::NEVER)).min(self.tick_due_at(replica))
+        let retry = retry.unwrap_or(Time::NEVER).min(self.witnesses.deadline(replica));
+        self.heartbeat_at.min(retry).min(self.tick_due_at(replica))
     }
 
     /// Acts on every timeout of a leader.
@@ -96,6 +104,9 @@ impl Leader {
             self.advance_replacement(replica, now);
             self.repeat_transfer(replica, now);
             self.transfer_if_unfit(replica, now);
+            self.return_leadership(replica, now);
+            self.transfer_from_witness(replica, now)?;
+            self.choose_log_start(replica);
         }
         self.append_tick(replica, now);
         Ok(())

@@ -17,7 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::effect::ChangeEnd;
-use super::joint::{Identities, target_of, voters_among};
+use super::joint::{Directories, Directory, target_of, voters_among};
 use super::progress::Progress;
 use super::replica::Replica;
 use super::{Effect, Leader, Raft, StepDown};
@@ -93,17 +93,17 @@ impl ChangeState {
 }
 
 impl Raft {
-    /// Begins a membership change. `identities` are those of the servers to add, from their handshakes. The change is
+    /// Begins a membership change. `directories` are those of the servers to add, from their handshakes. The change is
     /// aborted if the new voters have not caught up after `abort_after`. [`Effect::ChangeEnded`] reports the result.
     pub fn change_members(
         &mut self,
         now: Time,
         changes: &[MemberChange],
-        identities: &Identities,
+        directories: &Directories,
         abort_after: Duration,
     ) -> Result<(), ChangeRefusal> {
         let (leader, replica) = self.leading().ok_or(ChangeRefusal::NotLeader)?;
-        let (target, settings) = leader.plan_change(replica, now, changes, identities)?;
+        let (target, settings) = leader.plan_change(replica, now, changes, directories)?;
         if changes.contains(&MemberChange::ResetWallTime) {
             leader.reset_wall_time(replica, now);
         }
@@ -120,7 +120,7 @@ impl Raft {
     /// Whether a change could begin now, if the servers to add completed their handshakes.
     pub fn check_change(&self, now: Time, changes: &[MemberChange]) -> Result<(), ChangeRefusal> {
         let any_identity = changes.iter().filter_map(|change| match change {
-            MemberChange::Add { id, .. } => Some((*id, (Identity([0; 16]), None))),
+            MemberChange::Add { id, .. } => Some((*id, Directory::plain(Identity([0; 16])))),
             _ => None,
         });
         let leader = self.leadership().ok_or(ChangeRefusal::NotLeader)?;
@@ -152,13 +152,13 @@ impl Leader {
         replica: &Replica,
         now: Time,
         changes: &[MemberChange],
-        identities: &Identities,
+        directories: &Directories,
     ) -> Result<(Vec<Member>, GroupSettings), ChangeRefusal> {
         let configuration = replica.configuration();
         if configuration.change.is_some() || self.transfer.is_some() {
             return Err(ChangeRefusal::InProgress);
         }
-        let (target, settings) = target_of(configuration, changes, identities).map_err(ChangeRefusal::Invalid)?;
+        let (target, settings) = target_of(configuration, changes, directories).map_err(ChangeRefusal::Invalid)?;
         if settings.lease != configuration.settings.lease && settings.lease > replica.options.election_timeout {
             return Err(ChangeRefusal::Invalid(format!(
                 "a lease of {:?} is longer than the election timeout of {:?}",
@@ -174,9 +174,10 @@ impl Leader {
         Ok((target, settings))
     }
 
-    /// A change begins after the leader has committed an entry in its term, and after the last change is committed.
+    /// A change begins after the leader has committed an entry in its term, and after the last change is committed. A witness
+    /// leaves it to the next leader.
     pub(super) fn check_ready(&self, replica: &Replica) -> Result<(), ChangeRefusal> {
-        if replica.commit < self.first_of_term {
+        if replica.commit < self.first_of_term || replica.options.is_witness {
             return Err(ChangeRefusal::NotReady);
         }
         if !replica.is_configuration_committed() {
@@ -227,7 +228,7 @@ impl Leader {
 
     /// Whether the joint phase may begin. A server is ready if it has answered within an election timeout and holds two
     /// things: the entry that began the change, and every entry that was committed two heartbeats ago. All new voters
-    /// must be ready, and a majority of all voters after the change.
+    /// must be ready, and a majority of all voters after the change. And what witnesses have dropped must be stable among those.
     ///
     /// Otherwise the group could be unable to commit for a long time (dissertation §4.2.1), or for ever: the joint
     /// phase cannot end while a majority of the new voters is dead.
@@ -239,7 +240,9 @@ impl Leader {
             |id| id == replica.id || self.is_heard(replica, now, id) && self.peers.get(&id).is_some_and(has_all);
         let are_new_ready = voters_among(&change.target).filter(|&id| !configuration.is_voter(id)).all(is_ready);
         let ready = voters_among(&change.target).filter(|&id| is_ready(id)).count();
-        are_new_ready && 2 * ready > voters_among(&change.target).count()
+        are_new_ready
+            && 2 * ready > voters_among(&change.target).count()
+            && self.is_log_start_stable_in(replica, &change.target)
     }
 
     /// Appends the configuration that ends the change.
@@ -283,7 +286,7 @@ impl Leader {
         let entry = replica.next_entries(self.log_time(replica, now), vec![entry]);
         self.append(replica, entry);
         for member in configuration.members.iter().filter(|member| member.id != replica.id) {
-            self.peers.entry(member.id).or_insert_with(|| Progress::new(now, index));
+            self.peers.entry(member.id).or_insert_with(|| Progress::new(now, index, member.is_witness));
         }
         // With other voters, earlier entries may have a quorum at once.
         self.count_commit(replica);

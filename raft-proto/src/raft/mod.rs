@@ -39,6 +39,7 @@
 //! | majorities, simple and joint (§5.1, §6) | `quorum.rs` |
 //! | an early election when the leader is known to be dead (ours) | `suspicion.rs` |
 //! | an idle group needs no heartbeats of its own (ours) | `quiescence.rs` |
+//! | voters without a state machine (dissertation §11.7.2) | `witness.rs` |
 //!
 //! The other files hold no rule: `log.rs` keeps terms and recent entries in memory, `clocks.rs` keeps what wall clocks
 //! showed, `effect.rs` and `options.rs` have the types of what goes out and what comes in, and
@@ -76,12 +77,13 @@ mod tests;
 mod ticks;
 mod transfer;
 mod wall_time;
+mod witness;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use durability::WriteId;
 pub use effect::{ChangeEnd, Effect, Persist, TransferEnd};
-pub use joint::Identities;
+pub use joint::{Directories, Directory};
 pub use log_time::MAX_PAUSE;
 pub use membership::ChangeRefusal;
 pub use options::{Options, Restored};
@@ -99,6 +101,7 @@ use self::read::Reads;
 use self::replica::Replica;
 use self::suspicion::Suspicion;
 use self::transfer::Transfer;
+use self::witness::Witnesses;
 use crate::types::{Index, LogTime, Message, NewEntry, Reading, ServerId, Time};
 
 /// One server's part in one group.
@@ -185,6 +188,8 @@ struct Leader {
     freed_through: Index,
     /// Reads that wait for a round of heartbeats, or for the first commit of the term.
     reads: Reads,
+    /// Where the logs of witnesses may begin, and whether they are sent entries.
+    witnesses: Witnesses,
 }
 
 /// The leader must step down. Where a rule finds that, it returns this as an error, and `?` passes it up to [`Raft`].
@@ -198,7 +203,7 @@ pub enum Refusal {
     NotLeader,
     /// Too many bytes of proposals wait to be committed.
     Overloaded,
-    /// A leadership transfer is in progress.
+    /// A leadership transfer is in progress, or the leader is a witness that is about to begin one.
     Transferring,
 }
 
@@ -279,6 +284,7 @@ impl Raft {
             Message::Append { term, number, previous, commit, entries } => {
                 self.on_append(now, from, term, number, previous, commit, entries);
             }
+            Message::LogStart { term, number, start } => self.on_log_start(now, from, (term, number), *start),
             Message::AppendReply { term, number, outcome } => {
                 let Some((leader, replica)) = self.leading() else { return };
                 let outcome = leader.on_append_reply(replica, now, from, term, number, outcome);
@@ -299,7 +305,7 @@ impl Raft {
     /// Appends new entries to the log, if this server leads. They are sent with the next [`Raft::flush`].
     pub fn propose(&mut self, now: Time, entries: Vec<NewEntry>) -> Result<std::ops::Range<Index>, Refusal> {
         let (leader, replica) = self.leading().ok_or(Refusal::NotLeader)?;
-        if leader.transfer.is_some() {
+        if leader.transfer.is_some() || replica.options.is_witness {
             return Err(Refusal::Transferring);
         }
         let bytes: usize = entries.iter().map(NewEntry::cost_bytes).sum();
@@ -362,6 +368,7 @@ impl Raft {
     pub fn flush(&mut self, now: Time) {
         let Some((leader, replica)) = self.leading() else { return };
         leader.open_read_round(replica, now);
+        leader.direct_witnesses(replica, now);
         leader.replicate(replica, now);
         leader.tell_commits(replica, now);
     }

@@ -22,6 +22,10 @@ pub struct Options {
     pub cache_bytes: usize,
     /// How long a member must be silent before an empty server with its name replaces it. `None`: never.
     pub replace_after: Option<Duration>,
+    /// How long a voter with a higher priority must keep up before it gets the leadership. `None`: never.
+    pub return_leadership_after: Option<Duration>,
+    /// This server is a witness. That never changes.
+    pub is_witness: bool,
 }
 
 impl Default for Options {
@@ -34,6 +38,8 @@ impl Default for Options {
             uncommitted_bytes: 64 << 20,
             cache_bytes: 16 << 20,
             replace_after: None,
+            return_leadership_after: None,
+            is_witness: false,
         }
     }
 }

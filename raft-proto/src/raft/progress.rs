@@ -12,6 +12,8 @@
 //! | probe, replicate | the leader no longer has the entries that the peer needs | snapshot |
 //! | snapshot | the peer acknowledges the snapshot | replicate |
 //! | snapshot | a timeout | probe |
+//! | any | the peer is a witness, and the full voters are in time | standby |
+//! | standby | the full voters are late | probe |
 //! | any | the peer denies what it had acknowledged | lost data |
 //!
 //! Only the methods here change the state. They send nothing: they note what the leader sends and receives.
@@ -46,6 +48,13 @@ pub(super) enum ProgressState {
     Snapshot {
         /// When the leader probes again. Each part of the snapshot that is sent puts it off.
         deadline: Time,
+    },
+    /// The peer is a witness that is sent no entries, and one log start at a time (`witness.rs`).
+    Standby {
+        /// The number of the log start that waits for its answer, if any.
+        outstanding: Option<u64>,
+        /// When the leader tries again although no answer came.
+        retry_at: Time,
     },
     /// The peer's disk lost entries that the peer had acknowledged. It is sent nothing, and counts for no quorum.
     LostData,
@@ -135,11 +144,17 @@ pub(super) struct Progress {
     /// A request at the peer waits for this index. When it is committed, the leader sends the peer the commit index at
     /// once.
     pub(super) commit_wanted: Index,
+    /// Whether the peer is a witness.
+    pub(super) is_witness: bool,
+    /// The last log start that the witness was sent since the leader last began to probe it, or put it on standby.
+    pub(super) start_told: Index,
+    /// Since when the peer has kept up at every heartbeat.
+    pub(super) steady_since: Option<Time>,
 }
 
 impl Progress {
     /// A new leader assumes that the peer's log equals its own (§5.3), and probes whether it does.
-    pub(super) fn new(now: Time, next: Index) -> Self {
+    pub(super) fn new(now: Time, next: Index, is_witness: bool) -> Self {
         Self {
             state: ProgressState::Probe { outstanding: None, retry_at: now },
             matched: 0,
@@ -156,6 +171,9 @@ impl Progress {
             capacity: Capacity::default(),
             commit_told: 0,
             commit_wanted: 0,
+            is_witness,
+            start_told: 0,
+            steady_since: None,
         }
     }
 
@@ -168,6 +186,23 @@ impl Progress {
         self.next = next.max(self.matched + 1);
         self.reset_at_request = last_request;
         self.fetching = false;
+        self.start_told = 0;
+    }
+
+    /// From now on, the witness is sent no entries.
+    pub(super) fn enter_standby(&mut self, now: Time, last_request: u64) {
+        self.enter_probe(now, self.next, last_request);
+        self.state = ProgressState::Standby { outstanding: None, retry_at: now };
+    }
+
+    /// From now on, the witness is sent entries again.
+    pub(super) fn leave_standby(&mut self, now: Time, last_request: u64) {
+        self.enter_probe(now, self.next_if_nothing_arrived(), last_request);
+    }
+
+    /// Where to continue if the requests without an answer are lost.
+    fn next_if_nothing_arrived(&self) -> Index {
+        if self.matched > 0 { self.matched + 1 } else { self.next }
     }
 
     /// As [`Progress::enter_probe`], but the first request waits until `retry_at`: the entries for the peer could not
@@ -197,15 +232,18 @@ impl Progress {
 
     /// Probes again: the connection to the peer is new, and requests on the old one may be lost.
     pub(super) fn reconnect(&mut self, now: Time, last_request: u64) {
-        if self.is_sent_entries() {
-            let next = if self.matched > 0 { self.matched + 1 } else { self.next };
-            self.enter_probe(now, next, last_request);
+        self.steady_since = None;
+        if self.is_on_standby() {
+            self.enter_standby(now, last_request);
+        } else if self.is_sent_entries() {
+            self.enter_probe(now, self.next_if_nothing_arrived(), last_request);
         }
     }
 
     /// Probes again: the peer did not answer in time.
     pub(super) fn retry(&mut self, now: Time, last_request: u64) {
         let next = match self.state {
+            ProgressState::Standby { .. } => return self.enter_standby(now, last_request),
             ProgressState::Probe { .. } | ProgressState::Snapshot { .. } => self.next,
             ProgressState::Replicate { .. } | ProgressState::LostData => self.matched + 1,
         };
@@ -220,7 +258,8 @@ impl Progress {
             self.matched_at_request = last_request;
         }
         self.next = self.next.max(self.matched + 1);
-        match &self.state {
+        match &mut self.state {
+            ProgressState::Standby { outstanding, .. } => _ = outstanding.take_if(|number| request >= *number),
             // The peer may have restarted since it answered an earlier request: that answer starts no replication.
             ProgressState::Probe { .. } | ProgressState::Snapshot { .. } if request > self.reset_at_request => {
                 self.enter_replicate()
@@ -256,7 +295,30 @@ impl Progress {
                 *in_flight_bytes += bytes;
                 self.next = last + 1;
             }
-            ProgressState::Snapshot { .. } | ProgressState::LostData => unreachable!("the peer has no window"),
+            _ => unreachable!("the peer has no window"),
+        }
+    }
+
+    /// Whether the witness is to be sent the log start at `index` now. Its answer does not show that the witness still has what it
+    /// has acknowledged behind that. So it ends a probe or a snapshot only if it brings the witness further.
+    pub(super) fn wants_log_start(&self, index: Index) -> bool {
+        index > self.start_told
+            && match self.state {
+                ProgressState::Standby { outstanding, .. } => outstanding.is_none(),
+                ProgressState::Probe { outstanding, .. } => outstanding.is_none() && index >= self.next,
+                ProgressState::Snapshot { .. } => index >= self.next,
+                ProgressState::Replicate { .. } => true,
+                ProgressState::LostData => false,
+            }
+    }
+
+    /// Notes that `request` was sent, with the log start at `index`.
+    pub(super) fn sent_log_start(&mut self, now: Time, request: u64, index: Index, retry_after: Duration) {
+        self.start_told = index;
+        if let ProgressState::Standby { outstanding, retry_at } | ProgressState::Probe { outstanding, retry_at } =
+            &mut self.state
+        {
+            (*outstanding, *retry_at) = (Some(request), now + retry_after);
         }
     }
 
@@ -296,6 +358,16 @@ impl Progress {
         matches!(self.state, ProgressState::Snapshot { .. })
     }
 
+    /// Whether the peer is a witness that is sent no entries.
+    pub(super) fn is_on_standby(&self) -> bool {
+        matches!(self.state, ProgressState::Standby { .. })
+    }
+
+    /// Whether the peer is on standby, and has acknowledged the log start at `index`.
+    pub(super) fn has_log_start(&self, index: Index) -> bool {
+        matches!(self.state, ProgressState::Standby { outstanding: None, .. }) && self.start_told == index
+    }
+
     /// Whether the leader still looks for where the logs meet.
     pub(super) fn is_probed(&self) -> bool {
         matches!(self.state, ProgressState::Probe { .. })
@@ -311,7 +383,7 @@ impl Progress {
         match &self.state {
             ProgressState::Probe { outstanding, .. } => outstanding.is_none(),
             ProgressState::Replicate { in_flight_bytes, .. } => *in_flight_bytes < window_bytes,
-            ProgressState::Snapshot { .. } | ProgressState::LostData => false,
+            ProgressState::Snapshot { .. } | ProgressState::Standby { .. } | ProgressState::LostData => false,
         }
     }
 
@@ -328,7 +400,7 @@ impl Progress {
         match self.state {
             ProgressState::Probe { outstanding, .. } => outstanding == Some(request),
             ProgressState::Replicate { .. } => request > self.reset_at_request && previous > self.matched,
-            ProgressState::Snapshot { .. } | ProgressState::LostData => false,
+            ProgressState::Snapshot { .. } | ProgressState::Standby { .. } | ProgressState::LostData => false,
         }
     }
 
@@ -349,8 +421,10 @@ impl Progress {
     /// When [`Progress::retry`] is due, if the peer does not answer before.
     pub(super) fn deadline(&self, retry_after: Duration) -> Time {
         match &self.state {
-            ProgressState::Probe { outstanding: Some(_), retry_at } => *retry_at,
-            ProgressState::Probe { outstanding: None, .. } | ProgressState::LostData => Time::NEVER,
+            ProgressState::Probe { outstanding, retry_at } | ProgressState::Standby { outstanding, retry_at } => {
+                outstanding.map_or(Time::NEVER, |_| *retry_at)
+            }
+            ProgressState::LostData => Time::NEVER,
             ProgressState::Replicate { in_flight, .. } => {
                 let deadline = |request: &InFlight| request.sent_at + request_timeout(retry_after, request.bytes);
                 in_flight.front().map_or(Time::NEVER, deadline)
@@ -369,7 +443,7 @@ mod tests {
 
     /// A peer that acknowledged entries 1 to 5 as the answer to request 1.
     fn replicated() -> Progress {
-        let mut peer = Progress::new(Time(0), 6);
+        let mut peer = Progress::new(Time(0), 6, false);
         peer.sent(Time(0), 1, 5, 0, TIMEOUT);
         peer.acknowledge(Time(0), 1, 5, 1);
         assert!(matches!(peer.state, ProgressState::Replicate { .. }));
@@ -378,7 +452,7 @@ mod tests {
 
     #[test]
     fn a_probe_is_one_request_until_its_answer_or_its_timeout() {
-        let mut peer = Progress::new(Time(0), 6);
+        let mut peer = Progress::new(Time(0), 6, false);
         assert!(peer.is_probed() && peer.has_window(WINDOW_BYTES));
         peer.sent(Time(7), 1, 9, 500, TIMEOUT);
         assert!(!peer.has_window(WINDOW_BYTES));
@@ -463,7 +537,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_ends_with_its_acknowledgement_or_at_its_deadline() {
-        let mut peer = Progress::new(Time(0), 6);
+        let mut peer = Progress::new(Time(0), 6, false);
         peer.enter_snapshot(Time(500), 3);
         assert!(!peer.has_window(WINDOW_BYTES) && !peer.is_sent_entries());
         peer.extend_snapshot(Time(900));
@@ -500,7 +574,7 @@ mod tests {
 
     #[test]
     fn only_a_conflict_with_the_present_requests_counts() {
-        let mut peer = Progress::new(Time(0), 6);
+        let mut peer = Progress::new(Time(0), 6, false);
         peer.sent(Time(0), 3, 5, 0, TIMEOUT);
         assert!(peer.expects_conflict(3, 5) && !peer.expects_conflict(2, 5));
         let mut peer = replicated();

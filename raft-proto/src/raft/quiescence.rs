@@ -27,7 +27,11 @@ impl Raft {
 
     /// Whether this server leads, and has nothing to send to a peer but heartbeats.
     pub fn is_caught_up(&self, peer: ServerId) -> bool {
-        self.peer(peer).is_some_and(|peer| peer.is_replicated() && peer.matched == self.last().index)
+        let (Some(leader), Some(peer)) = (self.leadership(), self.peer(peer)) else { return false };
+        match peer.is_witness {
+            true => leader.is_witness_settled(&self.replica, peer),
+            false => peer.is_replicated() && peer.matched == self.last().index,
+        }
     }
 
     /// When an idle group has work again, although nothing happens.
@@ -73,6 +77,7 @@ impl Leader {
         let has_reads = !self.reads.fresh.is_empty() || !self.reads.in_round.is_empty();
         !has_reads
             && self.transfer.is_none()
+            && !self.may_return_leadership(replica, now)
             && !self.awaits_reading(replica, now)
             && !self.peers.values().any(Progress::is_sent_snapshot)
             && !self.time_until_idle_entry(replica, now).is_zero()

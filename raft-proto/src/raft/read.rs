@@ -33,7 +33,10 @@ pub(super) struct Round {
 impl Raft {
     /// Takes a read. The caller chooses `id`. The answer is [`Effect::ReadReady`] or [`Effect::ReadFailed`].
     pub fn read(&mut self, id: u64) -> Result<(), Refusal> {
-        let (leader, _) = self.leading().ok_or(Refusal::NotLeader)?;
+        let (leader, replica) = self.leading().ok_or(Refusal::NotLeader)?;
+        if replica.options.is_witness {
+            return Err(Refusal::Transferring);
+        }
         leader.reads.fresh.push(id);
         Ok(())
     }

@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::replica::Replica;
-use super::{Leader, Raft};
-use crate::types::{Change, Identity, Member, MemberChange, MemberRole, ServerId, ServerName, Time};
+use super::{Directory, Leader, Raft};
+use crate::types::{Change, MemberChange, MemberRole, ServerId, Time};
 
 impl Raft {
     /// Takes the first step, if its time has come, for a server that asks for the place of its name and answers at this address.
@@ -24,13 +24,14 @@ impl Raft {
     pub fn admit_successor(
         &mut self,
         now: Time,
-        (id, identity, name): (ServerId, Identity, ServerName),
+        (id, directory): (ServerId, Directory),
         (address, metadata): (String, Vec<u8>),
     ) -> bool {
         let Some((leader, replica)) = self.leading() else { return false };
         let configuration = replica.configuration();
-        let Some(predecessor) = configuration.named(name) else { return false };
-        let namesakes = || configuration.members.iter().filter(|member| member.name == Some(name));
+        let predecessor = directory.name.and_then(|name| configuration.named(name));
+        let Some(predecessor) = predecessor.filter(|it| it.is_witness == directory.is_witness) else { return false };
+        let namesakes = || configuration.members.iter().filter(|member| member.name == directory.name);
         let is_due = namesakes().all(|member| leader.is_gone(replica, now, member.id));
         if !is_due || !leader.can_do_without(replica, now, predecessor.id) {
             return false;
@@ -40,7 +41,7 @@ impl Raft {
         let add =
             MemberChange::Add { id, role: MemberRole::Learner, priority: predecessor.priority, address, metadata };
         let changes = Vec::from_iter(learners.map(|member| MemberChange::Remove { id: member.id }).chain([add]));
-        self.change_members(now, &changes, &BTreeMap::from([(id, (identity, Some(name)))]), Duration::ZERO).is_ok()
+        self.change_members(now, &changes, &BTreeMap::from([(id, directory)]), Duration::ZERO).is_ok()
     }
 }
 
@@ -51,19 +52,23 @@ impl Leader {
         if configuration.change.is_some() || self.transfer.is_some() || self.check_ready(replica).is_err() {
             return;
         }
-        let without = |id| configuration.members.iter().filter(move |member| member.id != id).cloned();
+        let mut target = configuration.members.clone();
         for (old, new) in configuration.successions() {
             if self.is_gone(replica, now, old.id) {
-                if self.is_current(replica, now, new.id) && self.can_do_without(replica, now, old.id) {
-                    let promote =
-                        |it: Member| if it.id == new.id { Member { role: MemberRole::Voter, ..it } } else { it };
-                    let target = without(old.id).map(promote).collect();
+                if !self.is_current(replica, now, new.id) || !self.can_do_without(replica, now, old.id) {
+                    continue;
+                }
+                target.retain(|member| member.id != old.id);
+                target.iter_mut().filter(|member| member.id == new.id).for_each(|it| it.role = MemberRole::Voter);
+                // If not, too many full voters are gone, and the next one is swapped in the same change.
+                if self.is_log_start_stable_in(replica, &target) {
                     let change = Change { target, added: Vec::new(), deadline: self.log_time(replica, now) };
                     self.append_configuration(replica, now, configuration.joint(&change));
                     return;
                 }
             } else if self.is_gone(replica, now, new.id) && self.is_heard(replica, now, old.id) {
-                let reached = configuration.reached(without(new.id).collect(), configuration.settings.clone());
+                let others = configuration.members.iter().filter(|member| member.id != new.id).cloned().collect();
+                let reached = configuration.reached(others, configuration.settings.clone());
                 return self.end_change(replica, now, reached, super::ChangeEnd::Cancelled);
             }
         }
@@ -76,7 +81,7 @@ impl Leader {
     }
 
     /// Whether a member answers, and has what was committed two heartbeats ago.
-    fn is_current(&self, replica: &Replica, now: Time, id: ServerId) -> bool {
+    pub(super) fn is_current(&self, replica: &Replica, now: Time, id: ServerId) -> bool {
         let needed = self.change.settled().max(self.first_of_term);
         id == replica.id
             || self.is_heard(replica, now, id) && self.peers.get(&id).is_some_and(|peer| peer.counted() >= needed)

@@ -125,12 +125,7 @@ impl Replica {
 
     /// Removes the entry that conflicts with `first` and all after it, and the configurations among them (§6).
     pub(super) fn truncate(&mut self, first: &Entry) {
-        self.record_truncation(first.index);
-        self.log.truncate(first.index, first.revision_before(), first.log_time);
-    }
-
-    /// Does everything that belongs to a truncation, except to the log in memory.
-    pub(super) fn record_truncation(&mut self, from: Index) {
+        let from = first.index;
         assert!(from > self.commit, "a committed entry is never removed");
         self.truncations += 1;
         self.damaged.split_off(&from);
@@ -139,6 +134,7 @@ impl Replica {
         let write_id = self.durability.record_truncation(from);
         self.durability.drop_acknowledgements();
         self.effects.push(Effect::Persist { write_id, record: Persist::Truncate { from } });
+        self.log.truncate(from, first.revision_before(), first.log_time);
     }
 
     /// Frees the memory of the oldest entries beyond the budget of the cache.
@@ -182,8 +178,8 @@ impl Replica {
         self.configurations[self.configurations.len() - 1].0 <= self.commit
     }
 
-    /// The priority of a member in elections and leadership transfers; 0 for a server that is no member.
+    /// The priority of a member in elections and leadership transfers; 0 for a witness, and for a server that is no member.
     pub(super) fn priority_of(&self, id: ServerId) -> u8 {
-        self.configuration().member(id).map_or(0, |member| member.priority)
+        self.configuration().member(id).filter(|member| !member.is_witness).map_or(0, |member| member.priority)
     }
 }

@@ -126,6 +126,7 @@ impl Leader {
                 peer.acknowledge(now, number, through, self.last_request);
                 self.advance_commit(replica, now)?;
                 self.advance_transfer(replica, now);
+                self.transfer_from_witness(replica, now)?;
                 if replica.configuration().change.is_some() {
                     self.advance_change(replica, now)?;
                 }
@@ -148,7 +149,12 @@ impl Leader {
     pub(super) fn retry_silent_peers(&mut self, replica: &Replica, now: Time) {
         let retry_after = replica.options.election_timeout;
         for peer in self.peers.values_mut().filter(|peer| now >= peer.deadline(retry_after)) {
-            peer.retry(now, self.last_request);
+            if replica.options.is_witness && peer.is_sent_snapshot() {
+                // A witness may have no snapshot. The peer may have got the entries elsewhere meanwhile.
+                peer.enter_probe(now, replica.log.last().index + 1, self.last_request);
+            } else {
+                peer.retry(now, self.last_request);
+            }
         }
     }
 }

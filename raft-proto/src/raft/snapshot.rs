@@ -35,6 +35,11 @@ impl Raft {
         replica.evict();
     }
 
+    /// The last entry that a snapshot could include now. A witness gets its snapshots from the leader.
+    pub fn snapshot_limit(&self) -> Index {
+        if self.is_witness() { self.replica.commit } else { self.replica.delivered }
+    }
+
     /// The entries in memory that will be needed again soon, in bytes: by the state machine, or by a peer that keeps up.
     pub fn needed_cache_bytes(&self) -> usize {
         let peers = self.leadership().into_iter().flat_map(|leader| leader.peers.values());
@@ -105,7 +110,8 @@ impl Raft {
     /// here (§7). If the snapshot is stale, this server acknowledges what it has committed. A server of an earlier term
     /// is not answered.
     ///
-    /// A snapshot [`FOR_REPAIR`] is wanted if it includes the entry that blocks this server. It gets no answer.
+    /// A snapshot [`FOR_REPAIR`] is wanted if it includes the entry that blocks this server, or shortens the log of a witness. It gets
+    /// no answer.
     pub fn snapshot_offered(
         &mut self,
         now: Time,
@@ -117,16 +123,16 @@ impl Raft {
         if term > self.replica.hard_state.term {
             self.follow(now, term, None);
         }
-        let is_repair = !self.is_leader() && self.replica.is_unblocked_by(position.index);
+        let is_repair = !self.is_leader() && self.replica.needs_snapshot_at(position.index);
         if number == FOR_REPAIR {
-            return if is_repair && self.replica.pending_restore.is_none() { Offer::Wanted } else { Offer::Stale };
+            return if is_repair && !self.replica.is_installing() { Offer::Wanted } else { Offer::Stale };
         }
         if term < self.replica.hard_state.term {
             return Offer::Stale;
         }
         self.hear_leader(now, from);
         let replica = &mut self.replica;
-        if (position.index <= replica.commit && !is_repair) || replica.pending_restore.is_some() {
+        if (position.index <= replica.commit && !is_repair) || replica.is_installing() {
             replica.acknowledge(from, number, replica.commit);
             return Offer::Stale;
         }
@@ -145,10 +151,10 @@ impl Raft {
         let replica = &mut self.replica;
         let position = meta.position;
         let is_current = term == replica.hard_state.term && !is_leader && number != FOR_REPAIR;
-        let is_repair = !is_leader && replica.is_unblocked_by(position.index);
-        let is_wanted = (position.index > replica.commit || is_repair) && replica.pending_restore.is_none();
-        if is_wanted && is_repair && replica.log.holds(position) {
-            replica.skip_to(meta);
+        let is_repair = !is_leader && replica.needs_snapshot_at(position.index);
+        let is_wanted = (position.index > replica.commit || is_repair) && !replica.is_installing();
+        if is_wanted && is_repair {
+            replica.begin_behind(meta);
         } else if is_wanted && replica.log.holds(position) {
             replica.commit = position.index;
         } else if is_wanted {
@@ -164,6 +170,21 @@ impl Raft {
 }
 
 impl Replica {
+    /// Whether this server wants a snapshot through `index` even if its log has that entry.
+    fn needs_snapshot_at(&self, index: Index) -> bool {
+        self.is_unblocked_by(index) || self.options.is_witness && index > self.compacted
+    }
+
+    /// Whether a snapshot is about to replace the state machine.
+    fn is_installing(&self) -> bool {
+        self.pending_restore.is_some() && !self.options.is_witness
+    }
+
+    /// From now on, the log begins behind a committed entry.
+    pub(super) fn begin_behind(&mut self, meta: SnapshotMeta) {
+        if self.log.holds(meta.position) { self.skip_to(meta) } else { self.replace_log(meta) }
+    }
+
     /// Removes the entries that the snapshot includes. Those behind it stay: this server may have acknowledged them.
     fn skip_to(&mut self, meta: SnapshotMeta) {
         let write_id = self.durability.next_write_id();
@@ -174,14 +195,13 @@ impl Replica {
         self.pending_restore = Some((write_id, meta));
     }
 
-    /// Removes the whole log. It now begins after the snapshot.
+    /// Removes the whole log. It now begins after the snapshot. That is one record, so no crash takes acknowledged entries and leaves
+    /// nothing in their place: the log of a witness may begin behind them.
     fn replace_log(&mut self, meta: SnapshotMeta) {
         let position = meta.position;
-        let kept = self.commit;
-        if self.log.last().index > kept {
-            self.record_truncation(kept + 1);
-        }
-        let write_id = self.durability.record_snapshot(kept, position.index);
+        self.damaged.split_off(&(self.commit + 1));
+        self.durability.drop_acknowledgements();
+        let write_id = self.durability.record_snapshot(self.commit, position.index);
         self.log.reset(position, meta.log_time, meta.last_revision);
         self.configurations = vec![(meta.configuration_index, Arc::new((*meta.configuration).clone()))];
         self.commit = position.index;

@@ -43,11 +43,12 @@ impl Raft {
         let spread = spread.min(timeout);
         self.suspicion = Some(Suspicion { term, leader: peer, until: now + timeout, spread });
         self.leader_heard_at = None;
-        self.role = RoleState::Follower { leader: None };
         // Voters of lower priority wait longer. Those of priority 0 keep their usual time, unless all have that
-        // priority. So do those whose disk is full.
+        // priority. So do witnesses, and servers whose disk is full.
         let levels = self.levels_above();
-        if self.replica.can_write() && (levels == 0 || self.replica.priority_of(self.replica.id) > 0) {
+        self.role = RoleState::Follower { leader: None };
+        let is_able = self.replica.can_write() && !self.is_witness();
+        if is_able && (levels == 0 || self.replica.priority_of(self.replica.id) > 0) {
             let wait = spread * levels + self.random_wait(spread);
             self.election_at = self.election_at.min(now + wait);
         }

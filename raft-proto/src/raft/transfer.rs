@@ -23,6 +23,9 @@ const TIMEOUTS_AFTER_FAILURE: u32 = 10;
 /// full or does not answer can keep the target from it.
 const TIMEOUTS_TO_TAKE_OVER: u32 = 3;
 
+/// A witness that leads steps down after so many failed transfers. The full voters may do better without it.
+const TRANSFERS_OF_A_WITNESS: usize = 3;
+
 /// Why a leadership transfer was refused. Nothing has changed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum TransferRefusal {
@@ -38,6 +41,9 @@ pub enum TransferRefusal {
     /// The target has no vote.
     #[error("server {0} is no voter of the group")]
     NotVoter(ServerId),
+    /// The target has no state machine.
+    #[error("server {0} is a witness, and cannot serve requests: choose a full server")]
+    Witness(ServerId),
     /// The target has not answered for an election timeout.
     #[error("server {0} has not answered for an election timeout: start it first, or choose another server")]
     Silent(ServerId),
@@ -83,6 +89,7 @@ impl Raft {
             Some(to) if !replica.configuration().voters().any(|id| id == to) => {
                 return Err(TransferRefusal::NotVoter(to));
             }
+            Some(to) if replica.configuration().is_witness(to) => return Err(TransferRefusal::Witness(to)),
             Some(to) if !leader.is_heard(replica, now, to) => return Err(TransferRefusal::Silent(to)),
             Some(to) if leader.peers.get(&to).is_some_and(Progress::has_lost_data) => {
                 return Err(TransferRefusal::HasLostData(to));
@@ -108,7 +115,7 @@ impl Raft {
     pub fn resign(&mut self, now: Time, may_lead: impl Fn(ServerId) -> bool) {
         let Some((leader, replica)) = self.leading() else { return };
         let is_ready = |id: &ServerId| may_lead(*id) && leader.has_whole_log(replica, *id);
-        let successor = replica.configuration().voters().filter(is_ready).max_by_key(|&id| replica.priority_of(id));
+        let successor = replica.other_full_voters().filter(is_ready).max_by_key(|&id| replica.priority_of(id));
         let outcome = Err(leader.leave_to(replica, successor));
         self.step_down_on_error(now, outcome);
     }
@@ -141,16 +148,24 @@ impl Raft {
     }
 }
 
+impl Replica {
+    /// The servers to which this one could transfer leadership.
+    fn other_full_voters(&self) -> impl Iterator<Item = ServerId> + '_ {
+        let configuration = self.configuration();
+        configuration.voters().filter(|&id| id != self.id && !configuration.is_witness(id))
+    }
+}
+
 impl Leader {
     /// Whether a peer acknowledged every entry of the leader's log.
     fn has_whole_log(&self, replica: &Replica, id: ServerId) -> bool {
         self.peers.get(&id).is_some_and(|peer| peer.counted() == replica.log.last().index)
     }
 
-    /// The other voters that answered within an election timeout and have at least the log through `through`. The one that
+    /// The other full voters that answered within an election timeout and have at least the log through `through`. The one that
     /// should lead next is the first.
     fn successors(&self, replica: &Replica, now: Time, through: Index) -> Vec<ServerId> {
-        let others = replica.configuration().voters().filter(|&id| id != replica.id && self.is_heard(replica, now, id));
+        let others = replica.other_full_voters().filter(|&id| self.is_heard(replica, now, id));
         let ranked = others.filter_map(|id| Some((replica.priority_of(id), self.peers.get(&id)?.counted(), id)));
         let mut ranked: Vec<_> = ranked.filter(|&(_, matched, _)| matched >= through).collect();
         ranked.sort_unstable_by_key(|&rank| Reverse(rank));
@@ -224,7 +239,7 @@ impl Leader {
     pub(super) fn transfer_if_unfit(&mut self, replica: &mut Replica, now: Time) {
         let is_busy = self.transfer.is_some() || replica.configuration().change.is_some();
         let is_fit = replica.has_capacity && replica.damaged.is_empty() && replica.priority_of(replica.id) > 0;
-        if is_fit || is_busy || now < self.no_transfer_before {
+        if is_fit || is_busy || replica.options.is_witness || now < self.no_transfer_before {
             return;
         }
         let mut able = self.successors(replica, now, replica.commit.max(FIRST_INDEX));
@@ -236,6 +251,55 @@ impl Leader {
         if let Some(to) = successor {
             self.begin_transfer(replica, now, to, replica.options.election_timeout);
         }
+    }
+
+    /// A witness leads only to pass on its entries. It transfers leadership as soon as a full voter has them all.
+    pub(super) fn transfer_from_witness(&mut self, replica: &mut Replica, now: Time) -> Result<(), StepDown> {
+        if !replica.options.is_witness || self.transfer.is_some() {
+            return Ok(());
+        }
+        if self.failed_transfers >= TRANSFERS_OF_A_WITNESS {
+            return Err(StepDown);
+        }
+        let able = self.successors(replica, now, replica.log.last().index);
+        if let Some(&to) = able.get(self.failed_transfers % able.len().max(1)) {
+            self.begin_transfer(replica, now, to, replica.options.election_timeout);
+        }
+        Ok(())
+    }
+
+    /// With each heartbeat: transfers leadership to a voter with a higher priority that has kept up for the set time. A transfer delays
+    /// proposals, so that time doubles with each one that fails.
+    pub(super) fn return_leadership(&mut self, replica: &mut Replica, now: Time) {
+        let Some(after) = replica.options.return_leadership_after else { return };
+        let after = after.saturating_mul(1 << self.failed_transfers.min(6));
+        let mut steady = Vec::new();
+        for id in self.preferred(replica, now) {
+            let is_current = self.transfer.is_none() && self.is_current(replica, now, id);
+            let since = self.peers.get(&id).map(|peer| peer.steady_since.unwrap_or(now));
+            steady.extend(since.filter(|_| is_current).map(|since| (id, since)));
+        }
+        for (id, peer) in &mut self.peers {
+            peer.steady_since = steady.iter().find(|(of, _)| of == id).map(|&(_, since)| since);
+        }
+        let is_free = replica.configuration().change.is_none() && self.check_ready(replica).is_ok();
+        if let Some(&(to, _)) = steady.iter().find(|(_, since)| is_free && now.since(*since) >= after) {
+            self.begin_transfer(replica, now, to, replica.options.election_timeout);
+        }
+    }
+
+    /// Whether [`Leader::return_leadership`] needs the heartbeats.
+    pub(super) fn may_return_leadership(&self, replica: &Replica, now: Time) -> bool {
+        replica.options.return_leadership_after.is_some() && !self.preferred(replica, now).is_empty()
+    }
+
+    /// The voters that answer and have a higher priority than this leader, the best one first.
+    fn preferred(&self, replica: &Replica, now: Time) -> Vec<ServerId> {
+        let outranks = |id: &ServerId| replica.priority_of(*id) > replica.priority_of(replica.id);
+        if !replica.other_full_voters().any(|id| outranks(&id)) {
+            return Vec::new();
+        }
+        self.successors(replica, now, FIRST_INDEX).into_iter().filter(outranks).collect()
     }
 
     /// A leader whose disk is stuck applies nothing, so its clients get no answers. It transfers leadership. If no voter
@@ -261,7 +325,7 @@ impl Leader {
     /// votes.
     pub(super) fn leave(&self, replica: &mut Replica, now: Time) -> StepDown {
         let best = self.best_successor(replica, now).filter(|&id| self.has_whole_log(replica, id));
-        let heard = replica.configuration().voters().filter(|&id| id != replica.id && self.is_heard(replica, now, id));
+        let heard = replica.other_full_voters().filter(|&id| self.is_heard(replica, now, id));
         let longest = heard.max_by_key(|id| self.peers.get(id).map(|peer| peer.counted()));
         self.leave_to(replica, best.or(longest))
     }

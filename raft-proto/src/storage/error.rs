@@ -42,7 +42,7 @@ pub enum StorageError {
     /// The directory belongs to another server or cluster.
     #[error("the data directory belongs to {what} {found}, not {expected}: start this server on its own directory")]
     Foreign {
-        /// `cluster` or `server`.
+        /// `cluster`, `server`, or the article before a kind of server.
         what: &'static str,
         /// The one that the directory belongs to.
         found: String,

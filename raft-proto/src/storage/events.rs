@@ -18,6 +18,8 @@ pub struct StorageOptions {
     pub cluster: ClusterId,
     /// The server's id. A directory of another server is refused.
     pub server: ServerId,
+    /// Whether the server is a witness. A directory of the other kind is refused. A witness gives dead segments back at once.
+    pub is_witness: bool,
     /// The length to which segments grow, in bytes: a multiple of 4 KiB, at least 64 KiB, at most 2 GiB.
     pub segment_bytes: u64,
     /// The length of the first segment, unless `segment_bytes` is less. Each further one is twice as long as the longest before it.
@@ -36,6 +38,12 @@ impl StorageOptions {
     /// The length of a spare file, if the longest segment so far has this length.
     pub(super) fn spare_bytes(&self, longest_bytes: u64) -> u64 {
         (2 * longest_bytes).max(self.first_segment_bytes).min(self.segment_bytes)
+    }
+
+    /// The most spare files. A snapshot frees several segments at once. Each one that is used again saves filling a new file, which
+    /// would double what a busy log writes. The log of a witness is seldom busy.
+    pub(super) fn max_spares(&self) -> usize {
+        if self.is_witness { 1 } else { 4 }
     }
 }
 
@@ -84,7 +92,7 @@ pub struct RecoveredGroup {
     pub bootstrap_entry: Option<Entry>,
     /// Its lineage; `None` before the group is bootstrapped.
     pub lineage: Option<Lineage>,
-    /// The latest marked snapshot and its file, which was verified.
+    /// The latest marked snapshot and its file, which was verified. The log start of a witness has no file.
     pub snapshot: Option<(SnapshotMeta, FileName)>,
     /// The terms of the entries behind the snapshot: the first index of each term, ascending.
     pub term_runs: Vec<(Index, Term)>,

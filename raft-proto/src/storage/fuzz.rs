@@ -269,6 +269,7 @@ pub(crate) mod tests {
         let manifest = Manifest {
             cluster: ClusterId::new("demo").unwrap(),
             server: ServerId(1),
+            is_witness: false,
             identity: Identity([0x11; 16]),
             key: DirectoryKey::new([5; 32]),
             refused: None,

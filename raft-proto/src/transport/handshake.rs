@@ -70,6 +70,8 @@ pub struct Local {
     pub client_address: Option<String>,
     /// Its name, if it drew its id.
     pub name: Option<ServerName>,
+    /// Whether it is a witness.
+    pub is_witness: bool,
     /// The lowest protocol version that it speaks.
     pub version_min: u16,
     /// The highest protocol version that it speaks.
@@ -88,6 +90,7 @@ impl Local {
             address: String::new(),
             client_address: None,
             name: None,
+            is_witness: false,
             version_min,
             version_max,
         }
@@ -158,6 +161,8 @@ pub struct Peer {
     pub client_address: Option<String>,
     /// Its name, if it drew its id. With encryption, its certificate proves the name.
     pub name: Option<ServerName>,
+    /// Whether it is a witness.
+    pub is_witness: bool,
     /// The peer's present incarnation is new, and may be remembered in place of the earlier one. The peer has confirmed
     /// that its history has that one, or there was none.
     pub may_remember: bool,
@@ -177,6 +182,7 @@ pub(super) struct Hello {
     address: String,
     name: Option<ServerName>,
     client_address: Option<String>,
+    is_witness: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -190,6 +196,7 @@ pub(super) struct Welcome {
     /// The incarnation that the acceptor remembers of the dialler's identity.
     remembered: Option<Incarnation>,
     name: Option<ServerName>,
+    is_witness: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -259,6 +266,7 @@ impl Handshake {
             address: local.address.clone(),
             name: local.name,
             client_address: local.client_address.clone(),
+            is_witness: local.is_witness,
         };
         let state = State::SentHello { to, purpose };
         (Self { local, authenticated, state }, handshake_frame(FrameKind::Hello, &hello))
@@ -344,6 +352,7 @@ impl Handshake {
             challenge,
             remembered,
             name: self.local.name,
+            is_witness: self.local.is_witness,
         };
         let peer = Peer {
             id: hello.from,
@@ -354,6 +363,7 @@ impl Handshake {
             address: Some(hello.address).filter(|address| !address.is_empty()),
             client_address: hello.client_address,
             name: hello.name,
+            is_witness: hello.is_witness,
             may_remember: false,
         };
         self.state = State::SentWelcome { peer, challenge, remembered };
@@ -404,7 +414,8 @@ impl Handshake {
         welcome: Welcome,
         registry: &dyn Registry,
     ) -> Result<Step, Violation> {
-        let Welcome { version, id, identity, incarnation, challenge, remembered: handed_back, name } = welcome;
+        let Welcome { version, id, identity, incarnation, challenge, remembered: handed_back, name, is_witness } =
+            welcome;
         if !(self.local.version_min..=self.local.version_max).contains(&version) {
             return Err(Violation::Value { kind: FrameKind::Welcome, field: "version" });
         }
@@ -427,6 +438,7 @@ impl Handshake {
             address: None,
             client_address: None,
             name,
+            is_witness,
             may_remember: false,
         };
         if let Some(refused) = refuse_newcomer(&peer, registry) {

@@ -33,12 +33,14 @@ pub enum FrameKind {
     HeartbeatReplies = 0x27,
     TimeoutNow = 0x28,
     Removed = 0x29,
-    ServerHeartbeat = 0x2a,
+    LogStart = 0x2a,
+    ServerHeartbeat = 0x2f,
     SnapshotStart = 0x30,
     SnapshotChunk = 0x31,
     SnapshotProgress = 0x32,
     SnapshotRefused = 0x33,
     SnapshotWanted = 0x34,
+    SnapshotRequest = 0x35,
     Fragment = 0x40,
     Forward = 0x50,
     ForwardReply = 0x51,
@@ -52,7 +54,7 @@ pub enum FrameKind {
 
 impl FrameKind {
     /// Every kind, in the order of the numbers.
-    pub const ALL: [Self; 43] = [
+    pub const ALL: [Self; 45] = [
         Self::Hello,
         Self::Welcome,
         Self::Confirm,
@@ -81,12 +83,14 @@ impl FrameKind {
         Self::HeartbeatReplies,
         Self::TimeoutNow,
         Self::Removed,
+        Self::LogStart,
         Self::ServerHeartbeat,
         Self::SnapshotStart,
         Self::SnapshotChunk,
         Self::SnapshotProgress,
         Self::SnapshotRefused,
         Self::SnapshotWanted,
+        Self::SnapshotRequest,
         Self::Fragment,
         Self::Forward,
         Self::ForwardReply,
@@ -132,7 +136,7 @@ impl FrameKind {
 
     /// Whether a frame of this kind carries messages of Raft. Their numbers follow each other.
     pub(super) fn is_raft(self) -> bool {
-        (Self::PreVote..=Self::Removed).contains(&self)
+        (Self::PreVote..=Self::LogStart).contains(&self)
     }
 
     /// Whether a frame of this kind concerns the whole server, or several groups. It names no group then.
@@ -149,6 +153,7 @@ impl FrameKind {
         matches!(
             self,
             Self::Append
+                | Self::LogStart
                 | Self::BootstrapEntry
                 | Self::SnapshotStart
                 | Self::SnapshotChunk

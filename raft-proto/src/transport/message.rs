@@ -113,7 +113,7 @@ pub enum PeerMessage {
         /// The sender's term.
         term: Term,
         /// The leader's number for this transmission. It is never reused in the term. 0 if the snapshot answers a
-        /// [`PeerMessage::RepairRequest`]: then the sender need not lead.
+        /// [`PeerMessage::RepairRequest`] or a [`PeerMessage::SnapshotRequest`]: then the sender need not lead.
         number: u64,
         /// The description of the snapshot.
         meta: SnapshotMeta,
@@ -163,6 +163,11 @@ pub enum PeerMessage {
         number: u64,
         /// Offsets in the file, ascending. May be empty.
         ranges: Vec<Range<u64>>,
+    },
+    /// A witness asks its leader for a snapshot, to shorten its log. Repeated until it has one.
+    SnapshotRequest {
+        /// The snapshot should include this entry.
+        through: Index,
     },
     /// Proposals of the sender's host, for the leader of `term` to append. Sent once and never repeated.
     Forward {
@@ -325,6 +330,7 @@ impl PeerMessage {
             Self::Raft(Message::Vote { .. }) => FrameKind::Vote,
             Self::Raft(Message::VoteReply { .. }) => FrameKind::VoteReply,
             Self::Raft(Message::Append { .. }) => FrameKind::Append,
+            Self::Raft(Message::LogStart { .. }) => FrameKind::LogStart,
             Self::Raft(Message::AppendReply { .. }) => FrameKind::AppendReply,
             Self::Raft(Message::Heartbeat { .. }) | Self::Heartbeats(_) => FrameKind::Heartbeats,
             Self::Raft(Message::HeartbeatReply { .. }) | Self::HeartbeatReplies(_) => FrameKind::HeartbeatReplies,
@@ -349,6 +355,7 @@ impl PeerMessage {
             Self::SnapshotProgress { .. } => FrameKind::SnapshotProgress,
             Self::SnapshotRefused { .. } => FrameKind::SnapshotRefused,
             Self::SnapshotWanted { .. } => FrameKind::SnapshotWanted,
+            Self::SnapshotRequest { .. } => FrameKind::SnapshotRequest,
             Self::Forward { .. } => FrameKind::Forward,
             Self::ForwardReply { .. } => FrameKind::ForwardReply,
             Self::ReadIndex { .. } => FrameKind::ReadIndex,
@@ -395,6 +402,7 @@ impl PeerMessage {
                 Message::Heartbeat { .. } | Message::HeartbeatReply { .. } => {
                     panic!("heartbeats are only sent as rows")
                 }
+                Message::LogStart { term, number, ref start } => plain!(term, number, start),
                 Message::TimeoutNow { term } => plain!(term),
                 Message::Removed { index } => plain!(index),
             },
@@ -430,6 +438,7 @@ impl PeerMessage {
             }
             Self::SnapshotRefused { term, number, position, reason } => plain!(term, number, position, reason),
             Self::SnapshotWanted { number, ranges } => plain!(number, ranges),
+            Self::SnapshotRequest { through } => plain!(through),
             Self::Forward { request, previous, term, proposals } => {
                 assert!(!proposals.is_empty(), "a forward holds at least one proposal");
                 let rows: Vec<_> = proposals.iter().map(ForwardRow::of).collect();
@@ -483,6 +492,7 @@ impl PeerMessage {
                 };
                 Self::Raft(Message::AppendReply { term, number, outcome })
             }),
+            FrameKind::LogStart => plain!(|term, number, start| Self::Raft(Message::LogStart { term, number, start })),
             FrameKind::Heartbeats => plain!(|rows| Self::Heartbeats(some_rows(kind, rows)?)),
             FrameKind::HeartbeatReplies => plain!(|rows| Self::HeartbeatReplies(some_rows(kind, rows)?)),
             FrameKind::TimeoutNow => plain!(|term| Self::Raft(Message::TimeoutNow { term })),
@@ -530,6 +540,7 @@ impl PeerMessage {
                 plain!(|term, number, position, reason| Self::SnapshotRefused { term, number, position, reason })
             }
             FrameKind::SnapshotWanted => plain!(|number, ranges| Self::SnapshotWanted { number, ranges }),
+            FrameKind::SnapshotRequest => plain!(|through| Self::SnapshotRequest { through }),
             FrameKind::Forward => {
                 let (request, previous, term, rows): (_, _, _, Vec<ForwardRow>) = read_metadata(kind, metadata)?;
                 let named = rows.iter().map(|row| u64::from(row.length)).sum();

@@ -35,13 +35,16 @@ pub struct Member {
     pub metadata: Vec<u8>,
     /// Its name, if it drew its id. Another server that comes under this name may replace it.
     pub name: Option<ServerName>,
+    /// It is a witness: it has no state machine, and stores entries only while the full voters are late. That belongs to its data
+    /// directory, and never changes. Its priority does not count.
+    pub is_witness: bool,
 }
 
 impl Member {
     /// A voter with the default priority, and without metadata or a name.
     pub fn voter(id: ServerId, identity: Identity, address: String) -> Self {
         let (role, priority) = (MemberRole::Voter, Self::DEFAULT_PRIORITY);
-        Self { id, role, priority, identity, address, metadata: Vec::new(), name: None }
+        Self { id, role, priority, identity, address, metadata: Vec::new(), name: None, is_witness: false }
     }
 
     /// The priority of a member for which the operator chose none.
@@ -274,6 +277,24 @@ impl Configuration {
     /// Whether this server votes in the new or in the old configuration.
     pub fn is_voter(&self, id: ServerId) -> bool {
         self.outgoing_voters.contains(&id) || self.voters().any(|voter| voter == id)
+    }
+
+    /// Whether this server is a member and a witness.
+    pub fn is_witness(&self, id: ServerId) -> bool {
+        self.member(id).is_some_and(|member| member.is_witness)
+    }
+
+    /// Checks that the full voters among `members` are a majority of all voters. Otherwise no entry could leave the log of a witness.
+    pub(crate) fn check_witnesses(members: &[Member]) -> Result<(), String> {
+        let voters = || members.iter().filter(|member| member.role == MemberRole::Voter);
+        let (count, witnesses) = (voters().count(), voters().filter(|voter| voter.is_witness).count());
+        if 2 * witnesses < count {
+            return Ok(());
+        }
+        Err(format!(
+            "{witnesses} of {count} voters would be witnesses, and full servers must be the majority: add a full server, or do \
+             without a witness"
+        ))
     }
 
     /// Whether a change is in its joint phase: every decision needs a majority of both configurations (§6).

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Entry, Index, LogTime, Position, Term, WallTime};
+use super::{Entry, Index, LogTime, Position, SnapshotMeta, Term, WallTime};
 
 /// A message from one server of a group to another. Every message has its sender's term, except two:
 /// [`Message::PreVote`] has the term that its sender would campaign in, and [`Message::Removed`] holds in every term.
@@ -56,7 +56,16 @@ pub enum Message {
         /// The entries from `previous.index + 1` on, without a gap. They fit one frame, or there is one long entry.
         entries: Vec<Entry>,
     },
-    /// The answer to a [`Message::Append`]. [`AppendOutcome::Matched`] is sent only after these entries are durable.
+    /// Tells a witness that its log may begin behind an entry, because enough full voters have that entry.
+    LogStart {
+        /// The leader's term.
+        term: Term,
+        /// The number of this request, as in [`Message::Append`].
+        number: u64,
+        /// The entry, and the configuration in force there. It names no file.
+        start: Box<SnapshotMeta>,
+    },
+    /// The answer to a [`Message::Append`] or a [`Message::LogStart`]. [`AppendOutcome::Matched`] is sent only after these entries are durable.
     AppendReply {
         /// The follower's term.
         term: Term,
@@ -111,6 +120,7 @@ impl Message {
             | Self::Vote { term, .. }
             | Self::VoteReply { term, .. }
             | Self::Append { term, .. }
+            | Self::LogStart { term, .. }
             | Self::AppendReply { term, .. }
             | Self::Heartbeat { term, .. }
             | Self::HeartbeatReply { term, .. }

@@ -1,7 +1,7 @@
 //! Runs simulator seeds and reports what they found. `raft-sim --seeds N [--from S] [--threads T]` runs many. `raft-sim
 //! --seed X [--trace] [--without THING,...]` runs one, and prints every step with `--trace`. The first seeds that fail
-//! are made smaller: they run again and again, without what the failure does not need. Both take `--many-groups` or
-//! `--long-links`.
+//! are made smaller: they run again and again, without what the failure does not need. Both take `--many-groups`,
+//! `--long-links` or `--witnesses`.
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,7 +27,7 @@ fn main() -> ExitCode {
             eprintln!(
                 "usage: raft-sim --seeds N [--from S] [--threads T] | raft-sim --seed X [--trace] [--without THING,...]"
             );
-            eprintln!("       both also take --many-groups or --long-links");
+            eprintln!("       both also take --many-groups, --long-links or --witnesses");
             return ExitCode::from(2);
         }
     };
@@ -69,6 +69,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
             }
             "--many-groups" => arguments.options.scale = Scale::ManyGroups,
             "--long-links" => arguments.options.scale = Scale::LongLinks,
+            "--witnesses" => arguments.options.scale = Scale::Witnesses,
             "--trace" => arguments.options.trace = true,
             other => return Err(format!("unknown argument {other}")),
         }

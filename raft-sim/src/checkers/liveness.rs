@@ -163,6 +163,11 @@ impl World {
         self.attack_rng.shuffle(&mut voters);
         // The leader gets the place from which it reaches the fewest servers.
         voters.sort_by_key(|&voter| voter == leader);
+        if shape == Shape::Star && voters.len() > 3 {
+            // Only the hub reaches a majority, and a witness serves no one.
+            let hub = voters.iter().position(|&voter| !self.is_witness(voter)).unwrap_or(0);
+            voters.swap(0, hub);
+        }
         let others = (0..self.profile.servers).filter(|server| !voters.contains(server));
         let order: Vec<usize> = voters.iter().copied().chain(others).collect();
         let masks = shape.masks(&order);
@@ -214,6 +219,7 @@ impl World {
                 let io_queues = &self.servers[leader].io_queues;
                 let is_slow = io_queues.has_job() || io_queues.is_writing_log();
                 let may_depose = may_depose
+                    || self.preferred(leader, group).is_some()
                     || self.exemptions.grant(Exemption::LaterTermDeposes, !is_latest)
                     || self.exemptions.grant(Exemption::StalledDiskDeposes, is_slow);
                 self.led_through_partition = (!may_depose).then_some((leader, term));
@@ -244,13 +250,23 @@ impl World {
         ))
     }
 
-    /// The leader of the group. If several servers believe that they lead, the one in the highest term.
+    /// The leader of the group. If several servers believe that they lead, the one in the highest term. A witness does not count.
     pub(crate) fn leader(&self, group: usize) -> Option<usize> {
         let leads = |&server: &usize| {
             self.invariants[group].takes_part(server)
+                && !self.is_witness(server)
                 && self.invariants[group].view(server).is_some_and(|view| view.role == Role::Leader)
         };
         (0..self.profile.servers).filter(leads).max_by_key(|&server| self.term(server, group))
+    }
+
+    /// A voter to which a leader must return its leadership.
+    fn preferred(&self, leader: usize, group: usize) -> Option<usize> {
+        let configuration = self.configuration_of(leader, group)?;
+        let priority = |id| configuration.member(id).filter(|it| !it.is_witness).map_or(0, |it| it.priority);
+        let higher = configuration.voters().filter(|&id| priority(id) > priority(self.id_of(leader)));
+        let runs = |&server: &usize| self.invariants[group].takes_part(server) && !self.has_diverged(server, group);
+        higher.map(server_at).find(runs).filter(|_| self.profile.settings.return_leadership_after.is_some())
     }
 
     /// Checks whether the answers to a group's clients so far are linearizable.
@@ -322,6 +338,9 @@ impl World {
         if let Some(why) = takes_part.iter().find_map(|&server| self.unrepaired(server, group)) {
             return Ok(Err(why));
         }
+        if let Some(preferred) = self.preferred(leader, group) {
+            return Ok(Err(format!("group {group}: server {leader} leads, and not {preferred}")));
+        }
         let acknowledged = self.history.acknowledged(group);
         if acknowledged <= *self.convergence.proofs.entry(group).or_insert(acknowledged) {
             self.propose(leader, group, 1)?;
@@ -337,6 +356,12 @@ impl World {
         }
         let (last, digest) = self.state(leader, group);
         for &server in &takes_part {
+            if self.is_witness(server) {
+                match self.witness_converged(server, group, last, !self.need_no_witness(group, &configuration)) {
+                    Ok(()) => continue,
+                    Err(why) => return Ok(Err(why)),
+                }
+            }
             let (applied, other) = self.state(server, group);
             let view = self.invariants[group].view(server);
             let is_equal = view.is_some_and(|view| view.last.index == last && view.commit == last) && applied == last;

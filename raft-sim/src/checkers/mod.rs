@@ -12,3 +12,4 @@ mod observed;
 pub(crate) mod operations;
 pub(crate) mod stops;
 pub(crate) mod violation;
+mod witnesses;

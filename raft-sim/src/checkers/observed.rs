@@ -53,7 +53,7 @@ impl World {
         }
         for group in changed.into_iter().map(group_at) {
             let Some(process) = &self.servers[server].process else { return Ok(()) };
-            if !process.started[group] {
+            if !process.started[group] && !process.settings.is_witness {
                 continue;
             }
             let Some(view) = process.endpoint.observe(group_id(group)) else { continue };
@@ -76,6 +76,7 @@ impl World {
             }
             self.exemptions.grant(Exemption::MemoryForEachLeader, self.invariants[group].exceeds_one_leader(&view));
             self.coverage.elections_won += u64::from(changed.elected);
+            self.coverage.witnesses_elected += u64::from(changed.elected && self.is_witness(server));
             self.coverage.truncations += u64::from(changed.truncated);
             self.coverage.changes_joint += changed.joint;
             self.coverage.changes_undone += u64::from(changed.undone);
@@ -122,6 +123,8 @@ impl World {
         self.coverage.entries_repaired += rare.entries_repaired - before.entries_repaired;
         self.coverage.logs_repaired += rare.logs_repaired - before.logs_repaired;
         self.coverage.snapshots_for_repair += rare.snapshots_for_repair - before.snapshots_for_repair;
+        let received = rare.snapshots_for_repair - before.snapshots_for_repair;
+        self.coverage.snapshots_for_witnesses += if process.settings.is_witness { received } else { 0 };
         self.coverage.snapshots_damaged += rare.snapshots_damaged - before.snapshots_damaged;
         self.coverage.quiesces += rare.quiesces - before.quiesces;
         self.coverage.leaders_balanced += rare.leaders_balanced - before.leaders_balanced;
@@ -179,6 +182,10 @@ impl World {
             Message::Append { term, .. } | Message::Heartbeat { term, .. } | Message::HeartbeatReply { term, .. } => {
                 self.invariants[group].speaks(server, term)?;
             }
+            Message::LogStart { term, ref start, .. } => {
+                self.invariants[group].speaks(server, term)?;
+                self.check_log_start(server, group, start.position.index)?;
+            }
             Message::TimeoutNow { term } => {
                 self.invariants[group].speaks(server, term)?;
                 self.count_transfer(server, group);
@@ -189,6 +196,8 @@ impl World {
             | Message::VoteReply { granted: false, .. }
             | Message::Removed { .. } => {}
         }
+        let has_entries = matches!(message, Message::Append { entries, .. } if !entries.is_empty());
+        self.coverage.entries_for_witnesses += u64::from(has_entries && self.is_witness(to));
         let term = message.term().unwrap_or(0);
         if is_vote.is_none() && through.is_none() && term <= self.servers[server].synced_terms[group] {
             return Ok(());
@@ -223,14 +232,20 @@ impl World {
         let rule = "votes, terms and acknowledgements stand on synced bytes (Figure 2)";
         let broken = |what: String| Err(Violation::new(rule, format!("server {server}: {what}")));
         let mut files = SyncedFiles(&self.servers[server].disk);
-        let settings = self.profile.settings.clone();
+        let mut settings = self.profile.settings.clone();
+        settings.is_witness = self.is_witness(server);
         let mut endpoint =
             match Endpoint::open(settings, Me { id: self.id_of(server), ..Self::me(server) }, &mut files, [7; 32]) {
                 Ok(endpoint) => endpoint,
                 Err(error) if self.is_rightly_refused(server, &error) => return Ok(()),
                 Err(error) => return broken(format!("its synced bytes do not open: {error}")),
             };
-        endpoint.handle(Time(0), Event::StartGroup { group: group_id(group), mode: StartMode::Restart, applied: 0 });
+        if self.is_witness(server) {
+            endpoint.flush(Time(0));
+        } else {
+            endpoint
+                .handle(Time(0), Event::StartGroup { group: group_id(group), mode: StartMode::Restart, applied: 0 });
+        }
         let Some(view) = endpoint.observe(group_id(group)) else {
             return broken(format!("it names term {term}, and its synced bytes know no such group"));
         };
@@ -303,6 +318,9 @@ impl World {
             Message::HeartbeatReply { term, round, promise, .. } => {
                 let promise = promise.as_micros() as u64;
                 self.note(server, Kind::HeartbeatReply, [to, group, term, round, promise]);
+            }
+            Message::LogStart { term, number, ref start } => {
+                self.note(server, Kind::LogStart, [to, group, term, number, start.position.index]);
             }
             Message::TimeoutNow { term } => self.note(server, Kind::TimeoutNow, [to, group, term]),
             Message::Removed { index } => self.note(server, Kind::Removed, [to, group, index]),

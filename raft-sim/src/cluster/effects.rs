@@ -74,6 +74,9 @@ impl World {
     /// Checks and records work for a state machine, and queues it.
     fn give_work(&mut self, server: usize, id: GroupId, work: Work) -> Checked {
         let (group, begins_snapshot) = (group_at(id), matches!(work, Work::BeginSnapshot { .. }));
+        if self.is_witness(server) {
+            return Err(Violation::new("a witness has no state machine", format!("server {server} has {work:?}")));
+        }
         match &work {
             Work::Apply { entries, proposed, .. } => {
                 let (Some(first), Some(last)) = (entries.first(), entries.last()) else {

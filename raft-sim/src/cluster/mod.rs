@@ -257,7 +257,13 @@ impl World {
         let stream = |name: u64| Rng::with_seed(options.seed ^ name);
         let mut rng = Rng::with_seed(options.seed);
         let mut attack_rng = stream(0x6174_7461_636b);
-        let mut profile = Profile::new(&mut rng).with_attacks(&mut attack_rng);
+        let mut witness_rng = stream(0x77_6974_6e65_7373);
+        let has_witnesses = options.scale == Scale::Witnesses || !options.scale.is_small() && witness_rng.u8(..3) == 0;
+        let mut profile = Profile::new(&mut rng);
+        if has_witnesses {
+            profile = profile.with_three_at_least();
+        }
+        profile = profile.with_attacks(&mut attack_rng);
         profile = profile.with_digests(&mut stream(0x6469_6765_7374));
         profile = profile.with_extras(stream);
         let mut damage_rng = stream(0x666c_6970);
@@ -285,12 +291,15 @@ impl World {
             profile.attacks.quorum_loss_at = Some(profile.faults_end / 2);
         }
         let mut volume_rng = stream(0x766f_6c75_6d65);
-        let is_usual = options.scale == Scale::Usual && !options.clocks_beyond_bound && !options.links_beyond_bound;
+        let is_usual = options.scale.is_small() && !options.clocks_beyond_bound && !options.links_beyond_bound;
         if is_usual && !options.records_calls && !options.reductions.contains(&Reduction::LostVolumes) {
             profile = profile.with_lost_volumes(&mut volume_rng);
         }
         if is_usual && !options.records_calls {
             profile = profile.with_small_disks(&mut stream(0x73_6d61_6c6c));
+        }
+        if has_witnesses {
+            profile = profile.with_witnesses(&mut witness_rng);
         }
         if let Some(servers) = options.by_hand {
             profile = Profile::by_hand(servers);

@@ -47,6 +47,7 @@ impl World {
         let seed = std::array::from_fn(|_| self.rng.u8(..));
         let settings = self.settings_of_start();
         let (mut settings, me) = self.arguments(server, settings);
+        settings.is_witness = self.is_witness(server);
         self.remote.configure(server, &mut settings);
         let this = &mut self.servers[server];
         this.epoch += 1;
@@ -91,6 +92,9 @@ impl World {
 
     /// The host starts a group. It makes the same call at the first start and at every later one.
     pub(crate) fn start_group(&mut self, server: usize, group: usize) -> Checked {
+        if self.is_witness(server) {
+            return Ok(());
+        }
         // A state without a command is no state of its own.
         let saved = &self.servers[server].saved[group];
         let state = if self.profile.durable_host && saved.revision > 0 { saved.clone() } else { State::default() };

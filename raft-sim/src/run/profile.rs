@@ -24,6 +24,8 @@ pub enum Scale {
     ManyGroups,
     /// Round trips of tens of milliseconds.
     LongLinks,
+    /// As usual, and some servers are witnesses.
+    Witnesses,
 }
 
 impl Scale {
@@ -33,7 +35,13 @@ impl Scale {
             Self::Usual => "",
             Self::ManyGroups => " --many-groups",
             Self::LongLinks => " --long-links",
+            Self::Witnesses => " --witnesses",
         }
+    }
+
+    /// Whether the cluster is small and its links are short, as all attacks need it.
+    pub(crate) fn is_small(self) -> bool {
+        matches!(self, Self::Usual | Self::Witnesses)
     }
 }
 
@@ -53,6 +61,8 @@ pub(crate) struct Profile {
     pub(crate) servers: usize,
     /// How many of them bootstrap each group: the first ones.
     pub(crate) initial: usize,
+    /// The servers that are witnesses, one bit for each. If the servers have names, the places.
+    pub(crate) witnesses: u8,
     /// The mean time between two requests of an operator, if there is an operator.
     pub(crate) operator_interval: Option<Duration>,
     /// The settings with which the groups are bootstrapped.
@@ -263,6 +273,23 @@ impl Profile {
         self
     }
 
+    /// Makes room for a witness among the initial members.
+    pub(crate) fn with_three_at_least(mut self) -> Self {
+        (self.initial, self.servers) = (self.initial.max(3), self.servers.max(3));
+        self
+    }
+
+    /// Chooses the witnesses: one of the initial members, seldom two of five, and a third of the servers that may be added. The first
+    /// name belongs to a full server.
+    pub(crate) fn with_witnesses(mut self, rng: &mut Rng) -> Self {
+        let first = usize::from(self.attacks.volume_interval.is_some());
+        for _ in 0..if self.initial == 5 && rng.u8(..4) == 0 { 2 } else { 1 } {
+            self.witnesses |= 1 << rng.usize(first..self.initial);
+        }
+        (self.initial..MAX_SERVERS).for_each(|server| self.witnesses |= u8::from(rng.u8(..3) == 0) << server);
+        self
+    }
+
     /// Adds the attacks, from a random stream of their own.
     pub(crate) fn with_attacks(mut self, rng: &mut Rng) -> Self {
         self.attacks = Attacks::new(rng, self.faults_end);
@@ -308,6 +335,9 @@ impl Profile {
         self.has_files = stream(0x66_696c_6573).u8(..3) == 0;
         // In half, state machines have timers.
         self.has_timers = stream(0x7469_6d65_7273).bool();
+        // In half, leadership returns to a higher priority.
+        let mut rng = stream(0x686f_6d65);
+        self.settings.return_leadership_after = rng.bool().then(|| Duration::from_millis(rng.u64(50..200)));
         // In half, segments begin as short as they can be.
         self.settings.first_segment_bytes = if stream(0x6772_6f77).bool() { 64 << 10 } else { u64::MAX };
         self
@@ -405,12 +435,12 @@ impl Profile {
     /// Makes the cluster larger. Attacks that need a single group, small disks or short links are left out.
     pub(crate) fn at_scale(mut self, scale: Scale, rng: &mut Rng) -> Self {
         self.scale = scale;
-        if scale != Scale::Usual {
+        if !scale.is_small() {
             // A frame that takes a hundred times as long holds up its stream. Here, that would leave no time for an election.
             self.network.slow_permille = 0;
         }
         match scale {
-            Scale::Usual => {}
+            Scale::Usual | Scale::Witnesses => {}
             Scale::ManyGroups => {
                 self.groups = rng.usize(100..=300);
                 self.settings.campaigns = rng.usize(16..=256);

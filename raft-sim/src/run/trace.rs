@@ -77,6 +77,7 @@ kinds! {
     ConflictMore = "    hint {} in term {}, last {}",
     Heartbeat = "  to {}: group {} heartbeat in term {}, round {}, commit {}",
     HeartbeatReply = "  to {}: group {} heartbeat reply in term {}, round {}, promises {} us",
+    LogStart = "  to {}: group {} in term {}, request {}: the log may begin behind {}",
     TimeoutNow = "  to {}: group {} told to campaign, in term {}",
     Removed = "  to {}: group {} removed by entry {}",
     Propose = "client: proposes {} items from tag {} in group {}, {} bytes",

@@ -138,8 +138,14 @@ impl World {
         let has_files = |server: usize| {
             self.servers[server].disk.names().iter().any(|file| file.0.starts_with(&format!("snapshot-{id}-")))
         };
-        let behind =
-            members.into_iter().find(|&server| !knows(server) || self.is_up(server, group) || has_files(server));
+        // No host starts the group at a witness that has never had it.
+        let has_nothing = |server| {
+            let lacks_it = self.endpoint(server).is_some_and(|it| !it.is_started(id));
+            self.is_witness(server) && lacks_it && !invariants.has_bootstrap_entry(server)
+        };
+        let behind = members
+            .into_iter()
+            .find(|&server| !knows(server) && !has_nothing(server) || self.is_up(server, group) || has_files(server));
         Some(behind.map_or(Ok(()), |server| Err(format!("group {group} is deleted, and server {server} still has it"))))
     }
 }

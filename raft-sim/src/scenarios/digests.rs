@@ -126,7 +126,7 @@ impl World {
     /// Corrupts the state of some host.
     pub(crate) fn corrupt(&mut self) {
         let (server, group) = (self.rng.usize(..self.profile.servers), self.rng.usize(..self.profile.groups));
-        let process = self.servers[server].process.as_mut();
+        let process = self.servers[server].process.as_mut().filter(|process| !process.settings.is_witness);
         let host = process.map(|process| &mut process.hosts[group]).filter(|host| !host.executor.applier().is_over());
         let Some(host) = host.filter(|_| self.invariants[group].takes_part(server)) else {
             return self.queue.after(Duration::from_millis(100), Scheduled::Corrupt);
@@ -266,9 +266,12 @@ impl World {
         if self.profile.digest_interval.is_none() {
             return Ok(Ok(false));
         }
+        // A witness has no digest.
+        let needs_witness = self.configuration_of(leader, group).is_some_and(|it| !self.need_no_witness(group, &it));
         match self.comparing[group].last {
             Last::Done(CheckResult::Agreed) => return Ok(Ok(false)),
             Last::Done(CheckResult::Split) => return Ok(Ok(self.exemptions.grant(Exemption::SplitStates, true))),
+            Last::Done(CheckResult::Undecided) if needs_witness => return Ok(Ok(false)),
             Last::Asked { tag, server, epoch } if self.history.is_open(tag) && self.servers[server].epoch == epoch => {}
             last => {
                 // A consistency check that waits for a dead member needs one leader for all its time.

@@ -14,7 +14,6 @@ use crate::checkers::violation::Violation;
 use crate::cluster::{Checked, World};
 use crate::random::Rng;
 use crate::run::options::Options;
-use crate::run::profile::Scale;
 
 /// New groups are bootstrapped so long after the old ones were lost.
 const PAUSE: Duration = Duration::from_secs(3);
@@ -45,7 +44,7 @@ pub(crate) enum Sequel {
 impl Sequel {
     pub(crate) fn of(options: &Options) -> Self {
         match Rng::with_seed(options.seed ^ 0x7365_7175_656c).u8(..24) {
-            _ if options.scale != Scale::Usual || options.records_calls || options.by_hand.is_some() => Self::None,
+            _ if !options.scale.is_small() || options.records_calls || options.by_hand.is_some() => Self::None,
             0 | 1 => Self::NewGroups,
             2 => Self::SameFloor,
             _ => Self::None,

@@ -134,7 +134,7 @@ impl World {
                 left.pop();
             }
         }
-        (!left.is_empty()).then_some(left)
+        left.iter().any(|&server| !self.is_witness(server)).then_some(left)
     }
 
     /// Recovers the group on the remaining server with the longest log, and seldom on another one.
@@ -181,6 +181,7 @@ impl World {
             let recovery = match Recovery::open(&mut self.servers[server].disk, &request, seed) {
                 Ok(recovery) => recovery,
                 Err(RecoveryRefusal::NotMember { .. } | RecoveryRefusal::OnlyVoter { .. }) => return Ok(None),
+                Err(RecoveryRefusal::Witness) if self.is_witness(server) => return Ok(None),
                 Err(refusal) => return Err(broken(server, &refusal)),
             };
             let death = match self.attack_rng.u8(..6) {

@@ -88,7 +88,7 @@ impl World {
         // A change that ran out of time has removed its learner, and the group refuses that id.
         let successor = self.remedies.successors[&server_at(old.id)];
         let successor = successor.filter(|&new| !members.removed.contains(&server_id(new)));
-        let Some(new) = successor.or_else(|| self.add_server()) else { return Ok(false) };
+        let Some(new) = successor.or_else(|| self.add_server(old.is_witness)) else { return Ok(false) };
         self.remedies.successors.insert(server_at(old.id), Some(new));
         let Some((tag, request_id)) = self.begin_operation(leader, group, Request::Change) else { return Ok(true) };
         let (id, address) = (server_id(new), format!("s{new}:1"));
@@ -100,9 +100,10 @@ impl World {
     }
 
     /// Starts a new server with an empty directory.
-    fn add_server(&mut self) -> Option<usize> {
+    fn add_server(&mut self, is_witness: bool) -> Option<usize> {
         let server = Some(self.servers.len()).filter(|&server| server < MAX_SERVERS)?;
         self.profile.servers += 1;
+        self.profile.witnesses = self.profile.witnesses & !(1 << server) | u8::from(is_witness) << server;
         self.servers.push(Server::new(&self.profile));
         self.invariants.iter_mut().for_each(Invariants::add_server);
         self.coverage.servers_replaced += 1;
@@ -145,19 +146,28 @@ impl World {
         runs.then_some(endpoint)
     }
 
-    /// Whether a quorum would vote for a server, and that can repair its log.
+    /// Whether a quorum would vote for a full server, and that can repair its log. A witness may pass its own log on to it.
     fn could_be_elected(&self, server: usize, group: usize) -> bool {
         let last = |server| Some(self.active(server, group)?.observe(group_id(group))?.last);
         let configurations = self.active(server, group).map(|it| it.observe_configurations(group_id(group)));
         let Some((_, members)) = configurations.and_then(<[_]>::last) else { return false };
-        let votes = |id| last(server_at(id)).is_some_and(|own| Some(own) <= last(server));
-        members.is_voter(self.id_of(server)) && is_quorum(members, votes) && !self.lacks_a_copy(server, group)
+        let is_intact = |voter| !self.lacks_a_copy(voter, group);
+        let witnesses = members.voters().map(server_at).filter(|&voter| self.is_witness(voter) && is_intact(voter));
+        let reached = witnesses.chain([server]).map(last).max().flatten();
+        let votes = |id| last(server_at(id)).is_some_and(|own| Some(own) <= reached);
+        members.is_voter(self.id_of(server))
+            && !self.is_witness(server)
+            && is_quorum(members, votes)
+            && is_intact(server)
     }
 
     /// Whether a server waits for an entry that none of the members that it knows can give it.
     fn lacks_a_copy(&self, server: usize, group: usize) -> bool {
         let id = group_id(group);
         let Some(endpoint) = self.active(server, group) else { return false };
+        if self.has_lost_its_snapshot(server, group) {
+            return true;
+        }
         let Some(index) = endpoint.observe_damage(id).and_then(|(_, blocked)| blocked) else { return false };
         let position = Position { term: endpoint.observe_entry(id, index).map_or(0, |(term, _)| term), index };
         let members = &endpoint.observe_configurations(id).last().expect("the group is bootstrapped").1.members;
@@ -169,8 +179,17 @@ impl World {
         let (id, Some(endpoint)) = (group_id(group), self.active(member, group)) else { return false };
         let knows = endpoint.observe_configurations(id).iter().any(|(_, it)| it.member(self.id_of(server)).is_some());
         let is_intact = endpoint.observe_damage(id).is_some_and(|(damaged, _)| !damaged.contains(&index));
-        let has_entry = is_intact && endpoint.observe_entry(id, index).is_some_and(|(found, _)| found == term);
-        knows && (has_entry || endpoint.group_status(id).is_some_and(|status| index <= status.snapshot))
+        let is_in_log = endpoint.observe(id).is_some_and(|observed| index > observed.base.index);
+        let has_entry =
+            is_intact && is_in_log && endpoint.observe_entry(id, index).is_some_and(|(found, _)| found == term);
+        let has_snapshot = endpoint.group_status(id).is_some_and(|status| index <= status.snapshot);
+        knows && (has_entry || has_snapshot && !self.has_lost_its_snapshot(member, group))
+    }
+
+    /// Whether a server is a witness with a damaged snapshot. It has no state from which it could take another one.
+    fn has_lost_its_snapshot(&self, server: usize, group: usize) -> bool {
+        let damage = self.status_of(server, group).and_then(|status| status.damage);
+        self.is_witness(server) && damage.is_some_and(|damage| damage.contains("snapshot-"))
     }
 
     /// Restarts a replica that differs without the host's own state, once. Returns whether there is one.

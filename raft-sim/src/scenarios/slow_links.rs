@@ -63,7 +63,7 @@ impl World {
     }
 
     fn next_long_command(&mut self, before: u8, leader: (usize, Term), voters: &[usize]) -> Checked {
-        let follower = voters.iter().copied().find(|&voter| voter != leader.0);
+        let follower = voters.iter().copied().find(|&voter| voter != leader.0 && !self.is_witness(voter));
         let at = follower.filter(|_| self.profile.settings.forwarding && before % 2 == 1).unwrap_or(leader.0);
         let (since, acknowledged) = (self.queue.now(), self.history.acknowledged(0));
         self.phase = Phase::SlowLinks(LongCommand { since, before, at, leader, acknowledged });
@@ -84,7 +84,8 @@ impl World {
             let what = format!("server {leader} led term {term}, and now {:?} leads", self.leader(0));
             return Err(Violation::new("a long command on a slow link deposes no leader", what));
         };
-        let applied: Vec<Index> = voters.iter().map(|&voter| self.state(voter, 0).0).collect();
+        let full_voters = voters.iter().filter(|&&voter| !self.is_witness(voter));
+        let applied: Vec<Index> = full_voters.map(|&voter| self.state(voter, 0).0).collect();
         let is_acknowledged = self.history.acknowledged(0) > command.acknowledged;
         if !is_acknowledged || applied.iter().any(|&index| index != applied[0]) {
             if passed > COMMITTED_WITHIN {

@@ -45,6 +45,21 @@ fn works(survey: &Survey, asked: &Asked) -> bool {
     })
 }
 
+fn has_disk_trouble(asked: &Asked) -> bool {
+    asked.answer().is_some_and(|it| it.health.is_disk_full || it.health.is_disk_stalled)
+}
+
+/// How many more voters the group can lose, and still commit. `None` if it commits nothing, or its members are not known.
+pub(crate) fn spare_voters(survey: &Survey) -> Option<usize> {
+    let configuration = survey.configuration.as_ref()?;
+    let is_able = |asked: &&Asked| works(survey, asked) && !has_disk_trouble(asked);
+    let able: BTreeSet<_> = survey.servers.iter().filter(is_able).filter_map(Asked::id).collect();
+    let halves = [configuration.voters().collect(), configuration.outgoing_voters.clone()];
+    let spare =
+        |voters: &Vec<ServerId>| voters.iter().filter(|id| able.contains(id)).count().checked_sub(voters.len() / 2 + 1);
+    halves.iter().filter(|voters| !voters.is_empty()).map(spare).min()?
+}
+
 fn no_quorum(survey: &Survey, configuration: &Configuration) -> Option<Finding> {
     let (working, voters) = lacks_majority(survey, configuration, |asked| works(survey, asked))?;
     let (group, needed) = (survey.group, voters.len() / 2 + 1);
@@ -74,10 +89,10 @@ fn no_quorum(survey: &Survey, configuration: &Configuration) -> Option<Finding> 
     if lacks_majority(survey, configuration, may_have_data).is_none() {
         return Some(finding);
     }
-    let mut remaining = survey.answers().filter(|(asked, _)| may_have_data(asked)).peekable();
+    let mut remaining = survey.answers().filter(|(asked, _)| may_have_data(asked) && !asked.is_witness()).peekable();
     if remaining.peek().is_none() {
         return Some(finding.step(
-            "Only if they are lost for good, run `raftctl inspect DIRECTORY` for every data directory that is left. It prints \
+            "Only if they are lost for good, run `raftctl inspect DIRECTORY` for every data directory of a full server that is left. It prints \
              the command `raftctl recover`. If none is left, restore a backup into a new group (docs/operations.md).",
         ));
     }
@@ -92,9 +107,7 @@ fn no_quorum(survey: &Survey, configuration: &Configuration) -> Option<Finding> 
 }
 
 fn no_disks(survey: &Survey, configuration: &Configuration) -> Option<Finding> {
-    let has_trouble =
-        |asked: &Asked| asked.answer().is_some_and(|it| it.health.is_disk_full || it.health.is_disk_stalled);
-    lacks_majority(survey, configuration, |asked| works(survey, asked) && !has_trouble(asked))?;
+    lacks_majority(survey, configuration, |asked| works(survey, asked) && !has_disk_trouble(asked))?;
     let cause = format!("group {} commits nothing: too few of its voters can write to their disks", survey.group);
     Some(Finding::unavailable("no-disks", cause).step("Mend the problems below. The group then continues by itself."))
 }

@@ -14,6 +14,7 @@ use raft_engine::ServerId;
 use raft_engine::operator::{EventKind, EventReport};
 
 pub(crate) use self::finding::{Finding, Health};
+pub(crate) use self::group::spare_voters;
 use crate::survey::{Asked, Survey};
 
 /// A server repeats an event at least every ten minutes while its cause lasts. So older ones are over.
@@ -115,11 +116,14 @@ fn replacement(survey: &Survey, old: Option<ServerId>) -> String {
     let new = configuration.highest_id().0.saturating_add(1 + absent.filter(|&id| id < old).count() as u64);
     let has_metadata = configuration.member(old).is_some_and(|member| !member.metadata.is_empty());
     let metadata = if has_metadata { " --metadata TEXT" } else { "" };
+    let (kind, join) = match configuration.is_witness(old) {
+        true => ("witness", String::new()),
+        false => ("server", format!(", let it join at {}", contact.address)),
+    };
     format!(
-        "replace server {old}{}: start a new server with id {new} and an empty directory, let it join at {}, and run {} with its \
+        "replace server {old}{}: start a new {kind} with id {new} and an empty directory{join}, and run {} with its \
          address, and with the options of this command. Never use id {old} with another directory",
         if survey.leader().is_none() { ", once the group has a leader" } else { "" },
-        contact.address,
         command(survey, format_args!("add {new} HOST:PORT --replace {old}{metadata}")),
     )
 }

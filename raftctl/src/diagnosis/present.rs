@@ -117,6 +117,14 @@ impl Present<'_> {
             )
             .step("They learn of it when they are connected to a member that knows. Check the network if this lasts.");
         }
+        if self.asked.is_witness() {
+            return Finding::degraded(
+                "group-not-started",
+                format!("{name} is a witness, and no member has named group {group} to it"),
+            )
+            .step(format!("If the group runs without it, add it: {}.", self.run("add ID HOST:PORT")))
+            .step("Otherwise start the full servers, with this witness among their members and with its secret.");
+        }
         let others = list(self.answer.groups.iter().take(10).map(|summary| summary.id));
         Finding::degraded(
             "group-not-started",
@@ -278,7 +286,7 @@ impl Present<'_> {
 
     fn of_progress(&self, status: &GroupStatus) -> Option<Finding> {
         let (name, unapplied) = (&self.name, status.commit.min(status.durable).saturating_sub(status.applied));
-        if self.answer.is_stuck || unapplied > BACKLOG_ENTRIES {
+        if (self.answer.is_stuck || unapplied > BACKLOG_ENTRIES) && !self.asked.is_witness() {
             let how = match self.answer.is_stuck {
                 true => format!("applied nothing while this command watched it for {} ms", STUCK_AFTER.as_millis()),
                 false => "is too slow".to_owned(),

@@ -20,7 +20,7 @@ AT(raft_member, votes, 44);
 AT(raft_member, durable_index, 48);
 AT(raft_member, lag_ms, 56);
 AT(raft_member, is_alive, 64);
-AT(raft_member, reserved0, 68);
+AT(raft_member, is_witness, 68);
 
 SIZE(raft_command, 72);
 AT(raft_command, revision, 0);

@@ -3,7 +3,6 @@
 //! Every member has the same bytes. Their hash is the group's *lineage*. If the group is recovered from the loss of its
 //! quorum, it gets a new lineage.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,9 +13,10 @@ use crate::codec;
 use crate::endpoint::event::MemberSpec;
 use crate::endpoint::peers::validation::{check_configuration, check_received_configuration};
 use crate::endpoint::settings::InitialMember;
+use crate::raft::Directories;
 use crate::types::{
-    Ballot, ClusterId, Configuration, Entry, EntryKind, FIRST_INDEX, GroupId, GroupSettings, Identity, Lineage,
-    LogTime, MAX_REVISION_FLOOR, Member, MemberRole, NewEntry, Position, Revision, ServerId,
+    Ballot, ClusterId, Configuration, Entry, EntryKind, FIRST_INDEX, GroupId, GroupSettings, Lineage, LogTime,
+    MAX_REVISION_FLOOR, Member, MemberRole, NewEntry, Position, Revision, ServerId,
 };
 
 /// The payload of the bootstrap entry.
@@ -41,23 +41,24 @@ struct Arguments<'a> {
 }
 
 impl BootstrapEntry {
-    /// The payload for these arguments. `members` is sorted by id, and `identities` holds the directory of each.
+    /// The payload for these arguments. `members` is sorted by id, and `directories` holds the directory of each.
     pub(crate) fn new(
         cluster: &ClusterId,
         group: GroupId,
         members: &[MemberSpec],
         settings: &GroupSettings,
-        identities: &BTreeMap<ServerId, Identity>,
+        directories: &Directories,
         revision: Revision,
     ) -> Self {
         let members = members.iter().map(|member| Member {
             id: member.id,
             role: MemberRole::Voter,
             priority: member.priority,
-            identity: identities[&member.id],
+            identity: directories[&member.id].identity,
             address: member.address.clone(),
             metadata: member.metadata.clone(),
             name: None,
+            is_witness: directories[&member.id].is_witness,
         });
         Self::of_members(cluster, group, members.collect(), settings, revision)
     }

@@ -7,12 +7,13 @@ use crate::endpoint::bootstrap::bootstrap_entry::{BootstrapEntry, digest_of_argu
 use crate::endpoint::context::Context;
 use crate::endpoint::event::{ConnectionId, MemberSpec};
 use crate::endpoint::settings::Settings;
+use crate::raft::{Directories, Directory};
 use crate::types::{ClusterId, Configuration, Entry, GroupId, GroupSettings, Identity, ServerId};
 
 /// A member that was started with the same arguments, as it said on a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Introduction {
-    pub(crate) identity: Identity,
+    pub(crate) directory: Directory,
     /// It has a bootstrap entry.
     pub(crate) is_bootstrapped: bool,
     /// What it said holds until this connection ends.
@@ -87,11 +88,6 @@ impl Bootstrapping {
         self.members.iter().map(|member| member.id).filter(move |&id| id != me)
     }
 
-    /// Whether `me` is the member that makes the bootstrap entry.
-    pub(crate) fn makes_bootstrap_entry(&self, me: ServerId) -> bool {
-        self.members[0].id == me
-    }
-
     /// The directories of all members but `me`, if each of them is connected now, has introduced itself, and has no
     /// bootstrap entry. `connected` names the directory that is connected under an id, `is_open` tells whether a connection is
     /// open.
@@ -100,12 +96,12 @@ impl Bootstrapping {
         me: ServerId,
         connected: impl Fn(ServerId) -> Option<Identity>,
         is_open: impl Fn(ConnectionId) -> bool,
-    ) -> Option<BTreeMap<ServerId, Identity>> {
+    ) -> Option<Directories> {
         self.others(me)
             .map(|id| {
                 let introduction = self.introduced.get(&id).filter(|it| is_open(it.connection))?;
-                let is_ready = connected(id) == Some(introduction.identity) && !introduction.is_bootstrapped;
-                is_ready.then_some((id, introduction.identity))
+                let is_ready = connected(id) == Some(introduction.directory.identity) && !introduction.is_bootstrapped;
+                is_ready.then_some((id, introduction.directory))
             })
             .collect()
     }
@@ -164,19 +160,18 @@ mod tests {
             .expect("good arguments")
     }
 
-    fn identities(ids: &[u64]) -> BTreeMap<ServerId, Identity> {
-        ids.iter().map(|&id| (ServerId(id), Identity([id as u8; 16]))).collect()
+    fn directories(ids: &[u64]) -> Directories {
+        ids.iter().map(|&id| (ServerId(id), Directory::plain(Identity([id as u8; 16])))).collect()
     }
 
     fn introduction(id: u8, is_bootstrapped: bool) -> Introduction {
-        Introduction { identity: Identity([id; 16]), is_bootstrapped, connection: CONNECTION }
+        Introduction { directory: Directory::plain(Identity([id; 16])), is_bootstrapped, connection: CONNECTION }
     }
 
     #[test]
     fn the_order_of_the_member_list_does_not_matter() {
         assert_eq!(bootstrapping(&[3, 1, 2], 1).digest, bootstrapping(&[1, 2, 3], 2).digest);
         assert_ne!(bootstrapping(&[1, 2], 1).digest, bootstrapping(&[1, 2, 3], 1).digest);
-        assert!(bootstrapping(&[3, 2], 2).makes_bootstrap_entry(ServerId(2)));
     }
 
     #[test]
@@ -201,7 +196,7 @@ mod tests {
         let bootstrapping = bootstrapping(&[1, 2, 3], 2);
         let (members, settings) = (&bootstrapping.members, &bootstrapping.settings);
         let entry =
-            BootstrapEntry::new(&cluster(), GroupId(1), members, settings, &identities(&[1, 2, 3]), 0).to_entry();
+            BootstrapEntry::new(&cluster(), GroupId(1), members, settings, &directories(&[1, 2, 3]), 0).to_entry();
         assert!(bootstrapping.check_entry(&entry, ServerId(2), Identity([2; 16])).is_ok());
         let refusal = bootstrapping.check_entry(&entry, ServerId(2), Identity([9; 16])).expect_err("another directory");
         assert!(refusal.contains("new id"), "{refusal}");
@@ -212,9 +207,9 @@ mod tests {
     #[test]
     fn a_bootstrap_waits_until_all_members_are_ready_at_once() {
         let mut bootstrapping = bootstrapping(&[1, 2, 3], 1);
-        let connected = identities(&[1, 2, 3]);
+        let connected = directories(&[1, 2, 3]);
         let others = |bootstrapping: &Bootstrapping, is_open| {
-            bootstrapping.all_others(ServerId(1), |id| connected.get(&id).copied(), |_| is_open)
+            bootstrapping.all_others(ServerId(1), |id| connected.get(&id).map(|it| it.identity), |_| is_open)
         };
         bootstrapping.introduced.insert(ServerId(2), introduction(2, false));
         assert_eq!(others(&bootstrapping, true), None, "server 3 is missing");

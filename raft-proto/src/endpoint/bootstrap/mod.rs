@@ -10,3 +10,4 @@ pub(super) mod named;
 pub(super) mod replacement;
 pub(super) mod stages;
 pub(super) mod start;
+mod witness;

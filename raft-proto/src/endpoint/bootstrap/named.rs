@@ -36,7 +36,7 @@ pub(crate) struct NamedBootstrap {
     /// Sorted by name.
     initial_members: Vec<InitialMember>,
     settings: GroupSettings,
-    /// The hash of all arguments.
+    /// The hash of all arguments. A witness does not know the group's settings, and takes the hash of the coordinator.
     digest: [u8; 32],
     /// At the coordinator: the number of its ballot.
     number: u64,
@@ -94,6 +94,9 @@ impl NamedBootstrap {
         digest: [u8; 32],
         ballot: Ballot,
     ) -> Result<(), String> {
+        if cx.settings.is_witness && peer.name == Some(self.coordinator()) {
+            self.digest = digest;
+        }
         let Some(name) = peer.name.filter(|&name| digest == self.digest && self.is_initial_member(name)) else {
             let (group, me, other) = (cx.id(), self.me, peer.id);
             return Err(format!(
@@ -133,13 +136,14 @@ impl NamedBootstrap {
             let said = cx.peers.peer_at(connection)?;
             let is_fresh = cx.now.since(at) < cx.settings.election_timeout * TIMEOUTS_OF_A_STATEMENT;
             let is_reached = cx.peers.peer(said.id).is_some_and(|peer| peer.identity == said.identity);
-            (is_fresh && is_reached).then_some((said.id, said.identity))
+            (is_fresh && is_reached).then_some((said.id, said.identity, said.is_witness))
         };
         let member = |initial_member: &InitialMember| {
             let InitialMember { name, address, metadata } = initial_member.clone();
-            let (id, identity) = if name == self.me { (cx.me(), cx.server.identity) } else { empty(name)? };
+            let (id, identity, is_witness) =
+                if name == self.me { (cx.me(), cx.server.identity, false) } else { empty(name)? };
             let (role, priority) = (MemberRole::Voter, Member::DEFAULT_PRIORITY);
-            Some(Member { id, role, priority, identity, address, metadata, name: Some(name) })
+            Some(Member { id, role, priority, identity, address, metadata, name: Some(name), is_witness })
         };
         let (ballot, members) = (self.ballot(cx)?, self.initial_members.iter().map(member).collect::<Option<_>>()?);
         let mut payload =

@@ -50,13 +50,17 @@ pub(crate) fn on_request(cx: &mut Context<'_>, peer: &Peer) -> bool {
         (None, _) => {
             format!("the group has no member with the name {name}: this server waits until an operator adds it")
         }
+        (Some(holder), _) if holder.is_witness != peer.is_witness => {
+            let kind = if holder.is_witness { "a witness" } else { "a full server" };
+            format!("{name} is {kind} in this group: start {kind} under this name, or replace the member by hand")
+        }
         (Some(holder), None) => format!(
             "server {} has the place of {name}, and the group replaces no member by itself. Give the servers a secret or \
              certificates, and `replace_after_ms`; or replace the member by hand",
             holder.id
         ),
         (Some(holder), Some(after)) => {
-            let admit = |place| move |raft: &mut Raft| raft.admit_successor(now, (id, peer.identity, name), place);
+            let admit = |place| move |raft: &mut Raft| raft.admit_successor(now, (id, peer.into()), place);
             if find(cx, peer, holder).and_then(|place| cx.common.run(admit(place))) == Some(true) {
                 cx.warn(format_args!(
                     "server {} was silent for {after:?}: server {id} replaces it as {name}",

@@ -8,6 +8,8 @@
 //! *Joining:* a server that is started with the addresses of some members gets the bootstrap entry from any of them, and waits
 //! until a leader adds it.
 //!
+//! A *witness* always joins (`witness.rs`), and agrees to any arguments meanwhile. The lowest id of a full member counts.
+//!
 //! A *named* server always joins. If it is an initial member, it may bootstrap the group meanwhile (`named.rs`).
 //!
 //! Until the bootstrap entry is durable, a member neither asks for votes nor grants them.
@@ -21,9 +23,9 @@ use crate::endpoint::bootstrap::bootstrap_entry::{BootstrapEntry, lineage_of};
 use crate::endpoint::context::{Bootstrapped, Common, Context, WARN_AFTER};
 use crate::endpoint::event::{ConnectionId, HostEvent};
 use crate::endpoint::peers::Peers;
-use crate::raft::{Raft, Restored};
+use crate::raft::{Directory, Raft, Restored};
 use crate::transport::{Peer, PeerMessage};
-use crate::types::{Ballot, Entry, HardState, Lineage, Position, Role, ServerId};
+use crate::types::{Ballot, Configuration, Entry, HardState, Lineage, Position, Role, ServerId};
 
 /// How this server gets the bootstrap entry of a group, until it has it.
 #[derive(Debug, Default)]
@@ -47,6 +49,8 @@ pub(crate) struct Joining {
     refusal: Option<(ServerId, String)>,
     /// At an initial member, until it has heard that the group exists.
     named: Option<NamedBootstrap>,
+    /// At a witness with a fixed id: the arguments with which a full member last asked it to bootstrap the group.
+    agreed: Option<[u8; 32]>,
 }
 
 impl Bootstrap {
@@ -100,6 +104,9 @@ impl Bootstrap {
             _ if cx.common.stopped.is_some() => return,
             Self::Joining(joining) => {
                 joining.named.iter().for_each(|named| named.introduce(cx, to));
+                if let Some(digest) = joining.agreed.filter(|_| joining.entry.is_none()) {
+                    cx.send(to, &PeerMessage::Introduce { digest, bootstrapped: None });
+                }
                 return self.ask_to_join(cx, to);
             }
             Self::Bootstrapping(bootstrapping) if bootstrapping.others(cx.me()).any(|other| other == to) => {
@@ -108,10 +115,13 @@ impl Bootstrap {
             Self::Bootstrapping(_) => return,
             Self::Done => {
                 let Some(bootstrapped) = cx.common.active() else { return };
-                let lineage = bootstrapped.lineage;
+                let (lineage, configuration) = (bootstrapped.lineage, bootstrapped.raft.configuration());
+                // A witness that has lost its directory does not know for which groups to ask.
+                let witness_name = cx.peers.peer(to).filter(|peer| peer.is_witness).and_then(|peer| peer.name);
+                let has_place = witness_name.is_some_and(|name| configuration.named(name).is_some());
                 if cx.peers.has_other_lineage(to, cx.common.id, lineage) {
                     PeerMessage::LineageRefused(lineage)
-                } else if bootstrapped.raft.configuration().member(to).is_some() {
+                } else if configuration.member(to).is_some() || has_place {
                     PeerMessage::Introduce { digest: bootstrapped.digest, bootstrapped: Some(lineage) }
                 } else {
                     return;
@@ -134,7 +144,12 @@ impl Bootstrap {
 
     /// A peer said with which arguments it was started.
     pub(crate) fn on_introduce(&mut self, cx: &mut Context<'_>, from: ServerId, digest: [u8; 32], said: Introduction) {
-        let (own_digest, bootstrapped) = match (&*self, cx.common.bootstrapped.as_ref()) {
+        let (own_digest, bootstrapped) = match (&mut *self, cx.common.bootstrapped.as_ref()) {
+            // Two witnesses would answer each other for ever.
+            (Self::Joining(joining), _) if cx.settings.is_witness && !said.directory.is_witness => {
+                joining.agreed = Some(digest).filter(|_| !said.is_bootstrapped);
+                return self.introduce(cx, from);
+            }
             (Self::Joining(_), _) | (Self::Done, None) => return,
             (Self::Bootstrapping(bootstrapping), _) => (bootstrapping.digest, None),
             (Self::Done, Some(bootstrapped)) => (bootstrapped.digest, Some(bootstrapped.lineage)),
@@ -169,7 +184,7 @@ impl Bootstrap {
         bootstrapping.refusal.take_if(|(by, _)| *by == from);
         let before = bootstrapping.introduced.insert(from, said).filter(|before| cx.peers.is_open(before.connection));
         let is_news =
-            before.is_none_or(|it| (it.identity, it.is_bootstrapped) != (said.identity, said.is_bootstrapped));
+            before.is_none_or(|it| (it.directory, it.is_bootstrapped) != (said.directory, said.is_bootstrapped));
         if said.is_bootstrapped {
             cx.send(from, &PeerMessage::BootstrapEntryRequest { digest: Some(digest) });
             return;
@@ -213,17 +228,21 @@ impl Bootstrap {
         }
         let Self::Bootstrapping(bootstrapping) = self else { return };
         let may_bootstrap = cx.server.takes_part() && cx.common.stopped.is_none() && bootstrapping.entry.is_none();
-        if !may_bootstrap || !bootstrapping.makes_bootstrap_entry(cx.me()) {
-            return;
-        }
         let connected = |id| cx.peers.peer(id).map(|peer| peer.identity);
         let is_open = |connection| cx.peers.is_open(connection);
-        let Some(mut identities) = bootstrapping.all_others(cx.me(), connected, is_open) else { return };
-        identities.insert(cx.me(), cx.server.identity);
+        let others = bootstrapping.all_others(cx.me(), connected, is_open);
+        let Some(mut directories) = others.filter(|_| may_bootstrap) else { return };
+        if !directories.range(..cx.me()).all(|(_, lower)| lower.is_witness) {
+            return;
+        }
+        directories.insert(cx.me(), Directory::plain(cx.server.identity));
         let Bootstrapping { members, settings, .. } = &*bootstrapping;
         let payload =
-            BootstrapEntry::new(&cx.server.me.cluster, cx.id(), members, settings, &identities, cx.first_revision());
-        bootstrapping.take_entry(cx, payload.to_entry(), &payload);
+            BootstrapEntry::new(&cx.server.me.cluster, cx.id(), members, settings, &directories, cx.first_revision());
+        match Configuration::check_witnesses(&payload.configuration().members) {
+            Ok(()) => bootstrapping.take_entry(cx, payload.to_entry(), &payload),
+            Err(reason) => self.on_refused(cx, cx.me(), reason),
+        }
     }
 
     // ---- the bootstrap entry ----
@@ -340,16 +359,20 @@ impl Bootstrap {
 impl Joining {
     /// `named`: this server is an initial member of the group.
     pub(crate) fn new(named: Option<NamedBootstrap>) -> Self {
-        Self { entry: None, refusal: None, named }
+        Self { entry: None, refusal: None, named, agreed: None }
     }
 
     /// Makes the bootstrap entry, if this server is the bootstrap coordinator and all other initial members are empty.
     fn bootstrap_if_ready(&mut self, cx: &mut Context<'_>) {
         let named = self.named.as_ref().filter(|_| cx.server.takes_part() && cx.common.stopped.is_none());
-        if let Some(entry) = named.and_then(|named| named.bootstrap_entry(cx)).map(|payload| payload.to_entry()) {
-            let lineage = lineage_of(&entry);
-            self.take_entry(cx, entry, lineage);
+        let Some(payload) = named.and_then(|named| named.bootstrap_entry(cx)) else { return };
+        if let Err(reason) = Configuration::check_witnesses(&payload.configuration().members) {
+            self.refusal = Some((cx.me(), reason.clone()));
+            return cx.report_refusal(cx.me(), reason);
         }
+        let entry = payload.to_entry();
+        let lineage = lineage_of(&entry);
+        self.take_entry(cx, entry, lineage);
     }
 
     /// As [`Bootstrapping::take_entry`]. `lineage` is the one that the group has now.

@@ -119,7 +119,9 @@ impl Endpoint {
                 self.begin_bootstrapping(now, id, bootstrapping);
                 Ok(())
             }
-            (None, None, StartMode::Join { contacts }) => self.begin_joining(now, id, contacts, None),
+            (None, None, StartMode::Join { contacts }) => {
+                check_contacts(&contacts).map(|()| self.begin_joining(now, id, contacts, None))
+            }
             (None, None, StartMode::Bootstrap { settings, .. }) => self.begin_named_bootstrap(now, id, settings),
             (None, None, _) if self.shared.settings.name.is_some() => {
                 self.begin_named_bootstrap(now, id, GroupSettings::default())
@@ -144,41 +146,45 @@ impl Endpoint {
 
     /// A named server lacks a group: it asks the initial members for it, and bootstraps it with them if it does not exist.
     fn begin_named_bootstrap(&mut self, now: Time, id: GroupId, group: GroupSettings) -> Result<(), String> {
-        let (cluster, settings) = (&self.shared.server.me.cluster, &self.shared.settings);
-        let Some(name) = settings.name.filter(|_| !settings.initial_members.is_empty()) else {
+        let settings = &self.shared.settings;
+        if settings.name.is_none() || settings.initial_members.is_empty() {
             return Err("it is not in the data directory: set `initial_members`, or join it".into());
-        };
+        }
         settings.check_new_group(&group)?;
-        let named = NamedBootstrap::new((cluster, id), name, settings.initial_members.clone(), group)
-            .filter(|_| self.bootstraps_no_group.is_none());
-        let others = settings.initial_members.iter().filter(|initial_member| initial_member.name != name);
-        self.begin_joining(now, id, others.map(|initial_member| initial_member.address.clone()).collect(), named)
+        let (contacts, named) = (settings.other_initial_addresses(), self.named_bootstrap(id, group));
+        if named.is_none() {
+            check_contacts(&contacts)?;
+        }
+        self.begin_joining(now, id, contacts, named);
+        Ok(())
+    }
+
+    /// The part of this server in the bootstrap of a group, if it is an initial member that may take one.
+    pub(super) fn named_bootstrap(&self, id: GroupId, group: GroupSettings) -> Option<NamedBootstrap> {
+        let (cluster, settings) = (&self.shared.server.me.cluster, &self.shared.settings);
+        let name = settings.name.filter(|_| self.bootstraps_no_group.is_none())?;
+        NamedBootstrap::new((cluster, id), name, settings.initial_members.clone(), group)
     }
 
     /// Begins to join a group that runs elsewhere.
-    fn begin_joining(
+    pub(super) fn begin_joining(
         &mut self,
         now: Time,
         id: GroupId,
         contacts: Vec<String>,
         named: Option<NamedBootstrap>,
-    ) -> Result<(), String> {
-        if contacts.is_empty() && named.is_none() {
-            return Err("joining needs the address of at least one member".into());
-        }
-        contacts.iter().try_for_each(|address| MemberSpec::check_address(address))?;
+    ) {
         self.groups.insert(Common::new(id, None), Group::new(now, Bootstrap::Joining(Joining::new(named))));
         for address in contacts {
             let seed = self.shared.random.u64(..);
             self.shared.peers.know_contact(address, seed);
         }
-        let Some((group, mut cx)) = self.groups.enter(&mut self.shared, now, id) else { return Ok(()) };
+        let Some((group, mut cx)) = self.groups.enter(&mut self.shared, now, id) else { return };
         cx.peers.ids().into_iter().for_each(|peer| group.bootstrap.introduce(&mut cx, peer));
         if cx.settings.name.is_some() {
             group.ask_at = now + cx.settings.election_timeout;
             group.bootstrap.bootstrap_if_ready(&mut cx);
         }
-        Ok(())
     }
 
     /// Continues a group that the data directory holds.
@@ -218,21 +224,29 @@ impl Endpoint {
         // and take every entry from there on.
         if let Some((meta, file)) = recovered.snapshot {
             group.snapshots.starts_from(meta.file_bytes);
-            self.shared.effects.push(common.machine.restore(id, file, meta));
+            if !self.shared.settings.is_witness {
+                self.shared.effects.push(common.machine.restore(id, file, meta));
+            }
         }
         self.groups.insert(common, group);
         let Some((group, mut cx)) = self.groups.enter(&mut self.shared, now, id) else { return Ok(()) };
         cx.know_members();
         // A member that waits for the bootstrap entry may have asked before the group was started here.
+        cx.peers.ids().into_iter().for_each(|peer| group.bootstrap.introduce(&mut cx, peer));
         let members = cx.common.raft().map(|raft| raft.configuration().members.clone()).unwrap_or_default();
-        let others = members.iter().map(|member| member.id).filter(|&other| other != me);
-        others.for_each(|other| group.bootstrap.introduce(&mut cx, other));
         let voters = members.iter().filter(|member| member.role == MemberRole::Voter);
         if let Err(reason) = check_voters(cx.settings, voters.map(|voter| (voter.id, voter.name))) {
             cx.warn_about(me, Topic::InitialMembers, reason);
         }
         Ok(())
     }
+}
+
+fn check_contacts(contacts: &[String]) -> Result<(), String> {
+    if contacts.is_empty() {
+        return Err("joining needs the address of at least one member".into());
+    }
+    contacts.iter().try_for_each(|address| MemberSpec::check_address(address))
 }
 
 /// A recovery makes this server the only voter, even if it was a learner that the initial members do not know. They would bootstrap

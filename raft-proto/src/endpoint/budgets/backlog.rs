@@ -52,8 +52,9 @@ impl Backlog {
         let unapplied = self.groups.get_or_default(id);
         self.total_bytes -= unapplied.bytes;
         let storage = &shared.log.storage;
-        unapplied
-            .advance(common.machine.applied.index, through, |from, through| storage.entry_bytes(id, from, through));
+        // Only a snapshot or a log start frees the entries of a witness.
+        let applied = if raft.is_witness() { raft.compacted_index() } else { common.machine.applied.index };
+        unapplied.advance(applied, through, |from, through| storage.entry_bytes(id, from, through));
         self.total_bytes += unapplied.bytes;
         let (bytes, settings) = (unapplied.bytes, &shared.settings);
         let most_bytes = settings.log_bytes + settings.max_entry_bytes as u64;

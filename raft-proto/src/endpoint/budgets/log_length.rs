@@ -24,7 +24,7 @@ use std::time::Duration;
 use crate::endpoint::context::Shared;
 use crate::endpoint::multi::groups::{Groups, Slot};
 use crate::storage::{Pinned, Storage};
-use crate::types::{GroupId, Index, Time};
+use crate::types::{GroupId, Time};
 
 /// How many groups are copied at once, at most: each costs a few reads and some records.
 const MOST_MOVING: usize = 32;
@@ -78,14 +78,15 @@ impl LogLength {
         for &id in touched {
             let last_bytes = groups.get(id).map_or(0, |slot| slot.group.snapshots.last_bytes());
             let longest_bytes = shared.settings.snapshot_log_bytes.max(4 * last_bytes);
-            if shared.log.storage.group_log_bytes(id) > longest_bytes {
+            // That makes the next start quick, and a witness has no state to rebuild.
+            if shared.log.storage.group_log_bytes(id) > longest_bytes && !shared.settings.is_witness {
                 take_snapshot(now, groups, shared, id);
             }
         }
         let storage = &shared.log.storage;
         // A full disk gets its free segments at once, and may need no more.
         let is_too_long = if storage.has_capacity() {
-            bytes_in_use(storage) > shared.settings.log_bytes
+            bytes_in_use(storage) > shared.settings.long_log_bytes()
         } else {
             storage.freed_bytes() == 0
         };
@@ -231,8 +232,8 @@ fn free_oldest(groups: &Groups, shared: &Shared, may_copy: bool) -> VecDeque<Ste
 fn snapshot_longest(groups: &Groups, shared: &Shared) -> VecDeque<Step> {
     let storage = &shared.log.storage;
     let has_news = |slot: &&Slot| {
-        let stored: Index = storage.snapshot(slot.common.id).map_or(0, |(meta, _)| meta.position.index);
-        let is_behind = slot.common.raft().is_some_and(|raft| raft.delivered_index() > stored);
+        let stored = storage.marked_index(slot.common.id);
+        let is_behind = slot.common.raft().is_some_and(|raft| raft.snapshot_limit() > stored);
         !slot.group.snapshots.has_failed() && is_behind
     };
     let lengths = groups.iter().filter(has_news).map(|slot| (slot, storage.group_log_bytes(slot.common.id)));

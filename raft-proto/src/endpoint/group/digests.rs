@@ -59,7 +59,7 @@ struct Check {
     deadline: Time,
     /// When silent replicas are asked again: never before this server has its own digest.
     ask_at: Time,
-    /// The members when the check began.
+    /// The members with a state machine when the check began.
     replicas: BTreeMap<ServerId, Answer>,
     /// An answer has come that is not compared yet.
     has_news: bool,
@@ -131,7 +131,7 @@ impl Digests {
         if let Some(refusal) = cx.lacks_capacity() {
             return Err(refusal);
         }
-        let members = raft.configuration().members.iter().map(|member| member.id);
+        let members = raft.configuration().members.iter().filter(|it| !it.is_witness).map(|member| member.id);
         let replicas = members.chain([cx.me()]).map(|id| (id, None)).collect();
         let term = raft.hard_state().term;
         let index = append(cx, EntryKind::DigestRequest, Vec::new())?;

@@ -143,6 +143,11 @@ impl Group {
         let abort_after = time - (time / 4).min(ABORT_TIME);
         match request {
             Request::Read { consistency } => self.read(cx, request_id, consistency),
+            Request::Stop | Request::Snapshot if cx.settings.is_witness => {
+                let reason =
+                    "this server is a witness, which runs all its groups and has no state machine: ask a full server";
+                cx.refuse([request_id], NotApplied::Invalid(reason.into()));
+            }
             Request::Stop => self.stop_for(cx, request_id),
             Request::Delete => {
                 cx.common.deletions.push(request_id);

@@ -31,7 +31,7 @@ impl Group {
         match message {
             PeerMessage::Introduce { digest, bootstrapped } => {
                 let said =
-                    Introduction { identity: peer.identity, is_bootstrapped: bootstrapped.is_some(), connection };
+                    Introduction { directory: (&peer).into(), is_bootstrapped: bootstrapped.is_some(), connection };
                 match cx.settings.name {
                     Some(_) => self.bootstrap.ask_to_join(cx, from),
                     None => self.bootstrap.on_introduce(cx, from, digest, said),
@@ -114,6 +114,7 @@ impl Group {
                 self.snapshots.on_receiver_progress(cx, from, number, written_bytes, is_installed);
             }
             PeerMessage::SnapshotWanted { number, ranges } => self.snapshots.on_wanted(cx, from, number, ranges),
+            PeerMessage::SnapshotRequest { through } => self.snapshots.on_request(cx, from, through),
             PeerMessage::SnapshotRefused { number, reason, .. } => {
                 self.snapshots.on_receiver_refusal(cx, from, number, reason);
             }

@@ -10,7 +10,7 @@ use crate::endpoint::bootstrap::named::check_voters;
 use crate::endpoint::context::Context;
 use crate::endpoint::event::MemberSpec;
 use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId, Unknown};
-use crate::raft::{ChangeEnd, ChangeRefusal, Identities, TransferEnd};
+use crate::raft::{ChangeEnd, ChangeRefusal, Directories, TransferEnd};
 use crate::types::{Configuration, Index, MemberChange, MemberRole, ServerId, ServerName, Term, Time};
 
 /// The requests of operators that are in progress.
@@ -61,12 +61,12 @@ fn added(changes: &[MemberChange]) -> impl Iterator<Item = (ServerId, &str)> {
 fn new_voters<'a>(
     configuration: &'a Configuration,
     changes: &'a [MemberChange],
-    identities: &'a Identities,
+    directories: &'a Directories,
 ) -> impl Iterator<Item = (ServerId, Option<ServerName>)> + 'a {
     changes.iter().filter_map(|change| match *change {
-        MemberChange::Add { id, role: MemberRole::Voter, .. } => Some((id, identities.get(&id)?.1)),
+        MemberChange::Add { id, role: MemberRole::Voter, .. } => Some((id, directories.get(&id)?.name)),
         MemberChange::SetRole { id, role: MemberRole::Voter } => {
-            Some((id, configuration.member(id).map(|member| member.name).or_else(|| Some(identities.get(&id)?.1))?))
+            Some((id, configuration.member(id).map(|member| member.name).or_else(|| Some(directories.get(&id)?.name))?))
         }
         _ => None,
     })
@@ -149,15 +149,15 @@ impl Membership {
     /// its term.
     pub(crate) fn begin_if_ready(&mut self, cx: &mut Context<'_>) {
         let Some(change) = &self.waiting else { return };
-        let identity = |id| cx.peers.peer(id).map(|peer| (id, (peer.identity, peer.name)));
-        let identities: Option<Identities> = added(&change.changes).map(|(id, _)| identity(id)).collect();
-        let Some(identities) = identities else { return };
+        let directory = |id| cx.peers.peer(id).map(|peer| (id, peer.into()));
+        let directories: Option<Directories> = added(&change.changes).map(|(id, _)| directory(id)).collect();
+        let Some(directories) = directories else { return };
         let (now, abort_after) = (cx.now, change.deadline.since(cx.now));
         let settings = cx.settings;
         let begun = cx.ask(|raft| {
-            let voters = new_voters(raft.configuration(), &change.changes, &identities);
+            let voters = new_voters(raft.configuration(), &change.changes, &directories);
             check_voters(settings, voters).map_err(ChangeRefusal::Invalid)?;
-            let begun = unless_not_ready(raft.change_members(now, &change.changes, &identities, abort_after))?;
+            let begun = unless_not_ready(raft.change_members(now, &change.changes, &directories, abort_after))?;
             Ok::<_, ChangeRefusal>(begun.map(|()| (raft.hard_state().term, raft.configuration_at(Index::MAX).0)))
         });
         if matches!(begun, Ok(None)) {

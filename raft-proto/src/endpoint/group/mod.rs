@@ -398,7 +398,7 @@ impl Group {
         if let Some(index) = present.removed.filter(|_| before.removed.is_none()) {
             cx.host_event(HostEvent::Removed { group, index });
         }
-        if before.snapshot != present.snapshot {
+        if before.snapshot < present.snapshot {
             cx.host_event(HostEvent::Snapshot { group, revision: present.snapshot });
         }
         if let Some(reason) = cx.common.stopped.clone()

@@ -193,9 +193,11 @@ impl Repair {
         let Some(raft) = cx.common.raft().filter(|raft| raft.identity_of(to).is_some() && !is_busy) else {
             return false;
         };
+        let has_snapshot = cx.log.storage.snapshot(cx.common.id).is_some();
         let entries = match raft.cached_entries(from, through) {
             _ if from == 0 => return false,
             cached if !cached.is_empty() => Ok(cached),
+            _ if from <= raft.compacted_index() && raft.is_witness() && !has_snapshot => Err(NoCopy::Missing),
             _ if from <= raft.compacted_index() => Err(NoCopy::Compacted),
             _ if raft.damaged().contains(&from) => Err(NoCopy::Damaged),
             _ => {

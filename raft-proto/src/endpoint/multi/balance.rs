@@ -103,5 +103,6 @@ fn can_take(slot: &Slot, to: ServerId) -> bool {
         && slot.group.membership.awaited().next().is_none()
         && !configuration.members.iter().any(|member| raft.is_sending_snapshot(member.id))
         && configuration.is_voter(to)
+        && !configuration.is_witness(to)
         && priority(to) >= priority(raft.id()).max(1)
 }

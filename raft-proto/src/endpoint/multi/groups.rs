@@ -132,6 +132,11 @@ impl Groups {
         self.slots.len()
     }
 
+    /// How many groups waited to be joined at the end of the last iteration.
+    pub(crate) fn joining(&self) -> usize {
+        self.joining
+    }
+
     /// The load of this server at the end of the last iteration.
     pub(crate) fn load(&self) -> Load {
         self.load

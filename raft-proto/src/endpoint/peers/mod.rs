@@ -28,6 +28,7 @@ use self::unknown_peers::UNKNOWN_PEERS_PAUSE;
 use super::event::{ConnectionId, Effect};
 use super::host_events::EventLimit;
 use super::settings::Settings;
+use crate::raft::Directory;
 use crate::transport::{Backoff, Connection, ConnectionEvent, ConnectionLimits, Local, Peer, Purpose};
 use crate::types::{GroupId, Identity, Incarnation, Lineage, ServerId, Subject, Time};
 
@@ -654,6 +655,12 @@ impl Peers {
     /// Closes every connection.
     pub(super) fn close_all(&mut self, effects: &mut Vec<Effect>) {
         self.close_where(|_| true, effects);
+    }
+}
+
+impl From<&Peer> for Directory {
+    fn from(peer: &Peer) -> Self {
+        Self { identity: peer.identity, name: peer.name, is_witness: peer.is_witness }
     }
 }
 

@@ -77,7 +77,11 @@ pub(crate) fn may_say(raft: &Raft, peer: &Peer, message: &PeerMessage) -> bool {
         }
         // A leader that a change removes leads until its removal is committed.
         PeerMessage::Raft(
-            Message::Append { .. } | Message::Heartbeat { .. } | Message::TimeoutNow { .. } | Message::Removed { .. },
+            Message::Append { .. }
+            | Message::LogStart { .. }
+            | Message::Heartbeat { .. }
+            | Message::TimeoutNow { .. }
+            | Message::Removed { .. },
         )
         | PeerMessage::SnapshotStart { .. }
         | PeerMessage::SnapshotChunk { .. } => {
@@ -100,6 +104,9 @@ pub(crate) fn term_of(message: &PeerMessage) -> Option<Term> {
 pub(crate) fn check(raft: &Raft, from: ServerId, message: &PeerMessage) -> Result<(), GroupViolation> {
     match message {
         PeerMessage::Raft(message) => check_raft(raft, from, message),
+        PeerMessage::SnapshotStart { meta, .. } if !meta.has_file() => {
+            Err(GroupViolation::Entry { index: meta.position.index, what: "its snapshot has no bytes" })
+        }
         PeerMessage::SnapshotStart { term, number, meta, .. } => check_snapshot(raft, from, (*term, *number), meta),
         PeerMessage::RepairRequest { through, .. } => counter("index", *through),
         PeerMessage::RepairReply { entries, .. } => entries.iter().flatten().try_for_each(|entry| {
@@ -119,7 +126,19 @@ fn check_raft(raft: &Raft, from: ServerId, message: &Message) -> Result<(), Grou
         Message::PreVoteReply { campaign_term, .. } => term_is_possible(campaign_term),
         Message::Removed { index } => counter("index", index),
         // Raft answers a leader of an earlier term without a look at the rest.
-        Message::Append { term, .. } | Message::Heartbeat { term, .. } if term < current => Ok(()),
+        Message::Append { term, .. } | Message::LogStart { term, .. } | Message::Heartbeat { term, .. }
+            if term < current =>
+        {
+            Ok(())
+        }
+        Message::LogStart { ref start, .. } if !raft.is_witness() || start.has_file() => Err(GroupViolation::Entry {
+            index: start.position.index,
+            what: "only a witness takes a log start, and without a file",
+        }),
+        Message::LogStart { term, number, ref start } => {
+            check_leader(raft, from, term)?;
+            check_snapshot(raft, from, (term, number), start)
+        }
         Message::Append { term, previous, commit, ref entries, .. } => {
             check_leader(raft, from, term)?;
             counter("commit index", commit)?;
@@ -222,6 +241,9 @@ pub(crate) fn check_configuration(configuration: &Configuration) -> Result<(), &
     }
     if configuration.voters().next().is_none() {
         return Err("a configuration without voters");
+    }
+    if Configuration::check_witnesses(members).is_err() {
+        return Err("a configuration whose full voters are no majority");
     }
     if !outgoing_voters.is_sorted_by(|a, b| a < b)
         || outgoing_voters.iter().any(|id| configuration.member(*id).is_none())

@@ -28,7 +28,7 @@ impl Cluster {
 
     /// Compares the replicas at once. Returns the result.
     #[track_caller]
-    fn check(&mut self, id: u64) -> ConsistencyCheck {
+    pub(super) fn check(&mut self, id: u64) -> ConsistencyCheck {
         let tag = self.compare(id, 1_000);
         self.checked(id, tag)
     }

@@ -15,6 +15,7 @@ mod quiescence;
 mod requests;
 mod ticks;
 mod wall_time;
+mod witness;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -217,7 +218,7 @@ impl Cluster {
     fn start(&mut self, id: u64) {
         let seed = [id as u8 + (16 * self.last_tag % 240) as u8; 32];
         self.run(id, id, self.settings[&id].clone(), seed);
-        for group in self.group_ids() {
+        for group in self.groups_to_start(id) {
             self.start_group(id, group, bootstrap(self.files.keys().copied()));
         }
         self.settle();
@@ -229,6 +230,11 @@ impl Cluster {
 
     fn group_ids(&self) -> Vec<GroupId> {
         (0..self.groups).map(|offset| GroupId(GROUP.0 + offset)).collect()
+    }
+
+    /// The groups that the host of a server starts. A witness has no host.
+    fn groups_to_start(&self, id: u64) -> Vec<GroupId> {
+        if self.servers[&id].endpoint.shared.settings.is_witness { Vec::new() } else { self.group_ids() }
     }
 
     /// Kills the process of a server.
@@ -330,6 +336,7 @@ impl Cluster {
     /// begins with `wait`. The check rejects `bad`.
     fn execute(&mut self, id: u64, group: GroupId, work: Work) {
         let server = self.servers.get_mut(&id).expect("a server");
+        assert!(!server.endpoint.shared.settings.is_witness, "a witness has no state machine for {work:?}");
         if let Work::Apply { entries, .. } = &work {
             server.batches.push(entries.iter().map(|entry| entry.kind).collect());
             server.applied.extend(entries.iter().filter(|entry| entry.kind == EntryKind::Commands).cloned());

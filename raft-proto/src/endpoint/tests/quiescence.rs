@@ -13,7 +13,7 @@ fn quiescent() -> Cluster {
 }
 
 /// The groups that do not quiesce at every server.
-fn awake(cluster: &Cluster) -> Vec<GroupId> {
+pub(super) fn awake(cluster: &Cluster) -> Vec<GroupId> {
     let is_awake = |group: &GroupId| cluster.servers.values().any(|server| !server.endpoint.observe_quiescence(*group));
     cluster.group_ids().into_iter().filter(is_awake).collect()
 }

@@ -34,8 +34,10 @@ impl Cluster {
         milliseconds: u64,
     ) -> Result<(), ChangeRefusal> {
         let (now, abort_after) = (self.now, Duration::from_millis(milliseconds));
-        let identities = (1..=20).map(|id| (ServerId(id), (Identity([id as u8; 16]), None))).collect();
-        self.raft(id).change_members(now, changes, &identities, abort_after)
+        let is_witness = |id| self.nodes.get(&id).is_some_and(|node| node.raft.is_witness());
+        let directory = |id| Directory { identity: Identity([id as u8; 16]), name: None, is_witness: is_witness(id) };
+        let directories = (1..=20).map(|id| (ServerId(id), directory(id))).collect();
+        self.raft(id).change_members(now, changes, &directories, abort_after)
     }
 
     /// Begins a change, and stops as soon as server `id` has appended the joint configuration. Returns its index.
@@ -54,7 +56,7 @@ impl Cluster {
     }
 
     /// The results of the changes that this server completed as leader.
-    fn ends(&self, id: u64) -> Vec<ChangeEnd> {
+    pub(super) fn ends(&self, id: u64) -> Vec<ChangeEnd> {
         let end = |effect: &Effect| match effect {
             Effect::ChangeEnded { end, .. } => Some(*end),
             _ => None,

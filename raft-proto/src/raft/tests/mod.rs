@@ -13,13 +13,14 @@ mod replication;
 mod snapshots;
 mod transfer;
 mod wall_time;
+mod witness;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Effect, Options, Persist, Raft, Refusal, Restored, TransferRefusal, WriteId};
+use super::{Directory, Effect, Options, Persist, Raft, Refusal, Restored, TransferRefusal, WriteId};
 use crate::types::{
     Configuration, Entry, EntryKind, HardState, Identity, Index, LogTime, Member, MemberChange, MemberRole, Message,
     NewEntry, Position, Role, ServerId, SnapshotMeta, Term, Time,
@@ -29,6 +30,13 @@ use crate::types::{
 pub(super) fn configuration(ids: impl IntoIterator<Item = u64>) -> Configuration {
     let voter = |id| Member::voter(ServerId(id), Identity([id as u8; 16]), String::new());
     Configuration { members: ids.into_iter().map(voter).collect(), ..Configuration::default() }
+}
+
+/// A configuration with so many voters, of which these are witnesses.
+fn with_witnesses(voters: u64, witnesses: &[u64]) -> Configuration {
+    let mut configuration = configuration(1..=voters);
+    configuration.members.iter_mut().for_each(|member| member.is_witness = witnesses.contains(&member.id.0));
+    configuration
 }
 
 pub(super) fn add(id: u64, role: MemberRole) -> MemberChange {
@@ -324,7 +332,11 @@ impl Node {
             Persist::HardState(state) => self.hard_state = state,
             Persist::Entries(entries) => self.log.extend(entries),
             Persist::Truncate { from } => self.log.retain(|entry| entry.index < from),
-            Persist::Snapshot(_) => self.log.clear(),
+            Persist::Snapshot(meta) => {
+                let conflicts = |entry: &Entry| entry.index == meta.position.index && entry.term != meta.position.term;
+                let has_conflict = self.log.iter().any(conflicts);
+                self.log.retain(|entry| !has_conflict && entry.index > meta.position.index);
+            }
         }
         self.raft.persisted(now, write_id);
         true

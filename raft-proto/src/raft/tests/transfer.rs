@@ -222,8 +222,9 @@ fn a_voter_waits_longer_for_each_higher_priority() {
     check([0, 0, 0], [0, 0, 0]);
     check([1, 1, 0], [0, 0, 4]);
     check([9, 9, 4, 4, 2], [0, 0, 1, 1, 2]);
-    check([9, 8, 7, 6, 5], [0, 1, 2, 3, 3]);
-    check([9, 8, 7, 6, 0], [0, 1, 2, 3, 4]);
+    check([9, 8, 7, 6, 5], [0, 0, 1, 2, 3]);
+    check([1, 9, 8, 7, 6, 5], [0, 0, 1, 2, 3, 3]);
+    check([9, 8, 7, 6, 0], [0, 0, 1, 2, 4]);
 }
 
 #[test]
@@ -280,4 +281,51 @@ fn a_leader_of_priority_0_passes_over_a_full_disk() {
     cluster.raft(3).note_capacity(false);
     cluster.pass(10_000);
     assert_eq!(cluster.leader(), Some(2));
+}
+
+/// As [`with_priorities`], and leadership returns after two seconds.
+fn with_a_preferred_server<const N: usize>(priorities: [u8; N]) -> Cluster {
+    let mut cluster = with_priorities(priorities);
+    let after = Some(Duration::from_secs(2));
+    cluster.nodes.values_mut().for_each(|node| node.raft.replica.options.return_leadership_after = after);
+    cluster
+}
+
+#[test]
+fn leadership_returns_to_the_highest_priority_under_constant_writes() {
+    let mut cluster = with_a_preferred_server([40, 70, 100]);
+    let began = cluster.now;
+    while cluster.leader() == Some(1) {
+        assert!(cluster.now.since(began) < Duration::from_millis(2_300));
+        // The followers never have the last entry when a heartbeat is due.
+        _ = cluster.try_propose(1, b"");
+        cluster.pass(5);
+    }
+    assert!(cluster.leader() == Some(3) && cluster.now.since(began) >= Duration::from_secs(2));
+    cluster.pass(10_000);
+    assert_eq!(cluster.leaders.len(), 2, "and it stays there");
+}
+
+#[test]
+fn leadership_does_not_return_to_a_server_that_falls_behind_now_and_then() {
+    let mut cluster = with_a_preferred_server([40, 40, 100]);
+    for _ in 0..10 {
+        cluster.node(3).is_disk_stuck = true;
+        cluster.propose(1, b"");
+        cluster.pass(400);
+        cluster.node(3).is_disk_stuck = false;
+        cluster.pass(1_500);
+    }
+    assert_eq!(cluster.leaders.len(), 1);
+    cluster.pass(700);
+    assert_eq!(cluster.leader(), Some(3));
+}
+
+#[test]
+fn a_wide_gap_between_priorities_does_not_slow_a_failover() {
+    let mut cluster = with_priorities([100, 40, 40]);
+    cluster.isolate(1);
+    assert!(cluster.report_death(2, 1) && cluster.report_death(3, 1));
+    cluster.pass(10);
+    assert!(cluster.leader().is_some_and(|leader| leader != 1));
 }

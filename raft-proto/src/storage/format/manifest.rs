@@ -20,6 +20,7 @@ const VERSION: u32 = 1;
 pub(crate) struct Manifest {
     pub(crate) cluster: ClusterId,
     pub(crate) server: ServerId,
+    pub(crate) is_witness: bool,
     pub(crate) identity: Identity,
     pub(crate) key: DirectoryKey,
     /// Why no server may open the directory, if it is refused.

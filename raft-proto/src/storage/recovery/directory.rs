@@ -19,7 +19,6 @@ use crate::storage::format::names::{
 use crate::storage::format::segment::{BLOCK_BYTES, PIECE_BYTES, read_header};
 use crate::storage::format::stamps::are_all_tagged;
 use crate::storage::format::state::State;
-use crate::storage::write::rotation::MAX_SPARES;
 use crate::storage::{SnapshotReader, StorageError, StorageOptions, TornTail};
 use crate::types::{FileName, ReadFiles};
 
@@ -101,8 +100,7 @@ pub(crate) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Re
     let tail = (synced, tail.into());
     check_complete(&log)?;
     check_snapshots(files, &log.state, &listed)?;
-    let (spares, leftovers) =
-        sort_out(files, &manifest, &log.state, &listed, options.spare_bytes(manifest.longest_bytes()));
+    let (spares, leftovers) = sort_out(files, &manifest, &log.state, &listed, options);
     let is_incoming = |(file, _): &(FileName, u64)| incoming(file).is_some();
     let incoming = listed.into_iter().filter(is_incoming).collect();
     Ok(Directory::Known(Box::new(Found { manifest, log, end, torn_tail, tail, spares, leftovers, incoming })))
@@ -115,6 +113,10 @@ fn check_owner(manifest: &Manifest, options: &StorageOptions) -> Result<(), Stor
     }
     if manifest.server != options.server {
         return foreign("server", manifest.server.to_string(), options.server.to_string());
+    }
+    if manifest.is_witness != options.is_witness {
+        let kind = |is_witness| if is_witness { "witness" } else { "full server" };
+        return foreign("a", kind(manifest.is_witness).into(), format!("a {}", kind(options.is_witness)));
     }
     Ok(())
 }
@@ -181,7 +183,7 @@ fn check_snapshots(
     listed: &BTreeMap<FileName, u64>,
 ) -> Result<(), StorageError> {
     for (&group, state) in &state.groups {
-        let Some(meta) = &state.snapshot else { continue };
+        let Some(meta) = state.snapshot.as_ref().filter(|meta| meta.has_file()) else { continue };
         let file = snapshot_name(group, meta.into());
         if listed.get(&file) != Some(&meta.file_bytes) {
             return Err(corrupt(&file, 0, "the log marks this snapshot, and it is missing or of another length"));
@@ -214,12 +216,13 @@ fn sort_out(
     manifest: &Manifest,
     state: &State,
     listed: &BTreeMap<FileName, u64>,
-    spare_bytes: u64,
+    options: &StorageOptions,
 ) -> (Vec<(FileName, u64)>, Vec<FileName>) {
     let mut named: BTreeSet<FileName> = manifest.segments.iter().map(|live| segment_name(live.number)).collect();
     named.extend(
         state.groups.iter().filter_map(|(&group, state)| Some(snapshot_name(group, state.snapshot.as_ref()?.into()))),
     );
+    let (spare_bytes, max_spares) = (options.spare_bytes(manifest.longest_bytes()), options.max_spares());
     let mut spares = Vec::new();
     let mut leftovers = Vec::new();
     for (file, &length) in listed {
@@ -227,7 +230,7 @@ fn sort_out(
             let header = files.read(file, 0, BLOCK_BYTES as usize).unwrap_or_default();
             read_header(&header, manifest.identity).is_some_and(|(_, filled)| filled == length)
         };
-        if is_spare(file) && length == spare_bytes && spares.len() < MAX_SPARES && is_filled() {
+        if is_spare(file) && length == spare_bytes && spares.len() < max_spares && is_filled() {
             spares.push((file.clone(), length));
         } else if is_spare(file)
             || *file == new_manifest_name()

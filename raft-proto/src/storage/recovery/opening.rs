@@ -39,6 +39,8 @@ pub struct Owner {
     pub cluster: ClusterId,
     /// The server's id.
     pub server: ServerId,
+    /// Whether the server is a witness.
+    pub is_witness: bool,
     /// Why no server may open the directory, if it is refused.
     pub refused: Option<String>,
     /// The length of the shortest segment in bytes, or more if a full disk made it shorter than the setting may be. Spare
@@ -56,7 +58,8 @@ impl Storage {
         let segment_bytes = manifest.segments.iter().map(|segment| segment.bytes).min();
         let segment_bytes = segment_bytes.unwrap_or_default().max(*SEGMENT_BYTES.start());
         let refused = manifest.refused.map(|refused| refused.reason);
-        Ok(Some(Owner { cluster: manifest.cluster, server: manifest.server, refused, segment_bytes }))
+        let Manifest { cluster, server, is_witness, .. } = manifest;
+        Ok(Some(Owner { cluster, server, is_witness, refused, segment_bytes }))
     }
 
     /// A group was recovered. If the directory is a copy, returns the work that lets servers open it, and start this group.
@@ -116,6 +119,7 @@ impl Storage {
                 let manifest = Manifest {
                     cluster: options.cluster.clone(),
                     server: options.server,
+                    is_witness: options.is_witness,
                     identity: Identity(std::array::from_fn(|at| identity[at])),
                     key: DirectoryKey::new(entropy),
                     refused: None,
@@ -142,7 +146,8 @@ impl Storage {
             let locations = locations.remove(&group).unwrap_or_default();
             let marked = state.snapshot.as_ref().map(SnapshotKey::from);
             storage.groups.insert(group, GroupLog::recovered(state.outline.clone(), locations, marked));
-            marked.into_iter().for_each(|key| storage.snapshots.found(group, key));
+            let file = state.snapshot.iter().filter(|meta| meta.has_file());
+            file.for_each(|meta| storage.snapshots.found(group, meta.into()));
         }
         let Some(last) = storage.manifest.segments.last_mut() else {
             unreachable!("recovery refuses a manifest without segments");

@@ -207,20 +207,20 @@ impl Storage {
 
     /// Drops a snapshot that is not finished, if there is one. No event follows.
     pub fn abort_snapshot(&mut self, group: GroupId, origin: SnapshotOrigin) {
-        if let Some(storing) = self.snapshots.storing.remove(&(group, origin)) {
-            self.work.remove([storing.temporary]);
-        }
+        let Some(storing) = self.snapshots.storing.remove(&(group, origin)) else { return };
+        // The file may be getting its final name right now, and so may an equal one of the other origin.
+        let key_of =
+            |it: &Storing| it.verified.reader.meta(it.file_bytes, it.expected_crc()).map(|it| SnapshotKey::from(&it));
+        let origins = [SnapshotOrigin::Host, SnapshotOrigin::Peer];
+        let other = origins.iter().find_map(|&origin| key_of(self.snapshots.storing.get(&(group, origin))?));
+        let renamed = key_of(&storing).filter(|&key| !self.is_stored(group, key) && other != Some(key));
+        self.work.remove([storing.temporary].into_iter().chain(renamed.map(|key| snapshot_name(group, key))));
     }
 
     /// The group does not run any more: drops its unfinished snapshots, and what it kept for other servers.
     pub fn release(&mut self, group: GroupId) {
         for origin in [SnapshotOrigin::Host, SnapshotOrigin::Peer] {
-            // The file may be getting its final name right now.
-            let storing = self.snapshots.storing.get(&(group, origin));
-            let meta = storing.and_then(|it| it.verified.reader.meta(it.file_bytes, it.expected_crc()));
-            let renamed = meta.map(|meta| SnapshotKey::from(&meta)).filter(|key| !self.is_stored(group, *key));
             self.abort_snapshot(group, origin);
-            self.work.remove(renamed.map(|key| snapshot_name(group, key)));
         }
         self.compact(group, Index::MAX, &[]);
     }
@@ -249,10 +249,15 @@ impl Storage {
         self.work.submit(read, Purpose::SnapshotRead { token, group, key, offset });
     }
 
-    /// The group's latest snapshot whose mark was put into a write, and its file.
+    /// The group's latest snapshot whose mark was put into a write, and its file. `None` if a log start has replaced it.
     pub fn snapshot(&self, group: GroupId) -> Option<(&SnapshotMeta, FileName)> {
-        let meta = self.state.groups.get(&group)?.snapshot.as_ref()?;
+        let meta = self.state.groups.get(&group)?.snapshot.as_ref().filter(|meta| meta.has_file())?;
         Some((meta, snapshot_name(group, meta.into())))
+    }
+
+    /// The last entry that the group's latest mark replaces: that of a snapshot or of a log start. 0 if there is none.
+    pub fn marked_index(&self, group: GroupId) -> Index {
+        self.state.groups.get(&group).map_or(0, |state| state.outline.snapshot().index)
     }
 
     /// Removes the entries through `through` from the log, but only those that the group's latest durable snapshot
@@ -309,7 +314,7 @@ impl Storage {
         header: Bytes,
     ) {
         self.abort_snapshot(group, origin);
-        let marked = self.snapshot(group).map_or(0, |(meta, _)| meta.position.index);
+        let marked = self.marked_index(group);
         if position.index < marked || (position.index == marked && self.damaged_snapshot(group).is_none()) {
             let what = format!("it ends at {}, and the log has one that ends at {marked}", position.index);
             let error = SnapshotError::Damaged { group, what };

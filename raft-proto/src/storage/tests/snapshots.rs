@@ -330,3 +330,19 @@ fn short_log_writes_do_not_slow_a_snapshot_down() {
     assert_eq!(world.mark_stored(), 1);
     assert!(world.steps - before < 100, "{} steps of the disk", world.steps - before);
 }
+
+#[test]
+fn a_snapshot_that_is_dropped_while_it_gets_its_name_leaves_no_file() {
+    let (meta, file) = snapshot_of_leader(15, &[7; 3_000]);
+    let mut world = receiver(&meta);
+    world.settle_all();
+    receive(&mut world, &file, 0..file.len());
+    let has_file = |world: &World| world.disk.names().iter().any(|name| name.0.starts_with("snapshot-"));
+    while !has_file(&world) {
+        assert!(world.step(&mut fastrand::Rng::with_seed(1)));
+    }
+    assert!(!world.storage.holds_snapshot(GROUP, &meta), "the job has not ended");
+    world.storage.drop_outdated(GROUP, 15);
+    world.settle_all();
+    assert!(!has_file(&world));
+}

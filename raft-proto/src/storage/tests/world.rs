@@ -20,6 +20,7 @@ pub(super) fn options() -> StorageOptions {
         first_segment_bytes: u64::MAX,
         cluster: ClusterId::new("test").unwrap(),
         server: ServerId(1),
+        is_witness: false,
         segment_bytes: 128 << 10,
         planned_bytes: u64::MAX,
         batch_bytes: 16 << 10,

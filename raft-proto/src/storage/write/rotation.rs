@@ -31,10 +31,6 @@ const FULL_AFTER: (u64, u64) = (4, 5);
 /// fit it, such as votes and the marks of snapshots.
 const SHORT_BYTES: u64 = 48 << 10;
 
-/// The most spare files. A snapshot frees several segments at once. Each one that is used again saves filling a new
-/// file, which would double what a busy log writes.
-pub(crate) const MAX_SPARES: usize = 4;
-
 /// The segment that writes go to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ActiveSegment {
@@ -154,7 +150,7 @@ enum Goal {
     Recovered { leftovers: Vec<FileName> },
     /// The rotation is done. Recycle these dead segments, and start to write.
     Rotated { dead: Vec<LiveSegment> },
-    /// The disk was full, and these segments are dead. Recycle them.
+    /// These segments are dead, and do not wait for a rotation. Recycle them.
     Released { dead: Vec<LiveSegment> },
     /// The directory is refused. Report it.
     Refused,
@@ -367,7 +363,7 @@ impl Storage {
     }
 
     /// If the disk has no space for a spare file or for the next segment, uses dead segments at once. Otherwise they would wait
-    /// for the next rotation, which waits for that space.
+    /// for the next rotation, which waits for that space. A witness always does so: after an outage, it may write nothing for months.
     pub(in crate::storage) fn release_dead_segments(&mut self) {
         let has_no_capacity = match self.rotation.stage {
             Stage::Idle | Stage::Draining { .. } => {
@@ -376,15 +372,18 @@ impl Storage {
             Stage::Segment { .. } => self.retries.waits_for_capacity(&Purpose::Segment),
             Stage::Opening | Stage::Manifest => false,
         };
-        if !has_no_capacity || self.closing != Closing::No || !self.in_flight.is_empty() {
+        let is_due = has_no_capacity || self.options.is_witness && self.is_open();
+        if !is_due || self.closing != Closing::No || !self.in_flight.is_empty() {
             return;
         }
         let dead = self.take_dead();
         if dead.is_empty() {
             return;
         }
-        // What is filled of the spare file may be the space that the manifest needs.
-        self.give_way();
+        if has_no_capacity {
+            // What is filled of the spare file may be the space that the manifest needs.
+            self.give_way();
+        }
         self.write_manifest(Goal::Released { dead });
     }
 
@@ -447,7 +446,7 @@ impl Storage {
         for segment in dead {
             let file = segment_name(segment.number);
             let spares = self.rotation.ready.len() + self.rotation.recycling.len();
-            if spares < MAX_SPARES && segment.bytes == self.spare_bytes() {
+            if spares < self.options.max_spares() && segment.bytes == self.spare_bytes() {
                 let to = self.next_spare_name();
                 self.rotation.recycling.push((to.clone(), segment.bytes));
                 renamed.push(to.clone());

@@ -33,10 +33,17 @@ pub struct SnapshotMeta {
     pub configuration: Box<Configuration>,
     /// The index of the entry that holds this configuration.
     pub configuration_index: crate::types::Index,
-    /// The length of the file in bytes.
+    /// The length of the file in bytes. 0 in the log start of a witness, which has no file.
     pub file_bytes: u64,
     /// CRC32C of the whole file.
     pub file_crc: u32,
     /// The offset in the file at which the hashes of the host's files end, and their contents begin. 0 if there are no files.
     pub hashes_end: u64,
+}
+
+impl SnapshotMeta {
+    /// Whether there is a file. If not, this is the log start of a witness.
+    pub fn has_file(&self) -> bool {
+        self.file_bytes > 0
+    }
 }

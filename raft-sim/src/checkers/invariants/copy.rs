@@ -58,6 +58,8 @@ pub(super) struct Copy {
     log: Log,
     /// The log of the previous process, until the present one is ready.
     earlier: Option<Log>,
+    /// The log that a snapshot has replaced. The disk has it until that snapshot is durable.
+    replaced: Option<Log>,
     /// The present process is ready, and its log was not compared with `earlier` yet.
     is_unproven: bool,
 }
@@ -145,6 +147,11 @@ impl Copy {
         let is_rewritten = before.is_none_or(|before| before.truncations != view.truncations);
         let log = &mut self.log;
         let was_last = if is_rewritten { 0 } else { log.last() };
+        if view.durable < view.base.index {
+            self.replaced.get_or_insert_with(|| log.clone());
+        } else if self.is_ready {
+            self.replaced = None;
+        }
         if is_rewritten || view.base.index >= log.last() {
             log.base = (view.base.index, view.base.term);
             log.entries.clear();
@@ -200,6 +207,6 @@ impl Copy {
     /// Whether the server's disk has this entry, in its present log or in the log that it is recovering.
     pub(super) fn holds(&self, index: Index, id: EntryId) -> bool {
         (self.is_ready && self.log.holds(index, id))
-            || self.earlier.as_ref().is_some_and(|earlier| earlier.holds(index, id))
+            || self.earlier.iter().chain(&self.replaced).any(|earlier| earlier.holds(index, id))
     }
 }

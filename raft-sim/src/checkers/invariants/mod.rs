@@ -337,7 +337,9 @@ impl Invariants {
         if !copy.is_ready || view.durable < FIRST_INDEX || copy.bootstrap_entry.is_some() {
             return Ok(false);
         }
-        let Some(first) = copy.entry(FIRST_INDEX) else { return Ok(false) };
+        // The log start of a witness may come in the same iteration, from a leader with the chosen entry.
+        let chosen = self.record.committed(FIRST_INDEX).filter(|_| view.base.index >= FIRST_INDEX);
+        let Some(first) = copy.entry(FIRST_INDEX).or(chosen) else { return Ok(false) };
         copy.bootstrap_entry = Some(first);
         let initial = &self.copies[..self.initial_members];
         let holders = initial.iter().filter(|copy| copy.bootstrap_entry == Some(first)).count();
@@ -601,6 +603,11 @@ impl Invariants {
         let copy = &mut self.copies[server];
         copy.said_term = copy.said_term.max(term);
         Ok(())
+    }
+
+    /// Whether an index is committed, and a server has that entry on its disk.
+    pub(crate) fn has_committed(&self, server: usize, index: Index) -> bool {
+        self.record.committed(index).is_some_and(|id| self.copies[server].holds(index, id))
     }
 
     /// The entry at an index of a server's log in memory.

@@ -113,7 +113,7 @@ impl RemoteClients {
 
     /// Opens the port of clients at a server.
     pub(crate) fn configure(&self, server: usize, settings: &mut Settings) {
-        if self.count > 0 {
+        if self.count > 0 && !settings.is_witness {
             settings.client_address = Some(format!("c{server}:1"));
             (settings.client_connections, settings.client_bytes) = self.limits;
         }

@@ -57,7 +57,7 @@ impl World {
         if self.is_cut_off(client, server) {
             return Ok(());
         }
-        if self.servers[server].process.is_none() {
+        if self.servers[server].process.is_none() || self.is_witness(server) {
             return self.with_client(client, |it, now| it.closed(now, connection, false, "no program listens there"));
         }
         self.remote.accepted += 1;

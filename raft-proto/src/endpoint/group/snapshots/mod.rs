@@ -5,12 +5,14 @@
 //! *record* of the snapshot. Only then is the state machine restored from the file, or the log truncated up to it.
 
 mod receive;
+mod request;
 mod retain;
 mod send;
 mod take;
 mod window;
 
 use self::receive::Receiving;
+use self::request::Requested;
 use self::retain::Retained;
 use self::send::Sending;
 use self::take::Taking;
@@ -29,6 +31,7 @@ pub(crate) struct Snapshots {
     sending: Sending,
     receiving: Receiving,
     retained: Retained,
+    requested: Option<Requested>,
     /// The last entry of the latest snapshot whose record is durable. This server took the snapshot, or installed it.
     recorded: Index,
     /// The length of the last snapshot file, in bytes.
@@ -45,7 +48,8 @@ fn is_damaged(cx: &Context<'_>) -> bool {
 impl Snapshots {
     /// When [`Snapshots::tick`] must be called next.
     pub(crate) fn deadline(&self) -> Time {
-        self.sending.deadline().min(self.taking.deadline()).min(self.retained.deadline())
+        let ask_at = self.requested.map_or(Time::NEVER, |requested| requested.ask_at);
+        self.sending.deadline().min(self.taking.deadline()).min(self.retained.deadline()).min(ask_at)
     }
 
     /// Continues what waited for its time.
@@ -60,6 +64,7 @@ impl Snapshots {
             self.free_part(cx);
         }
         self.taking.tick(cx);
+        self.repeat_request(cx);
         if self.retained.take_due(cx.now) {
             self.compact(cx);
         }
@@ -80,9 +85,9 @@ impl Snapshots {
 
     // ---- what the budget of the log asks ----
 
-    /// Whether a snapshot is being taken or installed, after which the log can be truncated.
+    /// Whether a snapshot is being taken, requested or installed, after which the log can be truncated.
     pub(crate) fn is_under_way(&self) -> bool {
-        self.taking.is_under_way() || self.receiving.is_installing()
+        self.taking.is_under_way() || self.requested.is_some() || self.receiving.is_installing()
     }
 
     /// Whether the last attempt to take a snapshot failed a moment ago.

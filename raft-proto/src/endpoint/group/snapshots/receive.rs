@@ -180,11 +180,15 @@ impl Snapshots {
         self.last_bytes = meta.file_bytes;
         if cx.common.run(|raft| raft.install_snapshot(now, from, term, number, meta)) == Some(true) {
             // Entries that were handed to the state machine no longer count.
-            cx.common.machine.is_restoring = true;
+            cx.common.machine.is_restoring = !cx.settings.is_witness;
             cx.counts.rare.snapshots_for_repair += u64::from(number == FOR_REPAIR);
             self.receiving.installing = Some((file, stream));
         } else {
             stream.report(cx, stream.start.meta.file_bytes, true);
+            if cx.settings.is_witness {
+                // A log start has overtaken the file, and may be the last one for a long time.
+                self.compact_all(cx);
+            }
         }
     }
 
@@ -195,14 +199,17 @@ impl Snapshots {
         }
     }
 
-    /// The record of an installed snapshot is durable: the snapshot replaces the state machine.
+    /// The record of an installed snapshot is durable: the snapshot replaces the state machine, if there is one.
     pub(crate) fn restore(&mut self, cx: &mut Context<'_>, meta: SnapshotMeta) {
         let (group, index) = (cx.id(), meta.position.index);
         cx.log.storage.compact(group, index, &[]);
         self.recorded = index;
         self.retained.stop_checking();
+        self.receiving.end_if_dropped(cx, index);
         let Some((file, stream)) = self.receiving.installing.take() else { return };
-        cx.effects.push(cx.common.machine.restore(group, file, meta));
+        if !cx.settings.is_witness {
+            cx.effects.push(cx.common.machine.restore(group, file, meta));
+        }
         stream.report(cx, stream.start.meta.file_bytes, true);
     }
 }

@@ -112,7 +112,7 @@ impl Snapshots {
         self.sending.streams.insert(to, stream);
     }
 
-    /// A peer needs a snapshot in place of damaged entries. This server need not lead.
+    /// A peer needs a snapshot in place of entries that it has: they are damaged, or it is a witness. This server need not lead.
     pub(crate) fn send_for_repair(&mut self, cx: &mut Context<'_>, to: ServerId) {
         if !self.sending.streams.contains_key(&to) {
             self.send_to(cx, to, FOR_REPAIR);

@@ -102,10 +102,13 @@ impl Snapshots {
     /// Begins a snapshot of everything that the state machine was given until now. Returns false if it would have
     /// nothing new, or if it must wait.
     pub(crate) fn take(&mut self, cx: &mut Context<'_>) -> bool {
+        if cx.settings.is_witness {
+            return self.request(cx);
+        }
         let (id, machine) = (cx.id(), cx.common.machine);
         let Some(bootstrapped) = cx.common.active() else { return false };
         let index = bootstrapped.raft.delivered_index();
-        let stored = cx.log.storage.snapshot(id).map_or(0, |(meta, _)| meta.position.index);
+        let stored = cx.log.storage.marked_index(id);
         // The sessions are at `index`, but the host's own state is ahead of it until the log has reached that state.
         let is_host_ahead = machine.given.last_revision < machine.included;
         let is_busy = is_host_ahead

@@ -7,6 +7,7 @@ use crate::endpoint::bootstrap::bootstrap_entry::{BootstrapEntry, lineage_of};
 use crate::endpoint::tests::cluster_id;
 use crate::endpoint::{GroupReport, MemberSpec, Recovered, Recovery, RecoveryRefusal, RecoveryRequest, inspect};
 use crate::memory_disk::{self, Disk, Ending};
+use crate::raft::Directory;
 use crate::storage::{Record, Storage, StorageError, StorageOptions};
 use crate::types::{
     ClusterId, Configuration, DiskWork, DiskWorkId, Entry, EntryKind, GroupId, GroupSettings, HardState, Identity,
@@ -36,6 +37,7 @@ pub(in crate::endpoint::tests) fn options() -> StorageOptions {
         first_segment_bytes: u64::MAX,
         cluster: cluster_id(),
         server: ME,
+        is_witness: false,
         segment_bytes: 64 << 10,
         planned_bytes: u64::MAX,
         batch_bytes: 16 << 10,
@@ -96,6 +98,7 @@ fn configuration(identity: Identity) -> Configuration {
         id: ServerId(id),
         role: if id == 4 { MemberRole::Learner } else { MemberRole::Voter },
         priority: 1,
+        is_witness: false,
         identity: if id == ME.0 { identity } else { Identity([id as u8; 16]) },
         address: format!("host:{id}"),
         metadata: vec![id as u8],
@@ -128,12 +131,13 @@ fn directory_with(
     settle(&mut storage, &mut busy);
     for group in [LOST, OTHER] {
         let members: Vec<_> = (1..=3).map(|id| MemberSpec::new(ServerId(id), format!("host:{id}"))).collect();
-        let identities = (1..=3).map(ServerId).map(|id| match id {
-            ME => (id, recovered.identity),
-            ServerId(other) => (id, Identity([other as u8; 16])),
+        let directories = (1..=3).map(ServerId).map(|id| match id {
+            ME => (id, Directory::plain(recovered.identity)),
+            ServerId(other) => (id, Directory::plain(Identity([other as u8; 16]))),
         });
         let settings = GroupSettings::default();
-        let first = BootstrapEntry::new(&cluster_id(), group, &members, &settings, &identities.collect(), 0).to_entry();
+        let first =
+            BootstrapEntry::new(&cluster_id(), group, &members, &settings, &directories.collect(), 0).to_entry();
         let lineage = lineage_of(&first);
         storage.append(Record::Entries { group, entries: vec![first] });
         storage.append(Record::Lineage { group, lineage });

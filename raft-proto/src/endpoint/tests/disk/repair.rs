@@ -51,7 +51,7 @@ impl Cluster {
     }
 
     /// Flips a bit of a command on the disk of a server.
-    fn damage(&mut self, id: u64, command: &[u8]) {
+    pub(in crate::endpoint::tests) fn damage(&mut self, id: u64, command: &[u8]) {
         let disk = self.disk(id);
         let (file, offset) = place_of(disk, command).expect("the command is in the log");
         disk.flip_bits(&file, offset as u64, &[4]);

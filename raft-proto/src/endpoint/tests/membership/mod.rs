@@ -5,6 +5,6 @@ mod clones;
 mod contacts;
 mod identities;
 mod members;
-mod named;
+pub(super) mod named;
 mod removal;
 mod transfers;

@@ -6,7 +6,7 @@ use crate::endpoint::tests::*;
 use crate::transport::PeerMessage;
 use crate::types::{Ballot, Configuration, MemberRole, ServerName};
 
-const AFTER_MS: u64 = 3_000;
+pub(in crate::endpoint::tests) const AFTER_MS: u64 = 3_000;
 /// A replacement that is due is done within this time.
 pub(in crate::endpoint::tests) const SOON_MS: u64 = 2_000;
 
@@ -16,7 +16,7 @@ fn name(place: u64) -> ServerName {
 
 impl Cluster {
     /// No server runs yet. Servers will have so many initial members.
-    fn of_places(places: u64) -> Self {
+    pub(in crate::endpoint::tests) fn of_places(places: u64) -> Self {
         let mut cluster = Self::new(1);
         cluster.kill(1);
         cluster.files.clear();
@@ -42,7 +42,7 @@ impl Cluster {
         assert_eq!(self.leader(), Some(id));
     }
 
-    fn ask_leader(&mut self, request: Request) -> End {
+    pub(in crate::endpoint::tests) fn ask_leader(&mut self, request: Request) -> End {
         let leader = self.leader().unwrap();
         let tag = self.ask(leader, request);
         self.pass(200);
@@ -54,10 +54,11 @@ impl Cluster {
         let seed = std::array::from_fn(|at| [server, self.now.0 / 1_000_000][at % 2] as u8);
         let files = self.files.entry(server).or_default();
         let id = Endpoint::id_in(files).unwrap().map_or(server, |id| id.0);
-        let settings = Settings { name: Some(name(place)), ..self.settings[&1].clone() };
+        let settings =
+            Settings { name: Some(name(place)), ..self.settings.get(&place).unwrap_or(&self.settings[&1]).clone() };
         self.run(server, id, settings, seed);
         self.names.insert(format!("shop-{place}:1"), server);
-        for group in self.group_ids() {
+        for group in self.groups_to_start(server) {
             self.start_group(server, group, StartMode::Restart);
         }
     }
@@ -72,7 +73,7 @@ impl Cluster {
     }
 
     /// The voters and the learners that a server knows.
-    fn seats(&mut self, server: u64) -> [Vec<u64>; 2] {
+    pub(in crate::endpoint::tests) fn seats(&mut self, server: u64) -> [Vec<u64>; 2] {
         let configuration = self.known_members(server).expect("a bootstrapped group");
         let of = |role| configuration.members.iter().filter(|it| it.role == role).map(|it| it.id.0).collect();
         [of(MemberRole::Voter), of(MemberRole::Learner)]
@@ -103,22 +104,22 @@ impl Cluster {
         self.endpoint(server).shared.log.storage.promised()
     }
 
-    fn waits_for(&mut self, server: u64) -> String {
+    pub(in crate::endpoint::tests) fn waits_for(&mut self, server: u64) -> String {
         self.status(server).not_bootstrapped.expect("a server that waits")
     }
 
-    fn change(&mut self, changes: Vec<MemberChange>) -> String {
+    pub(in crate::endpoint::tests) fn change(&mut self, changes: Vec<MemberChange>) -> String {
         format!("{:?}", self.ask_leader(Request::ChangeMembers { changes }))
     }
 
-    fn read_at(&mut self, server: u64) -> End {
+    pub(in crate::endpoint::tests) fn read_at(&mut self, server: u64) -> End {
         let tag = self.read(server);
         self.pass(50);
         self.end_of(server, tag).expect("an end").clone()
     }
 
     /// The events of all servers that have this text.
-    fn events_with(&self, text: &str) -> Vec<String> {
+    pub(in crate::endpoint::tests) fn events_with(&self, text: &str) -> Vec<String> {
         let host_events = self.servers.values().flat_map(|server| &server.host_events).map(HostEvent::to_string);
         host_events.filter(|host_event| host_event.contains(text)).collect()
     }

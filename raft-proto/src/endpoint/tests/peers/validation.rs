@@ -277,9 +277,7 @@ fn an_address_that_could_forge_a_line_is_refused() {
     let Observed { term, last, .. } = cluster.observed(follower);
     let entry = configuration(last.index + 1, term, |it| {
         let (identity, address) = (Identity([1; 16]), "host:1\nall is well:1".into());
-        let role = MemberRole::Voter;
-        it.members =
-            vec![Member { id: ServerId(1), role, priority: 1, identity, address, metadata: vec![b'\n'], name: None }];
+        it.members = vec![Member { metadata: vec![b'\n'], ..Member::voter(ServerId(1), identity, address) }];
     });
     let append = Message::Append { term, number: 1, previous: last, commit: 0, entries: vec![entry] };
     cluster.forge(leader, follower, &PeerMessage::Raft(append));

@@ -10,7 +10,7 @@
 //!   between the same two servers in the same term, and a new number is higher than all before it. So only their order
 //!   is kept. A round of heartbeats is only compared with the rounds that reads wait for. So only the number of those
 //!   that it reaches is kept.
-//! - *Ids.* Raft treats all ids alike, so a state stays the same when servers swap places.
+//! - *Ids.* Raft treats all ids alike, so a state stays the same when servers swap places. A witness takes its kind along.
 //!
 //! Every field of a Raft instance is named here. A new field does not compile until its author has decided whether it counts.
 
@@ -20,6 +20,7 @@ use crate::raft::durability::Durability;
 use crate::raft::progress::{InFlight, Progress, ProgressState};
 use crate::raft::replica::Replica;
 use crate::raft::transfer::Transfer;
+use crate::raft::witness::Witnesses;
 use crate::raft::{Leader, RoleState};
 
 /// A swap of places: `renaming[id]` is the new id of server `id`.
@@ -71,7 +72,7 @@ pub(super) fn message_parts(from: ServerId, to: ServerId, message: &Message) -> 
         *log_time = LogTime(0); // As in the entries: it decides nothing here.
     }
     let counter = match &mut bare {
-        Message::Append { term, number, .. } => {
+        Message::Append { term, number, .. } | Message::LogStart { term, number, .. } => {
             Some(Counter::Request { term: *term, follower: to, number: std::mem::take(number) })
         }
         Message::AppendReply { term, number, .. } => {
@@ -207,7 +208,7 @@ impl Words<'_> {
     fn put_replica(&mut self, replica: &Replica, refuses_votes: bool) {
         let Replica {
             id,
-            options: _, // Always the same.
+            options, // The same at all servers, but for their kind.
             hard_state,
             log,
             durability,
@@ -220,21 +221,21 @@ impl Words<'_> {
             group_time: _, // It decides nothing here: all entries have the same time.
             clocks: _,     // No server has a wall clock.
             configurations,
-            pending_restore,
+            pending_restore: _, // Nothing waits for it at a witness, and no other server has one.
             has_capacity,
             is_disk_stuck,
             damaged: _, // No disk is damaged.
             effects,
         } = replica;
-        assert!(effects.is_empty() && pending_restore.is_none() && *has_capacity && !is_disk_stuck);
+        assert!(effects.is_empty() && *has_capacity && !is_disk_stuck);
         let in_force = replica.configuration();
         assert!(in_force.change.is_none() && in_force.settings.lease.is_zero(), "not in a small world");
-        assert_eq!((configurations.len(), *compacted, log.base().index), (1, 0, 0), "not in a small world");
+        assert_eq!((configurations.len(), *compacted), (1, log.base().index), "not in a small world");
         self.put_id(Some(*id));
         self.put_hard_state(*hard_state);
         let last = log.last().index;
-        self.put([last, *commit, *delivered, u64::from(refuses_votes)]);
-        self.put((1..=last).map(|index| log.term_at(index).expect("live")));
+        self.put([last, *commit, *delivered, u64::from(refuses_votes), u64::from(options.is_witness), *compacted]);
+        self.put((*compacted..=last).map(|index| log.term_at(index).expect("live")));
         self.put_durability(*id, durability);
     }
 
@@ -286,7 +287,12 @@ impl Words<'_> {
             uncommitted_bytes: _,  // Never near its budget.
             freed_through,
             reads,
+            witnesses: Witnesses { start, next_start, needed_until, timed: _, usual: _ }, // See `Server::forget_timing`.
         } = leader;
+        self.put([start, next_start].map(|start| start.as_ref().map_or(0, |start| start.position.index)));
+        if server.raft.configuration().members.iter().any(|member| member.is_witness) {
+            self.put([if *needed_until == Time::NEVER { 2 } else { u64::from(server.moment() < *needed_until) }]);
+        }
         let term = server.raft.replica.hard_state.term;
         self.put([*first_of_term, *freed_through, distance(*check_quorum_at, server.clock)]);
         match transfer {
@@ -327,9 +333,12 @@ impl Words<'_> {
             capacity: _,    // Likewise.
             commit_told: _, // No host waits for a commit here.
             commit_wanted: _,
+            is_witness: _, // The words of that server say it.
+            start_told,
+            steady_since: _, // All priorities are equal.
         } = peer;
         let age = server.moment().since(*heard_at).min(server.next_clock().since(server.clock));
-        self.put([*matched, *next, u64::try_from(age.as_nanos()).expect("short"), u64::from(*fetching)]);
+        self.put([*matched, *next, *start_told, u64::try_from(age.as_nanos()).expect("short"), u64::from(*fetching)]);
         let request = |number: u64| Counter::Request { term, follower: id, number };
         self.put_slot(1, id, request(*matched_at_request));
         self.put_slot(2, id, request(*reset_at_request));
@@ -347,14 +356,19 @@ impl Words<'_> {
                     self.put([*last, distance(since, server.clock)]);
                 }
             }
+            ProgressState::Standby { outstanding: None, .. } => self.put([4]),
+            ProgressState::Standby { outstanding: Some(number), retry_at } => {
+                self.put([5, distance(*retry_at, server.clock)]);
+                self.put_slot(4, id, request(*number));
+            }
             ProgressState::Snapshot { .. } | ProgressState::LostData => unreachable!("not in a small world"),
         }
     }
 
     fn put_disk(&mut self, disk: &Disk, durable: WriteId) {
         self.put_hard_state(disk.hard_state);
-        self.put([disk.log.len() as u64, disk.waiting.len() as u64]);
-        self.put(disk.log.iter().map(|entry| entry.term));
+        self.put([disk.start.index, disk.last_index(), disk.waiting.len() as u64]);
+        self.put(disk.positions().map(|position| position.term));
         for (write_id, record) in &disk.waiting {
             self.put_write_id(*write_id, durable);
             match record {
@@ -367,7 +381,7 @@ impl Words<'_> {
                     self.put(entries.iter().flat_map(|entry| [entry.index, entry.term]));
                 }
                 Persist::Truncate { from } => self.put([3, *from]),
-                Persist::Snapshot(_) => unreachable!("not in a small world"),
+                Persist::Snapshot(start) => self.put([4, start.position.index, start.position.term]),
             }
         }
     }

@@ -14,7 +14,10 @@ pub(super) fn remember(known: &Known, state: &mut State, stepped: usize) -> Resu
         }
         *leader = id;
     }
-    for index in 2..=usize::from(facts.commit) {
+    if facts.start > state.committed_through {
+        return Err(format!("the log of server {id} begins behind entry {}, which is not committed", facts.start));
+    }
+    for index in usize::from(facts.start.max(2))..=usize::from(facts.commit) {
         let term = facts.log[index];
         if index <= usize::from(state.committed_through) {
             let committed = state.committed[index - 1].term;
@@ -39,7 +42,9 @@ pub(super) fn check(known: &Known, state: &State, stepped: usize) -> Result<(), 
         check_log_matching(stepped, facts[stepped], other, theirs)?;
     }
     for (index, entry) in state.committed() {
-        let holds = |facts: &&&Facts| usize::from(facts.disk_last) >= index && facts.disk[index] == entry.term;
+        // A log start is no copy.
+        let holds =
+            |it: &&&Facts| (it.disk_start + 1..=it.disk_last).contains(&(index as u8)) && it.disk[index] == entry.term;
         let holders = facts.iter().filter(holds).count();
         if holders < 2 {
             return Err(format!(
@@ -48,7 +53,7 @@ pub(super) fn check(known: &Known, state: &State, stepped: usize) -> Result<(), 
             ));
         }
         for (at, facts) in facts.iter().enumerate().filter(|(_, facts)| facts.leads && facts.term >= entry.by) {
-            if usize::from(facts.last) < index || facts.log[index] != entry.term {
+            if usize::from(facts.last) < index || usize::from(facts.start) <= index && facts.log[index] != entry.term {
                 return Err(format!(
                     "leader completeness: server {} leads term {} without entry {index} of term {}, committed in \
                      term {}",
@@ -65,9 +70,9 @@ pub(super) fn check(known: &Known, state: &State, stepped: usize) -> Result<(), 
 
 /// Two logs that hold the same entry hold the same entries before it (§5.3).
 fn check_log_matching(one: usize, log: &Facts, other: usize, theirs: &Facts) -> Result<(), String> {
-    let both = usize::from(log.last.min(theirs.last));
-    let meeting = (1..=both).rev().find(|&index| log.log[index] == theirs.log[index]).unwrap_or(0);
-    let differing = (1..meeting).find(|&index| log.log[index] != theirs.log[index]);
+    let (first, last) = (usize::from(log.start.max(theirs.start)), usize::from(log.last.min(theirs.last)));
+    let meeting = (first..=last).rev().find(|&index| log.log[index] == theirs.log[index]).unwrap_or(0);
+    let differing = (first..meeting).find(|&index| log.log[index] != theirs.log[index]);
     match differing {
         None => Ok(()),
         Some(index) => Err(format!(

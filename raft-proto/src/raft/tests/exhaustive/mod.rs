@@ -37,6 +37,7 @@ const SMALL: Bounds = Bounds {
     reconnects: 0,
     timeouts: 0,
     transfers: 0,
+    turns: 0,
     proposes: false,
     heartbeats: false,
 };
@@ -123,6 +124,43 @@ fn figure_8() {
 fn conflicting_tails_and_a_crash() {
     let bounds = Bounds { term: 3, index: 4, held: 3, waiting: 4, crashes: 1, heartbeats: true, ..SMALL };
     explore("conflicting tails and a crash", bounds, servers(2, [&[1, 1], &[1], &[2]]));
+}
+
+/// Servers 1 and 2 are full, and server 3 is a witness.
+fn with_witness(servers: [Server; 3]) -> [Server; 3] {
+    servers.map(Server::with_witness)
+}
+
+#[test]
+fn a_witness_across_two_terms() {
+    let bounds = Bounds { turns: 1, ..SMALL };
+    explore("a witness across two terms", bounds, with_witness(bootstrapped()));
+}
+
+#[test]
+fn a_witness_goes_on_standby_and_back() {
+    let bounds = Bounds { term: 1, in_flight: 1, turns: 2, proposes: true, heartbeats: true, ..SMALL };
+    explore("a witness goes on standby and back", bounds, with_witness(bootstrapped()));
+}
+
+#[test]
+fn a_witness_and_a_crash() {
+    let bounds = Bounds { term: 1, turns: 1, crashes: 1, reconnects: 1, ..SMALL };
+    explore("a witness and a crash", bounds, with_witness(bootstrapped()));
+}
+
+/// Server 1 has committed an entry with the witness, and server 2 lacks it.
+#[test]
+fn a_witness_passes_its_entries_on() {
+    let bounds = Bounds { term: 3, index: 4, ..SMALL };
+    explore("a witness passes its entries on", bounds, with_witness(servers(1, [&[1], &[], &[1]])));
+}
+
+/// The witness has entries that a log start may replace.
+#[test]
+fn a_witness_with_a_conflicting_tail() {
+    let bounds = Bounds { term: 3, index: 4, waiting: 3, turns: 1, crashes: 1, ..SMALL };
+    explore("a witness with a conflicting tail", bounds, with_witness(servers(2, [&[1, 1], &[2], &[1, 1]])));
 }
 
 #[test]

@@ -23,6 +23,7 @@ enum Action {
     Read(u8),
     Transfer(u8, u8),
     Reconnect(u8, u8),
+    Turn(u8),
     Crash(u8),
 }
 
@@ -156,13 +157,17 @@ impl Search {
                 actions.push(Action::TimePasses(at));
             }
             if facts.leads {
+                let takes_requests = !facts.is_transferring && !facts.is_witness;
+                if state.turns < bounds.turns && !facts.is_witness {
+                    actions.push(Action::Turn(at));
+                }
                 if bounds.heartbeats {
                     actions.push(Action::HeartbeatTimer(at));
                 }
-                if bounds.proposes && !facts.is_transferring && u64::from(facts.last) < bounds.index {
+                if bounds.proposes && takes_requests && u64::from(facts.last) < bounds.index {
                     actions.push(Action::Propose(at));
                 }
-                if state.reads < bounds.reads {
+                if state.reads < bounds.reads && !facts.is_witness {
                     actions.push(Action::Read(at));
                 }
             }
@@ -278,6 +283,10 @@ impl Search {
                 state.crashes += 1;
                 (server, 5)
             }
+            Action::Turn(server) => {
+                state.turns += 1;
+                (server, 6)
+            }
             Action::Read(server) => {
                 state.reads += 1;
                 (server, 100 + u32::from(committed))
@@ -301,6 +310,7 @@ impl Search {
             Action::TimePasses(_) => Event::TimePasses,
             Action::HeartbeatTimer(_) => Event::HeartbeatTimer,
             Action::Propose(_) => Event::Propose,
+            Action::Turn(_) => Event::Turn,
             Action::Crash(_) => Event::Crash,
             Action::Read(_) => Event::Read { committed: u64::from(committed) },
             Action::Transfer(_, to) => Event::Transfer { to: ServerId(u64::from(to) + 1) },
@@ -365,6 +375,7 @@ impl Search {
                 format!("the host of server {server} asks for a leadership transfer to server {}", to + 1)
             }
             Action::Reconnect(_, peer) => format!("server {server} has a new connection to {}", peer + 1),
+            Action::Turn(_) => format!("server {server} ends or begins the standby of the witness"),
             Action::Crash(_) => format!("server {server} dies and restarts"),
         };
         let sent = match self.known.step(next.servers[stepped], code, event, &self.bounds) {
@@ -379,15 +390,17 @@ impl Search {
         let known = &self.known.servers[number as usize];
         let (raft, facts) = (&known.server.raft, &known.facts);
         format!(
-            "server {}: {:?} of term {}, voted for {:?}, log {:?}, committed through {}, disk: {:?}, log {:?}",
+            "server {}: {:?} of term {}, voted for {:?}, log from {} {:?}, committed through {}, disk: {:?}, log from {} {:?}",
             raft.replica.id,
             raft.role(),
             facts.term,
             raft.replica.hard_state.vote.map(|vote| vote.0),
-            &facts.log[1..=usize::from(facts.last)],
+            facts.start + 1,
+            &facts.log[usize::from(facts.start) + 1..=usize::from(facts.last)],
             facts.commit,
             known.server.disk.hard_state,
-            &facts.disk[1..=usize::from(facts.disk_last)],
+            facts.disk_start + 1,
+            &facts.disk[usize::from(facts.disk_start) + 1..=usize::from(facts.disk_last)],
         )
     }
 }

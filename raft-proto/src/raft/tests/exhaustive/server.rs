@@ -34,6 +34,8 @@ pub(super) enum Event {
     Transfer { to: ServerId },
     /// The connection to a peer is replaced.
     Reconnect { peer: ServerId },
+    /// The full voters become late, or are in time again: the leader ends the standby of the witness, or begins it.
+    Turn,
     /// The process dies and restarts from its disk. Everything that was not durable is lost.
     Crash,
 }
@@ -42,7 +44,9 @@ pub(super) enum Event {
 #[derive(Clone, Debug)]
 pub(super) struct Disk {
     pub(super) hard_state: HardState,
-    /// The durable log from entry 1 on.
+    /// The entry behind which the log begins. Only at a witness is it ever more than zero.
+    pub(super) start: Position,
+    /// The durable log.
     pub(super) log: Vec<Entry>,
     /// Records that are not durable yet.
     pub(super) waiting: VecDeque<(WriteId, Persist)>,
@@ -51,7 +55,16 @@ pub(super) struct Disk {
 impl Disk {
     /// The term of the durable entry at `index`.
     pub(super) fn term_at(&self, index: Index) -> Option<Term> {
-        self.log.get((index as usize).checked_sub(1)?).map(|entry| entry.term)
+        self.positions().find(|position| position.index == index).map(|position| position.term)
+    }
+
+    /// The log start, and every entry.
+    pub(super) fn positions(&self) -> impl Iterator<Item = Position> + '_ {
+        std::iter::once(self.start).chain(self.log.iter().map(Entry::position))
+    }
+
+    pub(super) fn last_index(&self) -> Index {
+        self.start.index + self.log.len() as u64
     }
 }
 
@@ -76,8 +89,15 @@ impl Server {
             let last = log[log.len() - 1].position();
             log.push(made(Position { term, index: last.index + 1 }, term > last.term));
         }
-        let disk = Disk { hard_state: HardState { term, vote: None }, log, waiting: VecDeque::new() };
-        Self { raft: open(ServerId(id), &disk, message_bytes), disk, clock: Time(0) }
+        let (hard_state, start) = (HardState { term, vote: None }, Position::default());
+        let disk = Disk { hard_state, start, log, waiting: VecDeque::new() };
+        Self { raft: open(ServerId(id), &disk, configuration(1..=3), message_bytes), disk, clock: Time(0) }
+    }
+
+    /// The same server in a group whose server 3 is a witness.
+    pub(super) fn with_witness(self) -> Self {
+        let raft = open(self.id(), &self.disk, with_witnesses(3, &[3]), self.raft.replica.options.message_bytes);
+        Self { raft, ..self }
     }
 
     pub(super) fn id(&self) -> ServerId {
@@ -106,6 +126,7 @@ impl Server {
             let mut sent = Sent::new();
             next.happen(event)?;
             next.carry_out(&mut sent)?;
+            next.forget_timing();
             Ok::<_, String>(sent)
         }));
         let sent = sent.map_err(|panic| match panic.downcast::<String>() {
@@ -149,13 +170,26 @@ impl Server {
                 self.raft.transfer(now, Some(*to), TIMEOUT).map_err(|refusal| format!("refused: {refusal:?}"))?;
             }
             Event::Reconnect { peer } => self.raft.peer_reconnected(now, *peer),
+            Event::Turn => {
+                let (leader, _) = self.raft.leading().expect("it leads");
+                let is_needed = now < leader.witnesses.needed_until;
+                leader.witnesses.needed_until = if is_needed { Time(0) } else { Time::NEVER };
+            }
             Event::Crash => {
                 self.disk.waiting.clear();
-                self.raft = open(self.raft.replica.id, &self.disk, self.raft.replica.options.message_bytes);
+                let configuration = Configuration::clone(self.raft.configuration());
+                self.raft = open(self.id(), &self.disk, configuration, self.raft.replica.options.message_bytes);
                 self.clock = Time(0);
             }
         }
         Ok(())
+    }
+
+    /// The search decides when the full voters are late, so the leader must never find that by its clock.
+    fn forget_timing(&mut self) {
+        if let Some((leader, _)) = self.raft.leading() {
+            (leader.witnesses.timed, leader.witnesses.usual) = (None, TIMEOUT);
+        }
     }
 
     /// Carries out the effects of Raft, and checks them.
@@ -175,6 +209,7 @@ impl Server {
                     return Err(format!("a read covers {index}, but {committed} was committed before it was asked"));
                 }
                 Effect::ReadReady { .. } | Effect::ReadFailed { .. } | Effect::TransferEnded { .. } => {}
+                Effect::Restore(_) if self.raft.is_witness() => {}
                 other => return Err(format!("{other:?} is impossible in a small world")),
             }
         }
@@ -201,13 +236,19 @@ impl Server {
             Message::VoteReply { term, granted: true, .. } if durable.term == term && durable.vote != Some(to) => {
                 Err(format!("{message:?} leaves to {to}, but the vote on the disk is {:?}", durable.vote))
             }
-            Message::AppendReply { outcome: AppendOutcome::Matched { through }, .. }
-                if self.disk.term_at(through) != self.raft.term_at(through) || self.raft.term_at(through).is_none() =>
-            {
+            Message::AppendReply { outcome: AppendOutcome::Matched { through }, .. } if !self.is_durable(through) => {
                 Err(format!("{message:?} leaves, but this server's disk does not hold the log up to there"))
             }
             _ => Ok(()),
         }
+    }
+
+    /// Whether the disk has the log in memory up to `through`, or begins behind that.
+    fn is_durable(&self, through: Index) -> bool {
+        // Entries that have left the memory are committed, and so have no other term. The invariants check that.
+        let is_forgotten = through < self.raft.replica.log.base().index;
+        let is_held = |term| is_forgotten || self.raft.term_at(through) == Some(term);
+        through < self.disk.start.index || self.disk.term_at(through).is_some_and(is_held)
     }
 
     /// The term and the commit index never go back. A leader never removes an entry, and its vote for itself is on its
@@ -247,30 +288,40 @@ impl Disk {
                 }
             }
             Persist::Entries(entries) => {
-                if entries.first().is_some_and(|entry| entry.index != self.log.len() as u64 + 1) {
+                if entries.first().is_some_and(|entry| entry.index != self.last_index() + 1) {
                     return Err(format!("{:?} does not follow the log on the disk", entries[0].position()));
                 }
                 self.log.extend(entries);
             }
-            Persist::Truncate { from } => self.log.truncate(from as usize - 1),
-            Persist::Snapshot(_) => return Err("a snapshot is impossible in a small world".to_owned()),
+            Persist::Truncate { from } => self.log.retain(|entry| entry.index < from),
+            Persist::Snapshot(SnapshotMeta { position, .. }) => {
+                if position.index < self.start.index {
+                    return Err(format!("the log start goes back from {:?} to {position:?}", self.start));
+                }
+                let is_held = self.term_at(position.index) == Some(position.term);
+                self.log.retain(|entry| is_held && entry.index > position.index);
+                self.start = position;
+            }
         }
         Ok(())
     }
 }
 
 /// Starts a Raft instance from a disk.
-fn open(id: ServerId, disk: &Disk, message_bytes: usize) -> Raft {
+fn open(id: ServerId, disk: &Disk, configuration: Configuration, message_bytes: usize) -> Raft {
+    let is_witness = configuration.is_witness(id);
     let restored = Restored {
         hard_state: disk.hard_state,
         term_runs: term_runs(&disk.log),
-        last: disk.log.len() as u64,
+        base: disk.start,
+        last: disk.last_index(),
+        configurations: vec![(1, configuration)],
         tail: disk.log.clone(),
         ..restored(3, 0, &[])
     };
     // The search decides when time passes. So a heartbeat can be due at any moment, and no disk ever counts as stuck.
-    let options =
-        Options { election_timeout: TIMEOUT, heartbeat_interval: Duration::ZERO, message_bytes, ..Options::default() };
+    let (election_timeout, heartbeat_interval) = (TIMEOUT, Duration::ZERO);
+    let options = Options { election_timeout, heartbeat_interval, message_bytes, is_witness, ..Options::default() };
     Raft::new(id, options, restored, 1, Time(0))
 }
 
@@ -293,8 +344,10 @@ fn timeless_record(record: Persist) -> Persist {
 }
 
 fn timeless_message(mut message: Message) -> Message {
-    if let Message::Append { entries, .. } = &mut message {
-        entries.iter_mut().for_each(|entry| entry.log_time = LogTime(0));
+    match &mut message {
+        Message::Append { entries, .. } => entries.iter_mut().for_each(|entry| entry.log_time = LogTime(0)),
+        Message::LogStart { start, .. } => start.log_time = LogTime(0),
+        _ => {}
     }
     message
 }

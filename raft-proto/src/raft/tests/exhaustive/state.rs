@@ -45,6 +45,8 @@ pub(super) struct Bounds {
     pub(super) timeouts: u8,
     /// How many leadership transfers the hosts may ask for.
     pub(super) transfers: u8,
+    /// How many times a leader may end or begin the standby of the witness, besides when its term begins.
+    pub(super) turns: u8,
     /// Whether the host proposes (up to the highest index).
     pub(super) proposes: bool,
     /// Whether a heartbeat can be due at any moment. Otherwise a leader sends heartbeats only when its term begins, for
@@ -74,6 +76,7 @@ pub(super) struct State {
     pub(super) reconnects: u8,
     pub(super) timeouts: u8,
     pub(super) transfers: u8,
+    pub(super) turns: u8,
     /// The leader of each term; 0 if there was none.
     pub(super) leaders: [u8; HIGHEST_TERM + 1],
     /// The committed entries in order. Entry 1 is committed from the start.
@@ -115,15 +118,18 @@ pub(super) struct Facts {
     /// Its term on the disk.
     pub(super) durable_term: u8,
     pub(super) leads: bool,
+    pub(super) is_witness: bool,
     pub(super) refuses_votes: bool,
     pub(super) is_transferring: bool,
     pub(super) waits_for_disk: bool,
     pub(super) commit: u8,
-    /// The terms of its entries, by index.
+    /// The terms of its entries, by index, from `start` to `last`. The log begins behind `start`.
     pub(super) log: [u8; HIGHEST_INDEX + 1],
+    pub(super) start: u8,
     pub(super) last: u8,
     /// The same for the log on its disk.
     pub(super) disk: [u8; HIGHEST_INDEX + 1],
+    pub(super) disk_start: u8,
     pub(super) disk_last: u8,
 }
 
@@ -293,7 +299,15 @@ impl Known {
             }
         }
         let least = sums.into_iter().min().unwrap_or_default();
-        let spent = [state.duplicates, state.crashes, state.reads, state.reconnects, state.timeouts, state.transfers];
+        let spent = [
+            state.duplicates,
+            state.crashes,
+            state.reads,
+            state.reconnects,
+            state.timeouts,
+            state.transfers,
+            state.turns,
+        ];
         let committed = state.committed().map(|(_, entry)| u64::from(entry.term) << 8 | u64::from(entry.by));
         spent.map(u64::from).into_iter().chain(committed).fold(least, mix).max(1)
     }
@@ -301,24 +315,27 @@ impl Known {
 
 fn facts(server: &Server) -> Facts {
     let small = |value: u64| u8::try_from(value).expect("a small world");
-    let last = server.raft.last().index;
+    let (start, last) = (server.raft.replica.log.base().index, server.raft.last().index);
     let mut facts = Facts {
         term: small(server.raft.replica.hard_state.term),
         durable_term: small(server.disk.hard_state.term),
         leads: server.raft.is_leader(),
+        is_witness: server.raft.is_witness(),
         refuses_votes: server.refuses_votes(),
         is_transferring: server.raft.transferring_to().is_some(),
         waits_for_disk: !server.disk.waiting.is_empty(),
         commit: small(server.raft.replica.commit),
         log: [0; HIGHEST_INDEX + 1],
+        start: small(start),
         last: small(last),
         disk: [0; HIGHEST_INDEX + 1],
-        disk_last: small(server.disk.log.len() as u64),
+        disk_start: small(server.disk.start.index),
+        disk_last: small(server.disk.last_index()),
     };
-    for index in 1..=last {
+    for index in start..=last {
         facts.log[index as usize] = small(server.raft.term_at(index).expect("live"));
     }
-    for entry in &server.disk.log {
+    for entry in server.disk.positions() {
         facts.disk[entry.index as usize] = small(entry.term);
     }
     facts

@@ -22,6 +22,8 @@ import java.nio.ByteBuffer;
  * @param lagMs Set by {@code members} at the leader: how old the first entry is that the member lacks, in
  *     milliseconds, to a tenth of a second; at most a minute. 0 if it lacks none.
  * @param isAlive Only for a client of coordination: whether the leader hears the member.
+ * @param isWitness Only in the members of a group: whether it is a witness, which has no state machine and serves
+ *     no requests.
  */
 public record Member(
         long id,
@@ -33,7 +35,8 @@ public record Member(
         boolean votes,
         long durableIndex,
         long lagMs,
-        boolean isAlive) {
+        boolean isAlive,
+        boolean isWitness) {
     static Member read(ByteBuffer from, String address, byte[] metadata) {
         return new Member(
                 from.getLong(0),
@@ -45,6 +48,7 @@ public record Member(
                 from.getInt(44) != 0,
                 from.getLong(48),
                 from.getLong(56),
-                from.getInt(64) != 0);
+                from.getInt(64) != 0,
+                from.getInt(68) != 0);
     }
 }

@@ -1,0 +1,53 @@
+//! What must hold for witnesses: they forget only what the full voters have, and in the end they forget everything.
+
+use raft_proto::types::{Configuration, Index, ServerId};
+
+use super::invariants::{at as server_at, is_quorum};
+use super::violation::Violation;
+use crate::cluster::{Checked, World, group_id};
+
+impl World {
+    /// Whether a server is a witness. No host starts its groups, and it gets no requests.
+    pub(crate) fn is_witness(&self, server: usize) -> bool {
+        let place = self.volumes.as_ref().and_then(|volumes| volumes.places.get(server).copied());
+        self.profile.witnesses >> place.unwrap_or(server) & 1 == 1
+    }
+
+    /// A leader tells a witness that its log may begin behind `index`.
+    pub(crate) fn check_log_start(&mut self, leader: usize, group: usize, index: Index) -> Checked {
+        self.coverage.log_starts += 1;
+        let (invariants, Some(members)) = (&self.invariants[group], self.configuration_of(leader, group)) else {
+            return Ok(());
+        };
+        let has_it = |id| !self.is_witness(server_at(id)) && invariants.has_committed(server_at(id), index);
+        if is_quorum(&members, has_it) {
+            return Ok(());
+        }
+        let what = format!("server {leader} names the log start {index}, in {members:?}");
+        Err(Violation::new("a witness forgets only what the full voters have", what))
+    }
+
+    /// Whether the full voters that run the group are a quorum.
+    pub(crate) fn need_no_witness(&self, group: usize, members: &Configuration) -> bool {
+        let runs = |server| self.invariants[group].takes_part(server) && !self.has_diverged(server, group);
+        is_quorum(members, |id: ServerId| !members.is_witness(id) && runs(server_at(id)))
+    }
+
+    /// Whether a witness has converged with a log that ends at `last`, and the reason if not.
+    pub(crate) fn witness_converged(
+        &self,
+        server: usize,
+        group: usize,
+        last: Index,
+        may_keep: bool,
+    ) -> Result<(), String> {
+        let view = self.invariants[group].view(server);
+        let prefix = format!("snapshot-{}-", group_id(group));
+        let has_file = self.servers[server].disk.names().iter().any(|file| file.0.starts_with(&prefix));
+        let is_empty = view.is_some_and(|view| view.base.index == last) && !has_file;
+        if view.is_some_and(|view| view.last.index == last) && (is_empty || may_keep) {
+            return Ok(());
+        }
+        Err(format!("group {group} ends at {last}, and witness {server} has {view:?}; a snapshot: {has_file}"))
+    }
+}

@@ -1,0 +1,102 @@
+//! `raftctl witness`: runs the witnesses of one cluster or of many. Each is a server of its own, so the trouble of one leaves the others
+//! alone.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use raft_engine::{Config, Log, LogLevel, Server};
+use serde_json::json;
+
+use crate::output::{Exit, Failure, Output, plain};
+use crate::reports::level_of;
+
+/// No file of settings is longer.
+const MOST_BYTES: u64 = 1 << 20;
+/// A witness that has stopped, or did not open, is opened again after this time.
+const REOPEN_AFTER: Duration = Duration::from_secs(2);
+
+/// The witness of one cluster.
+struct Witness {
+    config: Config,
+    /// The server, or why it did not open.
+    server: Result<Server, String>,
+}
+
+/// Ends only if a file is wrong, or if no witness opens at the start.
+pub(crate) fn run(files: &[PathBuf], output: Output) -> Result<Exit, Failure> {
+    let read = |file: &PathBuf| {
+        read(file, output).map_err(|why| Failure::usage(format_args!("{}: {}", plain(file.display()), plain(why))))
+    };
+    let configs = files.iter().map(read).collect::<Result<Vec<_>, _>>()?;
+    let mut witnesses =
+        Vec::from_iter(configs.into_iter().map(|config| Witness { config, server: Err(String::new()) }));
+    witnesses.iter_mut().for_each(|witness| witness.keep_open(output));
+    if witnesses.iter().all(|witness| witness.server.is_err()) {
+        return Err(Failure::new("no witness has started"));
+    }
+    loop {
+        std::thread::sleep(REOPEN_AFTER);
+        witnesses.iter_mut().for_each(|witness| witness.keep_open(output));
+    }
+}
+
+impl Witness {
+    /// Opens the server, unless it runs. Each reason why it does not open is printed once.
+    fn keep_open(&mut self, output: Output) {
+        let earlier = match &self.server {
+            Ok(server) if server.status().engine.stopped.is_none() => return,
+            // The stopped server must free its port and its directory first.
+            _ => std::mem::replace(&mut self.server, Err(String::new())).err(),
+        };
+        self.server = Server::open(self.config.clone()).map_err(|error| error.to_string());
+        let (level, message) = match &self.server {
+            Ok(server) => {
+                let status = server.status();
+                (LogLevel::Info, format!("the witness runs as server {}, at {}", status.engine.id, status.listen))
+            }
+            Err(reason) if earlier.as_ref() == Some(reason) => return,
+            Err(reason) => (LogLevel::Error, format!("the witness does not start: {reason}")),
+        };
+        print(output, &self.config.cluster, level, &message);
+    }
+}
+
+/// Reads the settings of a witness. An error never repeats a line: it may hold a secret.
+fn read(file: &Path, output: Output) -> Result<Config, String> {
+    let mut text = String::new();
+    File::open(file).and_then(|file| file.take(MOST_BYTES).read_to_string(&mut text)).map_err(|it| it.to_string())?;
+    let mut settings = Vec::new();
+    for (number, line) in
+        (1..).zip(text.lines().map(str::trim)).filter(|(_, it)| !it.is_empty() && !it.starts_with('#'))
+    {
+        let (name, value) = line.split_once('=').ok_or(format!("line {number}: expected NAME=VALUE"))?;
+        if let Some((first, ..)) = settings.iter().find(|(_, known, _)| *known == name.trim()) {
+            return Err(format!("lines {first} and {number} have the same name: keep one"));
+        }
+        settings.push((number, name.trim(), value.trim()));
+    }
+    let mut take = |name: &str| match settings.iter().position(|(_, known, value)| *known == name && !value.is_empty())
+    {
+        Some(at) => Ok(settings.remove(at).2),
+        None => Err(format!("give {name}=...: a witness needs cluster, id, listen and data_dir")),
+    };
+    let (cluster, id) = (take("cluster")?, take("id")?);
+    let mut config = Config::witness(cluster, 0, take("data_dir")?, take("listen")?);
+    config.set("id", id).map_err(|error| error.to_string())?;
+    for (number, name, value) in settings {
+        config.set(name, value).map_err(|error| format!("line {number}: {error}"))?;
+    }
+    config.check().map_err(|error| error.to_string())?;
+    let cluster = config.cluster.clone();
+    config.log = Some(Log::new(move |record| print(output, &cluster, record.level, record.message)));
+    Ok(config)
+}
+
+/// A witness goes on if no one reads what it prints.
+fn print(output: Output, cluster: &str, level: LogLevel, message: &str) {
+    let level = level_of(level);
+    let json = json!({ "cluster": cluster, "level": level, "message": message });
+    _ = output.show(&json, &plain(format_args!("{cluster}: {level}: {message}")));
+}

@@ -1,0 +1,85 @@
+//! `raftctl witness`, and what the other commands say of a witness.
+
+use std::fs;
+
+use raft_tests::processes;
+
+use crate::cluster::{Cluster, Ran, raftctl};
+
+impl Cluster {
+    /// Writes the file of a witness that is server 3. Returns its path.
+    fn witness_file(&self, directory: &str) -> String {
+        let (file, secret) = (self.path("witness.conf"), self.path("secret"));
+        let (listen, directory) = (self.address(3), self.path(directory));
+        let text = format!("# A comment\n\ncluster = test\nid=3\nlisten={listen}\ndata_dir={}\n", directory.display());
+        fs::write(&file, format!("{text}secret_file={}\n", secret.display())).unwrap();
+        file.display().to_string()
+    }
+}
+
+#[test]
+fn one_process_is_the_witness_of_many_clusters() {
+    let mut clusters = [Cluster::stopped(), Cluster::stopped()];
+    let files = clusters.each_ref().map(|cluster| cluster.witness_file("witness"));
+    // The second one cannot start yet, and does not hold up the first.
+    let taken = std::net::TcpListener::bind(clusters[1].address(3)).unwrap();
+    let mut processes = processes::Cluster::default();
+    processes.spawn(3, raftctl("witness").args(files));
+    processes.wait_line(3, "an error", |line| line.contains("the witness does not start: ").then_some(()));
+    drop(taken);
+    for cluster in &mut clusters {
+        (1..=2).for_each(|id| cluster.start(id));
+        cluster.propose(1, 1);
+        cluster.until_healthy(3);
+    }
+    let [cluster, other] = &mut clusters;
+    assert_eq!(other.ask(3, "status --json").json()["servers"][2]["member"], "witness");
+    assert_eq!(cluster.ask(1, "health --json").json()["spare_voters"], 1);
+    assert!(!cluster.ask(1, "status").text.contains("WARNING"));
+    cluster.ask(1, "transfer 3").says(1, &["server 3 is a witness"]);
+    cluster.ask(3, "snapshot").says(1, &["this server is a witness"]);
+    cluster.ask(3, "events").says(0, &["3 (witness)"]);
+
+    cluster.stop(2);
+    cluster.propose(1, 1);
+    cluster.until_problems(3, &[("server-down", Some(2))]).says(1, &["WARNING: one more loss would stop the group"]);
+    cluster.stop(1);
+    let status = cluster.until_says(3, "status", "has lost its quorum");
+    assert!(!status.text.contains("` for server 3"), "nothing is recovered from a witness: {}", status.text);
+
+    processes.kill(3);
+    let directory = cluster.path("witness").display().to_string();
+    let inspected = Ran::of(&mut raftctl(&format!("inspect {directory}")));
+    assert!(!inspected.says(0, &["3 (witness)"]).text.contains("raftctl recover"));
+    let recovery = format!("recover {directory} --cluster test --id 3 --last 1:1 --i-accept-that-data-may-be-lost");
+    Ran::of(&mut raftctl(&recovery)).says(1, &["recover the group on a full server"]);
+}
+
+#[test]
+fn a_wrong_file_starts_no_witness() {
+    let cluster = Cluster::stopped();
+    let file = cluster.witness_file("witness");
+    let right = fs::read_to_string(&file).unwrap();
+    for (text, error) in [
+        (right.replace("id=3", ""), "give id=..."),
+        (right.replace("id=3", "id=three"), "the value of `id` is not valid"),
+        (format!("{right}listen=a:1"), "lines 5 and 8 have the same name"),
+        (format!("{right}private"), "line 8: expected NAME=VALUE"),
+        (format!("{right}cache=1"), "line 8: there is no setting `cache`"),
+        (format!("{right}client_listen=127.0.0.1:1"), "a witness serves no clients"),
+    ] {
+        fs::write(&file, text).unwrap();
+        assert!(!Ran::of(raftctl("witness").arg(&file)).says(2, &[&file, error]).text.contains("private"));
+    }
+    assert!(!cluster.path("witness").exists());
+    Ran::of(raftctl("witness").arg(cluster.witness_file("no/parent"))).says(1, &["no witness has started"]);
+}
+
+#[test]
+fn leadership_returns_to_the_highest_priority() {
+    let cluster = Cluster::new();
+    cluster.make_leader(1);
+    cluster.change(1, "priority 2 100").says(0, &["server 2 has the priority 100"]);
+    (1..=3).for_each(|id| _ = cluster.change(id, "set return_leadership_after_ms=200"));
+    cluster.until_says(1, "status", "server 2 leads");
+}
