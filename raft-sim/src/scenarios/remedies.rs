@@ -146,13 +146,15 @@ impl World {
         runs.then_some(endpoint)
     }
 
-    /// Whether a quorum would vote for a full server, and that can repair its log. A witness may pass its own log on to it.
+    /// Whether a quorum would vote for a full server, and that can repair its log. A witness may pass its own log on to it,
+    /// unless that log removes the server.
     fn could_be_elected(&self, server: usize, group: usize) -> bool {
         let last = |server| Some(self.active(server, group)?.observe(group_id(group))?.last);
-        let configurations = self.active(server, group).map(|it| it.observe_configurations(group_id(group)));
-        let Some((_, members)) = configurations.and_then(<[_]>::last) else { return false };
+        let latest = |server| Some(&self.active(server, group)?.observe_configurations(group_id(group)).last()?.1);
+        let Some(members) = latest(server) else { return false };
         let is_intact = |voter| !self.lacks_a_copy(voter, group);
         let witnesses = members.voters().map(server_at).filter(|&voter| self.is_witness(voter) && is_intact(voter));
+        let witnesses = witnesses.filter(|&witness| latest(witness).is_some_and(|it| it.is_voter(self.id_of(server))));
         let reached = witnesses.chain([server]).map(last).max().flatten();
         let votes = |id| last(server_at(id)).is_some_and(|own| Some(own) <= reached);
         members.is_voter(self.id_of(server))
