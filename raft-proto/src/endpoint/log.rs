@@ -10,7 +10,9 @@ use super::requests::outcome::NotApplied;
 use super::settings::Settings;
 use crate::raft::WriteId;
 use crate::storage::{ReadToken, Record, RecordNumber, Storage};
-use crate::types::{Entry, GroupId, GroupMap, Index, Lineage, ServerId, SnapshotMeta, Time, Trim};
+use crate::types::{
+    DiskDone, DiskError, DiskWorkId, Entry, GroupId, GroupMap, Index, Lineage, ServerId, SnapshotMeta, Time, Trim,
+};
 
 /// An idle server records its synced position after this time.
 const WATERMARK_AFTER: Duration = Duration::from_millis(100);
@@ -18,6 +20,10 @@ const WATERMARK_AFTER: Duration = Duration::from_millis(100);
 /// A disk that writes slower than this, 16 MB a second, counts as stalled. A long entry takes a slow disk seconds, and is no
 /// sign of a defect.
 const SLOW_DISK_BYTES_PER_MS: usize = 16_000;
+
+/// While the log waits for the disk, it looks so often. If it comes more than this too late, the loop was held up, and may not have begun
+/// the write, or seen its end. That time does not count towards a stall.
+const LOOK_EVERY: Duration = Duration::from_millis(25);
 
 /// What a read of the disk is for.
 #[derive(Clone, Copy, Debug)]
@@ -79,6 +85,8 @@ pub(super) struct Log {
     /// When the log has stalled, unless some of what waits for the disk is durable before. [`Time::NEVER`] if nothing waits.
     stalls_at: Time,
     is_stalled: bool,
+    /// When it last looked for progress.
+    looked_at: Time,
 }
 
 impl Log {
@@ -100,6 +108,7 @@ impl Log {
             idle_since: None,
             stalls_at: Time::NEVER,
             is_stalled: false,
+            looked_at: Time::default(),
         }
     }
 
@@ -171,10 +180,26 @@ impl Log {
         }
     }
 
+    /// Takes the result of disk work. Each step of a rotation is progress: it takes an iteration, however fast the disk is.
+    pub(super) fn complete(&mut self, id: DiskWorkId, result: Result<DiskDone, DiskError>) {
+        if matches!(result, Ok(DiskDone::Done)) && self.storage.holds_up_log(id) {
+            self.stalls_at = Time::NEVER;
+        }
+        self.storage.complete(id, result);
+    }
+
     /// Looks whether the disk makes progress. Returns whether the log has stalled, if that has changed.
     pub(super) fn check_progress(&mut self, now: Time) -> Option<bool> {
+        let looked_at = std::mem::replace(&mut self.looked_at, now);
+        if self.may_stall() {
+            self.stalls_at = self.stalls_at + now.since(looked_at + 2 * LOOK_EVERY);
+        }
         let is_stalled = now >= self.stalls_at;
         (std::mem::replace(&mut self.is_stalled, is_stalled) != is_stalled).then_some(is_stalled)
+    }
+
+    fn may_stall(&self) -> bool {
+        !self.is_stalled && self.stalls_at != Time::NEVER
     }
 
     /// Why this server takes no requests that need its disk, if it takes none.
@@ -213,7 +238,7 @@ impl Log {
     /// When [`Log::write`] or the storage's tick must be called next.
     pub(super) fn deadline(&self) -> Time {
         let watermark = self.idle_since.map_or(Time::NEVER, |since| since + WATERMARK_AFTER);
-        let stall = if self.is_stalled { Time::NEVER } else { self.stalls_at };
+        let stall = if self.may_stall() { self.stalls_at.min(self.looked_at + LOOK_EVERY) } else { Time::NEVER };
         self.storage.deadline().min(watermark).min(stall)
     }
 

@@ -263,7 +263,7 @@ impl Endpoint {
         self.shared.now = now;
         match event {
             Event::Disk { id, result } => {
-                self.shared.log.storage.complete(id, result);
+                self.shared.log.complete(id, result);
                 self.on_storage_events(now);
             }
             Event::Dialled { connection, authenticated } => self.on_dialled(now, connection, authenticated),

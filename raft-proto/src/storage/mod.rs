@@ -156,6 +156,12 @@ impl Storage {
         std::mem::take(&mut self.events)
     }
 
+    /// Whether the log takes no write until this submission has ended: it is a step of a rotation, on a disk that has space.
+    pub fn holds_up_log(&self, id: DiskWorkId) -> bool {
+        let is_step = matches!(self.work.purpose(id), Some(Purpose::Fill | Purpose::Segment | Purpose::Manifest));
+        is_step && !self.rotation.is_idle() && self.in_flight.is_empty() && self.has_capacity()
+    }
+
     /// Takes the result of a submission. A second result of the same submission is ignored.
     pub fn complete(&mut self, id: DiskWorkId, result: Result<DiskDone, DiskError>) {
         let Some(purpose) = self.work.finish(id) else { return };

@@ -115,6 +115,11 @@ impl WorkQueue {
         snapshot(purpose).is_some() && self.purposes.values().any(|other| snapshot(other) == snapshot(purpose))
     }
 
+    /// The purpose of work that is under way.
+    pub(super) fn purpose(&self, id: DiskWorkId) -> Option<&Purpose> {
+        self.purposes.get(&id)
+    }
+
     /// The purpose of work that is done; `None` if its result came before.
     pub(super) fn finish(&mut self, id: DiskWorkId) -> Option<Purpose> {
         self.purposes.remove(&id)

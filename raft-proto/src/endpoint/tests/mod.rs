@@ -156,6 +156,8 @@ struct Cluster {
     slow_sync: Option<(u64, Vec<(DiskWorkId, DiskWork)>)>,
     /// The disk of this server has not finished these writes to the log.
     slow_log: Option<(u64, Vec<(DiskWorkId, DiskWork)>)>,
+    /// The same for the work of a server on its other files.
+    slow_jobs: Option<(u64, Vec<(DiskWorkId, DiskWork)>)>,
     /// The state machine of this server stands still. It will report this when it goes on.
     still_machine: Option<(u64, Vec<Event>)>,
     /// Reads from a disk end 5 ms later: the server, and the work. `None`: at once.
@@ -295,6 +297,11 @@ impl Cluster {
                     && *of == id
                 {
                     return writes.push((work_id, work));
+                }
+                if let (DiskWork::Job(_), Some((of, jobs))) = (&work, &mut self.slow_jobs)
+                    && *of == id
+                {
+                    return jobs.push((work_id, work));
                 }
                 if let (DiskWork::Read { .. }, Some(reads)) = (&work, &mut self.slow_reads) {
                     return reads.push((id, work_id, work));

@@ -68,6 +68,47 @@ fn a_long_write_is_no_stall() {
 }
 
 #[test]
+fn a_loop_that_is_held_up_does_not_blame_the_disk() {
+    let mut cluster = Cluster::new(1);
+    cluster.until_led();
+    cluster.slow_log = Some((1, Vec::new()));
+    let open = cluster.propose_one(1, b"open");
+    cluster.settle();
+    for _ in 0..8 {
+        cluster.now = cluster.now + Duration::from_millis(STALL_MS);
+        cluster.end_iteration(1);
+    }
+    assert_eq!(cluster.end_of(1, open), None);
+    cluster.pass(STALL_MS);
+    assert_eq!(cluster.end_of(1, open), Some(&End::Ended(Outcome::Unknown(Unknown::DiskStalled))));
+}
+
+/// Each step takes an iteration, and those of a server with thousands of groups are long. If it gave them all away, they would get longer.
+#[test]
+fn a_rotation_is_no_stall_while_its_steps_end() {
+    let mut cluster = Cluster::new(3);
+    let (leader, ..) = cluster.roles();
+    cluster.slow_jobs = Some((leader, Vec::new()));
+    let fill_a_segment = |cluster: &mut Cluster| (0..11).for_each(|_| _ = cluster.propose_one(leader, &[7; 100_000]));
+    fill_a_segment(&mut cluster);
+    let mut steps = 0;
+    while cluster.applied(leader).len() < 11 {
+        cluster.pass(600);
+        assert_eq!(cluster.leader(), Some(leader), "after {steps} steps");
+        for (id, work) in std::mem::take(&mut cluster.slow_jobs.as_mut().expect("it is set").1) {
+            let result = cluster.disk(leader).perform(work);
+            cluster.handle(leader, Event::Disk { id, result });
+        }
+        cluster.settle();
+        steps += 1;
+    }
+    assert!(steps >= 3, "{steps}");
+    fill_a_segment(&mut cluster);
+    cluster.pass(1_200);
+    assert_ne!(cluster.leader(), Some(leader));
+}
+
+#[test]
 fn a_follower_with_a_full_disk_says_so() {
     let mut cluster = Cluster::new(3);
     let (_, full, _) = cluster.roles();
