@@ -270,6 +270,7 @@ pub(crate) mod tests {
             cluster: ClusterId::new("demo").unwrap(),
             server: ServerId(1),
             is_witness: false,
+            tombstones: Default::default(),
             identity: Identity([0x11; 16]),
             key: DirectoryKey::new([5; 32]),
             refused: None,

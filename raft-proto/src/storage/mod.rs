@@ -217,7 +217,7 @@ impl Storage {
 
     /// The lineage in the group's tombstone, if one was appended.
     pub fn tombstone(&self, group: GroupId) -> Option<Lineage> {
-        self.deleting.get(&group).copied().or_else(|| self.state.server.tombstones.get(group))
+        self.deleting.get(&group).copied().or_else(|| self.manifest.tombstones.get(group))
     }
 
     /// Whether the group has a tombstone that is durable.

@@ -1,5 +1,5 @@
-//! The manifest: which server the directory belongs to, whether it is refused, and which segments are live. It is
-//! always replaced as a whole.
+//! The manifest: which server the directory belongs to, whether it is refused, which segments are live, and which groups are deleted.
+//! It is always replaced as a whole.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::header::{FILE_HEADER_BYTES, is_sealed, u32_at, u64_at, with_file_header};
 use super::names::{manifest_name, new_manifest_name};
 use super::segment::{SegmentId, SegmentNonce};
+use super::tombstones::Tombstones;
 use crate::codec;
 use crate::storage::error::corrupt;
 use crate::storage::{DirectoryKey, StorageError};
@@ -33,6 +34,8 @@ pub(crate) struct Manifest {
     pub(crate) promised: Option<Ballot>,
     /// The live segments, in order and without gaps. Writes go to the last one.
     pub(crate) segments: Vec<LiveSegment>,
+    /// The file may lack those whose records are in its segments.
+    pub(crate) tombstones: Tombstones,
 }
 
 /// Why a directory is refused.

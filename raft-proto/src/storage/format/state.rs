@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 
 use super::outline::LogOutline;
 use super::record::{Control, StoredEntry};
-use super::tombstones::Tombstones;
 use crate::codec;
 use crate::types::{
     Configuration, Entry, EntryKind, FIRST_INDEX, GroupId, HardState, Identity, Incarnation, Index, Lineage,
@@ -35,7 +34,6 @@ pub(crate) struct ServerState {
     pub(crate) incarnations: Vec<Incarnation>,
     /// The latest confirmed incarnation of each peer.
     pub(crate) peers: BTreeMap<Identity, Incarnation>,
-    pub(crate) tombstones: Tombstones,
 }
 
 /// The state of one group.
@@ -67,7 +65,7 @@ pub(crate) enum LogChange {
     /// A snapshot replaced the whole log.
     Replaced { group: GroupId },
     /// A tombstone replaced the group.
-    Deleted { group: GroupId },
+    Deleted { group: GroupId, lineage: Lineage },
 }
 
 impl State {
@@ -104,11 +102,8 @@ impl State {
             }
             Control::Lineage { group, lineage } => self.group(*group).lineage = Some(*lineage),
             Control::Tombstone { group, lineage } => {
-                if !self.server.tombstones.insert(*group, *lineage) {
-                    return Err(format!("group {group} is deleted twice"));
-                }
                 self.groups.remove(group);
-                return Ok(LogChange::Deleted { group: *group });
+                return Ok(LogChange::Deleted { group: *group, lineage: *lineage });
             }
             Control::Snapshot { group, meta, bootstrap_entry, lineage } => {
                 let state = self.group(*group);
@@ -203,11 +198,7 @@ mod tests {
     fn a_checkpoint_of_any_length_can_be_read() {
         let incarnation = Incarnation { number: 1, nonce: 2, mac: [3; 16] };
         let peer = |number: u32| (Identity(std::array::from_fn(|at| number.to_le_bytes()[at % 4])), incarnation);
-        let server = ServerState {
-            incarnations: vec![incarnation],
-            peers: (0..400_000).map(peer).collect(),
-            ..ServerState::default()
-        };
+        let server = ServerState { incarnations: vec![incarnation], peers: (0..400_000).map(peer).collect() };
         let state = State { server, groups: BTreeMap::new() };
         let frames = state.frames();
         assert!(frames[0].len() > codec::MAX_ENCODED_BYTES);

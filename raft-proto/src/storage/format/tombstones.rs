@@ -1,4 +1,5 @@
-//! What remains of deleted groups: the id and the lineage of each, for ever. They are a part of every checkpoint.
+//! What remains of deleted groups: the id and the lineage of each, for ever. Once its record is durable, a tombstone is a part of
+//! every manifest. In checkpoints, it would be stored twice in each segment.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,14 +15,13 @@ impl Tombstones {
         self.find(group).ok().map(|at| self.0[at].1)
     }
 
-    /// Returns false if the group is deleted already.
-    pub(crate) fn insert(&mut self, group: GroupId, lineage: Lineage) -> bool {
-        let Err(at) = self.find(group) else { return false };
+    /// Adds a group, unless it is there already.
+    pub(crate) fn insert(&mut self, group: GroupId, lineage: Lineage) {
+        let Err(at) = self.find(group) else { return };
         if self.0.len() == self.0.capacity() {
             self.0.reserve_exact(self.0.len() / 4 + 1);
         }
         self.0.insert(at, (group, lineage));
-        true
     }
 
     fn find(&self, group: GroupId) -> Result<usize, usize> {

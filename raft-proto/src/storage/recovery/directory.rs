@@ -88,6 +88,7 @@ pub(crate) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Re
         }
         at += 1;
     }
+    log.tombstones.drain(..).for_each(|(group, lineage)| manifest.tombstones.insert(group, lineage));
     check_nameless(files, &listed, &manifest)?;
     let last = &manifest.segments[at - 1];
     let SegmentEnd { offset: end, synced, torn_tail } = end;

@@ -127,6 +127,7 @@ impl Storage {
                     recovered: Vec::new(),
                     promised: None,
                     segments: Vec::new(),
+                    tombstones: Default::default(),
                 };
                 let mut storage = Self::new(options, random, manifest);
                 storage.work.remove(leftovers);

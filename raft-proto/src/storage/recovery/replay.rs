@@ -17,7 +17,7 @@ use crate::storage::format::stamps::{SECTOR_BYTES, Stamp, batches_after};
 use crate::storage::format::state::{LogChange, State, keeps_payload};
 use crate::storage::read::locations::{LiveEntries, Location, Locations, Run};
 use crate::storage::{StorageError, TornTail};
-use crate::types::{FileName, GroupId, Identity, ReadFiles};
+use crate::types::{FileName, GroupId, Identity, Lineage, ReadFiles};
 
 /// A sector behind the end of the log may come from a batch that was in flight at the crash. There are never so many.
 const MAX_IN_FLIGHT: u64 = 1 << 16;
@@ -28,6 +28,8 @@ pub(crate) struct ReplayedLog {
     pub(crate) state: State,
     pub(crate) locations: BTreeMap<GroupId, Locations>,
     pub(crate) live: LiveEntries,
+    /// The groups that its records delete.
+    pub(crate) tombstones: Vec<(GroupId, Lineage)>,
     /// The sequence number of the next batch.
     pub(crate) next_sequence: u64,
     /// What must be written back into damaged headers of segments, and into the batches that were salvaged.
@@ -389,7 +391,10 @@ impl ReplayedLog {
             LogChange::None => {}
             LogChange::Truncated { group, from } => locations.entry(group).or_default().truncate(from, live),
             LogChange::Replaced { group } => locations.entry(group).or_default().truncate(0, live),
-            LogChange::Deleted { group } => locations.remove(&group).unwrap_or_default().truncate(0, live),
+            LogChange::Deleted { group, lineage } => {
+                locations.remove(&group).unwrap_or_default().truncate(0, live);
+                self.tombstones.push((group, lineage));
+            }
             LogChange::Marked { group, through } => locations.entry(group).or_default().compact(through, live),
         }
         Ok(())

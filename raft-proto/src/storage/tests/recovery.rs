@@ -463,3 +463,26 @@ fn entries_read_back_keep_no_more_memory_than_they_need() {
     let tail = &world.recovered.groups[0].tail;
     assert_eq!((tail.len(), held_bytes(tail)), (10, payload_bytes(tail)));
 }
+
+#[test]
+fn a_tombstone_outlives_its_segment() {
+    let (group, lineage) = (crate::types::GroupId(9), crate::types::Lineage([9; 32]));
+    for crashes_first in [false, true] {
+        let mut random = fastrand::Rng::with_seed(1);
+        let mut world = ready(Disk::default(), 1);
+        world.append(Record::Tombstone { group, lineage });
+        world.settle_all();
+        if crashes_first {
+            world = world.recover_from(Crash::PowerCut, &mut random);
+        }
+        let mut last = 0;
+        while world.disk.content(&file("segment-0000000001")).is_some() {
+            write(&mut world, last + 1, last + 10, 1, 1500);
+            last += 10;
+            world.mark_snapshot(GROUP, last, b"small");
+            world.settle_all();
+            world.storage.compact(GROUP, last, &[]);
+        }
+        assert_eq!(world.recover_from(Crash::PowerCut, &mut random).storage.tombstone(group), Some(lineage));
+    }
+}

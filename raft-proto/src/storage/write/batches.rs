@@ -296,7 +296,7 @@ impl Storage {
                     Ok(LogChange::Marked { group, .. }) => {
                         write.groups.insert(group);
                     }
-                    Ok(LogChange::Deleted { group }) => {
+                    Ok(LogChange::Deleted { group, .. }) => {
                         self.groups.get_or_default(group).locations.truncate(0, &mut self.live);
                         write.deleted.push(group);
                     }
@@ -351,7 +351,8 @@ impl Storage {
             groups.push((group, log.durable()));
         }
         for group in write.deleted {
-            self.deleting.remove(&group);
+            let lineage = self.deleting.remove(&group).expect("a group is deleted once");
+            self.manifest.tombstones.insert(group, lineage);
             self.groups.remove(&group);
             self.remove_snapshots(group);
         }
