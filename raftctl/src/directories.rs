@@ -51,6 +51,11 @@ impl<'a> Read<'a> {
                          is no other, restore a backup into a new group (docs/operations.md).",
                     )
             }
+            OfflineError::Refused { refusal: RecoveryRefusal::Directory(error), .. } if error.is_undecodable() => {
+                Finding::degraded("directory-newer", format!("{path} has files that this release cannot read"))
+                    .step("Use the release that last ran on it, or a newer one, also of raftctl. Do not change or delete files.")
+                    .step(format!("If no newer release ever ran on it, keep a copy of the directory, and {REPLACE}."))
+            }
             OfflineError::Refused { refusal: RecoveryRefusal::NoServer, .. } => {
                 Finding::degraded("directory-empty", format!("{path} is not the data directory of a server"))
                     .step("Check the path, and that its disk is mounted.")

@@ -77,6 +77,19 @@ fn a_server_with_damage_beyond_repair_is_replaced_once() {
 }
 
 #[test]
+fn a_server_sets_nothing_aside_that_a_newer_release_wrote() {
+    let mut cluster = bootstrapped(&[("secret", &generate_secret().unwrap())]);
+    let (id, manifest) = (drawn_id(&cluster.nodes[2]), cluster.nodes[2].directory.join("manifest"));
+    cluster.nodes[2].stop();
+    let own = std::fs::read(&manifest).unwrap();
+    std::fs::write(&manifest, raft_tests::with_new_field(&own)).unwrap();
+    let Err(OpenError::Refused { message }) = Server::open(cluster.config(2)) else { panic!("it opens") };
+    assert!(message.contains("newer release"), "{message}");
+    std::fs::write(&manifest, own).unwrap();
+    assert_eq!(drawn_id(cluster.restart(2)), id);
+}
+
+#[test]
 fn servers_that_have_quarantined_their_files_bootstrap_no_group() {
     let mut cluster = bootstrapped(&[("secret", &generate_secret().unwrap())]);
     cluster.nodes.iter_mut().for_each(stop_and_damage_manifest);

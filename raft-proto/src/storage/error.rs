@@ -10,6 +10,9 @@ const REMEDY: &str = "the disk did not keep what was written, and nothing was ch
 /// What the report of a lost name advises.
 const RENAME: &str = "rename the file, and start again";
 
+/// What every report of intact bytes that cannot be decoded says.
+const NEWER: &str = "its checksum is right, so a newer release has probably written it";
+
 /// Why a data directory was not opened, or why its log stopped.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum StorageError {
@@ -29,15 +32,19 @@ pub enum StorageError {
         /// What the operator can do.
         remedy: &'static str,
     },
-    /// A newer version of this library wrote the file.
-    #[error("{file} has format version {version}, and this library reads {known}: start a newer library on it", file = file.0)]
-    UnknownVersion {
+    /// Bytes are what was written, and this release cannot decode them. That is never damage: no server sets such files aside.
+    #[error(
+        "{file} at offset {offset} cannot be read: {what}; {NEWER}. Nothing was changed: start that release on the directory. \
+         If none ever ran here, replace this server, and report this",
+        file = file.0
+    )]
+    Undecodable {
         /// The file.
         file: FileName,
-        /// Its version.
-        version: u32,
-        /// The newest version that this library reads.
-        known: u32,
+        /// The offset in it, in bytes.
+        offset: u64,
+        /// What is unknown there.
+        what: String,
     },
     /// The directory belongs to another server or cluster.
     #[error("the data directory belongs to {what} {found}, not {expected}: start this server on its own directory")]
@@ -74,6 +81,11 @@ impl StorageError {
         matches!(self, Self::Damaged { .. })
     }
 
+    /// Whether the directory is intact, and needs a newer release.
+    pub fn is_undecodable(&self) -> bool {
+        matches!(self, Self::Undecodable { .. })
+    }
+
     /// Where the damage is and what it is, if the only remedy is to replace the server.
     pub(crate) fn beyond_repair(&self) -> Option<String> {
         let Self::Damaged { file, offset, what, remedy: REMEDY } = self else { return None };
@@ -84,6 +96,16 @@ impl StorageError {
 /// The error for bytes that are not what was written.
 pub(super) fn corrupt(file: &FileName, offset: u64, what: impl ToString) -> StorageError {
     StorageError::Damaged { file: file.clone(), offset, what: what.to_string(), remedy: REMEDY }
+}
+
+/// The error for bytes with a right checksum that cannot be decoded.
+pub(super) fn undecodable(file: &FileName, offset: u64, what: impl ToString) -> StorageError {
+    StorageError::Undecodable { file: file.clone(), offset, what: what.to_string() }
+}
+
+/// Says that a format is unknown.
+pub(super) fn unknown_version(version: u32, known: u32) -> String {
+    format!("it has the format version {version}, and this release knows {known}")
 }
 
 /// The error for a part of the log that is in a file of another name.
@@ -140,6 +162,14 @@ pub enum SnapshotError {
         /// The group.
         group: GroupId,
         /// What is wrong.
+        what: String,
+    },
+    /// The bytes are what was written, and this release cannot decode them.
+    #[error("snapshot of group {group}: {what}; {NEWER}")]
+    Undecodable {
+        /// The group.
+        group: GroupId,
+        /// What is unknown.
         what: String,
     },
     /// The group is not storing a snapshot.

@@ -277,6 +277,11 @@ fn damage_is_found_with_its_file_and_offset() {
     cluster.propose(3, 1);
     cluster.stop(3);
     offline(&verify).says(0, &["is intact"]);
+    let manifest = file.with_file_name("manifest");
+    let own = fs::read(&manifest).unwrap();
+    fs::write(&manifest, raft_tests::with_new_field(&own)).unwrap();
+    offline(&verify).says(1, &["this release cannot read", "Do not change or delete files"]);
+    fs::write(&manifest, own).unwrap();
     // The checkpoint has terms and votes, and their copy.
     fs::OpenOptions::new().write(true).open(&file).unwrap().write_all_at(&[0; 8192], 4096).unwrap();
     offline(&verify).says(1, &["is damaged", &place, "replace the server"]);

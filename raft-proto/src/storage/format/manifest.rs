@@ -9,7 +9,7 @@ use super::names::{manifest_name, new_manifest_name};
 use super::segment::{SegmentId, SegmentNonce};
 use super::tombstones::Tombstones;
 use crate::codec;
-use crate::storage::error::corrupt;
+use crate::storage::error::{corrupt, undecodable, unknown_version};
 use crate::storage::{DirectoryKey, StorageError};
 use crate::types::{Ballot, ClusterId, DiskStep, GroupId, Identity, ServerId};
 
@@ -97,12 +97,12 @@ impl Manifest {
             return Err(damaged("the manifest's checksum is wrong"));
         }
         if version > VERSION {
-            return Err(StorageError::UnknownVersion { file: manifest_name(), version, known: VERSION });
+            return Err(undecodable(&manifest_name(), 0, unknown_version(version, VERSION)));
         }
         if u64_at(bytes, 16) != (bytes.len() - FILE_HEADER_BYTES) as u64 {
             return Err(damaged("the manifest has another length than its header says"));
         }
-        codec::decode_own(&bytes[FILE_HEADER_BYTES..]).map_err(|error| damaged(&error.to_string()))
+        codec::decode_own(&bytes[FILE_HEADER_BYTES..]).map_err(|error| undecodable(&manifest_name(), 0, error))
     }
 
     /// The steps that replace the file by this manifest.

@@ -3,7 +3,7 @@
 use super::header::{is_sealed, seal, u32_at};
 use super::names::segment_name;
 use crate::storage::StorageError;
-use crate::storage::error::corrupt;
+use crate::storage::error::{corrupt, undecodable, unknown_version};
 use crate::types::Identity;
 
 /// The version of the segment and batch formats. Other versions are refused.
@@ -82,7 +82,7 @@ pub(crate) fn check_header(
         return Ok(Some(expected));
     }
     match u32_at(bytes, 8) {
-        version if version > VERSION => Err(StorageError::UnknownVersion { file, version, known: VERSION }),
+        version if version > VERSION => Err(undecodable(&file, 0, unknown_version(version, VERSION))),
         _ => Err(corrupt(&file, 0, "the segment's header is not the one that the manifest names")),
     }
 }

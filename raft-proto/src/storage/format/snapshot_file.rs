@@ -11,6 +11,7 @@ use super::header::{FILE_HEADER_BYTES, is_sealed, u32_at, u64_at, with_file_head
 use super::listing::{Expected, Listing, MAX_BLOCK_BYTES};
 use super::record::StoredEntry;
 use crate::codec;
+use crate::storage::error::unknown_version;
 use crate::storage::{SnapshotError, SnapshotHead};
 use crate::types::{
     Configuration, Entry, GroupId, Index, Lineage, LogTime, Position, Revision, SnapshotMeta, SnapshotSection,
@@ -155,23 +156,12 @@ impl SnapshotReader {
         }
         while !self.is_complete {
             let Some(kind) = self.rest.get(..4).map(|bytes| u32_at(bytes, 0)) else { break };
-            let section = match kind {
-                0 if self.rest.len() < FOOTER_BYTES => break,
-                0 => {
+            if kind == 0 {
+                if self.rest.len() >= FOOTER_BYTES {
                     self.read_footer()?;
-                    break;
                 }
-                1 => SnapshotSection::Sessions,
-                2 => SnapshotSection::Host,
-                3 => SnapshotSection::Listing,
-                4 => SnapshotSection::Hashes,
-                5 => SnapshotSection::Contents,
-                _ => return Err(self.damaged("a block belongs to an unknown section")),
-            };
-            if section < self.section {
-                return Err(self.damaged("its sections are out of order"));
+                break;
             }
-            self.section = section;
             let Some(length) = self.rest.get(..8).map(|bytes| u32_at(bytes, 4) as usize) else { break };
             if length == 0 || length > MAX_BLOCK_BYTES {
                 return Err(self.damaged("a block is empty or too long"));
@@ -184,6 +174,17 @@ impl SnapshotReader {
             block = block.slice(BLOCK_HEADER_BYTES..);
             if crc32c::crc32c_append(head, &block) != crc {
                 return Err(self.damaged("the checksum of a block is wrong"));
+            }
+            let section = match kind {
+                1 => SnapshotSection::Sessions,
+                2 => SnapshotSection::Host,
+                3 => SnapshotSection::Listing,
+                4 => SnapshotSection::Hashes,
+                5 => SnapshotSection::Contents,
+                _ => return Err(self.undecodable("a block belongs to an unknown section")),
+            };
+            if section < std::mem::replace(&mut self.section, section) {
+                return Err(self.damaged("its sections are out of order"));
             }
             self.note(section, &block)?;
             blocks.push((section, block));
@@ -223,7 +224,7 @@ impl SnapshotReader {
             SnapshotSection::Sessions => {}
             SnapshotSection::Host => self.data_bytes += block.len() as u64,
             SnapshotSection::Listing if self.files.is_none() => {
-                self.files = Some(Expected::new(Listing::decode(block).map_err(|what| self.damaged(what))?));
+                self.files = Some(Expected::new(Listing::decode(block).map_err(|what| self.undecodable(what))?));
             }
             _ if self.files.as_mut().is_some_and(|files| files.take(section, block.len())) => {}
             _ => return Err(self.damaged("a block does not fit the list of its files")),
@@ -241,9 +242,6 @@ impl SnapshotReader {
         if self.rest[..8] != MAGIC {
             return Err(self.damaged("this is not a snapshot file"));
         }
-        if u32_at(&self.rest, 8) != VERSION {
-            return Err(self.damaged("a newer library wrote it: its format version is unknown"));
-        }
         let body_bytes = u64_at(&self.rest, 16);
         if body_bytes > MAX_BODY_BYTES {
             return Err(self.damaged("its header is too long"));
@@ -255,7 +253,10 @@ impl SnapshotReader {
         if !is_sealed(&header) {
             return Err(self.damaged("the checksum of its header is wrong"));
         }
-        let head: FileHead = codec::decode(&header[FILE_HEADER_BYTES..]).map_err(|error| self.damaged(error))?;
+        if u32_at(&header, 8) != VERSION {
+            return Err(self.undecodable(unknown_version(u32_at(&header, 8), VERSION)));
+        }
+        let head: FileHead = codec::decode(&header[FILE_HEADER_BYTES..]).map_err(|error| self.undecodable(error))?;
         if head.group != self.group || head.bootstrap_entry().is_none() {
             return Err(self.damaged("it belongs to another group, or its bootstrap entry is damaged"));
         }
@@ -278,5 +279,9 @@ impl SnapshotReader {
 
     fn damaged(&self, what: impl ToString) -> SnapshotError {
         SnapshotError::Damaged { group: self.group, what: what.to_string() }
+    }
+
+    fn undecodable(&self, what: impl ToString) -> SnapshotError {
+        SnapshotError::Undecodable { group: self.group, what: what.to_string() }
     }
 }

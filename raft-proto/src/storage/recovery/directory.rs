@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::lost_names::{check_nameless, next_segment};
 use super::replay::{ReplayedLog, SegmentEnd, SegmentReader};
 use super::salvage::patched;
-use crate::storage::error::corrupt;
+use crate::storage::error::{corrupt, undecodable};
 use crate::storage::format::manifest::Manifest;
 use crate::storage::format::names::{
     incoming, is_ours, is_segment, is_snapshot, is_spare, manifest_name, new_manifest_name, segment_name, snapshot_name,
@@ -19,7 +19,7 @@ use crate::storage::format::names::{
 use crate::storage::format::segment::{BLOCK_BYTES, PIECE_BYTES, read_header};
 use crate::storage::format::stamps::are_all_tagged;
 use crate::storage::format::state::State;
-use crate::storage::{SnapshotReader, StorageError, StorageOptions, TornTail};
+use crate::storage::{SnapshotError, SnapshotReader, StorageError, StorageOptions, TornTail};
 use crate::types::{FileName, ReadFiles};
 
 /// What recovery found.
@@ -198,7 +198,10 @@ fn check_snapshots(
             }
             crc = crc32c::crc32c_append(crc, &piece);
             let length = piece.len() as u64;
-            reader.push(piece).map_err(|error| corrupt(&file, offset, error))?;
+            reader.push(piece).map_err(|error| match error {
+                SnapshotError::Undecodable { what, .. } => undecodable(&file, offset, what),
+                error => corrupt(&file, offset, error),
+            })?;
             offset += length;
         }
         reader.finish().map_err(|error| corrupt(&file, offset, error))?;

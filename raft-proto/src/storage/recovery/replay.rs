@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use super::salvage::{Patch, salvage};
 use super::torn_or_damaged::is_torn;
 use crate::codec;
-use crate::storage::error::corrupt;
+use crate::storage::error::{corrupt, undecodable, unknown_version};
 use crate::storage::format::batch::{self, Batch, BatchHead, BatchKind, Fault};
 use crate::storage::format::manifest::LiveSegment;
 use crate::storage::format::names::segment_name;
@@ -36,6 +36,21 @@ pub(crate) struct ReplayedLog {
     pub(crate) patches: Vec<Patch>,
     /// Where the disk had damaged tables, their copy, stamps, or the header of a segment: file and offset.
     pub(crate) damaged_tables: Vec<(FileName, u64)>,
+}
+
+/// Why a batch with intact tables cannot be applied.
+#[derive(Debug)]
+pub(crate) enum ReplayError {
+    /// A payload that recovery needs is damaged.
+    Damaged(String),
+    /// A record means nothing to this release, or does not fit the log by its rules.
+    Undecodable(String),
+}
+
+impl From<String> for ReplayError {
+    fn from(what: String) -> Self {
+        Self::Undecodable(what)
+    }
 }
 
 /// Reads one segment from its start, in large pieces.
@@ -137,7 +152,10 @@ impl<'a> SegmentReader<'a> {
                 return Err(corrupt(&self.file, offset, "a checkpoint lies behind the start of the segment"));
             }
             let replayed = log.replay(&batch, self.segment.number, offset, is_whole);
-            replayed.map_err(|what| corrupt(&self.file, offset, what))?;
+            replayed.map_err(|error| match error {
+                ReplayError::Damaged(what) => corrupt(&self.file, offset, what),
+                ReplayError::Undecodable(what) => undecodable(&self.file, offset, what),
+            })?;
             synced = synced.max(self.synced_by(&batch.head));
             offset += batch.total_bytes;
             log.next_sequence += 1;
@@ -203,9 +221,9 @@ impl<'a> SegmentReader<'a> {
         if checkpoint.head.kind != BatchKind::Checkpoint {
             return Err(corrupt(&self.file, BLOCK_BYTES, "the segment does not begin with a checkpoint"));
         }
-        let frames = checkpoint.frames().map_err(|what| corrupt(&self.file, BLOCK_BYTES, what))?;
+        let frames = checkpoint.frames().map_err(|what| undecodable(&self.file, BLOCK_BYTES, what))?;
         let state = State::from_frames(frames.into_iter().map(|(_, body)| body))
-            .map_err(|what| corrupt(&self.file, BLOCK_BYTES, what))?;
+            .map_err(|what| undecodable(&self.file, BLOCK_BYTES, what))?;
         if is_first {
             log.state = state;
         } else if log.state != state || log.next_sequence != self.segment.first_sequence {
@@ -312,10 +330,10 @@ impl<'a> SegmentReader<'a> {
                 corrupt(&self.file, offset, format!("the payload of entry {index} of group {group} is damaged"))
             }
             Fault::Unknown(version) if *version != VERSION => {
-                StorageError::UnknownVersion { file: self.file.clone(), version: *version, known: VERSION }
+                undecodable(&self.file, offset, unknown_version(*version, VERSION))
             }
             Fault::Unknown(_) => {
-                corrupt(&self.file, offset, "the checksums of the batch are right, and its content is impossible")
+                undecodable(&self.file, offset, "the batch or one of its entries is of an unknown kind")
             }
         }
     }
@@ -328,7 +346,13 @@ impl ReplayedLog {
     }
 
     /// Applies the records of a batch in the order in which they were appended. `is_whole`: its payloads are verified.
-    pub(crate) fn replay(&mut self, batch: &Batch, segment: u32, offset: u64, is_whole: bool) -> Result<(), String> {
+    pub(crate) fn replay(
+        &mut self,
+        batch: &Batch,
+        segment: u32,
+        offset: u64,
+        is_whole: bool,
+    ) -> Result<(), ReplayError> {
         let block = (offset / BLOCK_BYTES) as u32;
         let blocks = (batch.total_bytes / BLOCK_BYTES) as u32;
         let mut frames = batch.frames()?.into_iter().peekable();
@@ -357,7 +381,8 @@ impl ReplayedLog {
             }
             if let Some(damaged) = &damaged {
                 if keeps_payload(row.index, row.kind) {
-                    return Err(format!("the configuration in entry {} of group {} is damaged", row.index, row.group));
+                    let what = format!("the configuration in entry {} of group {} is damaged", row.index, row.group);
+                    return Err(ReplayError::Damaged(what));
                 }
                 self.locations.entry(row.group).or_default().damaged.insert(row.index, Some(damaged));
             }
@@ -374,7 +399,7 @@ impl ReplayedLog {
             }
         }
         self.add_run(run);
-        frames.try_for_each(|(_, body)| self.replay_control(body))
+        Ok(frames.try_for_each(|(_, body)| self.replay_control(body))?)
     }
 
     /// Notes where consecutive entries of one group lie.

@@ -5,6 +5,7 @@ mod damage;
 mod full_disk;
 mod golden;
 mod lost_names;
+mod newer;
 mod recovery;
 mod repair;
 mod retries;

@@ -20,10 +20,10 @@ use crate::storage::{Record, Storage, StorageError, StorageEvent, StorageOptions
 use crate::types::{BLANK, ClusterId, DiskStep, DiskWork, Entry, FileName, Identity, Incarnation, ServerId};
 
 /// The offset of the rows in a batch of two blocks. The control area begins there if the batch has no rows.
-const ROWS: usize = 96 + 128;
+pub(super) const ROWS: usize = 96 + 128;
 
 /// Changes the batch at this offset, and corrects its checksums and stamps. The batch must be two blocks long.
-fn forge(disk: &mut Disk, name: &FileName, offset: usize, change: impl FnOnce(&mut [u8])) {
+pub(super) fn forge(disk: &mut Disk, name: &FileName, offset: usize, change: impl FnOnce(&mut [u8])) {
     disk.damage(name, |bytes| {
         let batch = &mut bytes[offset..offset + 8192];
         stamps::remove(batch);
@@ -35,6 +35,10 @@ fn forge(disk: &mut Disk, name: &FileName, offset: usize, change: impl FnOnce(&m
         let segment = SegmentId { number: u32_at(batch, 28), nonce: batch[40..56].try_into().unwrap() };
         Stamp::new(segment, u64_at(batch, 32)).put(batch);
     });
+}
+
+fn is_of_version_2(opened: &Result<(), StorageError>) -> bool {
+    matches!(opened, Err(StorageError::Undecodable { what, .. }) if what.contains("version 2, and this release knows 1"))
 }
 
 /// Changes the manifest.
@@ -222,13 +226,13 @@ fn each_reason_to_refuse_a_directory_has_its_own_error() {
     for (name, length) in [("manifest", usize::MAX), (FIRST, 4096)] {
         let mut newer = world.disk.clone();
         newer.damage(&file(name), |bytes| bytes[8] = 2);
-        assert!(!matches!(open(&newer, |_| ()), Err(StorageError::UnknownVersion { .. })), "that is only damage");
+        assert!(!matches!(open(&newer, |_| ()), Err(StorageError::Undecodable { .. })), "that is only damage");
         newer.damage(&file(name), |bytes| {
             bytes[12..16].fill(0);
             let crc = crc32c::crc32c(&bytes[..length.min(bytes.len())]);
             bytes[12..16].copy_from_slice(&crc.to_le_bytes());
         });
-        assert!(matches!(open(&newer, |_| ()), Err(StorageError::UnknownVersion { version: 2, .. })));
+        assert!(is_of_version_2(&open(&newer, |_| ())));
     }
 
     world.storage.refuse_directory("it is a copy".into(), 7);
@@ -342,12 +346,12 @@ fn an_intact_batch_of_an_unknown_kind_is_never_dropped() {
         let forged =
             |from: usize, number: u8| opened(&|disk| forge(disk, &file(FIRST), at, |batch| batch[from] = number));
         let newer = forged(8, 2);
-        assert!(matches!(newer, Err(StorageError::UnknownVersion { version: 2, known: 1, .. })), "{newer:?}");
+        assert!(is_of_version_2(&newer), "{newer:?}");
         for (from, number) in [(10, 3), (ROWS, 200), (ROWS + 1, 2), (ROWS + 4, 99)] {
-            let Err(StorageError::Damaged { offset, what, .. }) = forged(from, number) else { panic!("{from}") };
+            let Err(StorageError::Undecodable { offset, what, .. }) = forged(from, number) else { panic!("{from}") };
             assert_eq!(offset, at as u64);
             assert_eq!(
-                what, "the checksums of the batch are right, and its content is impossible",
+                what, "the batch or one of its entries is of an unknown kind",
                 "byte {from} of the batch at {at}"
             );
         }
@@ -357,7 +361,7 @@ fn an_intact_batch_of_an_unknown_kind_is_never_dropped() {
         forge(disk, &file(FIRST), offsets[4], |batch| batch[8] = 2);
         disk.damage(&file(FIRST), |bytes| bytes[offsets[3]..][..512].fill(BLANK));
     });
-    assert!(matches!(behind, Err(StorageError::UnknownVersion { version: 2, .. })), "{behind:?}");
+    assert!(is_of_version_2(&behind), "{behind:?}");
 }
 
 #[test]

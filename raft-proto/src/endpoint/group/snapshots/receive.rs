@@ -237,6 +237,7 @@ impl Receiving {
             SnapshotError::Damaged { .. } => {
                 (SnapshotRefusal::Damaged, "That server checks its file. If it reports no damage, check this disk")
             }
+            SnapshotError::Undecodable { .. } => (SnapshotRefusal::Damaged, "Upgrade this server"),
             _ => (SnapshotRefusal::NoCapacity, "Check this disk"),
         };
         let text = format_args!("a snapshot of server {from} was not stored: {error}. {advice}");
