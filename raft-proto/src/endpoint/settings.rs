@@ -163,6 +163,12 @@ impl Settings {
         self.log_bytes.saturating_mul(2)
     }
 
+    /// Beyond so many bytes of entries that nothing can free yet, groups take no more. A witness frees none without a snapshot, so
+    /// that is its usual state, and the log may be twice as long.
+    pub(super) fn backlog_bytes(&self) -> u64 {
+        if self.is_witness { self.log_bytes / 4 * 3 } else { self.log_bytes + self.max_entry_bytes as u64 }
+    }
+
     /// A longer log is shortened. A witness must wait for the snapshots of its leaders, and so begins earlier.
     pub(super) fn long_log_bytes(&self) -> u64 {
         if self.is_witness { self.log_bytes / 2 } else { self.log_bytes }

@@ -151,8 +151,11 @@ impl World {
     /// theirs in `volumes.rs`.
     fn damage_disk(&mut self, server: usize) {
         let Some((injury, bits)) = self.draw_injury(server) else { return };
-        let (file, offset) = (injury.file.clone(), injury.batch.as_ref().map_or(0, |batch| batch.range.start));
         let injuries = &mut self.servers[server].injuries;
+        // Earlier damage may hide the batch that this hits.
+        let hidden = injuries.iter().filter(|it| it.file == injury.file).filter_map(|it| it.batch.as_ref());
+        let batch = injury.batch.iter().chain(hidden).find(|batch| batch.range.contains(&injury.range.start));
+        let (file, offset) = (injury.file.clone(), batch.map_or(0, |batch| batch.range.start));
         injuries.push(injury);
         let is_grave = may_be_refused(injuries, &file.0, offset);
         let injury = injuries.pop().expect("it was pushed");

@@ -116,7 +116,7 @@ impl World {
         let left = Vec::from_iter((0..self.profile.servers).filter(|&server| self.active(server, group).is_some()));
         let lacks_a_copy = left.iter().any(|&server| self.lacks_a_copy(server, group));
         let is_damaged = lacks_a_copy || self.remedies.has_lost_a_server();
-        if !is_damaged || left.iter().any(|&server| self.could_be_elected(server, group)) {
+        if !is_damaged || left.iter().any(|&server| self.could_lead(server, group)) {
             return Ok(());
         }
         self.expect_convergence();
@@ -124,6 +124,10 @@ impl World {
             return Ok(());
         }
         self.check_operations(group)?;
+        // A witness would lead the old group, with no one to hand it to. The operator does not start it again.
+        for &server in &left {
+            self.servers[server].is_gone |= self.could_be_elected(server, group);
+        }
         (0..self.profile.servers).for_each(|server| self.kill(server));
         let Some((recovered, _)) = self.recover_one_of(group, &left)? else {
             self.exemptions.grant(Exemption::NoDirectoryLeft, true);
@@ -146,21 +150,28 @@ impl World {
         runs.then_some(endpoint)
     }
 
-    /// Whether a quorum would vote for a full server, and that can repair its log. A witness may pass its own log on to it,
-    /// unless that log removes the server.
+    /// Whether a quorum would vote for a server, and that can repair its log.
     fn could_be_elected(&self, server: usize, group: usize) -> bool {
         let last = |server| Some(self.active(server, group)?.observe(group_id(group))?.last);
-        let latest = |server| Some(&self.active(server, group)?.observe_configurations(group_id(group)).last()?.1);
-        let Some(members) = latest(server) else { return false };
-        let is_intact = |voter| !self.lacks_a_copy(voter, group);
-        let witnesses = members.voters().map(server_at).filter(|&voter| self.is_witness(voter) && is_intact(voter));
-        let witnesses = witnesses.filter(|&witness| latest(witness).is_some_and(|it| it.is_voter(self.id_of(server))));
-        let reached = witnesses.chain([server]).map(last).max().flatten();
-        let votes = |id| last(server_at(id)).is_some_and(|own| Some(own) <= reached);
-        members.is_voter(self.id_of(server))
-            && !self.is_witness(server)
-            && is_quorum(members, votes)
-            && is_intact(server)
+        let Some(members) = self.latest_configuration(server, group) else { return false };
+        let votes = |id| last(server_at(id)).is_some_and(|own| Some(own) <= last(server));
+        members.is_voter(self.id_of(server)) && is_quorum(members, votes) && !self.lacks_a_copy(server, group)
+    }
+
+    /// Whether a full server could be elected, at once or after a witness has passed its log on.
+    fn could_lead(&self, server: usize, group: usize) -> bool {
+        let passes_on = |witness| {
+            self.is_witness(witness)
+                && self.could_be_elected(witness, group)
+                && self.latest_configuration(witness, group).is_some_and(|it| it.is_voter(self.id_of(server)))
+        };
+        !self.is_witness(server)
+            && !self.lacks_a_copy(server, group)
+            && (self.could_be_elected(server, group) || (0..self.profile.servers).any(passes_on))
+    }
+
+    fn latest_configuration(&self, server: usize, group: usize) -> Option<&Configuration> {
+        Some(&self.active(server, group)?.observe_configurations(group_id(group)).last()?.1)
     }
 
     /// Whether a server waits for an entry that none of the members that it knows can give it.

@@ -3,7 +3,8 @@
 //! An entry leaves the log only when a snapshot includes it, so not before it is applied. If a state machine is slow or stands
 //! still, its group therefore takes no more entries at some point, before they fill the disk. The limit is `log_bytes` for
 //! all groups together, besides one command of the greatest length: a command that was just committed is no sign of a slow
-//! state machine. Beyond the limit, a group waits if it has more than its share.
+//! state machine. Beyond the limit, a group waits if it has more than its share. A witness applies nothing: what no snapshot includes
+//! counts there.
 
 use crate::endpoint::context::Shared;
 use crate::endpoint::multi::groups::Groups;
@@ -57,7 +58,7 @@ impl Backlog {
         unapplied.advance(applied, through, |from, through| storage.entry_bytes(id, from, through));
         self.total_bytes += unapplied.bytes;
         let (bytes, settings) = (unapplied.bytes, &shared.settings);
-        let most_bytes = settings.log_bytes + settings.max_entry_bytes as u64;
+        let most_bytes = settings.backlog_bytes();
         common.machine.is_far_behind = self.total_bytes > most_bytes && bytes > most_bytes / self.groups.len() as u64;
     }
 }

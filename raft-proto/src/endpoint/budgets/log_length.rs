@@ -242,6 +242,8 @@ fn snapshot_longest(groups: &Groups, shared: &Shared) -> VecDeque<Step> {
     let is_worth = |slot: &Slot, bytes: u64| {
         let state_bytes = slot.group.snapshots.last_bytes();
         match storage.has_capacity() {
+            // A witness would take no more entries of this group.
+            true if shared.settings.is_witness && slot.common.machine.is_far_behind => true,
             true => bytes >= state_bytes.min(shared.settings.log_bytes / 8),
             // A snapshot of a group that is not in the oldest segment frees nothing, and uses some of the last free space.
             false => storage.log_bytes() >= state_bytes && pinned.contains(&slot.common.id),

@@ -111,6 +111,37 @@ fn a_witness_with_a_long_log_stores_a_snapshot_and_passes_it_on() {
 }
 
 #[test]
+fn a_witness_of_many_groups_stays_within_its_disk() {
+    const GROUPS: u64 = 100;
+    let mut cluster = Cluster::with_witness(GROUPS, |settings| settings.log_bytes = 8 << 20);
+    cluster.kill(2);
+    cluster.pass(3_000);
+    cluster.disk(WITNESS).set_capacity(Some(16 << 20));
+    for round in 1..=30 {
+        let propose = |group| cluster.propose_in(group, 1, &[&[7; 20_000]])[0];
+        let tags = Vec::from_iter((GROUP.0..GROUP.0 + GROUPS).map(GroupId).map(propose));
+        cluster.pass(200);
+        let waiting = tags.iter().filter(|&&tag| !matches!(cluster.end_of(1, tag), Some(End::Applied(..)))).count();
+        assert!(waiting == 0 && cluster.endpoint(WITNESS).shared.log.storage.has_capacity(), "{waiting} in round {round}");
+    }
+}
+
+#[test]
+fn a_witness_takes_no_more_entries_while_it_gets_no_snapshot() {
+    let mut cluster = Cluster::with_witness(1, |settings| settings.log_bytes = 8 << 20);
+    cluster.kill(2);
+    cluster.slow_sync = Some((WITNESS, Vec::new()));
+    for _ in 0..300 {
+        cluster.propose_one(1, &[7; 50_000]);
+        cluster.pass(10);
+    }
+    let log_bytes = cluster.endpoint(WITNESS).shared.log.storage.log_bytes();
+    assert!(log_bytes < 9 << 20, "{log_bytes}");
+    cluster.end_slow_work();
+    cluster.assert_applies(1, b"next", 3_000);
+}
+
+#[test]
 fn a_witness_gets_a_snapshot_for_what_the_leader_has_compacted() {
     let mut cluster = Cluster::with_witness(1, |settings| settings.cache_bytes = 0);
     cluster.kill(2);

@@ -32,6 +32,8 @@ pub(crate) struct Snapshots {
     receiving: Receiving,
     retained: Retained,
     requested: Option<Requested>,
+    /// The witness that waits for the snapshot that is being taken.
+    requested_by: Option<ServerId>,
     /// The last entry of the latest snapshot whose record is durable. This server took the snapshot, or installed it.
     recorded: Index,
     /// The length of the last snapshot file, in bytes.

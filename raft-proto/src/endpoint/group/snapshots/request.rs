@@ -36,13 +36,14 @@ impl Snapshots {
         }
     }
 
-    /// A witness asks for a snapshot that includes an entry. If this server must take one first, the witness gets it at a later request.
+    /// A witness asks for a snapshot that includes an entry. If this server must take one first, it sends that when it has it.
     pub(crate) fn on_request(&mut self, cx: &mut Context<'_>, from: ServerId, through: Index) {
         let Some(raft) = cx.common.raft().filter(|raft| raft.configuration().is_witness(from)) else { return };
         if cx.log.storage.snapshot(cx.id()).is_some_and(|(meta, _)| meta.position.index >= through) {
             self.send_for_repair(cx, from);
         } else if raft.delivered_index() >= through {
             self.take(cx);
+            self.requested_by = Some(from);
         }
     }
 }

@@ -172,6 +172,9 @@ impl Snapshots {
         self.recorded = self.recorded.max(index);
         cx.complete(self.taking.take_waiting(), Outcome::SnapshotTaken { index, revision });
         self.compact(cx);
+        if let Some(witness) = self.requested_by.take() {
+            self.on_request(cx, witness, index);
+        }
     }
 
     /// The host wrote a piece.
