@@ -125,12 +125,12 @@ impl Locations {
         self.runs.iter()
     }
 
-    /// The runs of the entries from `from` through `through`, without other entries.
+    /// The runs of the entries from `from` through `through`, without other entries. The range may be empty.
     pub(crate) fn range(&self, from: Index, through: Index) -> impl Iterator<Item = Run> + '_ {
         // Most questions are about the latest entries, and a search would load memory all over a long log.
         let recent = self.runs.iter().enumerate().rev().take(4).find(|(_, run)| run.last() < from);
         let start = recent.map_or_else(|| self.runs.partition_point(|run| run.last() < from), |(at, _)| at + 1);
-        let hits = self.runs.range(start..).take_while(move |run| run.first <= through);
+        let hits = self.runs.range(start..).take_while(move |run| run.first.max(from) <= through);
         hits.map(move |run| run.part(run.first.max(from), run.last().min(through)))
     }
 

@@ -114,6 +114,17 @@ fn a_write_is_reported_only_after_all_earlier_ones() {
 }
 
 #[test]
+fn entries_whose_truncation_is_not_written_yet_are_not_read() {
+    let mut world = ready(Disk::default(), 1);
+    write(&mut world, 1, 5, 1, 100);
+    world.append(Record::Truncate { group: GROUP, from: 3 });
+    for from in 3..=5 {
+        read(&mut world, from, 5, usize::MAX);
+        assert_eq!(answer(&mut world), Err(ReadError::NotThere { group: GROUP, index: from }));
+    }
+}
+
+#[test]
 fn a_late_write_of_truncated_entries_makes_nothing_durable() {
     let mut world = ready(Disk::default(), 1);
     write(&mut world, 1, 4, 1, 100);
