@@ -445,7 +445,11 @@ impl World {
             return true;
         }
         let belongs = |server: usize| {
-            let is_in = |group: &Invariants| group.has_bootstrap_entry(server) && !group.was_left_behind(server);
+            // While there are two bootstrap entries, and neither is committed, no one knows who belongs.
+            let is_in = |group: &Invariants| {
+                let is_decided = group.is_bootstrapped() || group.first_entries() == 1;
+                is_decided && group.has_bootstrap_entry(server) && !group.was_left_behind(server)
+            };
             !self.servers[server].is_gone && self.invariants.iter().all(is_in)
         };
         let other = peer.and_then(|identity| self.servers.iter().rposition(|it| it.identity == Some(identity)));

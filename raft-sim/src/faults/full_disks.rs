@@ -73,8 +73,15 @@ impl World {
 
     /// The reserve of a log with short segments lasts for few writes. If it is used up, the operator frees space.
     pub(crate) fn enlarge_exhausted_disks(&mut self, passed: Duration) {
+        if passed >= OPERATOR_AFTER {
+            self.enlarge_exhausted_disks_now();
+        }
+    }
+
+    /// The same at once: a recovery from the loss of a quorum asks for that.
+    pub(crate) fn enlarge_exhausted_disks_now(&mut self) {
         let segment_bytes = self.profile.settings.segment_bytes;
-        if passed < OPERATOR_AFTER || segment_bytes >= SAFE_SEGMENT_BYTES {
+        if segment_bytes >= SAFE_SEGMENT_BYTES {
             return;
         }
         for Server { disk, added_disk_bytes, .. } in &mut self.servers {

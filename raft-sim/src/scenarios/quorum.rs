@@ -144,6 +144,7 @@ impl World {
             self.disk_heals(server);
             ends.push((server, self.inspected(group, server)?.last));
         }
+        self.enlarge_exhausted_disks_now();
         ends.sort_by_key(|(_, last)| std::cmp::Reverse(*last));
         if self.attack_rng.u8(..8) == 0 {
             self.attack_rng.shuffle(&mut ends);
