@@ -194,6 +194,7 @@ class GroupSummary:
         commit: See `GroupStatus.commit`.
         applied: See `GroupStatus.applied`.
         is_stopped: Whether it stopped at this server. `GroupStatus.stopped` says why.
+        unheard_voter: Only at the leader: the first voter that it has not heard for three election timeouts.
     """
 
     id: int
@@ -203,3 +204,4 @@ class GroupSummary:
     commit: int
     applied: int
     is_stopped: bool
+    unheard_voter: Optional[int]

@@ -50,5 +50,6 @@ pub(crate) fn of_summary<'py>(py: Python<'py>, status: &GroupSummary) -> PyResul
     fields.set_item("commit", status.commit)?;
     fields.set_item("applied", status.applied)?;
     fields.set_item("is_stopped", status.is_stopped)?;
+    fields.set_item("unheard_voter", status.unheard_voter.map(|id| id.0))?;
     Ok(fields)
 }

@@ -62,7 +62,7 @@ pub(crate) fn described(survey: &Survey) -> (Value, String, Health) {
             survey.servers.iter().filter_map(|asked| latest_event(asked, |it| it.kind == EventKind::Warning));
         text.extend(warnings.map(|warning| format!("A recent warning, which may be over: {warning}\n")));
     }
-    if spare_voters(survey) == Some(0) {
+    if spare_voters(survey, &findings) == Some(0) {
         text += "\nWARNING: one more loss would stop the group. ";
         text += match survey.configuration.as_ref().is_some_and(|it| it.voters().count() < 3) {
             true => "It has fewer than three voters: `raftctl add` adds a server or a witness.\n",
@@ -101,7 +101,7 @@ fn summary(survey: &Survey, findings: &[Finding]) -> Value {
         "health": Health::of(findings).name(),
         "leader": survey.leader().map(|id| id.0),
         "term": survey.best_informed().map(|(_, status)| status.term),
-        "spare_voters": spare_voters(survey),
+        "spare_voters": spare_voters(survey, findings),
         "problems": findings.iter().map(Finding::json).collect::<Value>(),
     })
 }
@@ -175,6 +175,7 @@ fn summary_json(summary: &GroupSummary) -> Value {
         "commit": summary.commit,
         "applied": summary.applied,
         "stopped": summary.is_stopped,
+        "unheard_voter": summary.unheard_voter.map(|id| id.0),
     })
 }
 

@@ -18,20 +18,19 @@ const MOST_BYTES: u64 = 1 << 20;
 const REOPEN_AFTER: Duration = Duration::from_secs(2);
 
 /// The witness of one cluster.
-struct Witness {
-    config: Config,
+struct Witness<'a> {
+    file: &'a Path,
     /// The server, or why it did not open.
     server: Result<Server, String>,
 }
 
-/// Ends only if a file is wrong, or if no witness opens at the start.
+/// Ends only if no witness opens at the start.
 pub(crate) fn run(files: &[PathBuf], output: Output) -> Result<Exit, Failure> {
-    let read = |file: &PathBuf| {
-        read(file, output).map_err(|why| Failure::usage(format_args!("{}: {}", plain(file.display()), plain(why))))
-    };
-    let configs = files.iter().map(read).collect::<Result<Vec<_>, _>>()?;
-    let mut witnesses =
-        Vec::from_iter(configs.into_iter().map(|config| Witness { config, server: Err(String::new()) }));
+    let wrong = Vec::from_iter(files.iter().filter_map(|file| Some((file, read(file, output).err()?))));
+    if let Some((file, why)) = wrong.first().filter(|_| wrong.len() == files.len()) {
+        return Err(Failure::usage(format_args!("{}: {}", plain(file.display()), plain(why))));
+    }
+    let mut witnesses = Vec::from_iter(files.iter().map(|file| Witness { file, server: Err(String::new()) }));
     witnesses.iter_mut().for_each(|witness| witness.keep_open(output));
     if witnesses.iter().all(|witness| witness.server.is_err()) {
         return Err(Failure::new("no witness has started"));
@@ -42,15 +41,17 @@ pub(crate) fn run(files: &[PathBuf], output: Output) -> Result<Exit, Failure> {
     }
 }
 
-impl Witness {
-    /// Opens the server, unless it runs. Each reason why it does not open is printed once.
+impl Witness<'_> {
+    /// Reads the file and opens the server, unless it runs. Each reason why it does not open is printed once.
     fn keep_open(&mut self, output: Output) {
         let earlier = match &self.server {
             Ok(server) if server.status().engine.stopped.is_none() => return,
             // The stopped server must free its port and its directory first.
             _ => std::mem::replace(&mut self.server, Err(String::new())).err(),
         };
-        self.server = Server::open(self.config.clone()).map_err(|error| error.to_string());
+        let config = read(self.file, output);
+        let name = config.as_ref().map_or_else(|_| self.file.display().to_string(), |config| config.cluster.clone());
+        self.server = config.and_then(|config| Server::open(config).map_err(|error| error.to_string()));
         let (level, message) = match &self.server {
             Ok(server) => {
                 let status = server.status();
@@ -59,7 +60,7 @@ impl Witness {
             Err(reason) if earlier.as_ref() == Some(reason) => return,
             Err(reason) => (LogLevel::Error, format!("the witness does not start: {reason}")),
         };
-        print(output, &self.config.cluster, level, &message);
+        print(output, &name, level, &message);
     }
 }
 
@@ -67,6 +68,8 @@ impl Witness {
 fn read(file: &Path, output: Output) -> Result<Config, String> {
     let mut text = String::new();
     File::open(file).and_then(|file| file.take(MOST_BYTES).read_to_string(&mut text)).map_err(|it| it.to_string())?;
+    // Some editors begin a file with a byte order mark.
+    let text = text.trim_start_matches('\u{feff}');
     let mut settings = Vec::new();
     for (number, line) in
         (1..).zip(text.lines().map(str::trim)).filter(|(_, it)| !it.is_empty() && !it.starts_with('#'))

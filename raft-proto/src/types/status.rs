@@ -162,4 +162,6 @@ pub struct GroupSummary {
     pub applied: Index,
     /// Whether it stopped at this server. [`GroupStatus::stopped`] says why.
     pub is_stopped: bool,
+    /// Only at the leader: the first voter that it has not heard for three election timeouts.
+    pub unheard_voter: Option<ServerId>,
 }

@@ -49,15 +49,18 @@ fn has_disk_trouble(asked: &Asked) -> bool {
     asked.answer().is_some_and(|it| it.health.is_disk_full || it.health.is_disk_stalled)
 }
 
-/// How many more voters the group can lose, and still commit. `None` if it commits nothing, or its members are not known.
-pub(crate) fn spare_voters(survey: &Survey) -> Option<usize> {
+/// How many more voters the group can lose, and still commit. `None` if it commits nothing, or its members are not known. Voters
+/// that do not reach each other count as one less.
+pub(crate) fn spare_voters(survey: &Survey, findings: &[Finding]) -> Option<usize> {
     let configuration = survey.configuration.as_ref()?;
     let is_able = |asked: &&Asked| works(survey, asked) && !has_disk_trouble(asked);
     let able: BTreeSet<_> = survey.servers.iter().filter(is_able).filter_map(Asked::id).collect();
     let halves = [configuration.voters().collect(), configuration.outgoing_voters.clone()];
     let spare =
         |voters: &Vec<ServerId>| voters.iter().filter(|id| able.contains(id)).count().checked_sub(voters.len() / 2 + 1);
-    halves.iter().filter(|voters| !voters.is_empty()).map(spare).min()?
+    let is_voter = |id: ServerId| configuration.is_voter(id);
+    let is_cut = findings.iter().any(|finding| finding.code == "cut-off" && finding.server.is_some_and(is_voter));
+    Some(halves.iter().filter(|voters| !voters.is_empty()).map(spare).min()??.saturating_sub(is_cut.into()))
 }
 
 fn no_quorum(survey: &Survey, configuration: &Configuration) -> Option<Finding> {
@@ -170,11 +173,14 @@ fn wall_time(survey: &Survey) -> Option<Finding> {
 /// What the summaries show of the groups that the survey is not about.
 fn other_groups(survey: &Survey) -> Vec<Finding> {
     let mut is_led: BTreeMap<GroupId, bool> = BTreeMap::new();
-    let mut stopped = BTreeSet::new();
+    let (mut stopped, mut lacking) = (BTreeSet::new(), BTreeSet::new());
+    // A member of this group has a finding of its own.
+    let is_unknown = |id| survey.configuration.as_ref().is_some_and(|it| it.member(id).is_none());
     let running = survey.answers().filter(|(_, answer)| answer.server.stopped.is_none());
     for summary in running.flat_map(|(_, answer)| &answer.groups).filter(|summary| summary.id != survey.group) {
         *is_led.entry(summary.id).or_default() |= summary.leader.is_some() && !summary.is_stopped;
         stopped.extend(summary.is_stopped.then_some(summary.id));
+        lacking.extend(summary.unheard_voter.is_some_and(is_unknown).then_some(summary.id));
     }
     let leaderless: BTreeSet<_> = is_led.into_iter().filter(|(_, is_led)| !is_led).map(|(id, _)| id).collect();
     // These servers may have been removed from such a group, which then works without them. So it is only `degraded`.
@@ -183,6 +189,10 @@ fn other_groups(survey: &Survey) -> Vec<Finding> {
         let cause = format!("other groups {what}: {} in all, such as {}", groups.len(), list(groups.iter().take(10)));
         Some(Finding::degraded("other-groups", cause).step(format!("Run `raftctl status --group {first}`.")))
     };
-    let kinds = [(leaderless, "have no leader that these servers know"), (stopped, "have stopped on some server")];
+    let kinds = [
+        (leaderless, "have no leader that these servers know"),
+        (stopped, "have stopped on some server"),
+        (lacking, "have a voter that does not answer (a change of members changes one group only)"),
+    ];
     kinds.into_iter().filter_map(finding).collect()
 }

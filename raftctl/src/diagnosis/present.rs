@@ -73,11 +73,15 @@ impl Present<'_> {
         let finding = if health.is_disk_full {
             // The warning before the last one has the error of the system, which may also be a limit of the process.
             let error = latest_event(self.asked, |event| event.group.is_none() && event.text.contains("os error"));
+            let other_way = match self.asked.is_witness() {
+                true => format!("If all full servers run and the disk stays full, stop this witness, and {}.", self.replacement()),
+                false => "If the program has stopped a group with a long log, let it start that group: only then can its log be freed.".into(),
+            };
             return Some(
                 Finding::degraded("disk-full", format!("the disk of {name} is full, so it takes no more entries"))
                     .seen(error)
                     .step(format!("Free space on the disk of {directory}, or make it larger. Delete no file in that directory."))
-                    .step("If the program has stopped a group with a long log, let it start that group: only then can its log be freed.")
+                    .step(other_way)
                     .step("The server continues by itself when there is space. Until then, let its clients use another one."),
             );
         } else if health.is_disk_stalled {
@@ -165,7 +169,7 @@ impl Present<'_> {
                     finding
                         .step("A new group needs all its initial members once. If the group exists, the reason above says what this server waits for.")
                         .step(format!("If this server has a new name, give the others `initial_members` with that name, and add it: {add}."))
-                        .step("If no server has a directory of the group any more, restart all initial members. They bootstrap a new, empty group."),
+                        .step("If no full server has a directory of the group any more, restart all initial members, and a witness with an empty directory. They bootstrap a new, empty group."),
                 );
             }
             let finding = finding
@@ -218,15 +222,26 @@ impl Present<'_> {
         let (id, members) = (self.answer.server.id, self.survey.configuration.as_ref()?);
         (members.member(id).is_some() && !members.is_placed(id)).then(|| {
             let cause = format!("{} does not have its vote in group {} yet", self.name, self.survey.group);
-            Finding::degraded("no-vote-yet", cause).step(
-                "Stop no other voter, and wait. It gets the vote when it has caught up, unless the voter with its name still answers.",
-            )
+            let has_witness = members.members.iter().any(|member| member.is_witness);
+            let steps = [
+                Some("Stop no other voter, and wait. It gets the vote when it has caught up, unless the voter with its name still answers."),
+                has_witness.then_some("With a witness, the full servers that are to remain must run, too: they must be a majority of the voters."),
+            ];
+            steps.into_iter().flatten().fold(Finding::degraded("no-vote-yet", cause), Finding::step)
         })
     }
 
     /// Only a person knows which of two histories has the data that people want.
     fn other_lineage(&self, status: &GroupStatus) -> Finding {
         let (name, directory, group) = (&self.name, self.answer.directory(), self.survey.group);
+        if self.asked.is_witness() {
+            let cause = format!(
+                "{name} is the witness of another lineage of group {group}: the group was bootstrapped anew, or recovered, without it"
+            );
+            return Finding::degraded("other-lineage", cause)
+                .step("Nothing is recovered from a witness. First replace it in its other groups, which may need it for their quorum.")
+                .step(format!("Then stop it, start a witness with an empty directory, and a new id unless it has a name, and do what {} says.", self.run("status")));
+        }
         let cause = format!(
             "{name} has another lineage of group {group}: the group was bootstrapped anew, or recovered, without it. Its directory \
              {directory} is not changed, and may have the last copy of your data"

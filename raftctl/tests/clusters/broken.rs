@@ -360,7 +360,7 @@ fn a_server_that_dials_a_wrong_address_is_cut_off() {
     ["peer.1", "peer.2"].into_iter().for_each(|peer| config.set(peer, &cluster.address(9)).unwrap());
     cluster.start_with(config);
     let status = cluster.until_problems(1, &[("cut-off", Some(3))]);
-    status.says(1, &["server 3 runs, and does not reach server 1, server 2", "raftctl settings"]);
+    status.says(1, &["server 3 runs, and does not reach server 1, server 2", "raftctl settings", "one more loss"]);
     cluster.ask(1, "settings").says(0, &["peer.1", &cluster.address(9)]);
     // A majority runs, and cannot elect a leader.
     cluster.stop(2);
@@ -386,6 +386,16 @@ fn other_groups_without_a_leader_are_named() {
     let status = cluster.until_problems(2, &[("other-groups", None)]);
     cluster.ask(1, &advised(&status, "status")).says(3, &["group 7 is not bootstrapped on server 1"]);
     cluster.ask(2, "status --group 7").says(3, &["has not started group 7"]);
+}
+
+#[test]
+fn other_groups_that_keep_a_removed_server_are_named() {
+    let mut cluster = Cluster::new();
+    (1..=3).for_each(|id| cluster.start_group(id, 7));
+    cluster.until_says(3, "status --group 7", "is healthy");
+    cluster.stop(3);
+    cluster.change(1, "remove 3").says(0, &[]);
+    cluster.until_says(1, "status", "other groups have a voter that does not answer").says(1, &["--group 7"]);
 }
 
 #[test]

@@ -11,7 +11,8 @@ impl Cluster {
     fn witness_file(&self, directory: &str) -> String {
         let (file, secret) = (self.path("witness.conf"), self.path("secret"));
         let (listen, directory) = (self.address(3), self.path(directory));
-        let text = format!("# A comment\n\ncluster = test\nid=3\nlisten={listen}\ndata_dir={}\n", directory.display());
+        let text =
+            format!("\u{feff}# A comment\n\ncluster = test\nid=3\nlisten={listen}\ndata_dir={}\n", directory.display());
         fs::write(&file, format!("{text}secret_file={}\n", secret.display())).unwrap();
         file.display().to_string()
     }
@@ -21,10 +22,10 @@ impl Cluster {
 fn one_process_is_the_witness_of_many_clusters() {
     let mut clusters = [Cluster::stopped(), Cluster::stopped()];
     let files = clusters.each_ref().map(|cluster| cluster.witness_file("witness"));
-    // The second one cannot start yet, and does not hold up the first.
+    // The second one cannot start yet, and a third has no file. Neither holds up the first.
     let taken = std::net::TcpListener::bind(clusters[1].address(3)).unwrap();
     let mut processes = processes::Cluster::default();
-    processes.spawn(3, raftctl("witness").args(files));
+    processes.spawn(3, raftctl("witness").args(files).arg(clusters[0].path("missing.conf")));
     processes.wait_line(3, "an error", |line| line.contains("the witness does not start: ").then_some(()));
     drop(taken);
     for cluster in &mut clusters {

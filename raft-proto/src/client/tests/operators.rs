@@ -38,7 +38,7 @@ const VALUES: &[(&str, &str)] = &[
          a3a3a3a3a3a3a3a3 a3a3a3a301002100 0000000000000000 1000000000000200 0000000000000200 0000000000000300 \
          0000000000000000 0000000000000000 0000000000000000 0000000000000000 0000000000000000 0000000000000100 \
          0000000000000700 0000000000000100 0000050000000000 0000010200000000 0000001400000000 0000001200000000 \
-         0000000001080000 0000000000",
+         0000000000010800 000000000000",
     ),
     (
         "answer: group status",
@@ -171,7 +171,16 @@ pub(crate) fn answers() -> Vec<(&'static str, OperatorAnswer)> {
         clients: ClientCounts::default(),
     };
     let (role, leader) = (Role::Follower, Some(ServerId(2)));
-    let summary = GroupSummary { id: GROUP, role, term: 5, leader, commit: 20, applied: 18, is_stopped: false };
+    let summary = GroupSummary {
+        id: GROUP,
+        role,
+        term: 5,
+        leader,
+        commit: 20,
+        applied: 18,
+        is_stopped: false,
+        unheard_voter: None,
+    };
     let heard_peers = vec![ServerId(2)];
     let links = vec![PeerLink { peer: ServerId(2), round_trip_us: Some(250), queued_bytes: 40 }];
     let certificates = Certificates { servers: Some(-1), clients: None };

@@ -71,6 +71,9 @@ impl Bootstrap {
                 missing(me, peers, members).unwrap_or_else(|| "not all members have started the group".into())
             }
             (None, Self::Joining(Joining { named: Some(named), .. })) => named.obstacle(peers),
+            (None, Self::Joining(Joining { agreed: Some(_), .. })) => {
+                "not all members have started the group: the full servers say which one is missing".into()
+            }
             (None, Self::Joining(_) | Self::Done) => "this server waits until the group's leader adds it".into(),
         }
     }

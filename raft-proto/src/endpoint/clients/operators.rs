@@ -104,6 +104,11 @@ impl Endpoint {
     fn status_for_operator(&self, from: GroupId) -> OperatorAnswer {
         let mut ids = self.groups.ids_from(from);
         let statuses = ids.by_ref().take(GROUPS_PER_ANSWER).filter_map(|id| Some((id, self.group_status(id)?)));
+        let heard = self.heard_peers(self.shared.now);
+        let unheard_voter = |id| {
+            let raft = self.groups.raft(id).filter(|raft| raft.is_leader())?;
+            raft.configuration().voters().find(|voter| *voter != raft.id() && !heard.contains(voter))
+        };
         let groups = statuses.map(|(id, status)| GroupSummary {
             id,
             role: status.role,
@@ -112,6 +117,7 @@ impl Endpoint {
             commit: status.commit,
             applied: status.applied,
             is_stopped: status.stopped.is_some(),
+            unheard_voter: unheard_voter(id),
         });
         let groups = groups.collect();
         OperatorAnswer::ServerStatus { server: self.server_status(), groups, next: ids.next() }

@@ -204,9 +204,13 @@ impl Membership {
                 (Outcome::MembersChanged { index }, Outcome::NotApplied(NotApplied::Invalid(reason.into())))
             }
             ChangeEnd::DeadlineExceeded => {
-                let reason =
-                    "the new voters did not catch up in time: the servers that the change added are removed again";
-                (Outcome::NotApplied(NotApplied::DeadlineExceeded(reason.into())), Outcome::ChangeCancelled { index })
+                let has_witness =
+                    |raft: &crate::raft::Raft| raft.configuration().members.iter().any(|it| it.is_witness);
+                let or = if cx.common.raft().is_some_and(has_witness) { ", or too few full servers run" } else { "" };
+                let reason = format!(
+                    "the new voters did not catch up in time{or}: the servers that the change added are removed again"
+                );
+                (Outcome::NotApplied(NotApplied::DeadlineExceeded(reason)), Outcome::ChangeCancelled { index })
             }
             ChangeEnd::Cancelled => (Outcome::NotApplied(NotApplied::Cancelled), Outcome::ChangeCancelled { index }),
         };

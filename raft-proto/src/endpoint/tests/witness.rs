@@ -122,7 +122,10 @@ fn a_witness_of_many_groups_stays_within_its_disk() {
         let tags = Vec::from_iter((GROUP.0..GROUP.0 + GROUPS).map(GroupId).map(propose));
         cluster.pass(200);
         let waiting = tags.iter().filter(|&&tag| !matches!(cluster.end_of(1, tag), Some(End::Applied(..)))).count();
-        assert!(waiting == 0 && cluster.endpoint(WITNESS).shared.log.storage.has_capacity(), "{waiting} in round {round}");
+        assert!(
+            waiting == 0 && cluster.endpoint(WITNESS).shared.log.storage.has_capacity(),
+            "{waiting} in round {round}"
+        );
     }
 }
 
