@@ -59,7 +59,10 @@ impl Backlog {
         self.total_bytes += unapplied.bytes;
         let (bytes, settings) = (unapplied.bytes, &shared.settings);
         let most_bytes = settings.backlog_bytes();
-        common.machine.is_far_behind = self.total_bytes > most_bytes && bytes > most_bytes / self.groups.len() as u64;
+        // The snapshot that a witness waits for may need the first commit of a new leader.
+        let is_needed = raft.is_witness() && raft.term_at(raft.commit_index()) != Some(raft.hard_state().term);
+        let has_too_much = self.total_bytes > most_bytes && bytes > most_bytes / self.groups.len() as u64;
+        common.machine.is_far_behind = has_too_much && !is_needed;
     }
 }
 

@@ -140,6 +140,11 @@ fn a_witness_takes_no_more_entries_while_it_gets_no_snapshot() {
     }
     let log_bytes = cluster.endpoint(WITNESS).shared.log.storage.log_bytes();
     assert!(log_bytes < 9 << 20, "{log_bytes}");
+    // A new leader may know less to be committed than the witness asks for, and has no such snapshot until it has committed.
+    cluster.kill(1);
+    cluster.start(1);
+    cluster.pass(3_000);
+    assert_eq!(cluster.status(1).commit, cluster.status(1).last);
     cluster.end_slow_work();
     cluster.assert_applies(1, b"next", 3_000);
 }
