@@ -59,6 +59,6 @@ mod tests {
             config.set(name, &value).unwrap();
             wanted.push((name.to_owned(), if name.ends_with("secret") { "(1, not shown)".to_owned() } else { value }));
         }
-        assert_eq!(settings(&config)[4..], wanted);
+        assert_eq!(settings(&config)[5..], wanted);
     }
 }

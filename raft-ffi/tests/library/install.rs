@@ -361,7 +361,8 @@ fn the_examples_build_and_run_with_the_installed_library() {
 fn a_packager_may_choose_another_name() {
     let installed = Installed::new("raft-engine", "127.99.2.3");
     let names: Vec<_> = files(&installed.prefix.join("lib")).iter().map(|path| path.display().to_string()).collect();
-    assert!(names.iter().all(|name| name.contains("libraft-engine")), "{names:?}");
+    // The unit belongs to raftctl, which keeps its name.
+    assert!(names.iter().all(|name| name.contains("libraft-engine") || name.contains("/systemd/")), "{names:?}");
     assert!(names.iter().any(|name| name.ends_with("/libraft-engine.so.0")), "{names:?}");
     if has("pkg-config") {
         let [counter, _] = installed.with_pkg_config("", "");

@@ -124,10 +124,7 @@ impl World {
             return Ok(());
         }
         self.check_operations(group)?;
-        // A witness would lead the old group, with no one to hand it to. The operator does not start it again.
-        for &server in &left {
-            self.servers[server].is_gone |= self.could_be_elected(server, group);
-        }
+        self.invariants[group].old_group_elects |= left.iter().any(|&server| self.could_be_elected(server, group));
         (0..self.profile.servers).for_each(|server| self.kill(server));
         let Some((recovered, _)) = self.recover_one_of(group, &left)? else {
             self.exemptions.grant(Exemption::NoDirectoryLeft, true);

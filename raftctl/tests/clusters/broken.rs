@@ -108,7 +108,7 @@ fn a_lost_quorum_comes_back_or_is_recovered() {
     offline(&format!("{recover} {ACCEPT}")).says(1, &["nothing to recover"]);
     cluster.start(3);
     cluster.until_healthy(3);
-    cluster.ask(3, "status").says(0, &["survives no failure"]);
+    cluster.ask(3, "status").says(0, &["one more loss would stop the group", "fewer than three voters"]);
     // An old server that comes back is told to stay away.
     cluster.start(1);
     cluster

@@ -87,13 +87,23 @@ pub struct Invariants {
     /// A second vote in a term, and a commit by counting an entry of an earlier term, pass. The run then goes on to the
     /// harm that they do.
     pub(crate) waits_for_harm: bool,
+    /// The group was recovered, and those that were left behind can elect a witness, which has no one to hand its log to.
+    pub(crate) old_group_elects: bool,
 }
 
 impl Invariants {
     /// The invariants of a group that the first `initial` servers will bootstrap.
     pub fn new(servers: usize, initial: usize, limits: Limits) -> Self {
         let copies = (0..servers).map(|_| Copy::default()).collect();
-        Self { initial, initial_members: initial, limits, record: Record::default(), copies, waits_for_harm: false }
+        Self {
+            initial,
+            initial_members: initial,
+            limits,
+            record: Record::default(),
+            copies,
+            waits_for_harm: false,
+            old_group_elects: false,
+        }
     }
 
     /// The servers have names, so any of them may be one of the initial members.
@@ -588,12 +598,19 @@ impl Invariants {
     /// A server votes, for itself or for another.
     pub fn votes(&mut self, server: usize, term: Term, candidate: usize) -> Checked {
         self.speaks(server, term)?;
-        if self.waits_for_harm { Ok(()) } else { self.record.votes(server, term, candidate) }
+        if self.waits_for_harm || self.was_left_behind(server) {
+            Ok(())
+        } else {
+            self.record.votes(server, term, candidate)
+        }
     }
 
     /// A server sends a message that names its term and that only members send.
     pub fn speaks(&mut self, server: usize, term: Term) -> Checked {
         let copy = &mut self.copies[server];
+        if copy.is_of_old_group && self.old_group_elects {
+            return Ok(());
+        }
         if copy.is_out || copy.bootstrap_entry.is_none() || !self.takes_part(server) {
             return broken(
                 "only a member with its bootstrap entry synced votes and acknowledges",
