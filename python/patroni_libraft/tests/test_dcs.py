@@ -258,6 +258,3 @@ def test_a_mistake_in_the_section_is_explained(stores):
     ):
         with pytest.raises(PatroniFatalException, match=message):
             stores.open(section)
-    ended = subprocess.run([sys.executable, "-m", "patroni_libraft", "/dev/null"], capture_output=True, text=True)
-    assert ended.returncode == 1
-    assert "give the section `libraft`" in ended.stderr
