@@ -160,11 +160,21 @@ impl World {
         let passes_on = |witness| {
             self.is_witness(witness)
                 && self.could_be_elected(witness, group)
+                && self.can_continue_log(witness, server, group)
                 && self.latest_configuration(witness, group).is_some_and(|it| it.is_voter(self.id_of(server)))
         };
         !self.is_witness(server)
             && !self.lacks_a_copy(server, group)
             && (self.could_be_elected(server, group) || (0..self.profile.servers).any(passes_on))
+    }
+
+    /// Whether a witness has a snapshot, or else the log of a server reaches its log start.
+    fn can_continue_log(&self, witness: usize, server: usize, group: usize) -> bool {
+        let id = group_id(group);
+        let observed = |server| self.active(server, group)?.observe(id);
+        let has_snapshot =
+            self.servers[witness].disk.names().iter().any(|it| it.0.starts_with(&format!("snapshot-{id}-")));
+        has_snapshot || observed(witness).zip(observed(server)).is_some_and(|(own, other)| other.last >= own.base)
     }
 
     fn latest_configuration(&self, server: usize, group: usize) -> Option<&Configuration> {
