@@ -26,6 +26,9 @@ const TIMEOUTS_TO_TAKE_OVER: u32 = 3;
 /// A witness that leads steps down after so many failed transfers. The full voters may do better without it.
 const TRANSFERS_OF_A_WITNESS: usize = 3;
 
+/// A witness that leads gives the full voters so many election timeouts to show where their logs end.
+const TIMEOUTS_OF_A_WITNESS: u32 = 3;
+
 /// Why a leadership transfer was refused. Nothing has changed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum TransferRefusal {
@@ -118,6 +121,25 @@ impl Raft {
         let successor = replica.other_full_voters().filter(is_ready).max_by_key(|&id| replica.priority_of(id));
         let outcome = Err(leader.leave_to(replica, successor));
         self.step_down_on_error(now, outcome);
+    }
+
+    /// A peer needs a snapshot, and this server has none that is intact. A witness cannot take one. If its log continues that of no
+    /// full voter, it leaves to another witness, whose log may begin earlier.
+    pub fn note_no_snapshot(&mut self, now: Time) {
+        let Some((leader, replica)) = self.leading().filter(|(_, replica)| replica.options.is_witness) else { return };
+        let is_early = now.since(leader.log_time_origin.1) < replica.options.election_timeout * TIMEOUTS_OF_A_WITNESS;
+        let reaches = |id| leader.peers.get(&id).is_some_and(|peer| peer.counted() >= replica.compacted);
+        let is_continued = |id| leader.is_heard(replica, now, id) && reaches(id);
+        if is_early || replica.other_full_voters().any(is_continued) {
+            return;
+        }
+        let is_able = |&id: &ServerId| replica.configuration().is_witness(id) && leader.has_whole_log(replica, id);
+        let able = Vec::from_iter(replica.configuration().voters().filter(is_able));
+        // With the term, each of them gets its turn.
+        if let Some(&to) = able.get((replica.hard_state.term % able.len().max(1) as u64) as usize) {
+            let outcome = Err(leader.leave_to(replica, Some(to)));
+            self.step_down_on_error(now, outcome);
+        }
     }
 
     /// The leader wants this server to lead: it campaigns at once, without pre-votes. If its disk is full or stuck, it

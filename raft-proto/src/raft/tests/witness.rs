@@ -273,3 +273,29 @@ fn a_witness_that_leads_asks_again_when_it_cannot_send_what_a_peer_seems_to_lack
     cluster.pass(200);
     assert_eq!(cluster.leader(), Some(2));
 }
+
+#[test]
+fn a_witness_without_a_snapshot_leaves_to_one_with_a_longer_log() {
+    let mut cluster = Cluster::default();
+    (1..=5).for_each(|id| cluster.start_in(id, with_witnesses(5, &[4, 5]), id >= 4));
+    cluster.elect(1);
+    cluster.pass(1_500);
+    [2, 3].into_iter().for_each(|id| cluster.isolate(id));
+    cluster.write_for(200, 4);
+    let (now, term, index) = (cluster.now, cluster.raft(4).hard_state().term, cluster.raft(4).commit_index());
+    let configuration = Box::new(with_witnesses(5, &[4, 5]));
+    let meta = SnapshotMeta { configuration, ..snapshots::meta(index, term) };
+    assert!(cluster.raft(4).install_snapshot(now, ServerId(1), term, FOR_REPAIR, meta));
+    cluster.carry_out(4);
+    cluster.heal();
+    cluster.isolate(1);
+    cluster.elect(4);
+    let mut leaders = BTreeSet::new();
+    for _ in 0..100 {
+        let now = cluster.now;
+        cluster.raft(4).note_no_snapshot(now);
+        cluster.pass(50);
+        leaders.extend((2..=4).filter(|&id| cluster.raft(id).leadership().is_some()));
+    }
+    assert!(leaders.contains(&4) && (leaders.contains(&2) || leaders.contains(&3)), "{leaders:?}");
+}

@@ -89,6 +89,9 @@ impl Snapshots {
             return self.sending.failed(cx, to);
         }
         let meta = self.choose_for(cx, to);
+        if meta.is_none() {
+            cx.common.run(|raft| raft.note_no_snapshot(cx.now));
+        }
         let term = cx.common.raft().map(|raft| raft.hard_state().term);
         let (Some(meta), Some(address), Some(term)) = (meta, cx.peers.address_of(to), term) else {
             return self.sending.failed(cx, to);
