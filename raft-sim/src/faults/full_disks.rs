@@ -84,11 +84,17 @@ impl World {
         if segment_bytes >= SAFE_SEGMENT_BYTES {
             return;
         }
-        for Server { disk, added_disk_bytes, .. } in &mut self.servers {
+        for server in 0..self.profile.servers {
+            let waits = self.endpoint(server).is_some_and(|endpoint| !endpoint.has_capacity_on_disk());
+            let Server { disk, added_disk_bytes, .. } = &mut self.servers[server];
             let Some(free_bytes) = disk.capacity() else { continue };
-            if self.exemptions.grant(Exemption::ShortSegments, free_bytes < segment_bytes) {
-                *added_disk_bytes += 2 * segment_bytes - free_bytes;
-                disk.set_capacity(Some(2 * segment_bytes));
+            // A start overwrites the rest of the newest segment, which a long checkpoint makes longer than the setting.
+            let newest = disk.names().into_iter().rfind(|file| file.0.starts_with("segment-"));
+            let overwritten = newest.filter(|_| waits && disk.copies_on_write).and_then(|file| disk.content(&file));
+            let needed_bytes = segment_bytes.max(overwritten.map_or(0, |content| content.len() as u64));
+            if self.exemptions.grant(Exemption::ShortSegments, free_bytes < needed_bytes) {
+                *added_disk_bytes += 2 * needed_bytes - free_bytes;
+                disk.set_capacity(Some(2 * needed_bytes));
             }
         }
     }
