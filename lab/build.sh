@@ -42,7 +42,8 @@ cp -R Cargo.lock raft-proto raft-sim "$work/tree"
 cp -R lab/wasm "$work/tree/lab"
 sed 's|^members = .*|members = ["raft-proto", "raft-sim", "lab/wasm"]|' Cargo.toml >"$work/tree/Cargo.toml"
 
-build engine ''
+# The page loads this one first. As one unit it takes longer to build, and is 26 KB shorter when it is compressed.
+(export CARGO_PROFILE_LAB_CODEGEN_UNITS=1 CARGO_PROFILE_LAB_INCREMENTAL=false && build engine '')
 build seeds seeds
 for mutant in $mutants; do
     python3 tests/mutants/run.py --patch "$mutant" >"$built/$mutant.patch.txt"
