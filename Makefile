@@ -34,7 +34,7 @@ MINUTES ?= 10
 DECODERS ?= $(notdir $(wildcard fuzz/corpus/*))
 
 .DEFAULT_GOAL := help
-.PHONY: help test test-all check demo build sim exhaustive torture bench bench-python bench-languages kills witness locks losses kubernetes large-state fuzz hostile mutants fmt lint header library install uninstall abi \
+.PHONY: help test test-all check demo build sim exhaustive torture bench bench-python bench-languages kills witness backup locks losses kubernetes large-state fuzz hostile mutants fmt lint header library install uninstall abi \
     deny kv-c examples python wheel wheels mypy pytests gunicorn scheduler churn fragments patroni patroni-behaviours patroni-failovers bindings \
     lab wasm picture browser lab-budgets runtimes venv tools clean
 
@@ -92,6 +92,9 @@ kills: examples ## Kills random servers under load KILLS=200 times, with each di
 witness: kv-c ## Two servers and a witness: FAULTS=1000 faults of real processes, then 10 GB and an outage of 1 GB (15 minutes)
 	RAFT_TEST_WITNESS_FAULTS=$(or $(FAULTS),1000) RAFT_TEST_WITNESS_MEGABYTES=10000 RAFT_RAFTCTL="$(BUILT)/raftctl" \
 	    $(CARGO) test $(CHECKED) --test processes witness:: -- --test-threads=1 --nocapture
+
+backup: kv-c ## A backup of 1 GB under load, beside a plain copy of its bytes (3 minutes)
+	RAFT_TEST_BACKUP_MEGABYTES=1000 $(CARGO) test $(CHECKED) --test processes backups:: -- --nocapture
 
 kubernetes: kv-c $(VENV)/ready ## Checks the example for Kubernetes, and plays its life in network namespaces
 	@$(VENV_PYTHON) examples/kubernetes/life.py "$(BUILT)" build/kv-c

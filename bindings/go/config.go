@@ -139,7 +139,7 @@ func (c *Config) start(frees *[]unsafe.Pointer) *C.raft_group_options {
 }
 
 // startGroup starts the group, with a state machine in Go.
-func (c *Config) startGroup(server *C.raft_server, deadline C.raft_time) (*C.raft_group, error) {
+func (c *Config) startGroup(server *C.raft_server, deadline C.raft_time, oldest, version uint32) (*C.raft_group, error) {
 	var frees []unsafe.Pointer
 	defer func() { free(frees) }()
 	var group *C.raft_group
@@ -147,6 +147,7 @@ func (c *Config) startGroup(server *C.raft_server, deadline C.raft_time) (*C.raf
 	start := c.start(&frees)
 	start.deadline = &array[C.raft_time](&frees, 1)[0]
 	*start.deadline = deadline
+	start.oldest_version, start.version = C.uint32_t(oldest), C.uint32_t(version)
 	if C.raft_server_start_polled_group(server, start, &group, &failure) != C.RAFT_OK {
 		return nil, take(failure)
 	}

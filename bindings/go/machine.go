@@ -66,6 +66,20 @@ type Digester interface {
 	Digest() ([]byte, error)
 }
 
+// Upgrader is a [StateMachine] with a version above 0. The version of the group follows when all members have the new one. Until
+// then, behave as [Command.Version] says.
+type Upgrader interface {
+	// Versions returns the oldest version whose commands and snapshots it still knows, and its own. It is called once, at the start.
+	Versions() (oldest, version uint32)
+
+	// Upgrade converts the state, because the version of the group rises by one. Every server calls it between the same two commands.
+	// It has the rules of Apply, and a revision of its own. A new group begins with the version of its members, without this call.
+	Upgrade(to uint32, revision uint64) error
+
+	// RestoreVersion is called in place of Restore, with the version that the group had when the snapshot was taken.
+	RestoreVersion(r io.Reader, version uint32) error
+}
+
 // Observer is a [StateMachine] that wants to know about elections, members, snapshots and problems.
 type Observer interface {
 	Event(event Event)
@@ -88,6 +102,8 @@ type Command struct {
 	Client string
 	// IsTick says that the leader made it, because the deadline of a [Scheduler] has come. It has no data, and its result is dropped.
 	IsTick bool
+	// Version is that of the group at this command: apply it as that version of an [Upgrader] did.
+	Version uint32
 
 	woken *[]string // nil if no query waits
 }

@@ -28,6 +28,10 @@ func Open(config Config, machine StateMachine) (*Node, error) {
 		logger, least = slog.Default(), slog.LevelWarn
 	}
 	deadline := deadlineOf(machine)
+	var oldest, version uint32
+	if upgrader, ok := machine.(Upgrader); ok {
+		oldest, version = upgrader.Versions()
+	}
 	server, err := config.open()
 	if err != nil {
 		return nil, err
@@ -38,7 +42,7 @@ func Open(config Config, machine StateMachine) (*Node, error) {
 	C.raft_server_status(server, &info, nil)
 	worker := &worker{group: group, machine: machine, logger: logger.With("server", uint64(info.id)), least: least}
 	go worker.run(server, node.ended)
-	group.handle, err = config.startGroup(server, deadline)
+	group.handle, err = config.startGroup(server, deadline, oldest, version)
 	if err != nil {
 		node.Close()
 		return nil, err

@@ -389,6 +389,13 @@ type GroupStatus struct {
 	// If the disk has damaged the snapshot or entries: the file, or the entry that this server waits for and what
 	// members answered; else empty.
 	Damage string
+	// The version of the group's state machine that is known to be committed. It never goes back. So a command that you
+	// propose after you have seen a version here is applied at that version or at a later one.
+	Version uint32
+	// The library's format that the group uses.
+	Format uint32
+	// If the program of this server is too old or too new to follow the group, why; else empty.
+	OutdatedReason string
 }
 
 func newGroupStatus(from *C.raft_group_info) (to GroupStatus) {
@@ -416,6 +423,9 @@ func newGroupStatus(from *C.raft_group_info) (to GroupStatus) {
 	to.NotBootstrappedReason = C.GoString(&from.not_bootstrapped_reason[0])
 	to.LeaderSilence = time.Duration(from.leader_silence_ms) * time.Millisecond
 	to.Damage = C.GoString(&from.damage[0])
+	to.Version = uint32(from.version)
+	to.Format = uint32(from.format)
+	to.OutdatedReason = C.GoString(&from.outdated_reason[0])
 	return to
 }
 

@@ -112,7 +112,7 @@ func (a *answer) addEach(work *C.raft_work, method func(Command) ([]byte, error)
 		command.Data = append([]byte{}, data[item.offset:item.offset+item.length]...)
 		command.Revision, command.Term = uint64(item.revision), uint64(item.term)
 		command.LogTime, command.WallTime = uint64(item.log_time), int64(item.wall_time)
-		command.IsTick = item.flags&C.RAFT_COMMAND_TICK != 0
+		command.IsTick, command.Version = item.flags&C.RAFT_COMMAND_TICK != 0, uint32(item.version)
 		result, err := method(command)
 		var rejected *Rejected
 		if err != nil && !errors.As(err, &rejected) {
@@ -221,7 +221,14 @@ func (w *worker) ask(work *C.raft_work) (answer answer) {
 			answer.data, answer.err = digester.Digest()
 		}
 	case C.RAFT_WORK_RESTORE:
-		answer.err = w.machine.Restore(bufio.NewReaderSize(reader{work}, snapshotBytes))
+		snapshot := bufio.NewReaderSize(reader{work}, snapshotBytes)
+		if upgrader, ok := w.machine.(Upgrader); ok {
+			answer.err = upgrader.RestoreVersion(snapshot, uint32(work.items.version))
+		} else {
+			answer.err = w.machine.Restore(snapshot)
+		}
+	case C.RAFT_WORK_UPGRADE:
+		answer.err = w.machine.(Upgrader).Upgrade(uint32(work.items.version), uint64(work.items.revision))
 	case C.RAFT_WORK_SNAPSHOT:
 		write := func(io.Writer) error { return errors.New("there is no snapshot to write") }
 		defer func() { go writeSnapshot(work.writer, write) }()
@@ -231,7 +238,7 @@ func (w *worker) ask(work *C.raft_work) (answer answer) {
 		}
 		write = taken
 	}
-	if answer.err == nil && (work.kind == C.RAFT_WORK_APPLY || work.kind == C.RAFT_WORK_RESTORE) {
+	if answer.err == nil && (work.kind == C.RAFT_WORK_APPLY || work.kind == C.RAFT_WORK_RESTORE || work.kind == C.RAFT_WORK_UPGRADE) {
 		answer.deadline, answer.isChanged = deadlineOf(w.machine), true
 	}
 	return

@@ -31,6 +31,8 @@ export interface Command {
   client: string;
   /** The leader made it, because `StateMachine.deadline` has come. It has no data, and its result is dropped. */
   isTick: boolean;
+  /** The version of the group at this command: apply it as that version of the state machine did. */
+  version: number;
   /** Says that the command has changed a key. The queries that wait for a prefix of it are asked again. */
   wake(key: Bytes): void;
 }
@@ -81,8 +83,20 @@ export interface StateMachine {
    * they may change.
    */
   snapshot(): Bytes | Iterable<Bytes> | AsyncIterable<Bytes>;
-  /** Replaces the whole state by a snapshot. */
-  restore(pieces: Iterable<Buffer>): void;
+  /** Replaces the whole state by a snapshot, which was taken when the group had this version. */
+  restore(pieces: Iterable<Buffer>, version: number): void;
+  /**
+   * The version of this state machine; by default 0. The version of the group follows when all members have the new one. Until then,
+   * behave as `Command.version` says.
+   */
+  readonly version?: number;
+  /** The oldest version whose commands it still applies, and whose snapshots it still restores; by default 0. */
+  readonly oldestVersion?: number;
+  /**
+   * Converts the state, because the version of the group rises by one. Every server calls it between the same two commands. It has the
+   * rules of `apply`, and a revision of its own. A new group begins with the version of its members, without this call.
+   */
+  upgrade?(to: number, revision: number): void;
   /**
    * Returns when the state next has work to do without a command: when the first of these times has come. It is called at the
    * start, and after `apply` and `restore`. It must depend only on the state, and be fast.

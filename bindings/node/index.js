@@ -22,6 +22,7 @@ class Command {
     this.data = data;
     this.client = client;
     this.isTick = (words[at + WORK_ITEM.FLAGS] & COMMAND.TICK) !== 0;
+    this.version = words[at + WORK_ITEM.VERSION];
     this._woken = woken;
     const log = at + WORK_ITEM.LOG_TIME;
     const wall = at + WORK_ITEM.WALL_TIME;
@@ -75,6 +76,14 @@ function ended(method, value) {
 
 const answerOf = (method, value) => copyOf(ended(method, value));
 
+/** Returns the oldest version of a state machine, and its own. */
+function versionsOf({ oldestVersion = 0, version = 0 }) {
+  if (![oldestVersion, version].every((number) => Number.isInteger(number) && number >= 0 && number < 2 ** 32)) {
+    throw new TypeError('version and oldestVersion must be whole numbers from 0 to 2 ** 32 - 1');
+  }
+  return [oldestVersion, version];
+}
+
 /** Returns the deadline of a state machine as the library takes it; undefined if it has none. */
 function deadlineOf(machine) {
   const deadline = ended('deadline', machine.deadline?.());
@@ -101,7 +110,7 @@ class Node extends Requests {
     for (const method of ['apply', 'snapshot', 'restore']) {
       if (typeof machine[method] !== 'function') throw new TypeError(`the state machine has no method ${method}`);
     }
-    const [node, deadline] = [new Node(), deadlineOf(machine)];
+    const [node, deadline, versions] = [new Node(), deadlineOf(machine), versionsOf(machine)];
     node._server = await openServer(config);
     node._machine = machine;
     node._log = guarded('log', config.log ?? ((level, message) => level !== 'info' && console.error(`libraft: ${message}`)));
@@ -109,7 +118,7 @@ class Node extends Requests {
       node._poller = native.poll(node._server, 0, (work) => (work ? node._take(work) : resolve()));
     });
     try {
-      node._handle = startGroup(node._server, config, undefined, deadline);
+      node._handle = startGroup(node._server, config, undefined, deadline, versions);
     } catch (error) {
       await node.close();
       throw error;
@@ -230,7 +239,7 @@ class Node extends Requests {
     const answer = { results: [], keys: [], data: [], owns: [], failure: undefined };
     try {
       this._carryOut(work, answer);
-      if (work.kind === WORK.APPLY || work.kind === WORK.RESTORE) answer.deadline = deadlineOf(this._machine);
+      if (work.kind === WORK.APPLY || work.kind === WORK.RESTORE || work.kind === WORK.UPGRADE) answer.deadline = deadlineOf(this._machine);
     } catch (error) {
       this._log('error', `the state machine failed: ${textOf(error, 'stack')}`);
       answer.failure = textOf(error);
@@ -301,7 +310,10 @@ class Node extends Requests {
         answer.data.push(answerOf('digest', machine.digest?.()));
         break;
       case WORK.RESTORE:
-        ended('restore', machine.restore(pieces(work.handle)));
+        ended('restore', machine.restore(pieces(work.handle), wordsOf(work.items)[WORK_ITEM.VERSION]));
+        break;
+      case WORK.UPGRADE:
+        ended('upgrade', machine.upgrade?.(wordsOf(work.items)[WORK_ITEM.VERSION], read64(wordsOf(work.items), WORK_ITEM.REVISION)));
         break;
       case WORK.SNAPSHOT:
         this._write(work.writer, () => machine.snapshot(), answer);

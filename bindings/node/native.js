@@ -89,13 +89,13 @@ async function openServer(config, isChosen = () => true) {
 }
 
 /** Returns the handle of the group; or, with settings for coordination, that of its keys and leases. */
-function startGroup(server, config, coordination = undefined, deadline = undefined) {
+function startGroup(server, config, coordination = undefined, deadline = undefined, versions = [0, 0]) {
   const members = Object.entries(config.members ?? {});
   const bootstraps = members.length > 0 || config.settings?.initial_members !== undefined;
   const mode = config.join ? START.JOIN : bootstraps ? START.BOOTSTRAP : START.RESTART;
   const addresses = config.join ?? members.map(([, address]) => address);
   const shared = wordsOf(config.settings, isOfGroup);
-  return call('start', server, 1, mode, members.map(([id]) => Number(id)), addresses, shared, coordination, deadline);
+  return call('start', server, 1, mode, members.map(([id]) => Number(id)), addresses, shared, coordination, deadline, ...versions);
 }
 
 module.exports = { NOTHING, RaftError, Rejected, bytes, call, copyOf, errorOf, limitOf, native, openServer, startGroup, translated, wordsOf };

@@ -384,6 +384,15 @@ export interface GroupStatus {
    * answered; else empty.
    */
   damage: string;
+  /**
+   * The version of the group's state machine that is known to be committed. It never goes back. So a command that you
+   * propose after you have seen a version here is applied at that version or at a later one.
+   */
+  version: number;
+  /** The library's format that the group uses. */
+  format: number;
+  /** If the program of this server is too old or too new to follow the group, why; else empty. */
+  outdatedReason: string;
 }
 
 /** A key with its value, or a change of it. */

@@ -158,6 +158,7 @@ const WORK = Object.freeze({
   EVENT: 7,
   END: 8,
   CHECK: 9,
+  UPGRADE: 10,
 });
 exports.WORK = WORK;
 
@@ -210,7 +211,7 @@ exports.WORK_ITEM = Object.freeze({
   CLIENT_LENGTH: 19,
   WALL_TIME: 20,
   FLAGS: 22,
-  RESERVED0: 23,
+  VERSION: 23,
   WORDS: 24,
 });
 
@@ -271,6 +272,9 @@ exports.readGroupStatus = (from) => ({
   notBootstrappedReason: readText(from, 416),
   leaderSilenceMs: read64(from, 672),
   damage: readText(from, 680),
+  version: from.readUInt32LE(936),
+  format: from.readUInt32LE(940),
+  outdatedReason: readText(from, 944),
 });
 
 exports.readItem = (from, key, value) => ({

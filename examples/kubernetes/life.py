@@ -128,6 +128,20 @@ class Life:
         is_agreed = lambda reply: reply and reply[1] == "agreed" and all(it[1] == "given" for it in reply[2:])
         until(lambda: any(is_agreed(pod.call("RAFT.DIGEST")) for pod in self.pods), "all replicas agree")
 
+    def restore(self):
+        """All volumes are lost after a backup, and the first one is restored."""
+        file = self.cluster.back_up()
+        for pod in self.pods:
+            pod.kill()
+            pod.lose_volume()
+        self.pods[0].volume.mkdir()
+        restore = ["restore", file, self.pods[0].volume / "raft", "--name", self.pods[0].name]
+        subprocess.run([self.cluster.raftctl, *restore], check=True, capture_output=True)
+        for pod in reversed(self.pods):
+            pod.start()
+        until(self.cluster.is_whole, "all pods are voters")
+        self.check_data()
+
     def lose_the_majority(self):
         """Two empty servers reach each other and the third one. They bootstrap no group, and replace no member."""
         for pod in self.pods[:2]:
@@ -154,6 +168,7 @@ def play(life, losses, restarts):
     for _ in range(restarts):
         life.restart_in_turn()
     life.check_data()
+    life.restore()
     life.lose_the_majority()
 
 
@@ -180,7 +195,7 @@ def main():
     arguments = parser.parse_args()
     obstacle = isolate()
     validator = Path(sys.executable).with_name("kubernetes-validate")
-    subprocess.run([validator, "--strict", MANIFEST], check=True)
+    subprocess.run([validator, "--strict", MANIFEST, MANIFEST.with_name("backup.yaml")], check=True)
     if obstacle:
         print(f"not run: the life of the example for Kubernetes, because {obstacle}")
         return 0

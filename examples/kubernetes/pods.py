@@ -133,7 +133,7 @@ class StatefulSet(Cluster):
 
     def __init__(self, program, raftctl):
         super().__init__()
-        folder, self.program, self.pods_made = self.folder, program, 0
+        folder, self.program, self.raftctl, self.pods_made = self.folder, program, raftctl, 0
         stateful = next(it for it in yaml.safe_load_all(MANIFEST.read_text()) if it["kind"] == "StatefulSet")
         self.container = stateful["spec"]["template"]["spec"]["containers"][0]
         self.service, self.min_ready_seconds = stateful["spec"]["serviceName"], stateful["spec"]["minReadySeconds"]
@@ -154,6 +154,15 @@ class StatefulSet(Cluster):
         lines = "".join(f"{pod.address} {pod.name}.{self.service}\n" for pod in (self.pods if pods is None else pods))
         with (self.folder / "hosts").open("r+") as hosts:
             hosts.write(f"127.0.0.1 localhost\n{lines}".ljust(500) + "\n")
+
+    def back_up(self):
+        """Runs the CronJob once. Returns its file."""
+        job = next(yaml.safe_load_all(MANIFEST.with_name("backup.yaml").read_text()))["spec"]["jobTemplate"]
+        words = job["spec"]["template"]["spec"]["containers"][0]["args"]
+        for old, new in {"$(POD_NAME)": "backup", "/backups": self.folder, "/etc/shop": self.folder}.items():
+            words = [word.replace(old, str(new)) for word in words]
+        subprocess.run([self.raftctl, *words], check=True, capture_output=True)
+        return self.folder / "backup"
 
     def is_whole(self):
         """Whether every pod knows exactly the present pods as the voters, and has caught up."""

@@ -892,8 +892,8 @@ typedef struct raft_command {
      * differ between servers, so the state and the results must not depend on them.
      */
     uint32_t flags;
-    /** Zero. */
-    uint32_t reserved0;
+    /** The version of the group at this command: apply it as that version of your state machine did. */
+    uint32_t version;
     /**
      * The time of day when the command was appended, in nanoseconds since 1970-01-01 00:00 UTC. It is the same on
      * every server, and goes back only by RAFT_CHANGE_RESET_WALL_TIME. It follows the median of the voters' clocks, so
@@ -1149,7 +1149,7 @@ typedef struct raft_state_machine {
                   raft_results *results);
     /**
      * Says when the state next has work to do without a command. `next` comes with UINT64_MAX in both fields: set one,
-     * or both for whichever comes first. Called at the start, and after each `apply` and `restore`. It must depend only
+     * or both for whichever comes first. Called at the start, and after each change of the state. It must depend only
      * on the state, and be fast. May be NULL.
      *
      * When the deadline has come, the leader appends a tick. Every server gets it through `apply`, as a command with
@@ -1160,6 +1160,20 @@ typedef struct raft_state_machine {
      * While they leave the deadline in the past, the pause grows to a second.
      */
     void (*deadline)(void *user, raft_time *next);
+    /**
+     * The version of the group rises by one, to `to`: converts the state, and returns 0. Every server calls it between
+     * the same two commands, with the rules of `apply`. `revision` belongs to this step alone. A failure stops the
+     * group on this server. A new group begins with the version of its members, without this call. May be NULL.
+     */
+    int32_t (*upgrade)(void *user, uint32_t to, uint64_t revision);
+    /**
+     * The version of this state machine. Raise it when a command is new or gets another meaning, or when snapshots get
+     * another form. The version of the group follows when all members have the new one (docs/upgrades.md). A state
+     * machine below the version of its group does not start.
+     */
+    uint32_t version;
+    /** The oldest version whose commands it still applies, and whose snapshots it still restores. */
+    uint32_t oldest_version;
 } raft_state_machine;
 
 /**
@@ -1287,6 +1301,9 @@ uint64_t raft_snapshot_reader_revision(const raft_snapshot_reader *reader);
 /** The term of the last entry that the snapshot covers. Only in `restore`. */
 uint64_t raft_snapshot_reader_term(const raft_snapshot_reader *reader);
 
+/** The version that the group had when the snapshot was taken. Only in `restore`. */
+uint32_t raft_snapshot_reader_version(const raft_snapshot_reader *reader);
+
 /** The length of the snapshot in bytes, as the state machine wrote it, without its files. Only in `restore`. */
 uint64_t raft_snapshot_reader_length(const raft_snapshot_reader *reader);
 
@@ -1362,6 +1379,10 @@ typedef struct raft_group_options {
      * In poll mode, the deadline of the state at the start, as `deadline` of raft_state_machine; NULL if it has none.
      */
     const raft_time *deadline;
+    /** In poll mode, as `version` of raft_state_machine; else 0. */
+    uint32_t version;
+    /** In poll mode, as `oldest_version` of raft_state_machine; else 0. */
+    uint32_t oldest_version;
 } raft_group_options;
 
 /**
@@ -1943,6 +1964,20 @@ int32_t raft_snapshot_files_add(raft_snapshot_files *files,
 int32_t raft_snapshot_reader_folder(raft_snapshot_reader *reader,
                                     const char **path);
 
+/**
+ * Waiting. Writes a backup of the group into a new file, as `raftctl backup` does. It has every command that was
+ * acknowledged before this call. The file is verified, and gets its name when it is durable.
+ *
+ * - `path`: the file, which must not exist. Only its owner can read it.
+ * - `timeout_ms`: for the answer of the leader, and for catching up with it. Writing has no limit.
+ *
+ * Errors: as raft_group_snapshot; RAFT_ERR_IO. There is no new file then.
+ */
+int32_t raft_group_backup(raft_group *group,
+                          const char *path,
+                          int64_t timeout_ms,
+                          raft_error **error);
+
 /* ---- Changing members and leader --------------------------------------------------------------------------------- */
 
 enum {
@@ -2428,6 +2463,15 @@ typedef struct raft_group_info {
      * members answered; else empty.
      */
     char damage[RAFT_STATUS_TEXT_BYTES];
+    /**
+     * The version of the group's state machine that is known to be committed. It never goes back. So a command that you
+     * propose after you have seen a version here is applied at that version or at a later one.
+     */
+    uint32_t version;
+    /** The library's format that the group uses. */
+    uint32_t format;
+    /** If the program of this server is too old or too new to follow the group, why; else empty. */
+    char outdated_reason[RAFT_STATUS_TEXT_BYTES];
 } raft_group_info;
 
 /**
@@ -3147,7 +3191,7 @@ enum {
     RAFT_WORK_SNAPSHOT = 3,
     /**
      * Replace the state by a snapshot, which raft_work_read reads, and answer with its deadline. `revision` is that of
-     * the last command in it.
+     * the last command in it. The one item has its `version`.
      */
     RAFT_WORK_RESTORE = 4,
     /** Answer with a digest of the state, at most 32 bytes; without bytes if the state machine has no digests. */
@@ -3166,6 +3210,11 @@ enum {
      * which rejects it or is empty. An answer with a `result_count` of 0 says that the state machine has no check.
      */
     RAFT_WORK_CHECK = 9,
+    /**
+     * Convert the state, as `upgrade` of raft_state_machine does, and answer with its deadline. The one item has the
+     * `version` and the `revision`.
+     */
+    RAFT_WORK_UPGRADE = 10,
 };
 
 /** Where a snapshot goes. Release it with raft_snapshot_writer_end. */
@@ -3211,8 +3260,8 @@ typedef struct raft_work_item {
     uint64_t wall_time;
     /** RAFT_COMMAND_TICK, or 0. */
     uint32_t flags;
-    /** Zero. */
-    uint32_t reserved0;
+    /** As raft_command.version; 0 for a completion. */
+    uint32_t version;
 } raft_work_item;
 
 /** A piece of work. Everything that it points to lives until raft_work_done. */
@@ -3225,7 +3274,7 @@ typedef struct raft_work {
     uint32_t may_wait;
     /** The group's id. */
     uint64_t group;
-    /** Commands or completions; else NULL. */
+    /** Commands or completions, or see RAFT_WORK_...; else NULL. */
     const raft_work_item *items;
     /** How many items there are. */
     size_t item_count;
@@ -3296,7 +3345,7 @@ typedef struct raft_work_answer {
     /** How many keys there are. */
     size_t key_count;
     /**
-     * With RAFT_WORK_APPLY and RAFT_WORK_RESTORE, the next deadline, as `deadline` of raft_state_machine; NULL if the
+     * With RAFT_WORK_APPLY, _UPGRADE and _RESTORE, the next deadline, as `deadline` of raft_state_machine; NULL if the
      * state has none.
      */
     const raft_time *deadline;

@@ -371,6 +371,8 @@ struct command {
     raft_results *results = nullptr;
     /// The leader made it, because state_machine::deadline has come. It has no data, and its result is dropped.
     bool is_tick = false;
+    /// The version of the group at this command: apply it as that version of the state machine did.
+    std::uint32_t version = 0;
 
     /// Says that this command has changed `key`: the queries that wait for a prefix of it are asked again.
     void wake(bytes_view key) const { raft_results_wake(results, key.data(), key.size()); }
@@ -528,6 +530,8 @@ public:
     std::uint64_t revision() const { return raft_snapshot_reader_revision(reader_); }
     /// The term of the last entry that the snapshot covers.
     std::uint64_t term() const { return raft_snapshot_reader_term(reader_); }
+    /// The version that the group had there.
+    std::uint32_t version() const { return raft_snapshot_reader_version(reader_); }
     /// The length of the snapshot in bytes.
     std::uint64_t length() const { return raft_snapshot_reader_length(reader_); }
 
@@ -552,7 +556,7 @@ public:
                 (given.flags & RAFT_COMMAND_PROPOSED_HERE) != 0,
                 given.client == nullptr ? "" : given.client,
                 results_,
-                (given.flags & RAFT_COMMAND_TICK) != 0};
+                (given.flags & RAFT_COMMAND_TICK) != 0, given.version};
     }
 
     /// Stores the result of a command. Answer the commands in their order.
@@ -607,6 +611,16 @@ public:
     /// When the state next has work to do without a command; by default never. `apply` then gets a command with `is_tick`,
     /// on every server. Called at the start, and after each batch and `restore`. It must not throw.
     virtual raft::deadline deadline() const { return {}; }
+
+    /// The version of this state machine. That of the group follows when all members have it (docs/upgrades.md).
+    virtual std::uint32_t version() const noexcept { return 0; }
+
+    /// The oldest version whose commands it still applies, and whose snapshots it still restores.
+    virtual std::uint32_t oldest_version() const noexcept { return 0; }
+
+    /// The version of the group rises by one: converts the state, on every server, at a revision of its own. If it throws, the
+    /// group stops on this server.
+    virtual returned<void> upgrade(std::uint32_t /* to */, std::uint64_t /* revision */) { return returned<void>(); }
 
     /// Answers a query. If it throws, as the default does, the caller gets errc::callback with the text.
     virtual returned<bytes> query(const raft::query &) const {
@@ -1110,6 +1124,9 @@ struct callbacks {
         table.completed = complete;
         table.event = event;
         table.deadline = deadline;
+        table.upgrade = upgrade;
+        table.version = machine->version();
+        table.oldest_version = machine->oldest_version();
         const auto digested = attempt<std::optional<raft::digest>>([&] { return machine->digest(); });
         if (!digested || digested->has_value()) table.digest = digest;
         table.user = machine.release();
@@ -1128,6 +1145,11 @@ struct callbacks {
         raft_fail(applied.error().what());
         // All commands may have answers. But the failure must be seen.
         return batch.answered() < count ? batch.answered() : count - 1;
+    }
+
+    static std::int32_t upgrade(void *user, std::uint32_t to, std::uint64_t revision) noexcept {
+        const result<void> upgraded = attempt<void>([&] { return machine(user).upgrade(to, revision); });
+        return upgraded ? 0 : raft_fail(upgraded.error().what());
     }
 
     static void deadline(void *user, raft_time *next) noexcept {
@@ -1339,6 +1361,11 @@ public:
     template <class... Last> auto async_snapshot(Last... last) {
         const auto send = detail::by(raft_group_snapshot_submit, get());
         return detail::submit<std::uint64_t>(detail::as_revision, send, std::move(last)...);
+    }
+
+    /// Writes a backup with all that was acknowledged before now into a new file. It is raft_group_backup.
+    returned<void> backup(const std::string &path, milliseconds timeout = forever) {
+        return detail::call<void>(raft_group_backup, get(), path.c_str(), detail::limit(timeout));
     }
 
     /// Stops the group on this server, and destroys its state machine. The server can start it again.

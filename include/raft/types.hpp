@@ -472,6 +472,13 @@ struct group_status {
     /// If the disk has damaged the snapshot or entries: the file, or the entry that this server waits for and what
     /// members answered; else empty.
     std::string damage = {};
+    /// The version of the group's state machine that is known to be committed. It never goes back. So a command that
+    /// you propose after you have seen a version here is applied at that version or at a later one.
+    std::uint32_t version = 0;
+    /// The library's format that the group uses.
+    std::uint32_t format = 0;
+    /// If the program of this server is too old or too new to follow the group, why; else empty.
+    std::string outdated_reason = {};
 };
 
 inline group_status from_c(const raft_group_info &from) {
@@ -500,6 +507,9 @@ inline group_status from_c(const raft_group_info &from) {
     to.not_bootstrapped_reason = from.not_bootstrapped_reason;
     to.leader_silence = std::chrono::milliseconds(from.leader_silence_ms);
     to.damage = from.damage;
+    to.version = from.version;
+    to.format = from.format;
+    to.outdated_reason = from.outdated_reason;
     return to;
 }
 

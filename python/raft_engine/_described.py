@@ -135,6 +135,7 @@ class GroupState:
         damage: If the disk has damaged the snapshot or entries: the file, or the entry that this server waits for
             and what members answered.
         wall_time_fault: If the wall time of commands is far from the voters' clocks: how far, and what it does.
+        outdated: If that program cannot follow the group: why, and what to do. This server then serves no requests.
     """
 
     role: Role
@@ -155,6 +156,7 @@ class GroupState:
     leader_silence_ms: int
     damage: Optional[str]
     wall_time_fault: Optional[str]
+    outdated: Optional[str]
 
 
 @dataclass(frozen=True)

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import functools
+import os
 from collections.abc import Iterable
 from concurrent.futures import Future
-from typing import Optional
+from typing import Optional, Union
 
 from . import _native, errors
 from ._edge.calls import Bytes, Calls, Keys
@@ -192,6 +193,16 @@ class Group(OfOneProcess):
     def snapshot_submit(self, timeout: Optional[float] = None) -> Future[int]:
         """As `snapshot`, but return a future at once."""
         return self._requester.submit(self._calls.snapshot(), timeout)
+
+    def backup(self, path: Union[str, os.PathLike[str]], timeout: Optional[float] = 10.0) -> int:
+        """Write a backup into a new file, as `raftctl backup` does. Return the revision of its last command.
+
+        It has every command that was acknowledged before this call. `timeout` is for the answer of the leader, and for catching up
+        with it. Writing has no limit, and no signal ends it. In an event loop, use `asyncio.to_thread`.
+
+        Raises `OSError` if the file exists or cannot be written, and what `read_barrier` raises. There is no new file then.
+        """
+        return self._native.backup(os.fspath(path), timeout)
 
     def change_members(self, changes: Iterable[MemberChange], timeout: Optional[float] = 60.0) -> int:
         """Change the members or the settings of the group, and wait until all changes are in force. On the leader only.

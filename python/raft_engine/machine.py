@@ -55,12 +55,14 @@ class SnapshotReader(io.BufferedReader):
     Attributes:
         revision: The revision of the last command that the snapshot covers.
         term: The term of the last entry that it covers.
+        version: The version that the group had there.
     """
 
     def __init__(self, reader: _NativeReader) -> None:
         super().__init__(_RawReader(reader), 256 << 10)
         self.revision: int = reader.revision
         self.term: int = reader.term
+        self.version: int = reader.version
 
 
 class _RawReader(io.RawIOBase):
@@ -135,6 +137,26 @@ class StateMachine:
         While they leave the deadline in the past, the pause grows to a second. An exception stops the group, as in `apply`.
         """
         return None
+
+    def version(self) -> int:
+        """Return the version of this state machine; by default 0. It is called once, at the start.
+
+        Raise it when a command is new or gets another meaning, or when snapshots get another form. The version of the *group*
+        follows when all members have the new one. Until then, behave as `Command.version` says. A state machine below the version
+        of its group does not start.
+        """
+        return 0
+
+    def oldest_version(self) -> int:
+        """Return the oldest version whose commands it still applies, and whose snapshots it still restores; by default 0."""
+        return 0
+
+    def upgrade(self, to: int, revision: int) -> None:
+        """Convert the state, because the version of the group rises by one, to `to`.
+
+        Every server calls this between the same two commands. It has the rules of `apply`, and a `revision` of its own. An exception
+        stops the group on this server. A new group begins with the version of its members, without this call.
+        """
 
     def wake(self, key: bytes) -> None:
         """In `apply`: say that `key` has changed. The queries that wait for a prefix of it are asked again.

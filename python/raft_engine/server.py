@@ -134,7 +134,7 @@ class Server(OfOneProcess):
         initial = None if members is None else list(members)
         start = start_row(initial, group_settings, join)
         bridge = Bridge(state_machine, initial or (), is_joining=join is not None)
-        native = self._native.start_group(group, bridge, (applied, bridge.deadline()), start)
+        native = self._native.start_group(group, bridge, (applied, bridge.deadline(), bridge.versions()), start)
         self._running.add(group, bridge)
         return Group(native, Requester(bridge, self), group)
 

@@ -234,6 +234,9 @@ class _Checked(StateMachine):
     def deadline(self) -> Optional[Deadline]:
         return self._subject.machine.deadline()
 
+    def version(self) -> int:
+        return self._subject.machine.version()
+
     def query(self, request: Request) -> Union[bytes, Wait]:
         return self._subject.machine.query(request)
 
@@ -342,7 +345,8 @@ def _work() -> None:
     if directory is None:
         for number, command in enumerate(commands, 1):
             passed = number * 1_000_000
-            list(machine.apply([Command(number, 1, passed, bytes.fromhex(command), 1_900_000_000 * 10**9 + passed)]))
+            wall_time = 1_900_000_000 * 10**9 + passed
+            list(machine.apply([Command(number, 1, passed, bytes.fromhex(command), wall_time, version=machine.version())]))
     else:
         _replay(directory, machine)
     print(json.dumps([*machine.results, subject.state().hex()]))

@@ -364,8 +364,13 @@ class GroupStatus(GroupState):
             checks that it made as the leader, and those in which replicas differed.
         diverged: The index at which this server's state differed from that of the majority. The group stopped on this
             server for that reason. None if the state did not differ.
+        version: The version of the group's state machine that is known to be committed. A command that you propose
+            afterwards is applied at that version or at a later one.
+        format: The library's format that the group uses.
     """
 
+    version: int
+    format: int
     members: tuple[Member, ...]
     outgoing_voters: tuple[int, ...]
     highest_id: int

@@ -24,12 +24,15 @@ pub(crate) struct Command {
     client: Option<String>,
     /// The leader made it, because `StateMachine.deadline` has come. It has no data, and its result is dropped.
     is_tick: bool,
+    /// The version of the group at this command: apply it as that version of the state machine did.
+    version: u32,
 }
 
 #[pymethods]
 impl Command {
     #[new]
-    #[pyo3(signature = (revision, term, log_time, data, wall_time = 0, client = None, is_tick = false))]
+    #[pyo3(signature = (revision, term, log_time, data, wall_time = 0, client = None, is_tick = false, version = 0))]
+    #[allow(clippy::too_many_arguments, reason = "the fields of a command")]
     fn new(
         revision: u64,
         term: u64,
@@ -38,17 +41,19 @@ impl Command {
         wall_time: u64,
         client: Option<String>,
         is_tick: bool,
+        version: u32,
     ) -> Self {
-        Self { revision, term, log_time, wall_time, data, client, is_tick }
+        Self { revision, term, log_time, wall_time, data, client, is_tick, version }
     }
 
     fn __repr__(&self, py: Python<'_>) -> PyResult<String> {
-        let Self { revision, term, log_time, wall_time, data, client, is_tick } = self;
+        let Self { revision, term, log_time, wall_time, data, client, is_tick, version } = self;
+        let version = if *version > 0 { format!(", version={version}") } else { String::new() };
         let tick = if *is_tick { ", is_tick=True" } else { "" };
         let data = data.bind(py).repr()?;
         let client = client.as_ref().map_or(String::new(), |name| format!(", client='{name}'"));
         Ok(format!(
-            "Command(revision={revision}, term={term}, log_time={log_time}, data={data}, wall_time={wall_time}{client}{tick})"
+            "Command(revision={revision}, term={term}, log_time={log_time}, data={data}, wall_time={wall_time}{client}{tick}{version})"
         ))
     }
 }
@@ -66,6 +71,7 @@ impl Command {
             data,
             client: command.client.map(str::to_owned),
             is_tick: command.is_tick,
+            version: command.version,
         }
     }
 }

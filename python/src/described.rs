@@ -25,6 +25,7 @@ pub(crate) fn of_group<'py>(py: Python<'py>, status: &GroupStatus) -> PyResult<B
     fields.set_item("leader_silence_ms", status.leader_silence_ms)?;
     fields.set_item("damage", &status.damage)?;
     fields.set_item("wall_time_fault", &status.wall_time_fault)?;
+    fields.set_item("outdated", &status.outdated)?;
     Ok(fields)
 }
 

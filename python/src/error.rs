@@ -1,6 +1,8 @@
 //! The engine's errors, as exceptions of `raft_engine.errors`.
 
 use pyo3::prelude::*;
+use raft_engine::CallError;
+use raft_engine::backup::BackupError;
 use raft_engine::offline::OfflineError;
 use raft_engine::operator::OperatorError;
 use raft_engine::{
@@ -83,6 +85,16 @@ pub(crate) fn operator(py: Python<'_>, error: OperatorError) -> PyErr {
         .import("raft_engine._edge.requests")
         .and_then(|module| module.call_method1("failure", (outcome::code(&outcome), outcome::reason(py, &outcome)?)));
     made.map_or_else(|error| error, PyErr::from_value)
+}
+
+pub(crate) fn backup(py: Python<'_>, error: BackupError<CallError>) -> PyErr {
+    match error {
+        BackupError::Source(CallError::NotApplied(reason)) => operator(py, OperatorError::NotApplied(reason)),
+        BackupError::Source(CallError::Unknown(reason)) => operator(py, OperatorError::Unknown(reason)),
+        BackupError::Source(CallError::Refused(error)) => refused(error),
+        BackupError::Io(error) => error.into(),
+        other => pyo3::exceptions::PyOSError::new_err(other.to_string()),
+    }
 }
 
 #[deny(clippy::wildcard_enum_match_arm)]

@@ -1,5 +1,6 @@
 //! One group of an open server. Each request has a tag; its completion reaches Python through `Bridge.completed`.
 
+use std::path::PathBuf;
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
@@ -64,6 +65,13 @@ impl Group {
 
     fn snapshot(&self, tag: u64, timeout: Option<f64>) -> PyResult<()> {
         self.group.snapshot_submit(tag, duration(timeout)?).map_err(error::refused)
+    }
+
+    /// Returns the revision of the last command in the backup.
+    fn backup(&self, py: Python<'_>, path: PathBuf, timeout: Option<f64>) -> PyResult<u64> {
+        let timeout = duration(timeout)?;
+        let report = py.detach(|| self.group.backup(&path, timeout)).map_err(|error| error::backup(py, error))?;
+        Ok(report.groups[0].revision)
     }
 
     fn open_session(&self, tag: u64, timeout: Option<f64>) -> PyResult<()> {

@@ -4,7 +4,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList};
 use raft_engine::{
     ApplyBatch, ApplyFailure, CheckBatch, Completion, Deadline, Event, HostDigest, LogTime, Query, Revision,
-    SnapshotReader, SnapshotSource, SnapshotStep, StateMachine, WallTime,
+    SnapshotReader, SnapshotSource, SnapshotStep, StateMachine, Version, WallTime,
 };
 
 use crate::command::Command;
@@ -16,14 +16,19 @@ pub(crate) struct PythonMachine {
     applied: Revision,
     /// `apply` and `restore` return it, so that it takes no call of its own.
     deadline: DeadlineRow,
+    /// The oldest version, and its own.
+    versions: (Version, Version),
 }
 
 /// A log time and a wall time.
 pub(crate) type DeadlineRow = (Option<u64>, Option<u64>);
 
+/// What a state machine has at the start: its last command, its deadline, and its versions.
+pub(crate) type StateRow = (Revision, DeadlineRow, (Version, Version));
+
 impl PythonMachine {
-    pub(crate) fn new(bridge: Py<PyAny>, (applied, deadline): (Revision, DeadlineRow)) -> Self {
-        Self { bridge: Attached(Some(bridge)), applied, deadline }
+    pub(crate) fn new(bridge: Py<PyAny>, (applied, deadline, versions): StateRow) -> Self {
+        Self { bridge: Attached(Some(bridge)), applied, deadline, versions }
     }
 }
 
@@ -105,6 +110,22 @@ impl StateMachine for PythonMachine {
 
     fn deadline(&self) -> Deadline {
         Deadline { log_time: self.deadline.0.map(LogTime), wall_time: self.deadline.1.map(WallTime) }
+    }
+
+    fn version(&self) -> Version {
+        self.versions.1
+    }
+
+    fn oldest_version(&self) -> Version {
+        self.versions.0
+    }
+
+    fn upgrade(&mut self, to: Version, revision: Revision) -> Result<(), String> {
+        let failure: Option<String>;
+        (self.deadline, failure) = self
+            .bridge
+            .with(|bridge| bridge.call_method1(pyo3::intern!(bridge.py(), "upgrade"), (to, revision))?.extract())?;
+        failure.map_or(Ok(()), Err)
     }
 
     fn query(&mut self, query: Query<'_>, reply: &mut Vec<u8>) -> Result<(), String> {

@@ -16,6 +16,8 @@ pub(crate) struct SnapshotReader {
     revision: u64,
     #[pyo3(get)]
     term: u64,
+    #[pyo3(get)]
+    version: u32,
 }
 
 struct Lent(NonNull<raft_engine::SnapshotReader>);
@@ -40,9 +42,9 @@ pub(crate) fn lend<R>(
     reader: &mut raft_engine::SnapshotReader,
     call: impl FnOnce(&Bound<'_, SnapshotReader>) -> PyResult<R>,
 ) -> PyResult<R> {
-    let (revision, term) = (reader.revision(), reader.term());
+    let (revision, term, version) = (reader.revision(), reader.term(), reader.version());
     let lent = Mutex::new(Some(Lent(NonNull::from(reader))));
-    let object = Bound::new(py, SnapshotReader { lent, revision, term })?;
+    let object = Bound::new(py, SnapshotReader { lent, revision, term, version })?;
     /// Takes the reader back, also when `call` panics.
     struct Loan<'a, 'py>(&'a Bound<'py, SnapshotReader>);
     impl Drop for Loan<'_, '_> {

@@ -13,7 +13,7 @@ use crate::change::{MemberRow, SettingsRow, settings};
 use crate::coordination::{self, Kv};
 use crate::group::Group;
 use crate::log::{Line, Lines};
-use crate::machine::{DeadlineRow, PythonMachine};
+use crate::machine::{PythonMachine, StateRow};
 use crate::process::Process;
 use crate::{error, status};
 
@@ -59,7 +59,7 @@ impl Server {
         py: Python<'_>,
         group: u64,
         bridge: Py<PyAny>,
-        state: (u64, DeadlineRow),
+        state: StateRow,
         start: StartRow,
     ) -> PyResult<Group> {
         let mode = start_mode(start)?;

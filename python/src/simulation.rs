@@ -40,10 +40,11 @@ pub(crate) fn simulate(
         }
         let made = Python::attach(|py| {
             let bridge = factory.call0(py)?;
-            PyResult::Ok((bridge.call_method0(py, "deadline")?.extract(py)?, bridge))
+            let versions = bridge.call_method0(py, "versions")?.extract(py)?;
+            PyResult::Ok(((0, bridge.call_method0(py, "deadline")?.extract(py)?, versions), bridge))
         });
         match made {
-            Ok((deadline, bridge)) => Ok(Box::new(PythonMachine::new(bridge, (0, deadline)))),
+            Ok((state, bridge)) => Ok(Box::new(PythonMachine::new(bridge, state))),
             Err(error) => {
                 let message = error.to_string();
                 raised.borrow_mut().get_or_insert(error);

@@ -9,6 +9,8 @@ use crate::{described, digest, event};
 
 pub(crate) fn of_group<'py>(py: Python<'py>, status: &GroupStatus) -> PyResult<Bound<'py, PyDict>> {
     let fields = described::of_group(py, status)?;
+    fields.set_item("version", status.versions.host)?;
+    fields.set_item("format", status.versions.format.0)?;
     let configuration = status.configuration.as_deref();
     let members = configuration.map_or(&[][..], |configuration| &configuration.members);
     fields.set_item("members", event::members(py, members)?)?;

@@ -213,6 +213,10 @@ pub use raft_proto::types::{Certificates, ClientCounts};
 #[doc(inline)]
 pub use raft_proto::types::{Change, Configuration, Member, MemberChange, MemberRole};
 
+// Upgrades.
+#[doc(inline)]
+pub use raft_proto::types::{Format, Program, Version, VersionRange, Versions};
+
 // Monitoring.
 pub use monitoring::history::{Log, LogRecord, PastEvent};
 pub use monitoring::metrics::{GroupMetrics, Lag, Latencies, Metrics};
@@ -242,6 +246,19 @@ pub mod operator {
     pub use crate::client::operator::{ConnectFailure, Credentials, Operator, OperatorError, ServerReport};
     #[doc(inline)]
     pub use raft_proto::types::{Election, EventKind, EventReport, GroupSummary, PeerLink, ServerHealth};
+}
+
+/// Backups: take one, verify it, and make a first server from it. `docs/backups.md` in the repository has a guide.
+///
+/// [`Group::backup`] and [`Operator::backup`](operator::Operator::backup) take one, too.
+pub mod backup {
+    #[doc(inline)]
+    pub use raft_proto::endpoint::{BackupDefect, BackupGroup, BackupReport, RestoreRefusal, RestoredGroup};
+
+    #[doc(inline)]
+    pub use crate::api::backup::{BackupError, NewFile, Progress, verify, write};
+    #[doc(inline)]
+    pub use crate::api::restore::{RestoreOptions, Restored, restore};
 }
 
 /// What a library needs that builds on this one and keeps the same promises to its host, as `raft-coordination` does.

@@ -4,6 +4,7 @@ use std::ffi::{CString, OsStr, c_char};
 use std::os::unix::ffi::OsStrExt;
 use std::ptr;
 
+use raft_engine::backup::BackupError;
 use raft_engine::{Group, SnapshotFile};
 
 use crate::edge::call::{argument, entry, raw_text, store_result, text, timeout};
@@ -115,4 +116,31 @@ pub unsafe extern "C" fn raft_snapshot_reader_folder(
     };
     // SAFETY: `path` is as the header asks, and there is no error object to write.
     unsafe { entry(ptr::null_mut(), || store_result(path, ptr::null(), body)) }
+}
+
+/// Waiting. Writes a backup of the group into a new file, as `raftctl backup` does. It has every command that was
+/// acknowledged before this call. The file is verified, and gets its name when it is durable.
+///
+/// - `path`: the file, which must not exist. Only its owner can read it.
+/// - `timeout_ms`: for the answer of the leader, and for catching up with it. Writing has no limit.
+///
+/// Errors: as raft_group_snapshot; RAFT_ERR_IO. There is no new file then.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn raft_group_backup(
+    group: *mut raft_group,
+    path: *const c_char,
+    timeout_ms: i64,
+    error: *mut *mut raft_error,
+) -> i32 {
+    let ask = |group: &Group| {
+        // SAFETY: the path is as the header asks.
+        let path = OsStr::from_bytes(unsafe { raw_text(path, "path") }?);
+        match group.backup(path.as_ref(), timeout(timeout_ms)?) {
+            Ok(_) => Ok(0),
+            Err(BackupError::Source(error)) => Err(error.into()),
+            Err(other) => Err(Failure::new(RAFT_ERR_IO, other.to_string())),
+        }
+    };
+    // SAFETY: `error` is as the header asks.
+    unsafe { wait_for_number("raft_group_backup", group, ptr::null_mut(), error, ask) }
 }

@@ -3,7 +3,9 @@
 use std::ffi::c_char;
 use std::ptr;
 
-use raft_engine::{Group, GroupId, GroupSettings, InitialState, MemberSpec, ServerId, StartError, StartMode};
+use raft_engine::{
+    Group, GroupId, GroupSettings, InitialState, MemberSpec, ServerId, StartError, StartMode, VersionRange,
+};
 
 use crate::config::{raft_setting, read_settings};
 use crate::edge::call::{Growing, argument, array, entry, give, refuse_in_callback, sized, store, text, timeout};
@@ -77,6 +79,10 @@ pub struct raft_group_options {
     pub contact_count: usize,
     /// In poll mode, the deadline of the state at the start, as `deadline` of raft_state_machine; NULL if it has none.
     pub deadline: *const raft_time,
+    /// In poll mode, as `version` of raft_state_machine; else 0.
+    pub version: u32,
+    /// In poll mode, as `oldest_version` of raft_state_machine; else 0.
+    pub oldest_version: u32,
 }
 
 // SAFETY: whole numbers and pointers, the first of them the size, without padding.
@@ -171,14 +177,15 @@ pub(crate) unsafe fn run(
     let has_completed = functions.is_none_or(|functions| functions.completed.is_some());
     let has_query = functions.is_none_or(|functions| functions.query.is_some());
     let group = match machine {
-        Some(_) if !start.deadline.is_null() => {
-            return Err(argument("`deadline` of raft_group_options is for poll mode"));
+        Some(_) if !start.deadline.is_null() || (start.version, start.oldest_version) != (0, 0) => {
+            return Err(argument("`deadline` and the versions of raft_group_options are for poll mode"));
         }
         Some(machine) => live.server.start_group(GroupId(start.group), Box::new(machine), mode)?,
         None => {
             // SAFETY: the caller vouches for it.
             let state = InitialState::new(start.applied, unsafe { given_deadline(start.deadline) }?);
-            live.server.start_polled_group(GroupId(start.group), state, mode)?
+            let versions = VersionRange { oldest: start.oldest_version, newest: start.version };
+            live.server.start_polled_group(GroupId(start.group), state.with_versions(versions), mode)?
         }
     };
     live::add_group(server, LiveGroup { group, server: live, has_completed, has_query })

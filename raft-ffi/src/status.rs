@@ -188,6 +188,13 @@ pub struct raft_group_info {
     /// If the disk has damaged the snapshot or entries: the file, or the entry that this server waits for and what
     /// members answered; else empty.
     pub damage: [c_char; RAFT_STATUS_TEXT_BYTES],
+    /// The version of the group's state machine that is known to be committed. It never goes back. So a command that you
+    /// propose after you have seen a version here is applied at that version or at a later one.
+    pub version: u32,
+    /// The library's format that the group uses.
+    pub format: u32,
+    /// If the program of this server is too old or too new to follow the group, why; else empty.
+    pub outdated_reason: [c_char; RAFT_STATUS_TEXT_BYTES],
 }
 
 // SAFETY: whole numbers, the first of them the size, without padding.
@@ -247,6 +254,9 @@ pub unsafe extern "C" fn raft_group_status(
             not_bootstrapped_reason: text(status.not_bootstrapped.as_deref()),
             leader_silence_ms: status.leader_silence_ms,
             damage: text(status.damage.as_deref()),
+            version: status.versions.host,
+            format: status.versions.format.0.into(),
+            outdated_reason: text(status.outdated.as_deref()),
         };
         // SAFETY: as above.
         unsafe { fill(info, filled) }

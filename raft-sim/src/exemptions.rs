@@ -44,7 +44,7 @@ exemptions! {
     /// The operator corrects a list of members, and restarts the servers.
     OtherArguments: "operations.md", "whose arguments differ: correct those, and restart that server.";
     /// The operator enlarges a full disk whose log has short segments, and has used up its reserve.
-    ShortSegments: "operations.md", "With a `segment_bytes` below 512 KiB, these may use up the reserve before a snapshot frees a file.";
+    ShortSegments: "operations.md", "With a `segment_bytes` below 512 KiB, these may use up the reserve before a snapshot frees a file, and on btrfs or ZFS a start may need more than the reserve";
     /// Slow hosts get fast when the faults end.
     SlowStateMachine: "operations.md",
         "If `applied_index` stays far behind `commit_index`, find out what the state machine waits for.";
@@ -89,7 +89,7 @@ exemptions! {
     MajorityRefused: "operations.md",
         "If they are lost for ever, you can make one of the remaining servers the only member of the group.";
     /// No full member of a group has a directory left. The group is not checked any more.
-    NoDirectoryLeft: "operations.md", "If no member but a witness has a directory left, only a [backup](#backup-and-restore) helps.";
+    NoDirectoryLeft: "operations.md", "If no member but a witness has a directory left, only a [backup](backups.md) helps.";
     /// No member has an intact copy of an entry. The operator recovers the group, which drops the log from there on.
     NoIntactCopy: "operations.md", "That keeps the log before the first damaged entry, and **drops the rest**.";
     /// The operator removes the state that a host keeps on disk, because it differs or has dropped commands.

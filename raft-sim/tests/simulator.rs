@@ -455,6 +455,17 @@ fn copies_that_do_not_shorten_the_log_end() {
     assert!(report.failure.is_none(), "{}", report.failure.unwrap());
 }
 
+#[test]
+fn seeds_with_upgrades_pass() {
+    let mut coverage = raft_sim::Coverage::default();
+    for seed in 0..100 {
+        let report = run(Options { seed, scale: Scale::Upgrades, ..Options::default() });
+        assert!(report.failure.is_none(), "{}", report.failure.unwrap());
+        coverage.add(&report.coverage);
+    }
+    assert!(coverage.upgrades > 0 && coverage.formats_raised > 0 && coverage.programs_refused > 0, "{coverage}");
+}
+
 /// In seed 56, two servers gave each other the same groups without end, to balance their leaders.
 #[test]
 fn seeds_with_witnesses_pass() {

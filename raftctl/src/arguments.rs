@@ -125,10 +125,24 @@ pub(crate) enum Command {
     Change(Change),
     #[command(flatten)]
     Keys(Keys),
-    /// Check the data directories of stopped servers: every checksum, and whether a server can start
+    /// Write a backup with everything that was acknowledged before now, and verify it. Any full member can give it
+    ///
+    /// A backup has the data of users. With certificates, it needs one for operator/backup. docs/backups.md has a guide.
+    Backup {
+        /// A new file for it, which only you can read; - for the standard output
+        file: PathBuf,
+        /// All groups that run on the member, and not only --group
+        #[arg(long)]
+        all_groups: bool,
+    },
+    /// Make the data directory of a first server from a backup. Stop all old servers before you start it
+    ///
+    /// Empty servers then join it, named ones by themselves. With another --cluster, it is a clone that cannot touch the original.
+    Restore(Restore),
+    /// Check backups, or the data directories of stopped servers: every checksum, and whether a server can start
     Verify {
-        /// Run the command as the user that owns them
-        #[arg(required = true, value_name = "DIRECTORY")]
+        /// Run the command as the user that owns them. - is a backup on the standard input
+        #[arg(required = true, value_name = "DIRECTORY|FILE")]
         directories: Vec<PathBuf>,
     },
     /// Show the groups in the data directories of stopped servers, the most recent log first
@@ -229,6 +243,8 @@ pub(crate) enum Change {
     },
     /// Set the group's wall time to that of the voters' clocks. Check these first: it may go back, or make data expire
     ResetTime,
+    /// Raise the format of the group now, to the newest that all members know. No member can go back to an older release afterwards
+    Upgrade,
     /// Take a snapshot on the server at --address
     Snapshot,
     /// Find out whether replicas differ. The group stops on those that differ from the majority
@@ -350,6 +366,33 @@ pub(crate) struct ClientPort {
     /// The key of that certificate (PEM)
     #[arg(long, env = "RAFT_CLIENT_TLS_KEY", value_name = "FILE", hide_env_values = true)]
     pub(crate) client_tls_key: Option<String>,
+}
+
+#[derive(Args)]
+#[command(group = clap::ArgGroup::new("server").args(["name", "id"]).required(true))]
+pub(crate) struct Restore {
+    /// The backup; - for the standard input
+    pub(crate) file: PathBuf,
+    /// The data directory to make. It does not exist, or is empty
+    pub(crate) directory: PathBuf,
+    /// The id of the server
+    #[arg(long)]
+    pub(crate) id: Option<u64>,
+    /// Its name, if the servers have names
+    #[arg(long)]
+    pub(crate) name: Option<String>,
+    /// Where the other members connect to it, unless that is as in the backup
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) member_address: Option<String>,
+    /// Its metadata, such as its address for clients. A clone, and a server at another address, do not get that of the backup
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) metadata: Option<String>,
+    /// Give only revisions and fencing tokens above this, even if the clock is behind it
+    #[arg(long, value_name = "REVISION", default_value_t = 0)]
+    pub(crate) revision_floor: u64,
+    /// No program relies on a lease or lock of the old group any more: give new ones at once
+    #[arg(long)]
+    pub(crate) holders_gone: bool,
 }
 
 #[derive(Args)]

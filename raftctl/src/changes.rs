@@ -61,6 +61,13 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
         ),
         Change::Cancel => finish(cancel(target, limit)?),
         Change::Transfer { to } => finish(transfer(target, to, limit)?),
+        Change::Upgrade => {
+            let mut operator = connect_to_leader(target)?;
+            operator.upgrade(group, limit).map_err(explained)?;
+            let format = operator.group_status(group, limit).map_err(explained)?.versions.format;
+            let text = format!("group {group} has format {format}, the newest that its leader and all members know");
+            output.finish(&json!({ "format": format.0 }), &text)
+        }
         Change::Snapshot => {
             let mut operator = connect_to_named(target)?;
             let (revision, id) = (operator.snapshot(group, limit).map_err(explained)?, operator.server());

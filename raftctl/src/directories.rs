@@ -48,7 +48,7 @@ impl<'a> Read<'a> {
                     .step(format!("Otherwise, keep a copy of the directory, and {REPLACE}. Use another disk."))
                     .step(
                         "If the others are no majority, `raftctl status` says how to recover the group on one of them. If there \
-                         is no other, restore a backup into a new group (docs/operations.md).",
+                         is no other, restore a backup into a new group (docs/backups.md).",
                     )
             }
             OfflineError::Refused { refusal: RecoveryRefusal::Directory(error), .. } if error.is_undecodable() => {
@@ -298,7 +298,7 @@ fn other_groups(directory: &Path, recovered: GroupId) -> String {
 }
 
 /// A new group begins at the clock, so it would give lower revisions.
-fn ahead_of_clock(revision: u64) -> String {
+pub(crate) fn ahead_of_clock(revision: u64) -> String {
     let clock = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     match Duration::from_micros(revision).saturating_sub(clock).as_secs() / 60 {
         0 => String::new(),

@@ -9,6 +9,8 @@
 //! | `survey` | asks all members of a group at once |
 //! | `diagnosis/` | turns their answers into causes and remedies; touches no network |
 //! | `status`, `reports`, `bundle` | the commands that show a survey |
+//! | `versions` | what a survey shows of an upgrade |
+//! | `backups` | takes, verifies and restores backups |
 //! | `view/` | the web page that shows surveys |
 //! | `changes` | the commands that change a group |
 //! | `keys` | the commands of a client of `raft-coordination` |
@@ -20,6 +22,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this program lives in real time")]
 
 mod arguments;
+mod backups;
 mod bundle;
 mod changes;
 mod diagnosis;
@@ -31,6 +34,7 @@ mod reports;
 mod secret;
 mod status;
 mod survey;
+mod versions;
 mod view;
 mod witness;
 
@@ -69,6 +73,11 @@ fn carry_out(Arguments { command, target, .. }: Arguments, output: Output) -> Re
         Command::Settings => reports::settings(&target, output),
         Command::Bundle { file, with_messages } => bundle::bundle(&target, file.as_deref(), with_messages, output),
         Command::Change(change) => changes::change(&target, change, output),
+        Command::Backup { file, all_groups } => backups::backup(&target, &file, all_groups, output),
+        Command::Restore(restore) => backups::restore(&target, &restore, output),
+        Command::Verify { directories } if directories.iter().any(|path| backups::is_backup(path)) => {
+            backups::verify(&directories, output)
+        }
         Command::Verify { directories } => directories::verify(&directories, output),
         Command::Inspect { directories } => directories::inspect(&directories, output),
         Command::Recover(recovery) => directories::recover(&target, &recovery, output),

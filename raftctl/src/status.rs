@@ -11,6 +11,7 @@ use crate::arguments::Target;
 use crate::diagnosis::{Finding, Health, diagnose, latest_event, not_ready, spare_voters};
 use crate::output::{Exit, Failure, Output, heading, list, table};
 use crate::survey::{Answer, Asked, Scope, Survey};
+use crate::versions;
 
 pub(crate) fn status(target: &Target, output: Output) -> Result<Exit, Failure> {
     let (json, text, health) = described(&Survey::take(target, Scope::Members)?);
@@ -49,12 +50,13 @@ pub(crate) fn answered(target: &Target, scope: Scope) -> Result<Survey, Failure>
 /// The whole status: as JSON, as text, and in a word.
 pub(crate) fn described(survey: &Survey) -> (Value, String, Health) {
     let findings = diagnose(survey);
-    let mut rows = vec![heading("SERVER ADDRESS MEMBER STATE TERM COMMIT DURABLE APPLIED SNAPSHOT PEERS")];
+    let mut rows = vec![heading("SERVER ADDRESS MEMBER STATE TERM COMMIT DURABLE APPLIED SNAPSHOT RELEASE PEERS")];
     rows.extend(survey.servers.iter().map(row));
     let mut text = format!("{}\n{}", headline(survey, &findings), table(&rows));
     if let Some(target) = changing_to(survey) {
         text += &format!("\nThe members are changing to {}. `raftctl cancel` ends that.\n", list(target));
     }
+    text.extend(versions::described(survey).map(|(_, text)| text));
     text += &problems(&findings);
     if findings.is_empty() {
         text += "\nNo problem was found. If servers give different answers, run `raftctl check-consistency`.\n";
@@ -75,6 +77,7 @@ pub(crate) fn described(survey: &Survey) -> (Value, String, Health) {
 pub(crate) fn status_json(survey: &Survey, findings: &[Finding]) -> Value {
     let mut json = summary(survey, findings);
     json["servers"] = survey.servers.iter().map(server_json).collect();
+    json["versions"] = json!(versions::described(survey).map(|(json, _)| json));
     json["changing_to"] = json!(changing_to(survey));
     json
 }
@@ -133,7 +136,12 @@ fn row(asked: &Asked) -> Vec<String> {
     if let Some(Answer { server, group: Some(status), .. }) = asked.answer() {
         row.extend([status.term, status.commit, status.durable].map(|number| number.to_string()));
         let applied = Some(status.applied).filter(|_| !asked.is_witness());
-        row.extend([list(applied), status.snapshot.to_string(), list(&server.connected_peers)]);
+        row.extend([
+            list(applied),
+            status.snapshot.to_string(),
+            versions::release(asked),
+            list(&server.connected_peers),
+        ]);
     }
     row
 }
@@ -152,6 +160,7 @@ fn server_json(asked: &Asked) -> Value {
         "server": asked.answer().map(|Answer { server, health, groups, .. }| json!({
             "identity": server.identity.to_string(),
             "incarnation": server.incarnation.number,
+            "release": server.release,
             "ready": server.ready,
             "stopped": server.stopped,
             "disk_full": health.is_disk_full,
@@ -195,6 +204,10 @@ fn group_json(status: &GroupStatus) -> Value {
         "snapshot": status.snapshot,
         "stopped": status.stopped,
         "not_bootstrapped": status.not_bootstrapped,
+        "newest_format": status.program.format.0,
+        "oldest_version": status.program.versions.map(|versions| versions.oldest),
+        "newest_version": status.program.versions.map(|versions| versions.newest),
+        "outdated": status.outdated,
         "damage": status.damage,
         "wall_time_fault": status.wall_time_fault,
         "followers": status.followers.iter().map(|(id, durable)| json!({ "id": id.0, "durable": durable })).collect::<Value>(),

@@ -2,6 +2,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "real processes live in real time")]
 
+mod backups;
 mod budgets;
 mod clients;
 mod cuts;
@@ -12,6 +13,7 @@ mod locks;
 mod members;
 mod operators;
 mod syscalls;
+mod upgrades;
 mod witness;
 
 use raft_tests::kv::KvCluster;

@@ -16,12 +16,14 @@ mod operators;
 mod outcomes;
 mod poll_mode;
 mod refusals;
+mod releases;
 mod results;
 mod security;
 mod sessions;
 mod stories;
 mod timers;
 mod unknown_peers;
+mod upgrades;
 mod watch;
 
 use std::time::Duration;

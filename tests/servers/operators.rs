@@ -98,6 +98,7 @@ fn a_change_is_cancelled_from_another_connection() {
 fn a_certificate_opens_only_connections_of_its_role() {
     let company = Company::new();
     let file = |name: &str| company.path(name).display().to_string();
+    company.issue("backup", &["spiffe://example.org/test/operator/backup"], 2090);
     for name in ["1", "2", "operator"] {
         company.issue(name, &[&format!("spiffe://example.org/test/{name}")], 2090);
     }
@@ -123,6 +124,15 @@ fn a_certificate_opens_only_connections_of_its_role() {
     let other = refused(node, &with("other", "bank"));
     assert!(other.contains("names spiffe://example.org/test/1"), "{other}");
     assert!(refused(node, &credentials("test", &[])).contains("only it uses TLS"));
+
+    // A backup is a right of its own, and gives no other one.
+    let backup = |operator: &mut Operator| operator.backup(&[GROUP], &mut Vec::new(), BOUND, &mut |_, _| ());
+    assert!(backup(&mut connect(node, &with("operator", "test")).unwrap()).is_err());
+    assert!(refused(node, &with("operator", "test").for_backups()).contains("is that of an operator"));
+    assert!(refused(node, &with("backup", "test")).contains("backup"));
+    let mut taker = connect(node, &with("backup", "test").for_backups()).unwrap();
+    backup(&mut taker).unwrap();
+    assert!(taker.delete_group(GROUP, BOUND).is_err() && node.status().stopped.is_none());
 }
 
 #[test]

@@ -21,7 +21,7 @@ pub fn program() -> String {
 }
 
 /// The program `raftctl`: `RAFT_RAFTCTL` if it is set, else the one that was built with this test.
-fn raftctl() -> PathBuf {
+pub fn raftctl() -> PathBuf {
     let built = || std::env::current_exe().expect("a test").ancestors().nth(2).expect("a folder").join("raftctl");
     std::env::var_os("RAFT_RAFTCTL").map_or_else(built, PathBuf::from)
 }
@@ -234,6 +234,11 @@ impl KvCluster {
     /// Sets `key` on one server, from its next start on.
     pub fn configure(&mut self, id: u64, key: &str, value: impl ToString) {
         self.own_settings.push((id, format!("{key}={}", value.to_string())));
+    }
+
+    /// Sets [`Setup::wrapper`], from the next start on.
+    pub fn wrap(&mut self, wrapper: &[&str]) {
+        self.setup.wrapper = wrapper.iter().map(ToString::to_string).collect();
     }
 
     /// Starts a member's process, without waiting.

@@ -288,7 +288,7 @@ static napi_value read_snapshot(napi_env env, napi_callback_info info) {
 
 /* ---- Requests ---- */
 
-/* start(server, group, mode, ids, addresses, settings, coordination, deadline), which returns the group; or, with settings
+/* start(server, group, mode, ids, addresses, settings, coordination, deadline, oldest, version), which returns the group; or, with settings
  * for coordination, its client */
 static napi_value start(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
@@ -303,6 +303,8 @@ static napi_value start(napi_env env, napi_callback_info info) {
     raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = (uint64_t)INTEGER(1), .mode = mode};
     raft_time next;
     start.deadline = deadline_of(env, given.value[7], &next);
+    start.oldest_version = (uint32_t)INTEGER(8);
+    start.version = (uint32_t)INTEGER(9);
     list settings = texts(env, given.value[5]);
     if (mode == RAFT_START_BOOTSTRAP) {
         start.members = members, start.member_count = count;

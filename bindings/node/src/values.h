@@ -9,7 +9,7 @@
 
 #include <raft/raft.h>
 
-enum { MAX_ARGUMENTS = 8 };
+enum { MAX_ARGUMENTS = 10 };
 
 typedef struct arguments {
     napi_env env;

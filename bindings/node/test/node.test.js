@@ -131,6 +131,32 @@ test('a timer fires after a restore and after a command', { timeout: SECONDS }, 
   }
 });
 
+/** Answers each command with all the versions that it was told. */
+function versioned(oldestVersion, version) {
+  let told = '';
+  return {
+    oldestVersion,
+    version,
+    apply: (command) => (told += `apply ${command.version};`),
+    upgrade: (to) => void (told += `upgrade ${to};`),
+    restore: (_, taken) => void (told = `restore ${taken};`),
+    snapshot: () => '',
+  };
+}
+
+test('the version of a group rises in steps', { timeout: SECONDS }, async (t) => {
+  const [open, members] = [opener(t), await addresses(1)];
+  let node = await open(1, members, versioned(0, 1));
+  await node.propose('');
+  await node.snapshot();
+  await node.close();
+  await assert.rejects(open(1, members, versioned(2, 3)), /continue from version 1/);
+  await assert.rejects(open(1, members, versioned(0, -1)), TypeError);
+  node = await open(1, members, versioned(1, 3));
+  await until(() => node.status().version === 3);
+  assert.equal(String((await node.propose('')).result), 'restore 1;upgrade 2;upgrade 3;apply 3;');
+});
+
 test('settings change, and a group is deleted', { timeout: SECONDS }, async (t) => {
   const [open, members] = [opener(t), await addresses(1)];
   const node = await open(1, members, new Journal());

@@ -59,6 +59,7 @@ impl Opening {
             Some("many-groups") => Scale::ManyGroups,
             Some("long-links") => Scale::LongLinks,
             Some("witnesses") => Scale::Witnesses,
+            Some("upgrades") => Scale::Upgrades,
             Some(other) => return Err(format!("the scale is witnesses, many-groups or long-links, not {other:?}")),
         };
         let names = self.without.iter().flat_map(|list| list.split(','));

@@ -153,6 +153,13 @@ class Bridge:
         finally:
             applying.keys = None
 
+    def versions(self) -> tuple[int, int]:
+        """Return the oldest version of the state machine, and its own."""
+        versions = (self._machine.oldest_version(), self._machine.version())
+        if not all(isinstance(version, int) and 0 <= version < 2**32 for version in versions):
+            raise TypeError(f"`oldest_version` and `version` must give whole numbers from 0 to 2**32 - 1, not {versions!r}")
+        return versions
+
     def deadline(self) -> Deadline:
         """Return the deadline of the state, with numbers that the native part can take."""
         deadline = self._machine.deadline()
@@ -210,6 +217,16 @@ class Bridge:
         try:
             with SnapshotReader(native) as reader:
                 self._machine.restore(reader)
+            return self.deadline(), None
+        except BaseException as error:
+            self.failure = error
+            return _NEVER, describe(error)
+
+    @_callback
+    def upgrade(self, to: int, revision: int) -> tuple[Deadline, Optional[str]]:
+        """Convert the state. Return its deadline, and why that failed, or None."""
+        try:
+            self._machine.upgrade(to, revision)
             return self.deadline(), None
         except BaseException as error:
             self.failure = error

@@ -12,10 +12,11 @@ use raft_proto::apply::{Completion, Outcome, Unknown};
 use raft_proto::client::WAIT_GRACE;
 use raft_proto::endpoint::{Consistency, GroupStatus, Request};
 use raft_proto::types::{
-    CommandsBuilder, ConsistencyCheck, GroupId, GroupTime, Index, MemberChange, NewEntry, Revision, ServerId, Term,
-    Time,
+    ClusterId, CommandsBuilder, ConsistencyCheck, GroupId, GroupTime, Index, MemberChange, NewEntry, Revision,
+    ServerId, Term, Time,
 };
 
+use crate::disk::Directory;
 use crate::error::{CallError, Refused, result_of};
 use crate::monitoring::history::PastEvent;
 use crate::monitoring::metrics::GroupMetrics;
@@ -160,6 +161,15 @@ impl Group {
     /// The id of its server.
     pub fn server_id(&self) -> ServerId {
         lock(&self.shared.status).engine.id
+    }
+
+    pub(super) fn cluster(&self) -> ClusterId {
+        ClusterId::new(lock(&self.shared.config).cluster.clone()).expect("checked with the configuration")
+    }
+
+    /// The data directory, while the server is open.
+    pub(super) fn directory(&self) -> Option<Arc<Directory>> {
+        self.shared.directory.get()?.upgrade()
     }
 
     /// Proposes one command, and returns when this server has applied it. Waits.

@@ -2,10 +2,12 @@
 //!
 //! A call checks its arguments, puts a request into the queue of the runtime, and may wait for its end.
 
+pub(crate) mod backup;
 mod ending;
 pub(crate) mod group;
 mod listener;
 pub(crate) mod offline;
+pub(crate) mod restore;
 pub(crate) mod server;
 pub(crate) mod sessions;
 mod waiting;

@@ -109,7 +109,7 @@ fn write_manifest(lock: &DirectoryLock, work: DiskWork) -> Result<(), OpenError>
     }
 }
 
-fn open_disk(lock: &DirectoryLock) -> Result<(Disk, mpsc::Receiver<Completed>), OpenError> {
+pub(super) fn open_disk(lock: &DirectoryLock) -> Result<(Disk, mpsc::Receiver<Completed>), OpenError> {
     let (sender, completions) = mpsc::channel();
     let disk = Disk::open(lock.directory(), Arc::new(move |completed| drop(sender.send(completed))));
     Ok((disk.map_err(OpenError::system("starting the threads of the disk"))?, completions))

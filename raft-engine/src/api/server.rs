@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use mio::Poll;
 use raft_proto::endpoint::{Endpoint, StartMode};
-use raft_proto::types::GroupId;
+use raft_proto::types::{GroupId, VersionRange};
 
 use super::group::Group;
 use super::listener::Listener;
@@ -159,7 +159,9 @@ impl Server {
         let failed = |name, panic| StartError::Stopped { group, reason: format!("{name} {panic}") };
         let applied = call(|| machine.applied()).map_err(|panic| failed("applied", panic))?;
         let deadline = call(|| machine.deadline()).map_err(|panic| failed("deadline", panic))?;
-        self.start(group, Host::Called(machine), InitialState { applied, deadline }, mode)
+        let versions = call(|| VersionRange { oldest: machine.oldest_version(), newest: machine.version() });
+        let versions = versions.map_err(|panic| failed("version", panic))?;
+        self.start(group, Host::Called(machine), InitialState { applied, deadline, versions }, mode)
     }
 
     /// As [`Server::start_group`], for a group in poll mode: the engine calls nothing, and the program takes the tasks of the
@@ -442,6 +444,7 @@ fn assemble(
     let queue = Arc::new(WorkQueue::new(Box::new(called), announcer));
     let poller = Arc::new(Poller::new(polled, signal.clone()));
     let shared = Arc::new(Shared::new(inbox, signal, config, status, clock));
+    shared.directory.get_or_init(|| Arc::downgrade(directory));
     Ok((EventLoop::new(endpoint, clock, poll, shared, (queue, poller), sockets, disk), threads))
 }
 

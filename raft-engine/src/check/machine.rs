@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use raft_proto::apply::{Applier, Completion, Outcome, Proposed, Queries, Results, StateAt};
 use raft_proto::types::{
     Deadline, Entry, EntryKind, HostDigest, NewEntry, Position, ReadPoint, Reading, RequestId, ServerId,
-    SnapshotSection,
+    SnapshotSection, Version,
 };
 use sha2::{Digest, Sha256};
 
@@ -43,6 +43,8 @@ pub(super) type Piece = (SnapshotSection, Bytes);
 /// A state machine in one process, with the applier that decides for it as in a server.
 pub(super) struct Machine {
     machine: Option<Box<dyn StateMachine>>,
+    /// Its own version, which the group has from the beginning.
+    version: Version,
     applier: Applier,
     results: Results,
 }
@@ -54,7 +56,8 @@ impl Machine {
         let machine = made.map_err(|message| format!("no state machine was made: {message}"))?;
         let applied = call(|| machine.applied()).map_err(|message| format!("`applied` {message}"))?;
         let results = Results::new(Entry::LONGEST_COMMAND_BYTES);
-        let machine = Self { machine: Some(machine), applier: Applier::new(0), results };
+        let version = call(|| machine.version()).map_err(|message| format!("`version` {message}"))?;
+        let machine = Self { machine: Some(machine), version, applier: Applier::new(0).with_version(version), results };
         if applied > 0 {
             return Err(format!("a new state machine says that it has applied command {applied}: make it empty"));
         }
@@ -113,13 +116,13 @@ impl Machine {
     /// Replaces the state by that of a snapshot whose last command is `last`.
     pub(super) fn restore(&mut self, pieces: &[Piece], last: Option<&Logged>) -> Result<(), String> {
         let (revision, term) = last.map_or((0, 0), |last| (last.revision, last.term));
-        self.applier = Applier::new(0);
+        self.applier = Applier::new(0).with_version(self.version);
         if let Some(last) = last {
             // The last command tells the applier the revision and the times. The state machine does not get it.
             let batch = self.applier.committed(ME, entries_of(last).into(), Vec::new());
             drop(self.applier.applied(batch, &self.results, None));
         }
-        let mut reader = SnapshotReader::in_memory(pieces, revision, term);
+        let mut reader = SnapshotReader::in_memory(pieces, revision, term, self.version);
         match call(|| self.machine().restore(&mut reader)) {
             Ok(restored) => restored
                 .and_then(|()| reader.check_files_were_taken())

@@ -112,7 +112,7 @@ impl Config {
             listen: listen.into(),
             dispatch: Dispatch::default(),
             plaintext: Plaintext::default(),
-            settings: Settings::default(),
+            settings: default_settings(),
             log: None,
             log_level: LogLevel::Info,
             sources: Sources::default(),
@@ -386,6 +386,14 @@ fn unknown(key: &str) -> ConfigError {
 fn is_address(address: &str) -> bool {
     let parts = address.rsplit_once(':');
     parts.is_some_and(|(host, port)| !host.is_empty() && is_plain(host) && port.parse::<u16>().is_ok())
+}
+
+fn default_settings() -> Settings {
+    let mut settings = Settings::default();
+    if cfg!(feature = "trial-format") && std::env::var_os("RAFT_TRIAL_FORMAT").is_some() {
+        settings.newest_format = raft_proto::types::Format::TRIAL;
+    }
+    settings
 }
 
 #[cfg(test)]

@@ -4,16 +4,18 @@
 use std::time::Duration;
 
 use raft_proto::endpoint::InitialMember;
-use raft_proto::types::{LogLevel, MAX_REVISION_FLOOR, ServerName};
+use raft_proto::types::{LogLevel, MAX_REVISION_FLOOR, ServerName, Version};
 
 use super::{CLIENT_PORT, Config, ENCRYPTION, is_address};
 use crate::net::tls::may_hold_secret;
+
+const YEAR_MS: u64 = 366 * 86_400_000;
 
 const LEVELS: [(&str, LogLevel); 3] =
     [("error", LogLevel::Error), ("warning", LogLevel::Warning), ("info", LogLevel::Info)];
 
 /// Each setting with its field, in the order in which operators see them.
-pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 27] {
+pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 29] {
     let Config { id, settings, log_level, .. } = config;
     [
         ("election_timeout_ms", Field::Time(&mut settings.election_timeout)),
@@ -35,6 +37,8 @@ pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 27] {
         ("forward_bytes", Field::MemorySize(&mut settings.forward_bytes)),
         ("balance_leaders", Field::Flag(&mut settings.balance_leaders)),
         ("return_leadership_after_ms", Field::TimeOrOff(&mut settings.return_leadership_after)),
+        ("upgrade_after_ms", Field::Wait(&mut settings.upgrade_after)),
+        ("version_limit", Field::Version(&mut settings.version_limit)),
         ("log_level", Field::Level(log_level)),
         ("id", Field::Id(id)),
         ("name", Field::Name(&mut settings.name)),
@@ -61,6 +65,8 @@ pub(super) enum Field<'a> {
     Time(&'a mut Duration),
     TimeOrOff(&'a mut Option<Duration>),
     Interval(&'a mut Option<Duration>),
+    Wait(&'a mut Option<Duration>),
+    Version(&'a mut Option<Version>),
     MemorySize(&'a mut usize),
     DiskSize(&'a mut u64),
     Rate(&'a mut u64),
@@ -79,7 +85,13 @@ impl Field<'_> {
     pub(super) fn set(self, value: &str) -> Result<(), &'static str> {
         match self {
             Self::Time(time) => *time = milliseconds(value)?,
-            Self::TimeOrOff(time) if value == "off" => *time = None,
+            Self::TimeOrOff(time) | Self::Wait(time) if value == "off" => *time = None,
+            Self::Wait(time) => {
+                let number = value.parse().ok().filter(|number| *number <= YEAR_MS);
+                *time = Some(Duration::from_millis(number.ok_or("milliseconds, at most a year, or off")?));
+            }
+            Self::Version(version) if value == "off" => *version = None,
+            Self::Version(version) => *version = Some(value.parse().or(Err("a version of the state machine, or off"))?),
             Self::TimeOrOff(time) => *time = Some(milliseconds(value)?),
             Self::Interval(time) => *time = interval(value)?,
             Self::MemorySize(bytes) => *bytes = positive(value)?.try_into().or(Err("a size that fits into memory"))?,
@@ -115,8 +127,9 @@ impl Field<'_> {
     /// The value, as [`Field::set`] takes it.
     pub(super) fn text(self) -> String {
         match self {
-            Self::Time(time) | Self::TimeOrOff(Some(time)) => time.as_millis().to_string(),
-            Self::TimeOrOff(None) | Self::Flag(false) => "off".into(),
+            Self::Time(time) | Self::TimeOrOff(Some(time)) | Self::Wait(Some(time)) => time.as_millis().to_string(),
+            Self::Version(Some(version)) => version.to_string(),
+            Self::Wait(None) | Self::Version(None) | Self::TimeOrOff(None) | Self::Flag(false) => "off".into(),
             Self::Flag(true) => "on".into(),
             Self::Interval(time) => time.unwrap_or_default().as_millis().to_string(),
             Self::MemorySize(number) | Self::Count(number) => number.to_string(),
@@ -153,7 +166,7 @@ fn milliseconds(value: &str) -> Result<Duration, &'static str> {
 fn interval(value: &str) -> Result<Option<Duration>, &'static str> {
     match value.parse() {
         Ok(0) => Ok(None),
-        Ok(number @ 1_000..=31_622_400_000) => Ok(Some(Duration::from_millis(number))),
+        Ok(number @ 1_000..=YEAR_MS) => Ok(Some(Duration::from_millis(number))),
         _ => Err("milliseconds, from a second to a year, or 0 for never"),
     }
 }

@@ -16,7 +16,7 @@ use raft_proto::apply::{Batch, Command, CommandEnd, Completion, Queries, Results
 use raft_proto::endpoint;
 use raft_proto::endpoint::HostEvent as Event;
 use raft_proto::types::{
-    Deadline, GroupId, HostDigest, LogTime, RequestId, Revision, SnapshotMeta, SnapshotSection, Term, WallTime,
+    Deadline, GroupId, HostDigest, LogTime, RequestId, Revision, SnapshotMeta, SnapshotSection, Term, Version, WallTime,
 };
 
 use super::check::CheckBatch;
@@ -44,8 +44,8 @@ pub trait StateMachine: Send {
     /// and tries it again only when the server is opened again.
     fn apply(&mut self, batch: &mut ApplyBatch<'_>) -> Result<(), ApplyFailure>;
 
-    /// When the state next has work to do without a command; by default never. Called at the start, and after each `apply` and
-    /// `restore`. It must depend only on the state, and be fast.
+    /// When the state next has work to do without a command; by default never. Called at the start, and after each `apply`,
+    /// `upgrade` and `restore`. It must depend only on the state, and be fast.
     ///
     /// When the deadline has come, the leader appends a *tick*. Every server gets it through `apply`, as a [`Command`] with
     /// [`is_tick`](Command::is_tick), and with the same revision and times. `apply` then does all that is due at those times. So a
@@ -55,6 +55,32 @@ pub trait StateMachine: Send {
     /// leave the deadline in the past, the pause grows to a second.
     fn deadline(&self) -> Deadline {
         Deadline::NEVER
+    }
+
+    /// The version of this state machine; by default 0. Raise it when a command is new or gets another meaning, or when snapshots
+    /// get another form. Called once, at the start.
+    ///
+    /// The *group* has a version, too. It rises when the state machines of all members have a higher one. Until then, behave as
+    /// the group's version did: see [`Command::version`]. A state machine below the group's version does not start.
+    fn version(&self) -> Version {
+        0
+    }
+
+    /// The oldest version whose commands it still applies, and whose snapshots it still restores; by default 0. Called once, at the
+    /// start.
+    fn oldest_version(&self) -> Version {
+        0
+    }
+
+    /// The version of the group rises by one, to `to`: converts the state, if it needs that. Every server calls this between the
+    /// same two commands. It has the rules of `apply`, and a `revision` of its own, which counts for [`StateMachine::applied`]. A new
+    /// group begins with the version of its members, without this call.
+    ///
+    /// # Errors
+    /// A message for the status. The group stops on this server.
+    fn upgrade(&mut self, to: Version, revision: Revision) -> Result<(), String> {
+        let _ = (to, revision);
+        Ok(())
     }
 
     /// Answers a query by appending to `reply`, or leaves it open with [`Query::wait`]. It must not change the state.
@@ -393,6 +419,7 @@ pub struct SnapshotReader {
     total_bytes: OnceCell<u64>,
     revision: Revision,
     term: Term,
+    version: Version,
 }
 
 /// How much of a snapshot file is read at once.
@@ -418,11 +445,17 @@ impl SnapshotReader {
             total_bytes: OnceCell::new(),
             revision: meta.last_revision,
             term: meta.position.term,
+            version: meta.configuration.versions.host,
         }
     }
 
     /// A snapshot in memory, in the pieces in which the host wrote it.
-    pub(crate) fn in_memory(pieces: &[(SnapshotSection, Bytes)], revision: Revision, term: Term) -> Self {
+    pub(crate) fn in_memory(
+        pieces: &[(SnapshotSection, Bytes)],
+        revision: Revision,
+        term: Term,
+        version: Version,
+    ) -> Self {
         let group = GroupId(1);
         let pieces = pieces.iter().filter(|(_, piece)| !piece.is_empty()).cloned();
         let (of_host, packed): (Vec<_>, Vec<_>) = pieces.partition(|(section, _)| *section == SnapshotSection::Host);
@@ -448,6 +481,7 @@ impl SnapshotReader {
             total_bytes: total_bytes.into(),
             revision,
             term,
+            version,
         }
     }
 
@@ -526,6 +560,11 @@ impl SnapshotReader {
     /// The term of the last entry that it covers.
     pub fn term(&self) -> Term {
         self.term
+    }
+
+    /// The version that the group had there. Write snapshots in the form of the group's version: older members may restore them.
+    pub fn version(&self) -> Version {
+        self.version
     }
 
     /// Reads the sessions, which come before the bytes of the host.

@@ -1,7 +1,7 @@
 //! One call of a state machine as a value, and its result. The engine makes the same tasks for a state machine that it calls,
 //! and for a program that polls ([`Server::poll`](crate::Server::poll)).
 
-use raft_proto::types::{Deadline, HostDigest, Revision};
+use raft_proto::types::{Deadline, HostDigest, Revision, Version, VersionRange};
 
 use super::check::CheckBatch;
 use super::state_machine::{ApplyBatch, ApplyFailure, Query, SnapshotReader, SnapshotSource, StateMachine};
@@ -14,12 +14,20 @@ pub struct InitialState {
     pub applied: Revision,
     /// As [`StateMachine::deadline`].
     pub deadline: Deadline,
+    /// As [`StateMachine::oldest_version`] and [`StateMachine::version`].
+    pub versions: VersionRange,
 }
 
 impl InitialState {
     /// A state that has the commands through `applied`, and this deadline.
     pub fn new(applied: Revision, deadline: Deadline) -> Self {
-        Self { applied, deadline }
+        Self { applied, deadline, versions: VersionRange::default() }
+    }
+
+    /// The same for a state machine with these versions.
+    #[must_use]
+    pub fn with_versions(self, versions: VersionRange) -> Self {
+        Self { versions, ..self }
     }
 }
 
@@ -28,6 +36,13 @@ impl InitialState {
 pub enum Task<'a> {
     /// Apply these commands, and set their results. It ends with [`TaskResult::Changed`].
     Apply(ApplyBatch<'a>),
+    /// Convert the state. It ends with [`TaskResult::Changed`].
+    Upgrade {
+        /// The next version of the group.
+        to: Version,
+        /// The revision of this step.
+        revision: Revision,
+    },
     /// Answer this query, or let it wait. It ends with [`TaskResult::Answer`].
     Query(Query<'a>),
     /// Check these commands of clients. It ends with [`TaskResult::Checked`].
@@ -43,7 +58,7 @@ pub enum Task<'a> {
 /// How a [`Task`] ended. The result of another kind of task counts as a failure.
 #[non_exhaustive]
 pub enum TaskResult {
-    /// The commands are applied, or the state is restored. This is its [next deadline](StateMachine::deadline).
+    /// The commands are applied, or the state is upgraded or restored. This is its [next deadline](StateMachine::deadline).
     Changed(Deadline),
     /// The commands are checked.
     Checked,
@@ -71,6 +86,9 @@ impl Task<'_> {
             Self::Apply(mut batch) => {
                 machine.apply(&mut batch).map_or_else(TaskResult::Failed, |()| TaskResult::Changed(machine.deadline()))
             }
+            Self::Upgrade { to, revision } => machine
+                .upgrade(to, revision)
+                .map_or_else(TaskResult::failed, |()| TaskResult::Changed(machine.deadline())),
             Self::Query(query) => {
                 let mut reply = Vec::new();
                 machine.query(query, &mut reply).map_or_else(TaskResult::failed, |()| TaskResult::Answer(reply))
@@ -90,6 +108,7 @@ impl Task<'_> {
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::Apply(_) => "apply",
+            Self::Upgrade { .. } => "upgrade",
             Self::Query(_) => "query",
             Self::Check(_) => "check",
             Self::Snapshot => "snapshot",

@@ -386,7 +386,7 @@ impl EventLoop {
         self.polled_groups += usize::from(cell.is_polled);
         self.cells.insert(group, cell.clone());
         self.work_of(group).push(Work::Start { cell, host, state });
-        self.events.push(Event::StartGroup { group, mode, applied: state.applied });
+        self.events.push(Event::StartGroup { group, mode, applied: state.applied, versions: state.versions });
         self.starting.push((group, answer));
     }
 

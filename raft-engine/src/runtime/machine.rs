@@ -205,7 +205,10 @@ impl Machine {
             Current::Apply { part } => {
                 let batch = self.executor.batch();
                 part.end = batch.0.len().min(part.start.saturating_add(most_commands));
-                Task::Apply(ApplyBatch::new(batch, part.clone(), &self.outlet.requests))
+                match batch.0.upgrade() {
+                    Some(to) => Task::Upgrade { to, revision: batch.0.command(0).revision },
+                    None => Task::Apply(ApplyBatch::new(batch, part.clone(), &self.outlet.requests)),
+                }
             }
             Current::Query { at, prefix } => {
                 let (query, StateAt { revision, log_time, wall_time }) = (self.executor.query(), *at);

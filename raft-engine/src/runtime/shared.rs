@@ -1,8 +1,8 @@
 //! What the threads of a server share: the queue into the loop, the groups, and the published statuses.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 
 use raft_proto::apply::Completion;
 use raft_proto::endpoint::HostEvent;
@@ -14,6 +14,7 @@ use super::linger::Expected;
 use super::signal::{Reason, Signal};
 use super::submission::{Gate, Inbox, Rejection, Wake};
 use crate::config::{Config, ConfigError, Dispatch};
+use crate::disk::Directory;
 use crate::error::Refused;
 use crate::monitoring::history::{History, PastEvent};
 use crate::monitoring::metrics::{Histogram, Metrics};
@@ -56,6 +57,8 @@ pub(crate) struct Shared {
     pub(crate) sync: Histogram,
     /// The events that are about no group.
     pub(crate) history: History,
+    /// The data directory, which handles must not keep open.
+    pub(crate) directory: OnceLock<Weak<Directory>>,
     /// The present configuration.
     pub(crate) config: Mutex<Config>,
     /// The [shortages](Shortage) for which requests were refused, and of whose end the host was not told yet.
@@ -93,6 +96,7 @@ impl Shared {
             expected: Expected::default(),
             signal,
             dispatch: config.dispatch,
+            directory: OnceLock::new(),
             max_entry_bytes: config.settings.max_entry_bytes.into(),
             groups: Mutex::default(),
             status: Mutex::new(Arc::new(status)),

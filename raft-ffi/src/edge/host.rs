@@ -8,7 +8,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use raft_engine::{
     ApplyBatch, ApplyFailure, CheckBatch, Completion, Deadline, Event, HostDigest, Query, Revision, SnapshotFile,
-    SnapshotReader, SnapshotSource, SnapshotStep, StateMachine,
+    SnapshotReader, SnapshotSource, SnapshotStep, StateMachine, Version,
 };
 
 use crate::edge::call::InCallback;
@@ -159,7 +159,7 @@ impl StateMachine for HostMachine {
             length: command.data.len(),
             tag: 0,
             flags: if command.is_tick { RAFT_COMMAND_TICK } else { 0 },
-            reserved0: 0,
+            version: command.version,
             wall_time: command.wall_time.0,
             client: names.of(command.client),
         }));
@@ -199,6 +199,20 @@ impl StateMachine for HostMachine {
             unsafe { deadline(self.table.functions.user, &raw mut next) };
         }
         next.into()
+    }
+
+    fn version(&self) -> Version {
+        self.table.functions.version
+    }
+
+    fn oldest_version(&self) -> Version {
+        self.table.functions.oldest_version
+    }
+
+    fn upgrade(&mut self, to: Version, revision: Revision) -> Result<(), String> {
+        let Some(upgrade) = self.table.functions.upgrade else { return Ok(()) };
+        // SAFETY: the table is the host's.
+        self.table.call("upgrade", |user| unsafe { upgrade(user, to, revision) })
     }
 
     fn query(&mut self, query: Query<'_>, reply: &mut Vec<u8>) -> Result<(), String> {

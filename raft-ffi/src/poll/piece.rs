@@ -123,7 +123,12 @@ impl Piece {
             }
             Task::Restore(reader) => {
                 self.shown.revision = reader.revision();
+                self.items.push(raft_work_item { version: reader.version(), ..raft_work_item::default() });
                 RAFT_WORK_RESTORE
+            }
+            Task::Upgrade { to: version, revision } => {
+                self.items.push(raft_work_item { version, revision, ..raft_work_item::default() });
+                RAFT_WORK_UPGRADE
             }
             Task::Digest => RAFT_WORK_DIGEST,
             _ => unreachable!("the engine has a kind of task that its C interface lacks"),
@@ -138,6 +143,7 @@ impl Piece {
             log_time: command.log_time.0,
             wall_time: command.wall_time.0,
             flags: if command.is_tick { RAFT_COMMAND_TICK } else { 0 },
+            version: command.version,
             ..item_of(command.client, command.data, &mut self.data)
         }));
         for (position, tag) in batch.tags() {

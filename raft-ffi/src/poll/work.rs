@@ -47,7 +47,7 @@ pub struct raft_work_answer {
     pub keys: *const raft_work_result,
     /// How many keys there are.
     pub key_count: usize,
-    /// With RAFT_WORK_APPLY and RAFT_WORK_RESTORE, the next deadline, as `deadline` of raft_state_machine; NULL if the
+    /// With RAFT_WORK_APPLY, _UPGRADE and _RESTORE, the next deadline, as `deadline` of raft_state_machine; NULL if the
     /// state has none.
     pub deadline: *const raft_time,
 }

@@ -18,7 +18,7 @@ pub const RAFT_WORK_QUERY: u32 = 2;
 /// raft_snapshot_writer_write.
 pub const RAFT_WORK_SNAPSHOT: u32 = 3;
 /// Replace the state by a snapshot, which raft_work_read reads, and answer with its deadline. `revision` is that of
-/// the last command in it.
+/// the last command in it. The one item has its `version`.
 pub const RAFT_WORK_RESTORE: u32 = 4;
 /// Answer with a digest of the state, at most 32 bytes; without bytes if the state machine has no digests.
 pub const RAFT_WORK_DIGEST: u32 = 5;
@@ -32,6 +32,9 @@ pub const RAFT_WORK_END: u32 = 8;
 /// Check the commands of clients in `items`, as `check` of raft_state_machine does. Answer with a result for each, which
 /// rejects it or is empty. An answer with a `result_count` of 0 says that the state machine has no check.
 pub const RAFT_WORK_CHECK: u32 = 9;
+/// Convert the state, as `upgrade` of raft_state_machine does, and answer with its deadline. The one item has the
+/// `version` and the `revision`.
+pub const RAFT_WORK_UPGRADE: u32 = 10;
 
 /// A command or a completion in a piece of work: numbers only, so that other languages can read many of them at
 /// once.
@@ -69,8 +72,8 @@ pub struct raft_work_item {
     pub wall_time: u64,
     /// RAFT_COMMAND_TICK, or 0.
     pub flags: u32,
-    /// Zero.
-    pub reserved0: u32,
+    /// As raft_command.version; 0 for a completion.
+    pub version: u32,
 }
 
 // SAFETY: whole numbers and pointers, without padding.
@@ -91,7 +94,7 @@ pub struct raft_work {
     pub may_wait: u32,
     /// The group's id.
     pub group: u64,
-    /// Commands or completions; else NULL.
+    /// Commands or completions, or see RAFT_WORK_...; else NULL.
     pub items: *const raft_work_item,
     /// How many items there are.
     pub item_count: usize,

@@ -33,6 +33,11 @@ fn a_timer_survives_a_stop_and_a_group_is_deleted() {
 }
 
 #[test]
+fn a_program_gets_a_new_command_in_a_rolling_upgrade() {
+    support::run("upgrade");
+}
+
+#[test]
 fn a_host_may_dispatch_and_poll() {
     support::run("host");
 }
@@ -125,6 +130,11 @@ fn cpp_servers_change_members_leader_and_thread() {
 #[test]
 fn cpp_simulates_and_recovers_directories() {
     support::run_cpp("raft-ffi/tests/cpp/tools.cpp", &["-std=c++20"], &[]);
+}
+
+#[test]
+fn cpp_has_versions_and_backups() {
+    support::run_cpp("raft-ffi/tests/cpp/upgrade.cpp", &[], &[]);
 }
 
 #[test]

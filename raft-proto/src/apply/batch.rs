@@ -7,7 +7,7 @@ use super::results::{CommandEnd, Results, SharedResults};
 use super::sessions::{Admitted, Command, Decision, Reply, ReplyChanges};
 use super::stop::Stop;
 use super::{DigestRequest, Report};
-use crate::types::{Commands, Entry, Index, NotApplied, RequestId, Revision, ServerId, Unknown};
+use crate::types::{Commands, Entry, EntryKind, Index, NotApplied, RequestId, Revision, ServerId, Unknown, Version};
 
 /// Committed entries that the state machine applies together.
 #[derive(Debug)]
@@ -55,6 +55,12 @@ impl Batch {
     /// If `at` is not less than [`Batch::len`].
     pub fn command(&self, at: usize) -> Command<'_> {
         self.admitted.command(at)
+    }
+
+    /// The version to which the state machine must upgrade its state. The batch then has one command, which stands for that.
+    pub fn upgrade(&self) -> Option<Version> {
+        let is_upgrade = !self.is_empty() && self.entries()[0].kind == EntryKind::Upgrade;
+        is_upgrade.then_some(self.admitted.version)
     }
 
     /// The entries.

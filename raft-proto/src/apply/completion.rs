@@ -101,9 +101,9 @@ impl From<types::Outcome> for Completion {
             types::Outcome::NotApplied(reason) => Self::not_applied(reason),
             types::Outcome::Unknown(reason) => Self::unknown(reason),
             types::Outcome::SnapshotTaken { revision, .. } => Self::new(Outcome::SnapshotTaken, revision),
-            types::Outcome::MembersChanged { index } | types::Outcome::ChangeCancelled { index } => {
-                Self::by_entry(Outcome::Done, index)
-            }
+            types::Outcome::MembersChanged { index }
+            | types::Outcome::ChangeCancelled { index }
+            | types::Outcome::CommitIndex { index } => Self::by_entry(Outcome::Done, index),
             types::Outcome::ConsistencyChecked(check) => {
                 let index = check.index;
                 Self::by_entry(Outcome::ConsistencyChecked(check), index)

@@ -23,7 +23,7 @@ pub enum Work {
     /// Apply committed entries at the server `me`. `proposed` names those that were proposed there, ascending.
     ///
     /// If the host said at the start that its state is ahead, the entries may begin before that: the sessions need them, and
-    /// the state machine does not. A digest request or a check result is always the last of its batch.
+    /// the state machine does not. A digest request or a check result is always the last of its batch, and an upgrade is alone.
     Apply { me: ServerId, entries: Vec<Entry>, proposed: Vec<Proposed> },
     /// Answer a read. The work before it covers `after`.
     Read { request_id: RequestId, after: ReadPoint },
@@ -430,6 +430,9 @@ impl Executor {
     }
 
     fn applied(&mut self, batch: Batch, failure: Option<Failure>, recipient: &mut dyn Recipient) {
+        if batch.upgrade().is_some() {
+            self.queries.wake_all();
+        }
         let mut applied = self.applier.applied(batch, &self.results, failure);
         self.digest_request = applied.digest_request;
         // The endpoint forgets a request when it learns that its entry is applied. So the returned ones come first.

@@ -55,7 +55,7 @@ pub use crate::types::Unknown;
 use self::sessions::Admitted;
 use crate::types::{
     AppliedTime, Entry, EntryKind, Index, LogTime, NotApplied, Reached, ReadPoint, Revision, ServerId, SnapshotMeta,
-    Term, WallTime,
+    Term, Version, WallTime,
 };
 
 /// What decides about the committed entries of a group, and about reads of its state.
@@ -66,6 +66,8 @@ pub struct Applier {
     reached: Reached,
     /// The term of the last entry that has.
     term: Term,
+    /// The version of the group after that entry.
+    version: Version,
     /// The last command that the host's own state included at the start.
     included: Revision,
     /// The state machine gets no more entries and reads.
@@ -113,7 +115,13 @@ pub struct Failure {
 impl Applier {
     /// Begins with an empty log. `included` is the last command that the host's own state includes already, or 0.
     pub fn new(included: Revision) -> Self {
-        Self { sessions: Sessions::default(), reached: Reached::default(), term: 0, included, over: None }
+        Self { sessions: Sessions::default(), reached: Reached::default(), term: 0, version: 0, included, over: None }
+    }
+
+    /// The same for a log that begins with this version of the group, and not with a bootstrap entry.
+    #[must_use]
+    pub fn with_version(self, version: Version) -> Self {
+        Self { version, ..self }
     }
 
     /// What the state machine has applied.
@@ -140,10 +148,13 @@ impl Applier {
         self.term = entries.last().map_or(self.term, |last| last.term);
         let digest_entry = entries.last().filter(|entry| entry.kind.ends_batch()).cloned();
         let proposed = batch::with_positions(&entries, proposed);
-        let (admitted, changes) = match self.over {
+        let configuration = entries.iter().rev().find_map(sessions::configuration_of);
+        self.version = configuration.map_or(self.version, |configuration| configuration.versions.host);
+        let (mut admitted, changes) = match self.over {
             None => self.sessions.admit(entries, self.included),
             Some(_) => (Admitted::refused(entries), Default::default()),
         };
+        admitted.version = self.version;
         Batch { me, last, admitted, changes, proposed, digest_entry }
     }
 
@@ -162,7 +173,10 @@ impl Applier {
             Some(Failure { applied, message }) => {
                 self.reached.advance(admitted.reached_before(applied));
                 let revision = admitted.command(applied).revision;
-                self.failed(format!("apply of command {revision} failed: {message}"))
+                self.failed(match admitted.entries()[0].kind {
+                    EntryKind::Upgrade => format!("the upgrade to version {} failed: {message}", self.version),
+                    _ => format!("apply of command {revision} failed: {message}"),
+                })
             }
             None => {
                 // A state of the host's own that has later commands has passed this check result before.
@@ -230,6 +244,7 @@ impl Applier {
     /// The state is that of a snapshot now, with these sessions.
     fn restored(&mut self, sessions: Sessions, snapshot: &SnapshotMeta) {
         (self.sessions, self.term) = (sessions, snapshot.position.term);
+        self.version = snapshot.configuration.versions.host;
         self.reached.advance(Reached { index: snapshot.position.index, revision: snapshot.last_revision });
     }
 }

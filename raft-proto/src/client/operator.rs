@@ -4,11 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::types::{
-    EventReport, GroupId, GroupStatus, GroupSummary, LogLevel, MemberChange, Outcome, ServerHealth, ServerId,
-    ServerStatus, cut, nanoseconds, received, to_plain,
+    EventReport, GroupId, GroupStatus, GroupSummary, Index, Lineage, LogLevel, MemberChange, Outcome, ServerHealth,
+    ServerId, ServerStatus, cut, nanoseconds, received, to_plain,
 };
 
 /// The most bytes of the events, the metrics or the settings in one answer. The server's loop encodes them.
@@ -68,9 +69,40 @@ pub enum OperatorRequest {
         #[serde(with = "nanoseconds")]
         timeout: Duration,
     },
+    /// Raises the format of the group to the newest that all members know. The request ends within `timeout`.
+    Upgrade {
+        #[serde(with = "nanoseconds")]
+        timeout: Duration,
+    },
+    /// The first step of a backup: asks the leader what is committed, as a linearizable read does. It ends within `timeout`.
+    CommitIndex {
+        #[serde(with = "nanoseconds")]
+        timeout: Duration,
+    },
+    /// Keeps the latest snapshot for a backup, if it includes the entry `through`. It is kept for as long as it is being read.
+    HoldSnapshot { through: Index },
+    /// The next [`OperatorRequest::PIECE_BYTES`] of the snapshot with this CRC, which is held.
+    ReadSnapshot { crc: u32, offset: u64 },
 }
 
 impl OperatorRequest {
+    /// How much of a snapshot is read at once.
+    pub const PIECE_BYTES: usize = 1 << 20;
+
+    /// The most calls of one connection whose answers it has not taken.
+    pub const MAX_CALLS: usize = 4;
+
+    /// Whether a taker of backups may ask this.
+    pub fn is_for_backup(&self) -> bool {
+        self.reads_data()
+            || matches!(self, Self::ServerStatus { .. } | Self::GroupStatus | Self::CommitIndex { .. } | Self::Snapshot)
+    }
+
+    /// Whether only a taker of backups may.
+    pub fn reads_data(&self) -> bool {
+        matches!(self, Self::HoldSnapshot { .. } | Self::ReadSnapshot { .. })
+    }
+
     /// The longest request, in bytes.
     pub const MAX_BYTES: usize = 64 << 10;
 }
@@ -95,19 +127,24 @@ pub enum OperatorAnswer {
     Metrics(Vec<String>),
     /// Names and values.
     Settings(Vec<(String, String)>),
+    /// The snapshot that is held: the lineage of its group, and the length and CRC32C of its file.
+    Held { lineage: Lineage, bytes: u64, crc: u32 },
+    /// Bytes of that file.
+    Piece(Bytes),
 }
 
 impl OperatorAnswer {
     /// The texts for people. They may be long, and may come from a callback of a host.
     pub(super) fn texts(&mut self) -> Vec<&mut String> {
         match self {
-            Self::ServerStatus { server, .. } => server.stopped.iter_mut().collect(),
+            Self::ServerStatus { server, .. } => server.stopped.iter_mut().chain([server.release.to_mut()]).collect(),
             Self::GroupStatus(status) => {
                 let texts = [
                     &mut status.stopped,
                     &mut status.not_bootstrapped,
                     &mut status.damage,
                     &mut status.wall_time_fault,
+                    &mut status.outdated,
                 ];
                 texts.into_iter().flatten().collect()
             }
@@ -115,7 +152,9 @@ impl OperatorAnswer {
             Self::Events(events) => events.iter_mut().map(|event| &mut event.text).collect(),
             Self::Metrics(lines) => lines.iter_mut().collect(),
             Self::Settings(settings) => settings.iter_mut().flat_map(|(name, value)| [name, value]).collect(),
-            Self::Ended(_) | Self::AskLeader { .. } | Self::Health(_) => Vec::new(),
+            Self::Ended(_) | Self::AskLeader { .. } | Self::Health(_) | Self::Held { .. } | Self::Piece(_) => {
+                Vec::new()
+            }
         }
     }
 

@@ -70,6 +70,11 @@ pub enum Party {
         /// The server that it wants; `None`: any at this address.
         server: Option<ServerId>,
     },
+    /// The same, to take a backup. It may only ask what [`OperatorRequest::is_for_backup`].
+    Backup {
+        /// The server that it wants; `None`: any at this address.
+        server: Option<ServerId>,
+    },
 }
 
 /// The first frame of a server. [`Greeting::Refused`] has this layout in all versions.

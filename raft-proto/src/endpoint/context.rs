@@ -14,6 +14,7 @@ use super::host_events::{About, Topic};
 use super::log::Log;
 use super::multi::campaigns::Campaigns;
 use super::peers::Peers;
+use super::programs::Outdated;
 use super::requests::outcome::{NotApplied, Outcome, RaftRefusal, RequestId};
 use super::requests::table::Requests;
 use super::settings::Settings;
@@ -22,8 +23,8 @@ use crate::raft::Raft;
 use crate::storage::Record;
 use crate::transport::{Peer, PeerMessage};
 use crate::types::{
-    ClusterId, Entry, FileName, GroupId, Identity, Incarnation, LeaderContact, Lineage, LogTime, Member, Reached,
-    ReadPoint, Revision, Role, ServerId, SnapshotMeta, Time, WallTime, first_revision,
+    ClusterId, Entry, FileName, Format, GroupId, Identity, Incarnation, LeaderContact, Lineage, LogTime, Member,
+    Reached, ReadPoint, Revision, Role, ServerId, SnapshotMeta, Time, VersionRange, WallTime, first_revision,
 };
 
 /// A group that waits for other servers for so long is worth a warning: an address may be wrong, or a majority may be down.
@@ -90,6 +91,8 @@ pub(super) struct Machine {
     pub(super) applied: Reached,
     /// The last command that its own state included when the group started.
     pub(super) included: Revision,
+    /// The versions of the group that it can serve.
+    pub(super) versions: VersionRange,
     pub(super) given: Given,
     /// A snapshot is replacing its state.
     pub(super) is_restoring: bool,
@@ -121,26 +124,31 @@ pub(super) struct Common {
     pub(super) is_deleted: bool,
     /// The open requests that delete it. They succeed whichever request has done so.
     pub(super) deletions: Vec<RequestId>,
+    /// The open reads that want only an index.
+    pub(super) commit_queries: Vec<RequestId>,
     /// The requests that stop it. They end with it.
     pub(super) stops: Vec<RequestId>,
     /// A member has told this named server that the group does not count it: what it waits for. A leader ends that.
     pub(super) left_out: Option<String>,
+    pub(super) outdated: Option<Outdated>,
     pub(super) machine: Machine,
     pub(super) contact: LeaderContact,
     pub(super) requests: Requests,
 }
 
 impl Common {
-    pub(super) fn new(id: GroupId, bootstrapped: Option<Bootstrapped>) -> Self {
+    pub(super) fn new(id: GroupId, versions: VersionRange, bootstrapped: Option<Bootstrapped>) -> Self {
         Self {
             id,
             bootstrapped: bootstrapped.map(Box::new),
             stopped: None,
             is_deleted: false,
             deletions: Vec::new(),
+            commit_queries: Vec::new(),
             stops: Vec::new(),
             left_out: None,
-            machine: Machine::default(),
+            outdated: None,
+            machine: Machine { versions, ..Machine::default() },
             contact: LeaderContact::default(),
             requests: Requests::default(),
         }
@@ -305,9 +313,11 @@ impl Context<'_> {
         self.common.bootstrapped.as_ref().map(|_| ()).ok_or(NotApplied::Bootstrapping)
     }
 
-    /// Why this server takes no requests that need its disk, if it takes others.
+    /// Why this server takes no requests that need new entries, if it takes others.
     pub(super) fn stall_reason(&self) -> Option<NotApplied> {
-        self.check_open().ok().and_then(|()| self.log.stall_reason())
+        let outdated =
+            || self.common.outdated.as_ref().map(|outdated| NotApplied::Unavailable(outdated.reason.clone()));
+        self.check_open().ok().and_then(|()| self.log.stall_reason().or_else(outdated))
     }
 
     /// Why this server has no capacity for more entries of the group; `None` if it has.
@@ -343,6 +353,7 @@ impl Context<'_> {
     /// Ends requests for good.
     pub(super) fn end(&mut self, mut request_ids: Vec<RequestId>, outcome: Outcome) {
         request_ids.retain(|request_id| !request_id.has_no_caller());
+        self.common.commit_queries.retain(|it| !request_ids.contains(it));
         let deletions: Vec<_> = self.common.deletions.extract_if(.., |it| request_ids.contains(it)).collect();
         if self.common.is_deleted && !deletions.is_empty() {
             request_ids.retain(|request_id| !deletions.contains(request_id));
@@ -379,6 +390,9 @@ impl Context<'_> {
 
     /// The state machine gets a read behind the entries that it must cover.
     pub(super) fn read_ready(&mut self, request_id: RequestId, after: ReadPoint) {
+        if let (ReadPoint::Index(index), true) = (after, self.common.commit_queries.contains(&request_id)) {
+            return self.complete([request_id], Outcome::CommitIndex { index });
+        }
         let given = self.given();
         if self.common.requests.read_ready(request_id, after, given) {
             self.execute(Work::Read { request_id, after });
@@ -475,6 +489,11 @@ impl Context<'_> {
     pub(super) fn send(&mut self, to: ServerId, message: &PeerMessage) -> bool {
         let lineage = self.common.active().map(|bootstrapped| bootstrapped.lineage);
         let identity = self.common.identity_of(to);
+        if message.kind().first_format() > Format::FIRST && message.kind().first_format() > self.format() {
+            return false;
+        }
+        let other = self.in_place_of(message, to);
+        let message = other.as_ref().unwrap_or(message);
         self.common.stopped.is_none() && self.peers.send(self.common.id, lineage, (to, identity), message)
     }
 

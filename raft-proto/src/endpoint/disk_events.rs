@@ -20,14 +20,14 @@ impl Endpoint {
                         self.with_group(now, id, |group, cx| group.entries_read(cx, purpose, entries));
                     }
                 }
-                StorageEvent::SnapshotRead { token, offset, bytes, .. } => {
-                    if let Some((id, ReadPurpose::SendSnapshot(to, number))) = self.shared.log.take_read(token)
-                        && let Some((group, mut cx)) = self.enter(now, id)
-                    {
-                        group.snapshots.on_chunk_read(&mut cx, to, number, offset, bytes.ok());
-                    }
+                StorageEvent::SnapshotRead { token, offset, bytes, .. } => match self.shared.log.take_read(token) {
+                Some((id, ReadPurpose::SendSnapshot(to, number))) => {
+                    self.with_group(now, id, |group, cx| group.snapshots.on_chunk_read(cx, to, number, offset, bytes.ok()));
                 }
-                StorageEvent::SnapshotProgress { group, origin, file_bytes } => {
+                Some((_, ReadPurpose::Backup(request_id))) => self.clients.snapshot_read(request_id, bytes),
+                _ => {}
+            },
+            StorageEvent::SnapshotProgress { group, origin, file_bytes } => {
                     self.with_group(now, group, |group, cx| group.snapshots.on_progress(cx, origin, file_bytes));
                 }
                 StorageEvent::SnapshotStored { group, origin, meta, bootstrap_entry, lineage, file } => {

@@ -18,7 +18,7 @@ use crate::transport::Frame;
 use crate::types::{
     Configuration, ConsistencyCheck, DiskDone, DiskError, DiskWork, DiskWorkId, ElectionReason, GroupId, GroupSettings,
     GroupStatus, Identity, Index, LogLevel, Member, MemberChange, MemberRole, NewEntry, Revision, Role, ServerId,
-    Subject, Term, Time, is_plain,
+    Subject, Term, Time, VersionRange, is_plain,
 };
 pub use crate::types::{ConnectionId, Consistency};
 
@@ -118,6 +118,10 @@ pub enum Request {
     Stop,
     /// Deletes the group on all members. It is tried again, as a proposal is. Each member has its own [`Effect::Ended`] later.
     Delete,
+    /// Raises the format to the newest that all members know, without the waiting time.
+    Upgrade,
+    /// Learns what is committed, as a linearizable read does, and gives the state machine nothing.
+    CommitIndex,
 }
 
 /// What an operator asks, and only the I/O layer knows.
@@ -153,7 +157,8 @@ pub enum Event {
     /// once for each connection that the endpoint did not close itself.
     Closed { connection: ConnectionId, refused: bool },
     /// The host starts a group. `applied` is the last command that its own durable state already includes, or 0.
-    StartGroup { group: GroupId, mode: StartMode, applied: Revision },
+    /// `versions` are those of its state machine.
+    StartGroup { group: GroupId, mode: StartMode, applied: Revision, versions: VersionRange },
     /// The host proposes entries, at any server of the group. Each ends under its own request id, whatever it holds. With a
     /// `deadline`, they are tried again until then if that is safe, and end then at the latest, unless the state machine has
     /// them. No entry is applied for the first time after one that this process proposed later, however either of them ends.

@@ -19,14 +19,17 @@ pub fn entry(input: &[u8]) -> bool {
     let Some((&kind, payload)) = input.split_first() else { return false };
     let Some(kind) = EntryKind::from_number(kind) else { return false };
     match kind {
-        EntryKind::Configuration => check_payload::<Configuration>(payload),
+        EntryKind::Configuration | EntryKind::Upgrade => check_payload::<Configuration>(payload),
         EntryKind::Recovery => check_payload::<QuorumRecovery>(payload),
         EntryKind::CheckResult => check_payload::<ConsistencyCheck>(payload),
         EntryKind::Commands => check_commands(payload),
         _ => {}
     }
     let payload = Bytes::copy_from_slice(payload);
-    let of_engine = NewEntry { count: (kind == EntryKind::Tick).into(), ..NewEntry::of_engine(kind, payload.clone()) };
+    let of_engine = NewEntry {
+        count: matches!(kind, EntryKind::Tick | EntryKind::Upgrade).into(),
+        ..NewEntry::of_engine(kind, payload.clone())
+    };
     let new = NewEntry::proposed(kind, payload).unwrap_or(of_engine);
     let entry = Entry::numbered(Position { term: 0, index: 1 }, LogTime(0), 0, new);
     if let Ok(read) = BootstrapEntry::read(&entry) {
@@ -121,6 +124,7 @@ pub(crate) mod tests {
             (EntryKind::DigestRequest, Bytes::new()),
             (EntryKind::CheckResult, codec::encode(&check_result).into()),
             (EntryKind::Tick, Bytes::new()),
+            (EntryKind::Upgrade, codec::encode(&joint).into()),
             (EntryKind::Deletion, Bytes::new()),
         ]
         .map(|(kind, payload)| ("entry", format!("{kind:?}"), [&[kind as u8][..], &payload].concat()))

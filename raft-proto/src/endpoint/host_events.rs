@@ -44,6 +44,8 @@ pub enum Topic {
     FarTerm(GroupId),
     /// The peer's disk lost entries.
     LostData(GroupId),
+    /// It offers what the program of this server does not know.
+    Outdated(GroupId),
     /// One side did not take a snapshot.
     Snapshot(GroupId),
     /// The state machine gave no digest.
@@ -61,6 +63,7 @@ impl Topic {
             Self::OtherGroup(group)
             | Self::FarTerm(group)
             | Self::LostData(group)
+            | Self::Outdated(group)
             | Self::Snapshot(group)
             | Self::Digest(group) => Some(group),
             Self::Refusal | Self::Violation | Self::Plaintext | Self::InitialMembers => None,

@@ -11,7 +11,8 @@ use super::settings::Settings;
 use crate::raft::WriteId;
 use crate::storage::{ReadToken, Record, RecordNumber, Storage};
 use crate::types::{
-    DiskDone, DiskError, DiskWorkId, Entry, GroupId, GroupMap, Index, Lineage, ServerId, SnapshotMeta, Time, Trim,
+    DiskDone, DiskError, DiskWorkId, Entry, GroupId, GroupMap, Index, Lineage, RequestId, ServerId, SnapshotMeta, Time,
+    Trim,
 };
 
 /// An idle server records its synced position after this time.
@@ -36,6 +37,8 @@ pub(super) enum ReadPurpose {
     Repair(ServerId, Index),
     /// A chunk of a snapshot file for a peer, in the stream of this number.
     SendSnapshot(ServerId, u64),
+    /// A piece of a snapshot file for this request of a taker of backups.
+    Backup(RequestId),
 }
 
 /// What a write made durable.

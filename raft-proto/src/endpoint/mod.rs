@@ -48,7 +48,9 @@ mod observe;
 mod offline;
 mod peer_events;
 mod peers;
+mod programs;
 mod requests;
+mod restore;
 mod scrub;
 mod settings;
 mod status;
@@ -65,14 +67,16 @@ pub use self::host_events::{About, EventLimit, Topic};
 pub use self::observe::{Observed, ObservedEntry, answer_challenge, frame_of, raft_messages};
 pub use self::offline::{
     DirectoryReport, GroupReport, Recovered, Recovery, RecoveryRefusal, RecoveryRequest, admit_group, check_directory,
-    inspect,
+    inspect, inspect_in,
 };
 pub use self::requests::outcome::{NotApplied, Outcome, RequestId, Unknown};
 pub use self::requests::session::SessionHandle;
+pub use self::restore::{Restore, RestoreRefusal, RestoreRequest, RestoredGroup};
 pub use self::settings::{InitialMember, Settings};
 pub use crate::apply::Report;
-pub use crate::storage::is_file_of_log;
+pub use crate::storage::{BackupDefect, BackupFile, BackupGroup, BackupHead, BackupPart, BackupReader, BackupReport};
 pub use crate::storage::{Extent, ListedFile, Listing, Packer, SnapshotReader};
+pub use crate::storage::{is_file_of_log, snapshot_in};
 pub use crate::transport::{Frame, FrameKind, MAX_FRAME_BYTES};
 pub use crate::types::{GroupStatus, GroupSummary, Role, ServerStatus};
 
@@ -163,6 +167,7 @@ impl Endpoint {
             cluster: me.cluster.clone(),
             server: me.id,
             is_witness: settings.is_witness,
+            newest_format: settings.newest_format,
             segment_bytes: settings.segment_bytes,
             first_segment_bytes: settings.first_segment_bytes,
             planned_bytes: settings.planned_bytes(),
@@ -280,12 +285,12 @@ impl Endpoint {
                 self.is_settled = was_settled && !self.shared.peers.continues(connection);
             }
             Event::Closed { connection, refused } => self.on_closed(now, connection, refused),
-            Event::StartGroup { group, mode, applied } => {
+            Event::StartGroup { group, mode, applied, versions } => {
                 let result = match self.shared.settings.is_witness {
                     true => {
                         Err("this server is a witness: it has no state machine, and starts its groups itself".into())
                     }
-                    false => self.start_group(now, group, mode, applied),
+                    false => self.start_group(now, group, mode, (applied, versions)),
                 };
                 let warnings = if result.is_ok() { std::mem::take(&mut self.warnings) } else { Vec::new() };
                 self.shared.effects.push(Effect::Started { group, result });
@@ -513,8 +518,14 @@ impl Endpoint {
         if settings.scrub_interval != shared.settings.scrub_interval {
             self.scrub = Scrub::default();
         }
-        shared.settings = settings;
-        self.for_each_group(now, |_, cx| _ = cx.common.run(|raft| raft.set_options(now, cx.settings.raft_options())));
+        let has_other_limit =
+            std::mem::replace(&mut shared.settings, settings).version_limit != shared.settings.version_limit;
+        self.for_each_group(now, |_, cx| {
+            cx.common.run(|raft| raft.set_options(now, cx.settings.raft_options()));
+            if has_other_limit {
+                cx.announce_to_all();
+            }
+        });
     }
 
     // ---- the end ----

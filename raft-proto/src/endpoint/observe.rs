@@ -139,6 +139,11 @@ impl Endpoint {
         self.bootstrapped(id).map(|bootstrapped| (bootstrapped.raft.damaged(), bootstrapped.raft.blocked_at()))
     }
 
+    /// Why the program of this server cannot follow a group, if it cannot.
+    pub fn observe_outdated(&self, id: GroupId) -> Option<&str> {
+        Some(&self.groups.get(id)?.common.outdated.as_ref()?.reason)
+    }
+
     /// Whether a group quiesces at this server.
     pub fn observe_quiescence(&self, id: GroupId) -> bool {
         self.groups.get(id).is_some_and(|slot| slot.is_quiescent())

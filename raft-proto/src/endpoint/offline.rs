@@ -23,7 +23,7 @@ use crate::storage::{
     Owner, Record, RecordNumber, RecoveredGroup, Storage, StorageError, StorageEvent, StorageOptions,
 };
 use crate::types::{
-    ClusterId, Configuration, DiskDone, DiskError, DiskWork, DiskWorkId, Entry, EntryKind, GroupId, HardState,
+    ClusterId, Configuration, DiskDone, DiskError, DiskWork, DiskWorkId, Entry, EntryKind, Format, GroupId, HardState,
     Identity, Index, Lack, Lineage, MAX_REVISION_FLOOR, MAX_TERM, Member, MemberRole, NewEntry, Position,
     QuorumRecovery, ReadFiles, RecoveryOptions, Revision, ServerId, TERMS_PER_AGE, Term, WallTime, first_revision,
 };
@@ -216,9 +216,15 @@ pub enum RecoveryRefusal {
 /// # Errors
 /// No server was ever opened on the directory, or the directory cannot be used.
 pub fn inspect(files: &mut dyn ReadFiles) -> Result<DirectoryReport, RecoveryRefusal> {
+    inspect_in(files, Format::NEWEST)
+}
+
+/// The same as a release that knows the formats up to `newest`.
+#[doc(hidden)]
+pub fn inspect_in(files: &mut dyn ReadFiles, newest: Format) -> Result<DirectoryReport, RecoveryRefusal> {
     let owner = owner(files)?;
     // The random bytes only go into what is written, and nothing is written here.
-    let (storage, recovered) = open(files, owner.clone(), [0; 32])?;
+    let (storage, recovered) = open(files, owner.clone(), newest, [0; 32])?;
     let Owner { cluster, server, is_witness, refused, .. } = owner;
     let bootstrapped = recovered.groups.iter().filter(|group| group.bootstrap_entry.is_some());
     let tables = recovered.damaged_tables.iter();
@@ -270,6 +276,7 @@ fn owner(files: &mut dyn ReadFiles) -> Result<Owner, RecoveryRefusal> {
 fn open(
     files: &mut dyn ReadFiles,
     Owner { cluster, server, is_witness, segment_bytes, .. }: Owner,
+    newest_format: Format,
     seed: [u8; 32],
 ) -> Result<(Storage, crate::storage::Recovered), RecoveryRefusal> {
     let batch_bytes = Settings::default().batch_bytes;
@@ -277,6 +284,7 @@ fn open(
         cluster,
         server,
         is_witness,
+        newest_format,
         segment_bytes,
         first_segment_bytes: segment_bytes,
         planned_bytes: u64::MAX,
@@ -294,11 +302,15 @@ fn report(storage: &Storage, recovered: &RecoveredGroup) -> Result<GroupReport, 
         recovered.bootstrap_entry.as_ref().ok_or_else(|| unreadable("the bootstrap entry is missing".into()))?;
     let payload = BootstrapEntry::read(bootstrap_entry).map_err(unreadable)?;
     let configurations = configurations_of(recovered.snapshot.as_ref(), &payload, &recovered.configurations);
-    let last = configurations.map_err(unreadable)?.pop();
-    let (configuration_index, configuration) = last.ok_or_else(|| unreadable("the log has no configuration".into()))?;
+    let mut configurations = configurations.map_err(unreadable)?;
+    let (last, last_revision) = storage.before_damage(group).unwrap_or((recovered.last, recovered.last_revision));
+    let kept = configurations.iter().rfind(|(index, _)| *index <= last.index).map(|(_, kept)| kept.versions);
+    let (configuration_index, mut configuration) =
+        configurations.pop().ok_or_else(|| unreadable("the log has no configuration".into()))?;
+    // No state machine gets an upgrade that a recovery drops.
+    configuration.versions = kept.unwrap_or(configuration.versions);
     let original = lineage_of(bootstrap_entry);
     let lineage = recovered.lineage.unwrap_or(original);
-    let (last, last_revision) = storage.before_damage(group).unwrap_or((recovered.last, recovered.last_revision));
     Ok(GroupReport {
         needs_recovery: !storage.admits(group),
         group,
@@ -349,6 +361,17 @@ impl Recovery {
     /// # Errors
     /// The group cannot be recovered here. The text says what to do instead. Nothing was changed.
     pub fn open(files: &mut dyn ReadFiles, request: &RecoveryRequest, seed: [u8; 32]) -> Result<Self, RecoveryRefusal> {
+        Self::open_in(files, request, Format::NEWEST, seed)
+    }
+
+    /// The same as a release that knows the formats up to `newest`.
+    #[doc(hidden)]
+    pub fn open_in(
+        files: &mut dyn ReadFiles,
+        request: &RecoveryRequest,
+        newest: Format,
+        seed: [u8; 32],
+    ) -> Result<Self, RecoveryRefusal> {
         let &RecoveryRequest { server, group, last, .. } = request;
         if request.options.revision_floor > MAX_REVISION_FLOOR {
             return Err(RecoveryRefusal::HighFloor);
@@ -357,7 +380,8 @@ impl Recovery {
         if owner.is_witness {
             return Err(RecoveryRefusal::Witness);
         }
-        let (storage, recovered) = open(files, Owner { cluster: request.cluster.clone(), server, ..owner }, seed)?;
+        let (storage, recovered) =
+            open(files, Owner { cluster: request.cluster.clone(), server, ..owner }, newest, seed)?;
         let bootstrapped = || recovered.groups.iter().filter(|group| group.bootstrap_entry.is_some());
         let Some(found) = bootstrapped().find(|recovered| recovered.group == group) else {
             return Err(RecoveryRefusal::NoGroup { group, known: bootstrapped().map(|group| group.group).collect() });
@@ -495,8 +519,13 @@ fn alone(former: &Configuration, member: &Member) -> Configuration {
 /// A new server follows every term that it hears of. No group gets to half of all terms: if this one is later, only the log
 /// counts.
 fn next_age(found: &GroupReport) -> Option<Term> {
-    let next = |term: Term| (term + TERMS_PER_AGE).next_multiple_of(TERMS_PER_AGE);
-    [found.term.max(found.last.term), found.last.term].map(next).into_iter().find(|term| *term < MAX_TERM / 2)
+    age_after(found.term.max(found.last.term)).or(age_after(found.last.term))
+}
+
+/// The first term of an age that is far above this term, if there is one.
+pub(super) fn age_after(term: Term) -> Option<Term> {
+    let next = term.checked_add(TERMS_PER_AGE)?.checked_next_multiple_of(TERMS_PER_AGE)?;
+    (next < MAX_TERM / 2).then_some(next)
 }
 
 /// The entry of a recovery, and the result to report.

@@ -29,7 +29,7 @@ impl Endpoint {
         let local = Local::new(server.me.cluster.clone(), server.me.id, server.identity, server.incarnation);
         let (name, client_address) = (self.shared.settings.name, self.shared.settings.client_address.clone());
         let (address, is_witness) = (self.own_address().unwrap_or_default(), self.shared.settings.is_witness);
-        Local { address, client_address, name, is_witness, ..local }
+        Local { address, client_address, name, is_witness, newest_format: self.shared.settings.newest_format, ..local }
     }
 
     /// The address at which peers dial this server: the one that its operator set, that of the first group that
@@ -295,6 +295,10 @@ impl Endpoint {
             self.join_as_witness(now, id);
         }
         match message {
+            PeerMessage::Versions { range, limit } => {
+                self.shared.peers.note_versions(connection, id, range.map(|range| (range, limit)));
+                self.with_group(now, id, |_, _| ());
+            }
             PeerMessage::Deleted(lineage) => {
                 if self.shared.peers.is_accepted(connection) {
                     self.shared.peers.forget_lineage(connection, id);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::event::MemberSpec;
 use crate::raft::Options;
-use crate::types::{Configuration, Entry, GroupSettings, ServerId, ServerName};
+use crate::types::{Configuration, Entry, Format, GroupSettings, ServerId, ServerName, Version};
 
 /// One of the named servers that bootstrap a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -91,6 +91,13 @@ pub struct Settings {
     pub replace_after: Option<Duration>,
     /// How long a voter with a higher priority must keep up before this server gives it the leadership. `None`: never.
     pub return_leadership_after: Option<Duration>,
+    /// How long all members of a group must know a newer format before this server, as the leader, raises it. `None`: only if an
+    /// operator says so.
+    pub upgrade_after: Option<Duration>,
+    /// No group of this server rises above this version of the host.
+    pub version_limit: Option<Version>,
+    /// The newest format that this server knows. Only tests change it.
+    pub newest_format: Format,
     /// This server is a witness: it has no state machine, and starts the groups that its peers name.
     pub is_witness: bool,
     /// The address at which clients dial this server, as `host:port`. Members tell their clients. A host of `0.0.0.0` or `[::]`
@@ -132,6 +139,9 @@ impl Default for Settings {
             initial_members: Vec::new(),
             replace_after: Some(Duration::from_secs(30)),
             return_leadership_after: Some(Duration::from_secs(10)),
+            upgrade_after: Some(Duration::from_secs(3 * 24 * 3600)),
+            version_limit: None,
+            newest_format: Format::NEWEST,
             is_witness: false,
             client_address: None,
             client_connections: 16_384,

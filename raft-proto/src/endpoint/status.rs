@@ -2,7 +2,7 @@
 
 use super::Endpoint;
 use super::context::Shared;
-use crate::types::{Certificates, GroupId, GroupStatus, Role, ServerHealth, ServerId, ServerStatus, Time};
+use crate::types::{Certificates, GroupId, GroupStatus, RELEASE, Role, ServerHealth, ServerId, ServerStatus, Time};
 
 impl Endpoint {
     /// Whether a group is started, and has not ended.
@@ -25,12 +25,14 @@ impl Endpoint {
             waits.then(|| group.bootstrap.obstacle(common, self.shared.server.me.id, &self.shared.peers));
         let contact = common.leader().and_then(|leader| group.quiescence.contact(leader)).unwrap_or(&common.contact);
         let leader_silence_ms = contact.silence_ms(self.shared.now);
+        let program = common.program(&self.shared.settings);
         let Some(bootstrapped) = &common.bootstrapped else {
             *status = GroupStatus {
                 applied_revision: common.machine.applied.revision,
                 stopped: common.stopped.clone(),
                 not_bootstrapped,
                 leader_silence_ms,
+                program,
                 ..GroupStatus::default()
             };
             return true;
@@ -66,6 +68,9 @@ impl Endpoint {
                 Some(format!("{} is damaged, and server {} {remedy} a new snapshot", file.0, raft.id()))
             }),
             wall_time_fault: group.wall_time.fault(),
+            versions: raft.versions(),
+            program,
+            outdated: common.outdated.as_ref().map(|outdated| outdated.reason.clone()),
             contact: contact.clone(),
             log_clock: raft.log_clock(),
             lineage: Some(bootstrapped.lineage),
@@ -143,6 +148,7 @@ impl Endpoint {
             log_bytes: log.storage.log_bytes(),
             connected_peers,
             clients: self.clients.counts,
+            release: RELEASE.into(),
         }
     }
 }

@@ -17,7 +17,8 @@ pub struct Target {
 }
 
 /// The decoders of this crate.
-pub const TARGETS: [Target; 11] = [
+pub const TARGETS: [Target; 12] = [
+    Target { name: "backup", run: storage::fuzz::backup },
     Target { name: "batch", run: storage::fuzz::batch },
     Target { name: "checkpoint", run: storage::fuzz::checkpoint },
     Target { name: "client_calls", run: client::fuzz::calls },

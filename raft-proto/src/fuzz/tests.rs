@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use sha2::{Digest, Sha256};
+
 use super::TARGETS;
+use crate::types::Format;
 use crate::{apply, client, endpoint, storage, transport};
 
 fn examples() -> Vec<(&'static str, String, Vec<u8>)> {
@@ -60,4 +63,19 @@ fn every_target_has_an_example() {
     for target in TARGETS {
         assert!(examples.iter().any(|(name, ..)| *name == target.name), "{} has no example", target.name);
     }
+}
+
+/// The examples have bytes of every kind of frame, entry and file. Once a format is released, they are what other releases read.
+#[test]
+fn the_bytes_of_a_format_do_not_change() {
+    const DIGESTS: [(Format, &str); 1] = [(Format::FIRST, "92d7e435fe764604")];
+    let mut examples = examples();
+    examples.sort();
+    let digest = Sha256::digest(examples.into_iter().flat_map(|(.., bytes)| bytes).collect::<Vec<_>>());
+    let digest: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
+    assert_eq!(
+        DIGESTS.last(),
+        Some(&(Format::NEWEST, &digest[..16])),
+        "the bytes have changed: that needs a new format, and a further line here (CONTRIBUTING.md)"
+    );
 }

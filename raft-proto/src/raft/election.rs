@@ -68,6 +68,9 @@ impl Raft {
     /// removes can still campaign until that is committed. It may be the only one that can bring that entry to the
     /// remaining voters (dissertation §4.2.2).
     pub fn may_campaign(&self) -> bool {
+        if self.replica.is_raise_blocked {
+            return false;
+        }
         let (id, configurations) = (self.replica.id, &self.replica.configurations);
         let committed = configurations.partition_point(|&(at, _)| at <= self.replica.commit).saturating_sub(1);
         let votes = configurations[committed..].iter().any(|(_, configuration)| configuration.is_voter(id));

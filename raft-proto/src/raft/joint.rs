@@ -129,8 +129,10 @@ impl Configuration {
             members: members.into_values().collect(),
             outgoing_voters: Vec::new(),
             removed: self.removed.clone(),
+            vacant: self.vacant.clone(),
             change: Some(Change { target, added, deadline }),
             settings,
+            versions: self.versions,
         }
     }
 
@@ -146,8 +148,10 @@ impl Configuration {
             members: members.into_values().collect(),
             outgoing_voters: self.voters().collect(),
             removed: self.removed.clone(),
+            vacant: self.vacant.clone(),
             change: Some(change.clone()),
             settings: self.settings.clone(),
+            versions: self.versions,
         }
     }
 

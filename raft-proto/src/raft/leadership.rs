@@ -5,6 +5,7 @@
 //! - when no quorum answers it (dissertation §6.2),
 //! - when its own disk is stuck or a damaged entry blocks it, and no voter takes over from it (`transfer.rs`),
 //! - when it is a witness, and no full voter takes over from it (`transfer.rs`),
+//! - when too many voters are too old for a raise in its log (`upgrade.rs`),
 //! - when the group takes its vote away (§6), and
 //! - when the state of its state machine differs from the majority's (`Raft::resign` in `transfer.rs`).
 
@@ -70,6 +71,7 @@ impl Leader {
     /// Appends new entries. They are sent with the next flush.
     pub(super) fn append(&mut self, replica: &mut Replica, entries: Vec<Entry>) {
         if let Some(first) = entries.first() {
+            assert!(first.first_format() <= replica.versions().format, "an entry comes after the commit of its format");
             self.note_step(replica, first.log_time);
             // These come alone.
             if matches!(first.kind, EntryKind::Tick | EntryKind::NoOp) {
@@ -99,6 +101,7 @@ impl Leader {
             self.change.note_commit(replica.commit);
             self.keep_log_time(replica, now);
             self.keep_wall_time(replica, now);
+            self.append_trial(replica, now);
             self.send_heartbeats(replica, now);
             self.advance_change(replica, now)?;
             self.advance_replacement(replica, now);

@@ -86,6 +86,11 @@ impl ChangeState {
         self.commits = [self.commits[1], commit];
     }
 
+    /// Whether the entry that ends a change is appended, and the end is not reported yet.
+    pub(super) fn is_ending(&self) -> bool {
+        self.ending.is_some()
+    }
+
     /// The commit index two heartbeats ago.
     pub(super) fn settled(&self) -> Index {
         self.commits[0]
@@ -181,7 +186,8 @@ impl Leader {
             return Err(ChangeRefusal::NotReady);
         }
         if !replica.is_configuration_committed() {
-            return Err(ChangeRefusal::InProgress);
+            let is_raise = !self.change.is_ending() && replica.configuration().change.is_none();
+            return Err(if is_raise { ChangeRefusal::NotReady } else { ChangeRefusal::InProgress });
         }
         Ok(())
     }

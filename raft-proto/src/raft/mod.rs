@@ -40,6 +40,7 @@
 //! | an early election when the leader is known to be dead (ours) | `suspicion.rs` |
 //! | an idle group needs no heartbeats of its own (ours) | `quiescence.rs` |
 //! | voters without a state machine (dissertation §11.7.2) | `witness.rs` |
+//! | when the format and the version of a group rise (ours) | `upgrade.rs` |
 //!
 //! The other files hold no rule: `log.rs` keeps terms and recent entries in memory, `clocks.rs` keeps what wall clocks
 //! showed, `effect.rs` and `options.rs` have the types of what goes out and what comes in, and
@@ -76,6 +77,7 @@ mod suspicion;
 mod tests;
 mod ticks;
 mod transfer;
+mod upgrade;
 mod wall_time;
 mod witness;
 
@@ -91,6 +93,7 @@ pub use progress::Capacity;
 pub use replica::configuration_in;
 pub use snapshot::{FOR_REPAIR, Offer, TIMEOUTS_OF_A_SNAPSHOT};
 pub use transfer::TransferRefusal;
+pub use upgrade::Announced;
 
 use self::durability::Durability;
 use self::lease::{Promise, SentRounds};
@@ -233,6 +236,7 @@ impl Raft {
             has_capacity: true,
             clocks: clocks::Clocks::default(),
             is_disk_stuck: false,
+            is_raise_blocked: false,
             damaged: BTreeSet::new(),
             effects: Vec::new(),
         };

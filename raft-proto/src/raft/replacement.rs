@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use super::replica::Replica;
 use super::{Directory, Leader, Raft};
-use crate::types::{Change, MemberChange, MemberRole, ServerId, Time};
+use crate::types::{Change, Member, MemberChange, MemberRole, ServerId, Time};
 
 impl Raft {
     /// Takes the first step, if its time has come, for a server that asks for the place of its name and answers at this address.
@@ -42,6 +42,20 @@ impl Raft {
             MemberChange::Add { id, role: MemberRole::Learner, priority: predecessor.priority, address, metadata };
         let changes = Vec::from_iter(learners.map(|member| MemberChange::Remove { id: member.id }).chain([add]));
         self.change_members(now, &changes, &BTreeMap::from([(id, directory)]), Duration::ZERO).is_ok()
+    }
+
+    /// The same for a name that is vacant after a restore. The server gets a vote when it has caught up.
+    pub fn fill_vacancy(
+        &mut self,
+        now: Time,
+        (id, directory): (ServerId, Directory),
+        (address, metadata): (String, Vec<u8>),
+    ) -> bool {
+        // The snapshot may be long.
+        const DAY: Duration = Duration::from_secs(24 * 3600);
+        let add =
+            MemberChange::Add { id, role: MemberRole::Voter, priority: Member::DEFAULT_PRIORITY, address, metadata };
+        self.change_members(now, &[add], &BTreeMap::from([(id, directory)]), DAY).is_ok()
     }
 }
 

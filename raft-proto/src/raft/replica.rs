@@ -50,6 +50,8 @@ pub(super) struct Replica {
     pub(super) has_capacity: bool,
     /// Whether the disk makes no progress. Such a server leads only if there is no other voter.
     pub(super) is_disk_stuck: bool,
+    /// Whether the log has a raise that too few voters know to commit it (`upgrade.rs`). Such a server does not lead.
+    pub(super) is_raise_blocked: bool,
     /// The entries of the log whose bytes the disk has damaged (`repair.rs`).
     pub(super) damaged: BTreeSet<Index>,
     /// This server's wall clock, and what peers reported of theirs.
@@ -64,7 +66,7 @@ pub(super) struct Replica {
 /// The entry is of such a kind, but its payload cannot be decoded.
 pub fn configuration_in(entry: &Entry) -> Result<Option<Configuration>, CodecError> {
     match entry.kind {
-        EntryKind::Configuration => codec::decode(&entry.payload).map(Some),
+        EntryKind::Configuration | EntryKind::Upgrade => codec::decode(&entry.payload).map(Some),
         EntryKind::Recovery => codec::decode(&entry.payload).map(|it: QuorumRecovery| Some(it.configuration)),
         _ => Ok(None),
     }

@@ -32,6 +32,10 @@ impl Raft {
         let replica = &mut self.replica;
         assert!(index <= replica.delivered, "a snapshot covers only entries that the state machine was given");
         replica.compacted = replica.compacted.max(index);
+        // A new member may not know the commands of an older version any more. It needs the snapshot.
+        if let Some(upgrade) = replica.upgraded_at(replica.compacted) {
+            replica.log.evict(upgrade.min(replica.durability.durable()), 0);
+        }
         replica.evict();
     }
 

@@ -7,8 +7,8 @@ use bytes::Bytes;
 
 use super::{DirectoryKey, ReadError, RecordNumber, SnapshotError, StorageError, WriteNumber};
 use crate::types::{
-    ClusterId, Configuration, DiskError, Entry, FileName, GroupId, HardState, Identity, Incarnation, Index, Lack,
-    Lineage, LogTime, Position, Revision, ServerId, SnapshotMeta, Term,
+    ClusterId, Configuration, DiskError, Entry, FileName, Format, GroupId, HardState, Identity, Incarnation, Index,
+    Lack, Lineage, LogTime, Position, Revision, ServerId, SnapshotMeta, Term,
 };
 
 /// Which server the directory belongs to, and how the log uses it.
@@ -20,6 +20,8 @@ pub struct StorageOptions {
     pub server: ServerId,
     /// Whether the server is a witness. A directory of the other kind is refused. A witness gives dead segments back at once.
     pub is_witness: bool,
+    /// The newest format that the server knows. A directory with bytes of a later one is refused.
+    pub newest_format: Format,
     /// The length to which segments grow, in bytes: a multiple of 4 KiB, at least 64 KiB, at most 2 GiB.
     pub segment_bytes: u64,
     /// The length of the first segment, unless `segment_bytes` is less. Each further one is twice as long as the longest before it.

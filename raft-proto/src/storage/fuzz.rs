@@ -4,6 +4,7 @@ use std::path::{Component, Path};
 
 use bytes::Bytes;
 
+use super::format::backup::BackupReader;
 use super::format::batch::{self, Frame, ROW_BYTES, Tables};
 use super::format::header::{FILE_HEADER_BYTES, seal, u32_at, u64_at};
 use super::format::listing::Listing;
@@ -139,6 +140,18 @@ pub fn snapshot(input: &[u8]) -> bool {
     true
 }
 
+/// A backup. Whether it is one must not depend on the pieces in which it is read.
+pub fn backup(input: &[u8]) -> bool {
+    let read = |piece_bytes| {
+        let mut reader = BackupReader::default();
+        let mut pieces = input.chunks(piece_bytes).map(Bytes::copy_from_slice);
+        pieces.try_for_each(|piece| reader.push(piece).map(drop)).and_then(|()| reader.finish()).ok()
+    };
+    let whole = read(usize::MAX);
+    assert_eq!(whole, read(50));
+    whole.is_some()
+}
+
 /// The list of a host's files in a snapshot. Each name must lead down from a folder, as the system reads it.
 pub fn listing(input: &[u8]) -> bool {
     let Ok(listing) = Listing::decode(input) else { return false };
@@ -171,6 +184,7 @@ fn seal_snapshot(file: &mut [u8]) {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
+    use crate::storage::format::backup::{BackupFile, BackupHead};
     use crate::storage::format::batch::{BatchHead, BatchKind};
     use crate::storage::format::listing::{ListedFile, Packer};
     use crate::storage::format::manifest::{LiveSegment, Refused};
@@ -180,7 +194,7 @@ pub(crate) mod tests {
     use crate::storage::{DirectoryKey, SnapshotHead};
     use crate::types::{
         ClusterId, Configuration, EntryKind, HardState, Identity, Incarnation, Lineage, LogTime, Member, NewEntry,
-        Position, ServerId,
+        Position, ServerId, WallTime,
     };
 
     const GROUP: GroupId = GroupId(7);
@@ -262,11 +276,27 @@ pub(crate) mod tests {
         }
     }
 
+    /// A backup of two groups.
+    pub(crate) fn backup() -> Vec<u8> {
+        let mut head = BackupHead::new(ClusterId::new("demo").unwrap(), WallTime(9), 2);
+        head.release = "0.1.0".into();
+        let mut backup = head.encode().to_vec();
+        for group in [GROUP, GroupId(GROUP.0 + 1)] {
+            let blocks = encode_blocks(SnapshotSection::Host, b"state");
+            let file = [encode_header(&FileHead::new(group, &snapshot_head())), blocks, encode_footer(5)].concat();
+            let header = BackupFile { group, lineage: LINEAGE, bytes: file.len() as u64, crc: crc32c::crc32c(&file) };
+            backup.extend([header.encode(), file.into()].concat());
+        }
+        backup
+    }
+
     /// Examples for each target, by their names.
     pub(crate) fn examples() -> Vec<(&'static str, String, Vec<u8>)> {
         let segment =
             |number, end| LiveSegment { number, nonce: [number as u8; 16], bytes: 65536, first_sequence: 1, end };
         let manifest = Manifest {
+            format: Default::default(),
+            release: "0.1.0".into(),
             cluster: ClusterId::new("demo").unwrap(),
             server: ServerId(1),
             is_witness: false,
@@ -305,6 +335,7 @@ pub(crate) mod tests {
             ("checkpoint", "one group", checkpoint),
             ("snapshot", "three blocks", snapshot),
             ("snapshot", "two files", snapshot_with_files()),
+            ("backup", "two groups", backup()),
             ("listing", "two files", two_files().encode().to_vec()),
         ]
         .map(|(target, name, bytes)| (target, name.to_owned(), bytes))

@@ -44,9 +44,12 @@ pub use self::error::{ReadError, SnapshotError, StorageError};
 pub use self::events::{
     Pinned, ReadToken, Recovered, RecoveredGroup, SnapshotHead, SnapshotOrigin, StorageEvent, StorageOptions, TornTail,
 };
+pub use self::format::backup::{
+    BackupDefect, BackupFile, BackupGroup, BackupHead, BackupPart, BackupReader, BackupReport,
+};
 pub use self::format::key::DirectoryKey;
 pub use self::format::listing::{Extent, ListedFile, Listing, Packer};
-pub use self::format::names::is_ours as is_file_of_log;
+pub use self::format::names::{is_ours as is_file_of_log, snapshot_in};
 pub use self::format::record::{Record, RecordNumber, WriteNumber};
 pub use self::format::snapshot_file::SnapshotReader;
 pub use self::recovery::opening::Owner;

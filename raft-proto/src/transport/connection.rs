@@ -30,7 +30,7 @@ const HANDSHAKE_FRAME_BYTES: usize = 2 << 10;
 pub(super) const LONGEST_MESSAGE_BYTES: usize = Entry::LONGEST_COMMAND_BYTES + (1 << 20);
 
 /// The most groups whose lineages one connection keeps.
-const MAX_GROUPS: usize = 1 << 16;
+pub(crate) const MAX_GROUPS: usize = 1 << 16;
 
 /// The limits of a connection.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -224,6 +224,10 @@ impl Connection {
         let kind = message.kind();
         assert!(self.is_dialled || kind == FrameKind::Deleted, "each server sends only on what it dialled");
         assert!(is_allowed(kind, peer.purpose), "a {kind:?} message on a connection for {:?}", peer.purpose);
+        debug_assert!(
+            message.first_format() <= peer.format,
+            "a {kind:?} message in a format that the peer does not know"
+        );
         if let PeerMessage::Lineage(lineage) = *message {
             return self.queue_lineage(group, lineage);
         }
@@ -402,6 +406,9 @@ impl Connection {
             knows(group)?;
         }
         let message = PeerMessage::decode(kind, &metadata, payload)?;
+        if self.peer.as_ref().is_some_and(|peer| peer.format < message.first_format()) {
+            return Err(Violation::Value { kind, field: "format" });
+        }
         match &message {
             PeerMessage::Heartbeats(rows) => rows.iter().try_for_each(|row| knows(row.group))?,
             PeerMessage::HeartbeatReplies(rows) => rows.iter().try_for_each(|row| knows(row.group))?,

@@ -51,7 +51,11 @@ pub fn message(input: &[u8]) -> bool {
         _ => {
             let message = PeerMessage::decode(kind, &metadata, payload);
             match &message {
-                Ok(PeerMessage::BootstrapRefused { reason } | PeerMessage::NotMember { reason, .. }) => {
+                Ok(
+                    PeerMessage::BootstrapRefused { reason }
+                    | PeerMessage::NotMember { reason, .. }
+                    | PeerMessage::FormatNeeded { release: reason, .. },
+                ) => {
                     assert!(!reason.contains(char::is_control))
                 }
                 Ok(message) => assert_eq!(message.encode().into_frame(group).to_bytes(), frame, "{message:?}"),

@@ -1,4 +1,4 @@
-//! The handshake. Before any message of Raft, two servers check that they belong together, agree on a protocol version,
+//! The handshake. Before any message of Raft, two servers check that they belong together, agree on a format,
 //! and detect copies of data directories.
 //!
 //! ```text
@@ -33,10 +33,7 @@ use super::error::Violation;
 use super::frame::{Frame, FrameCutter, MAX_FRAME_BYTES, ReceivedFrame, handshake_frame, read_metadata};
 use super::kind::FrameKind;
 use super::refusal::{Refusal, RefusalKind, RefusedBy, check_certificate, read_refusal, refused_frame, wrong_server};
-use crate::types::{ClusterId, Identity, Incarnation, ServerId, ServerName, Subject, is_plain};
-
-/// The protocol version of this program. So far it is both the lowest and the highest that it speaks.
-pub const PROTOCOL_VERSION: u16 = 1;
+use crate::types::{ClusterId, Format, Identity, Incarnation, ServerId, ServerName, Subject, is_plain};
 
 /// In a Hello: any server at this address.
 const ANY_SERVER: ServerId = ServerId(0);
@@ -72,16 +69,16 @@ pub struct Local {
     pub name: Option<ServerName>,
     /// Whether it is a witness.
     pub is_witness: bool,
-    /// The lowest protocol version that it speaks.
-    pub version_min: u16,
-    /// The highest protocol version that it speaks.
-    pub version_max: u16,
+    /// The oldest format that it knows.
+    pub oldest_format: Format,
+    /// The newest format that it knows.
+    pub newest_format: Format,
 }
 
 impl Local {
-    /// A server that speaks the protocol versions of this program.
+    /// A server that knows the formats of this release.
     pub fn new(cluster: ClusterId, id: ServerId, identity: Identity, incarnation: Incarnation) -> Self {
-        let (version_min, version_max) = (PROTOCOL_VERSION, PROTOCOL_VERSION);
+        let (oldest_format, newest_format) = (Format::FIRST, Format::NEWEST);
         Self {
             cluster,
             id,
@@ -91,8 +88,8 @@ impl Local {
             client_address: None,
             name: None,
             is_witness: false,
-            version_min,
-            version_max,
+            oldest_format,
+            newest_format,
         }
     }
 }
@@ -151,8 +148,8 @@ pub struct Peer {
     pub identity: Identity,
     /// The present incarnation of that directory.
     pub incarnation: Incarnation,
-    /// The protocol version spoken.
-    pub version: u16,
+    /// The newest format that both sides know.
+    pub format: Format,
     /// What the connection is for.
     pub purpose: Purpose,
     /// The address at which it says that others dial it, if it dialled us and knows it. Nothing proves this address.
@@ -170,8 +167,8 @@ pub struct Peer {
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Hello {
-    version_min: u16,
-    version_max: u16,
+    oldest_format: Format,
+    newest_format: Format,
     cluster: String,
     from: ServerId,
     /// 0: any server at this address.
@@ -187,7 +184,7 @@ pub(super) struct Hello {
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Welcome {
-    version: u16,
+    format: Format,
     id: ServerId,
     identity: Identity,
     incarnation: Incarnation,
@@ -252,8 +249,8 @@ impl Handshake {
         purpose: Purpose,
     ) -> (Self, Frame) {
         let hello = Hello {
-            version_min: local.version_min,
-            version_max: local.version_max,
+            oldest_format: local.oldest_format,
+            newest_format: local.newest_format,
             cluster: local.cluster.as_str().to_owned(),
             from: local.id,
             to: to.unwrap_or(ANY_SERVER),
@@ -333,19 +330,19 @@ impl Handshake {
         if hello.client_address.iter().chain([&hello.address]).any(|it| it.len() > MAX_ADDRESS_BYTES || !is_plain(it)) {
             return Err(impossible("address"));
         }
-        if hello.version_min > hello.version_max {
+        if hello.oldest_format > hello.newest_format {
             return Err(impossible("version range"));
         }
-        let version = hello.version_max.min(self.local.version_max);
+        let format = hello.newest_format.min(self.local.newest_format);
         let checked = check_certificate(self.authenticated, Subject::of_server(hello.from, hello.name))
-            .and_then(|()| self.check_hello(&hello, &cluster, version))
+            .and_then(|()| self.check_hello(&hello, &cluster, format))
             .and_then(|()| registry.check_peer(hello.from, hello.identity, hello.name));
         if let Err(refusal) = checked {
             return Ok(refuse(Some((hello.from, hello.identity)), refusal));
         }
         let remembered = remembered(hello.identity, hello.incarnation, registry);
         let welcome = Welcome {
-            version,
+            format,
             id: self.local.id,
             identity: self.local.identity,
             incarnation: self.local.incarnation,
@@ -358,7 +355,7 @@ impl Handshake {
             id: hello.from,
             identity: hello.identity,
             incarnation: hello.incarnation,
-            version,
+            format,
             purpose,
             address: Some(hello.address).filter(|address| !address.is_empty()),
             client_address: hello.client_address,
@@ -370,13 +367,13 @@ impl Handshake {
         Ok(Step { reply: Some(handshake_frame(FrameKind::Welcome, &welcome)), end: None })
     }
 
-    fn check_hello(&self, hello: &Hello, cluster: &ClusterId, version: u16) -> Result<(), Refusal> {
-        let Local { cluster: ours, id, version_min, version_max, .. } = &self.local;
-        if version < *version_min || version < hello.version_min {
+    fn check_hello(&self, hello: &Hello, cluster: &ClusterId, format: Format) -> Result<(), Refusal> {
+        let Local { cluster: ours, id, oldest_format, newest_format, .. } = &self.local;
+        if format < *oldest_format || format < hello.oldest_format {
             let text = format!(
-                "server {id} speaks protocol versions {version_min} to {version_max} and server {} speaks {} to {}: \
+                "server {id} knows the formats {oldest_format} to {newest_format} and server {} knows {} to {}: \
                  upgrade the older one",
-                hello.from, hello.version_min, hello.version_max
+                hello.from, hello.oldest_format, hello.newest_format
             );
             return Err(Refusal::new(RefusalKind::Version, text));
         }
@@ -414,9 +411,9 @@ impl Handshake {
         welcome: Welcome,
         registry: &dyn Registry,
     ) -> Result<Step, Violation> {
-        let Welcome { version, id, identity, incarnation, challenge, remembered: handed_back, name, is_witness } =
+        let Welcome { format, id, identity, incarnation, challenge, remembered: handed_back, name, is_witness } =
             welcome;
-        if !(self.local.version_min..=self.local.version_max).contains(&version) {
+        if !(self.local.oldest_format..=self.local.newest_format).contains(&format) {
             return Err(Violation::Value { kind: FrameKind::Welcome, field: "version" });
         }
         if id.0 == 0 {
@@ -433,7 +430,7 @@ impl Handshake {
             id,
             identity,
             incarnation,
-            version,
+            format,
             purpose,
             address: None,
             client_address: None,

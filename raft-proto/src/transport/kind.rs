@@ -1,5 +1,7 @@
 //! The kinds of frames, by their numbers on the wire.
 
+use crate::types::Format;
+
 /// What a frame carries. The numbers are on the wire and are never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[repr(u8)]
@@ -16,6 +18,8 @@ pub enum FrameKind {
     LineageRefused = 0x11,
     DeletionQuery = 0x12,
     Deleted = 0x13,
+    Versions = 0x14,
+    FormatNeeded = 0x15,
     Introduce = 0x18,
     BootstrapEntryRequest = 0x19,
     BootstrapEntry = 0x1a,
@@ -50,11 +54,12 @@ pub enum FrameKind {
     DigestReport = 0x61,
     RepairRequest = 0x68,
     RepairReply = 0x69,
+    Trial = 0x7f,
 }
 
 impl FrameKind {
     /// Every kind, in the order of the numbers.
-    pub const ALL: [Self; 45] = [
+    pub const ALL: [Self; 48] = [
         Self::Hello,
         Self::Welcome,
         Self::Confirm,
@@ -66,6 +71,8 @@ impl FrameKind {
         Self::LineageRefused,
         Self::DeletionQuery,
         Self::Deleted,
+        Self::Versions,
+        Self::FormatNeeded,
         Self::Introduce,
         Self::BootstrapEntryRequest,
         Self::BootstrapEntry,
@@ -100,11 +107,21 @@ impl FrameKind {
         Self::DigestReport,
         Self::RepairRequest,
         Self::RepairReply,
+        Self::Trial,
     ];
 
-    /// The kind with this number. `None` if no protocol version known here has it.
+    /// The last kind of each format. The numbers of a later format are above those of the earlier ones.
+    const LAST_OF_FORMAT: [(Self, Format); 2] = [(Self::RepairReply, Format::FIRST), (Self::Trial, Format::TRIAL)];
+
+    /// The kind with this number. `None` if no format known here has it.
     pub fn from_number(number: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| *kind as u8 == number)
+    }
+
+    /// The first format that has frames of this kind. A group sends none before that format is committed.
+    pub fn first_format(self) -> Format {
+        let found = Self::LAST_OF_FORMAT.into_iter().find(|(last, _)| self <= *last);
+        found.expect("a new kind begins a new format").1
     }
 
     /// Whether the group's lineage must come before a message of this kind: the message concerns the log of a bootstrapped group.
@@ -121,6 +138,7 @@ impl FrameKind {
                 | Self::Lineage
                 | Self::LineageRefused
                 | Self::DeletionQuery
+                | Self::Versions
                 | Self::Deleted
                 | Self::Introduce
                 | Self::BootstrapEntryRequest

@@ -15,8 +15,8 @@ use super::frame::{Frame, FrameCutter, FrameDraft, MAX_FRAME_BYTES, check_length
 use super::heartbeats::{HeartbeatReplyRow, HeartbeatRow, ServerHeartbeat};
 use super::kind::FrameKind;
 use crate::types::{
-    AppendOutcome, Ballot, Entry, EntryKind, FIRST_INDEX, GroupId, Incarnation, Index, Lineage, LogTime, Message,
-    NewEntry, Position, Revision, ServerId, SnapshotMeta, StateDigest, Term,
+    AppendOutcome, Ballot, Entry, EntryKind, FIRST_INDEX, Format, GroupId, Incarnation, Index, Lineage, LogTime,
+    Message, NewEntry, Position, Revision, ServerId, SnapshotMeta, StateDigest, Term, Version, VersionRange,
 };
 use crate::types::{cut, received};
 
@@ -201,6 +201,23 @@ pub enum PeerMessage {
         /// The index that the read must cover. `None` if the sender does not lead this term, or no longer does.
         index: Option<Index>,
     },
+    /// The versions of the sender's state machine for this group, and the one at which it holds the group. It is valid for as long
+    /// as the connection lasts. Without it, the sender has version 0.
+    Versions {
+        /// `None`: the sender does not run the group any more.
+        range: Option<VersionRange>,
+        /// See [`Program::version_limit`](crate::types::Program::version_limit).
+        limit: Option<Version>,
+    },
+    /// Stands for a message of a group whose format the receiver does not know.
+    FormatNeeded {
+        /// That format.
+        format: Format,
+        /// The first release that knows it.
+        release: String,
+    },
+    /// The frame that [`Format::TRIAL`] adds. It means nothing.
+    Trial,
     /// A leader asks for the digest of the receiver's state at a digest request. Repeated until it is answered.
     DigestQuery {
         /// The index of the digest request.
@@ -360,11 +377,25 @@ impl PeerMessage {
             Self::ForwardReply { .. } => FrameKind::ForwardReply,
             Self::ReadIndex { .. } => FrameKind::ReadIndex,
             Self::ReadIndexReply { .. } => FrameKind::ReadIndexReply,
+            Self::Versions { .. } => FrameKind::Versions,
+            Self::FormatNeeded { .. } => FrameKind::FormatNeeded,
+            Self::Trial => FrameKind::Trial,
             Self::DigestQuery { .. } => FrameKind::DigestQuery,
             Self::DigestReport { .. } => FrameKind::DigestReport,
             Self::RepairRequest { .. } => FrameKind::RepairRequest,
             Self::RepairReply { .. } => FrameKind::RepairReply,
         }
+    }
+
+    /// The first format in which it can be said.
+    pub fn first_format(&self) -> Format {
+        let entries = match self {
+            Self::Raft(Message::Append { entries, .. }) | Self::RepairReply { entries: Ok(entries), .. } => {
+                &entries[..]
+            }
+            _ => &[],
+        };
+        entries.iter().map(Entry::first_format).fold(self.kind().first_format(), Format::max)
     }
 
     /// Encodes the message in one pass over its entries. Allocates once for header and metadata, and once for each run
@@ -412,7 +443,9 @@ impl PeerMessage {
             Self::Newcomer(newcomer) => plain!(newcomer),
             Self::Disproof { newcomer, disproof } => plain!(newcomer, disproof),
             Self::Lineage(lineage) | Self::LineageRefused(lineage) | Self::Deleted(lineage) => plain!(lineage),
-            Self::DeletionQuery => plain!(),
+            Self::DeletionQuery | Self::Trial => plain!(),
+            Self::Versions { range, limit } => plain!(range, limit),
+            Self::FormatNeeded { format, release } => plain!(format, cut(release)),
             Self::Introduce { digest, bootstrapped } => plain!(digest, bootstrapped),
             Self::BootstrapEntryRequest { digest } => plain!(digest),
             Self::BootstrapEntry { lineage, is_chosen, entry } => {
@@ -550,6 +583,14 @@ impl PeerMessage {
             FrameKind::ForwardReply => plain!(|request, answer| Self::ForwardReply { request, answer }),
             FrameKind::ReadIndex => plain!(|request, term| Self::ReadIndex { request, term }),
             FrameKind::ReadIndexReply => plain!(|request, index| Self::ReadIndexReply { request, index }),
+            FrameKind::Versions => plain!(|range, limit| Self::Versions { range, limit }),
+            FrameKind::FormatNeeded => {
+                plain!(|format, release| Self::FormatNeeded { format, release: received(release) })
+            }
+            FrameKind::Trial => {
+                check_length(kind, 0, &payload)?;
+                read_metadata(kind, metadata).map(|()| Self::Trial)?
+            }
             FrameKind::DigestQuery => plain!(|index| Self::DigestQuery { index }),
             FrameKind::DigestReport => {
                 plain!(|index, incarnation, digest| Self::DigestReport { index, incarnation, digest })

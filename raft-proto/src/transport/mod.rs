@@ -23,12 +23,13 @@ mod outbox;
 mod refusal;
 
 pub use backoff::Backoff;
+pub(crate) use connection::MAX_GROUPS;
 pub use connection::{Connection, ConnectionEvent, ConnectionLimits};
 pub use error::Violation;
 pub use forward::{ForwardAnswer, ForwardId, ForwardRefusal};
 pub use frame::{Frame, HEADER_BYTES, MAX_FRAME_BYTES};
 pub(crate) use handshake::forge_confirm;
-pub use handshake::{Holds, Local, PROTOCOL_VERSION, Peer, Purpose, Registry};
+pub use handshake::{Holds, Local, Peer, Purpose, Registry};
 pub use heartbeats::{HeartbeatReplyRow, HeartbeatRow, Load, OF_ALL_GROUPS, ServerHeartbeat};
 pub use kind::FrameKind;
 pub use message::{ENTRY_ROW_BYTES, NoCopy, PeerMessage, SnapshotRefusal, raft_messages};

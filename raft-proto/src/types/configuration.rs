@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Identity, LogTime, ServerId, ServerName};
+use super::{Identity, LogTime, ServerId, ServerName, Versions};
 
 /// The role of a member.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -64,10 +64,14 @@ pub struct Configuration {
     /// The last [`Configuration::MAX_REMOVED`] servers that were removed, the latest one last. None of these ids is added again.
     /// A server whose name passed to another member is not among them: it may ask for that place again.
     pub removed: Vec<ServerId>,
+    /// After a restore: the names of former voters that have no member yet. An empty initial member with such a name is added.
+    pub vacant: Vec<ServerName>,
     /// The change in progress. If the leader fails, the next leader continues it.
     pub change: Option<Change>,
     /// The settings that all replicas share.
     pub settings: GroupSettings,
+    /// The format and the version of the group.
+    pub versions: Versions,
 }
 
 /// A membership change in progress. In the *learner phase* the new voters catch up with the log. If the voters change,
@@ -236,7 +240,10 @@ impl Configuration {
         let mut removed = self.removed.clone();
         removed.extend(self.members.iter().filter(|old| !has_place(old)).map(|old| old.id));
         removed.drain(..removed.len().saturating_sub(Self::MAX_REMOVED));
-        Self { members, outgoing_voters: Vec::new(), removed, change: None, settings: self.settings.clone() }
+        let (settings, versions) = (self.settings.clone(), self.versions);
+        let mut vacant = self.vacant.clone();
+        vacant.retain(|name| members.iter().all(|member| member.name != Some(*name)));
+        Self { members, outgoing_voters: Vec::new(), removed, vacant, change: None, settings, versions }
     }
 
     /// The member with this id, voter or learner.

@@ -18,6 +18,7 @@ mod status;
 mod text;
 mod time;
 mod trim;
+mod version;
 
 pub(crate) use configuration::nanoseconds;
 pub use configuration::{Change, Configuration, GroupSettings, Member, MemberChange, MemberRole};
@@ -47,3 +48,4 @@ pub use text::is_plain;
 pub(crate) use text::{cut, received, to_plain};
 pub use time::{LeaderContact, LogClock, LogTime, Time, WallTime};
 pub use trim::Trim;
+pub use version::{Format, Program, RELEASE, Version, VersionRange, Versions};

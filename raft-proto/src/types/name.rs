@@ -121,6 +121,8 @@ pub enum Subject {
     Named(ServerName),
     /// An operator. It may send the requests of operators, and is never a member.
     Operator,
+    /// A program that takes backups. It may read the data of all groups, and their status. An operator may not read the data.
+    Backup,
     /// A client, which may propose and query. The port of the servers refuses it.
     Client(ClientName),
     /// A client that may only query.
@@ -140,6 +142,7 @@ impl fmt::Display for Subject {
             Self::Server(id) => write!(f, "server {id}"),
             Self::Named(name) => write!(f, "server {name}"),
             Self::Operator => f.write_str("an operator"),
+            Self::Backup => f.write_str("a taker of backups"),
             Self::Client(name) => write!(f, "client {name}"),
             Self::Reader(name) => write!(f, "read-only client {name}"),
         }

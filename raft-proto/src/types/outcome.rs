@@ -59,6 +59,8 @@ pub enum Outcome {
     GroupStopped,
     /// The deletion of the group is committed.
     GroupDeleted,
+    /// Every command that was acknowledged before the request began is in the log through `index`.
+    CommitIndex { index: Index },
 }
 
 /// Why a request was certainly not applied.

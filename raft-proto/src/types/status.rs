@@ -1,6 +1,7 @@
 //! The status of a server and of its groups, as hosts and operators see it. On the wire, the fields are in this order:
 //! a new one changes the wire between operators and servers (docs/client-protocol.md).
 
+use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Configuration, ConsistencyCheck, Divergence, GroupId, Identity, Incarnation, Index, LeaderContact, Lineage,
-    LogClock, Revision, ServerId, Term,
+    LogClock, Program, Revision, ServerId, Term, Versions,
 };
 
 /// What a server is in a group (§5.1, Figure 4).
@@ -91,6 +92,12 @@ pub struct GroupStatus {
     pub damage: Option<String>,
     /// If the wall time of commands is far from the voters' clocks: how far, and what it does.
     pub wall_time_fault: Option<String>,
+    /// The format and the version of the group that this server knows to be committed.
+    pub versions: Versions,
+    /// The formats and versions that the program of this server knows.
+    pub program: Program,
+    /// If that program cannot follow the group: why, and what to do. This server then serves no requests.
+    pub outdated: Option<String>,
     /// When this server last heard from the leader. Operators do not get it, because they have other clocks.
     #[serde(skip)]
     pub contact: LeaderContact,
@@ -127,6 +134,8 @@ pub struct ServerStatus {
     pub connected_peers: Vec<ServerId>,
     /// What its clients do.
     pub clients: ClientCounts,
+    /// The release of its library.
+    pub release: Cow<'static, str>,
 }
 
 /// What the clients of a server do.

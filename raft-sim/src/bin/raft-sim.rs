@@ -27,7 +27,7 @@ fn main() -> ExitCode {
             eprintln!(
                 "usage: raft-sim --seeds N [--from S] [--threads T] | raft-sim --seed X [--trace] [--without THING,...]"
             );
-            eprintln!("       both also take --many-groups, --long-links or --witnesses");
+            eprintln!("       both also take --many-groups, --long-links, --witnesses or --upgrades");
             return ExitCode::from(2);
         }
     };
@@ -69,6 +69,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
             }
             "--many-groups" => arguments.options.scale = Scale::ManyGroups,
             "--long-links" => arguments.options.scale = Scale::LongLinks,
+            "--upgrades" => arguments.options.scale = Scale::Upgrades,
             "--witnesses" => arguments.options.scale = Scale::Witnesses,
             "--trace" => arguments.options.trace = true,
             other => return Err(format!("unknown argument {other}")),

@@ -48,6 +48,7 @@ impl World {
         self.expect_convergence();
         self.heal();
         self.end_the_unplaced();
+        self.upgrade_all();
         if self.exemptions.grant(Exemption::SlowStateMachine, self.profile.host_latency > QUICK_HOST) {
             self.profile.host_latency = QUICK_HOST;
         }
@@ -110,7 +111,7 @@ impl World {
         for group in 0..self.profile.groups {
             // The operator may have restarted all servers for an earlier group.
             if self.phase == (Phase::Liveness { since })
-                && let Err(why) = self.converged(group, passed)?
+                && let Err(why) = self.converged(group, passed)?.and_then(|()| self.is_upgraded(group))
             {
                 missing.get_or_insert(why);
             }

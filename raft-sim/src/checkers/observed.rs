@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use raft_proto::endpoint::{Endpoint, Event, Me, Observed, RequestId, Role, StartMode};
 use raft_proto::memory_disk::SyncedFiles;
-use raft_proto::types::{AppendOutcome, Configuration, FIRST_INDEX, Index, Message, Time};
+use raft_proto::types::{AppendOutcome, Configuration, FIRST_INDEX, Format, Index, Message, Time};
 
 use super::history::{Ended, Request};
 use super::invariants::{EntryId, Seen, at as server_at};
@@ -16,6 +16,7 @@ use crate::exemptions::Exemption;
 use crate::faults::moments::Moment;
 use crate::run::profile::Scale;
 use crate::run::trace::Kind;
+use crate::scenarios::upgrades::ALL_VERSIONS;
 
 /// The step of a change of members that a leader has just reached.
 fn moment_of(
@@ -233,7 +234,7 @@ impl World {
         let broken = |what: String| Err(Violation::new(rule, format!("server {server}: {what}")));
         let mut files = SyncedFiles(&self.servers[server].disk);
         let mut settings = self.profile.settings.clone();
-        settings.is_witness = self.is_witness(server);
+        (settings.is_witness, settings.newest_format) = (self.is_witness(server), Format::TRIAL);
         let mut endpoint =
             match Endpoint::open(settings, Me { id: self.id_of(server), ..Self::me(server) }, &mut files, [7; 32]) {
                 Ok(endpoint) => endpoint,
@@ -243,8 +244,15 @@ impl World {
         if self.is_witness(server) {
             endpoint.flush(Time(0));
         } else {
-            endpoint
-                .handle(Time(0), Event::StartGroup { group: group_id(group), mode: StartMode::Restart, applied: 0 });
+            endpoint.handle(
+                Time(0),
+                Event::StartGroup {
+                    group: group_id(group),
+                    mode: StartMode::Restart,
+                    applied: 0,
+                    versions: ALL_VERSIONS,
+                },
+            );
         }
         let Some(view) = endpoint.observe(group_id(group)) else {
             return broken(format!("it names term {term}, and its synced bytes know no such group"));

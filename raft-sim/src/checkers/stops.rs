@@ -63,6 +63,9 @@ impl World {
             return Ok(());
         }
         let saved = this.saved[group_at(group)].revision;
+        if self.is_too_old(server, &reason) {
+            return Ok(());
+        }
         if reason.contains("has dropped") && !self.invariants[group_at(group)].has_command(saved) {
             self.remove_own_state(server, group_at(group));
             return Ok(());

@@ -323,7 +323,9 @@ impl World {
             }
             Outcome::Unknown(_) => Ended::Unknown,
             Outcome::SnapshotTaken { revision, .. } => Ended::Applied(*revision),
-            Outcome::MembersChanged { index } | Outcome::ChangeCancelled { index } => Ended::Applied(*index),
+            Outcome::MembersChanged { index } | Outcome::ChangeCancelled { index } | Outcome::CommitIndex { index } => {
+                Ended::Applied(*index)
+            }
             Outcome::LeadershipTransferred { .. } | Outcome::TransferCancelled { .. } => Ended::Applied(0),
             Outcome::ConsistencyChecked(check) => {
                 self.compared(group_at(group), tag_of(request_id), check)?;
@@ -421,7 +423,9 @@ impl World {
                 self.coverage.groups_deleted_unstarted += u64::from(!self.is_up(server, group_at(*group)));
                 self.servers[server].deleted.insert(group_at(*group));
             }
-            HostEvent::Bootstrapped { .. } => self.coverage.joins += u64::from(server >= self.profile.initial),
+            HostEvent::Bootstrapped { group } if server >= self.profile.initial => {
+                self.joined(server, group_at(*group))
+            }
             HostEvent::Diverged { group, check } => self.check_difference(group_at(*group), check)?,
             _ => {}
         }
@@ -429,6 +433,7 @@ impl World {
         match host_event {
             HostEvent::ServerStopped { reason } => self.stopped(server, None, &reason)?,
             HostEvent::GroupStopped { group, reason } => self.stopped(server, Some(group_at(group)), &reason)?,
+            HostEvent::Refused { reason, .. } if self.is_too_old(server, &reason) => {}
             HostEvent::Refused { reason, peer, identity, .. } if !self.may_be_refusal(server, identity) => {
                 let what = format!("server {server} and {:?}: {reason}", peer.map(server_at));
                 return Err(Violation::new("no server is refused without a reason", what));
@@ -436,6 +441,18 @@ impl World {
             _ => {}
         }
         Ok(())
+    }
+
+    /// A new server has the bootstrap entry. If it got that from a server that a recovery has left behind, it is of the old group, too.
+    fn joined(&mut self, server: usize, group: usize) {
+        self.coverage.joins += 1;
+        let lineage_of = |server| self.status_of(server, group)?.lineage;
+        let is_alike =
+            |other: &usize| *other != server && lineage_of(*other).is_some_and(|it| Some(it) == lineage_of(server));
+        let alike = Vec::from_iter((0..self.profile.servers).filter(is_alike));
+        if !alike.is_empty() && alike.iter().all(|&other| self.invariants[group].was_left_behind(other)) {
+            self.invariants[group].is_of_old_group(server);
+        }
     }
 
     /// Whether a refusal between a server and this peer can be right. Two directories that belong to all groups never refuse each

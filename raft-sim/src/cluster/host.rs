@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use raft_proto::apply::{CommandEnd, Completion, Executor, FrozenSessions, Outcome, Work};
 use raft_proto::endpoint::{Extent, ListedFile, Listing, Packer, SessionHandle};
-use raft_proto::types::{Index, Reached, Revision, SnapshotSection};
+use raft_proto::types::{Index, Reached, Revision, SnapshotSection, Version};
 
 use super::timers::Timers;
 use crate::checkers::operations::Command;
@@ -146,6 +146,11 @@ impl State {
         answer.extend_from_slice(&answered.to_le_bytes());
         answer.resize(16 + crc as usize % 32, key as u8);
         answer
+    }
+
+    /// The state depends on the version at which each command is applied, and on where that has risen.
+    pub(crate) fn apply_version(&mut self, revision: Revision, version: Version) {
+        (self.revision, self.chain) = (revision, mix(self.chain, version.into()));
     }
 
     /// The same state, for an index between which and `applied` there is no command.

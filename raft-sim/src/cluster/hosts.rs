@@ -289,6 +289,13 @@ impl World {
                 if self.fails_at(server, revision) {
                     return Ok(Some(Failure { applied: at, message: "as the simulator wants".to_owned() }));
                 }
+                if command.version > 0 {
+                    self.host(server, group).state.apply_version(revision, command.version);
+                }
+                if batch.upgrade().is_some() {
+                    self.coverage.upgrades += 1;
+                    continue;
+                }
                 if command.is_tick {
                     self.apply_tick(server, group, &command)?;
                     continue;

@@ -60,6 +60,7 @@ use crate::scenarios::limits::memory_limits;
 use crate::scenarios::lineages::{Lineages, Sequel};
 use crate::scenarios::remedies::Remedies;
 use crate::scenarios::slow_links::LongCommand;
+use crate::scenarios::upgrades::Programs;
 use crate::scenarios::volumes::Volumes;
 
 /// A running process.
@@ -155,6 +156,8 @@ pub(crate) struct World {
     /// The random stream of stops, deletions and changed settings.
     pub(crate) administration_rng: Rng,
     pub(crate) remedies: Remedies,
+    /// In a run with upgrades: which server runs which program.
+    pub(crate) programs: Option<Programs>,
     pub(crate) intruders: Intruders,
     /// The random stream of changed limits.
     pub(crate) limit_rng: Rng,
@@ -258,7 +261,8 @@ impl World {
         let mut rng = Rng::with_seed(options.seed);
         let mut attack_rng = stream(0x6174_7461_636b);
         let mut witness_rng = stream(0x77_6974_6e65_7373);
-        let has_witnesses = options.scale == Scale::Witnesses || !options.scale.is_small() && witness_rng.u8(..3) == 0;
+        let has_witnesses =
+            options.scale == Scale::Witnesses || options.scale != Scale::Usual && witness_rng.u8(..3) == 0;
         let mut profile = Profile::new(&mut rng);
         if has_witnesses {
             profile = profile.with_three_at_least();
@@ -343,6 +347,7 @@ impl World {
             damage_rng,
             administration_rng,
             remedies: Remedies::default(),
+            programs: (options.scale == Scale::Upgrades).then(|| Programs::new(stream(0x7570_6772_6164))),
             intruders: Intruders::new(unknown_peer_rng),
             limit_rng,
             limits: crate::scenarios::limits::Change::Usual,
@@ -389,6 +394,7 @@ impl World {
             (attacks.volume_interval.map(|interval| interval / 2), Scheduled::LoseVolume),
             (self.profile.digest_interval, Scheduled::CheckConsistency),
             (self.profile.administration_interval, Scheduled::Administer),
+            (self.programs.as_ref().map(|programs| programs.interval), Scheduled::ChangeProgram),
             (self.profile.corrupt_at, Scheduled::Corrupt),
         ] {
             if let Some(at) = at {
@@ -526,6 +532,8 @@ impl World {
             }
             Scheduled::Request => self.request()?,
             Scheduled::Operate => self.operate()?,
+            Scheduled::ChangeProgram => self.change_program(),
+            Scheduled::StartNewest { server } => self.start_newest(server),
             Scheduled::Administer => self.administer()?,
             Scheduled::SessionRequest => self.session_request()?,
             Scheduled::CheckConsistency => self.ask_to_compare()?,

@@ -49,11 +49,13 @@ impl World {
         let (mut settings, me) = self.arguments(server, settings);
         settings.is_witness = self.is_witness(server);
         self.remote.configure(server, &mut settings);
+        self.install_program(server, &mut settings);
         let this = &mut self.servers[server];
         this.epoch += 1;
         let opened = Endpoint::open(settings.clone(), me, &mut this.disk, seed);
         let endpoint = match opened {
             Ok(endpoint) => endpoint,
+            Err(error) if self.is_too_old(server, &error.to_string()) => return Ok(()),
             Err(error) => return self.refused_to_start(server, &error),
         };
         let groups = self.profile.groups;
@@ -135,7 +137,10 @@ impl World {
         if let Some(calls) = &mut self.calls {
             calls.start(server);
         }
-        self.feed(server, Event::StartGroup { group: group_id(group), mode, applied })
+        self.feed(
+            server,
+            Event::StartGroup { group: group_id(group), mode, applied, versions: self.versions_of(server) },
+        )
     }
 
     /// The initial members, as every operator should name them.
@@ -181,6 +186,7 @@ impl World {
         }
         self.check_observed(server, was_ready)?;
         self.check_replacements(server)?;
+        self.check_programs(server)?;
         self.carry_out(server, effects)?;
         self.set_alarm(server);
         self.ambush_the_coordinator(server);

@@ -36,6 +36,10 @@ pub(crate) enum Scheduled {
     Operate,
     /// A group is stopped or deleted, or settings change.
     Administer,
+    /// A server is restarted with another program.
+    ChangeProgram,
+    /// A server has refused to start with its program, and gets the newest one.
+    StartNewest { server: usize },
     /// A client with a session sends a request.
     SessionRequest,
     /// The operator compares the replicas.

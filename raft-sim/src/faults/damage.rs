@@ -7,8 +7,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use raft_proto::endpoint::{Effect, Event, OpenError, inspect};
+use raft_proto::endpoint::{Effect, Event, OpenError, inspect_in};
 use raft_proto::memory_disk::SyncedFiles;
+use raft_proto::types::Format;
 use raft_proto::types::{AppendOutcome, FileName, Index, Message, ReadFiles};
 
 use crate::checkers::violation::Violation;
@@ -39,7 +40,7 @@ struct Batch {
     tables_end: usize,
     payloads_end: usize,
     copy_start: usize,
-    /// It has the bootstrap entry, a configuration or a recovery.
+    /// It has the bootstrap entry, a configuration, an upgrade or a recovery.
     names_members: bool,
     /// Some of its sectors are not written.
     is_torn: bool,
@@ -50,6 +51,11 @@ fn may_be_refused(injuries: &[Injury], file: &str, offset: usize) -> bool {
     let in_file = || injuries.iter().filter(|injury| injury.file.0 == file);
     if file == "manifest" || is_snapshot(file) {
         return in_file().next().is_some();
+    }
+    // They were lost before the file became a segment, and the log now ends there.
+    let is_lost = |at| injuries.iter().any(|it| it.file.0.starts_with("spare-") && it.range == (at..at + BLOCK_BYTES));
+    if is_lost(offset) && is_lost(offset + BLOCK_BYTES) {
+        return true;
     }
     let is_hit = |part: Range<usize>| in_file().any(|it| it.range.start < part.end && part.start < it.range.end);
     in_file().filter_map(|injury| injury.batch.as_ref()).filter(|batch| batch.range.start == offset).any(|batch| {
@@ -100,7 +106,7 @@ fn batches(files: &mut dyn ReadFiles) -> Vec<Batch> {
                 tables_end: at + rows_start + records_bytes,
                 payloads_end: at + rows_start + records_bytes + payload_bytes,
                 copy_start: range.end - copy_bytes,
-                names_members: kinds.any(|kind| matches!(kind, 1 | 3 | 8)),
+                names_members: kinds.any(|kind| matches!(kind, 1 | 3 | 8 | 13)),
                 is_torn: stamps
                     .any(|stamp| stamp != &block[SECTOR_BYTES - 8..SECTOR_BYTES] && stamp.ends_with(&[0xb1; 2])),
                 range,
@@ -256,7 +262,7 @@ impl World {
         if !process.may_have_damage || !self.profile.rots {
             return None;
         }
-        let is_left = match inspect(&mut this.disk) {
+        let is_left = match inspect_in(&mut this.disk, Format::TRIAL) {
             Ok(report) => report.groups.iter().any(|it| it.group == id && it.behind_damage > 0),
             Err(refusal) => refusal.to_string().contains(&format!("snapshot-{id}-")),
         };

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raft_proto::apply::Batch;
-use raft_proto::types::{Entry, Revision, Term, Time, WallTime};
+use raft_proto::types::{Entry, EntryKind, Revision, Term, Time, WallTime};
 
 use super::moments::Clocks;
 use crate::checkers::invariants::at as server_at;
@@ -135,7 +135,9 @@ impl World {
         let clocks = &mut self.wall_clocks;
         if let (Wrong::One(wrong), Some(process)) = (clocks.wrong, &self.servers[server].process) {
             let configurations = process.endpoint.observe_configurations(group_id(group));
-            if configurations.iter().any(|(_, it)| it.voters().map(server_at).eq([wrong])) {
+            // A group that was stopped meanwhile shows none.
+            let has_recovered = server == wrong && batch.entries().iter().any(|it| it.kind == EntryKind::Recovery);
+            if has_recovered || configurations.iter().any(|(_, it)| it.voters().map(server_at).eq([wrong])) {
                 clocks.misled.insert(group);
             }
         }

@@ -26,6 +26,8 @@ pub enum Scale {
     LongLinks,
     /// As usual, and some servers are witnesses.
     Witnesses,
+    /// As usual, and servers are restarted with older and newer programs.
+    Upgrades,
 }
 
 impl Scale {
@@ -36,12 +38,13 @@ impl Scale {
             Self::ManyGroups => " --many-groups",
             Self::LongLinks => " --long-links",
             Self::Witnesses => " --witnesses",
+            Self::Upgrades => " --upgrades",
         }
     }
 
     /// Whether the cluster is small and its links are short, as all attacks need it.
     pub(crate) fn is_small(self) -> bool {
-        matches!(self, Self::Usual | Self::Witnesses)
+        matches!(self, Self::Usual | Self::Witnesses | Self::Upgrades)
     }
 }
 
@@ -440,7 +443,7 @@ impl Profile {
             self.network.slow_permille = 0;
         }
         match scale {
-            Scale::Usual | Scale::Witnesses => {}
+            Scale::Usual | Scale::Witnesses | Scale::Upgrades => {}
             Scale::ManyGroups => {
                 self.groups = rng.usize(100..=300);
                 self.settings.campaigns = rng.usize(16..=256);

@@ -15,4 +15,5 @@ pub(crate) mod quiescence;
 mod quorum;
 pub(crate) mod remedies;
 pub(crate) mod slow_links;
+pub(crate) mod upgrades;
 pub(crate) mod volumes;

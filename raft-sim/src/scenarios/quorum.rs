@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use raft_proto::endpoint::{Endpoint, GroupReport, Recovery, RecoveryRefusal, RecoveryRequest, inspect};
-use raft_proto::types::{ClusterId, RecoveryOptions, ServerId};
+use raft_proto::endpoint::{Endpoint, GroupReport, Recovery, RecoveryRefusal, RecoveryRequest, inspect_in};
+use raft_proto::types::{ClusterId, Format, RecoveryOptions, ServerId};
 
 use crate::checkers::invariants::{at as server_at, is_quorum};
 use crate::checkers::violation::Violation;
@@ -159,7 +159,8 @@ impl World {
 
     /// What a server's directory holds of the group.
     fn inspected(&mut self, group: usize, server: usize) -> Checked<GroupReport> {
-        let report = inspect(&mut self.servers[server].disk).map_err(|refusal| broken(server, &refusal))?;
+        let report =
+            inspect_in(&mut self.servers[server].disk, Format::TRIAL).map_err(|refusal| broken(server, &refusal))?;
         let found = report.groups.into_iter().find(|report| report.group == group_id(group));
         found.ok_or_else(|| broken(server, &"the group is not in its directory"))
     }
@@ -179,7 +180,7 @@ impl World {
                 clock: self.wall_clocks.read(server, self.queue.now()),
             };
             let seed = std::array::from_fn(|_| self.attack_rng.u8(..));
-            let recovery = match Recovery::open(&mut self.servers[server].disk, &request, seed) {
+            let recovery = match Recovery::open_in(&mut self.servers[server].disk, &request, Format::TRIAL, seed) {
                 Ok(recovery) => recovery,
                 Err(RecoveryRefusal::NotMember { .. } | RecoveryRefusal::OnlyVoter { .. }) => return Ok(None),
                 Err(RecoveryRefusal::Witness) if self.is_witness(server) => return Ok(None),

@@ -18,6 +18,17 @@ pub(super) fn finding(survey: &Survey, asked: &Asked, answer: &Answer) -> Option
     let server = Present { survey, asked, answer, name: asked.name() };
     server.of_directory().or_else(|| server.of_disk()).or_else(|| match &answer.group {
         None => Some(server.not_started()),
+        Some(GroupStatus { outdated: Some(reason), .. }) => Some(
+            Finding::degraded(
+                "outdated",
+                format!("the program of {} does not know the format or the version of the group", server.name),
+            )
+            .seen([reason.clone()])
+            .step(format!(
+                "Start {} with the program that the other members run. Its directory stays as it is.",
+                server.name
+            )),
+        ),
         Some(status) => (server.of_membership(status).or_else(|| server.of_connections(status)))
             .or_else(|| server.of_progress(status))
             .or_else(|| server.of_vote())

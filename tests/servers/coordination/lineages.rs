@@ -1,13 +1,14 @@
-//! Clients that run on while their group is recovered, or bootstrapped anew.
+//! Clients that run on while their group is recovered, restored, or bootstrapped anew.
 
 use std::time::{Duration, Instant};
 
 use raft_coordination::{Error, LeaseOptions, Op};
 use raft_engine::GroupId;
+use raft_engine::backup::{self, RestoreOptions};
 use raft_engine::offline::{RecoveryOptions, inspect, recover_quorum};
 
 use super::{LONG, Members, put};
-use crate::BOUND;
+use crate::{BOUND, until};
 
 impl Members {
     /// A group of one loses its directory.
@@ -43,6 +44,30 @@ fn leases_and_watches_end_with_their_lineage() {
         assert!(matches!(client.watch_once("", old, BOUND), Err(Error::Compacted { .. })));
         assert!(matches!(client.txn(&[Op::IfLease { lease: old }], BOUND), Err(Error::Condition { .. })));
         assert_eq!(client.renew(old, BOUND), Err(Error::LeaseEnded(old)));
+    }
+}
+
+/// A resource that fences takes only the highest token that it has seen.
+#[test]
+fn the_holder_after_a_restore_has_the_highest_token() {
+    let mut members = Members::start(1, &[]);
+    let (client, mut backup) = (members.remote(), Vec::new());
+    put(&members.own(1), "k", b"kept");
+    backup::write(&[members.group(1)], &mut backup, BOUND).unwrap();
+    let mut highest = client.acquire("lock", b"", LONG, BOUND).unwrap();
+    let now = || u64::try_from(std::time::UNIX_EPOCH.elapsed().unwrap().as_micros()).unwrap();
+    until("the group is a second old", || now() > highest + (1 << 20));
+    for _ in 0..2 {
+        members.stop(1);
+        let (directory, mut options) = (members.config(1).data_dir, RestoreOptions::default());
+        (options.id, options.recovery.are_holders_gone) = (Some(1), true);
+        std::fs::remove_dir_all(&directory).unwrap();
+        backup::restore(&mut &backup[..], &directory, &options, &mut |_| ()).unwrap();
+        members.open(1);
+        assert_eq!(client.renew(highest, BOUND), Err(Error::LeaseEnded(highest)));
+        let token = client.acquire("lock", b"", LONG, BOUND).unwrap();
+        assert!(token > std::mem::replace(&mut highest, token));
+        assert_eq!(client.get("k", BOUND).unwrap().unwrap().value, b"kept"[..]);
     }
 }
 

@@ -38,6 +38,7 @@ pub(super) struct Way {
     /// `None`: connections are not encrypted.
     pub(super) credentials: Option<Arc<tls::Credentials>>,
     pub(super) plaintext: Plaintext,
+    pub(super) takes_backups: bool,
 }
 
 impl Way {
@@ -78,7 +79,8 @@ impl Way {
             Some(credentials) => Some(line.secure(credentials, deadline)?),
             None => None,
         };
-        let mut link = Link::new(&self.cluster, Party::Operator { server: to }, authenticated);
+        let party = if self.takes_backups { Party::Backup { server: to } } else { Party::Operator { server: to } };
+        let mut link = Link::new(&self.cluster, party, authenticated);
         line.write(link.take_output().into_iter().collect(), deadline)?;
         let address = address.to_owned();
         let mut connection = Connection { line, link, received: Bytes::new(), calls: 0, address, server: ServerId(0) };
@@ -117,6 +119,20 @@ impl Connection {
         request: &OperatorRequest,
         deadline: Deadline,
     ) -> Result<OperatorAnswer, OperatorError> {
+        let sent = self.send(group, request, deadline)?;
+        match self.answer(deadline)? {
+            (call, answer) if call == sent => Ok(answer),
+            _ => Err(self.lost("it answered another request")),
+        }
+    }
+
+    /// Sends a request, and returns the number of the call.
+    pub(super) fn send(
+        &mut self,
+        group: GroupId,
+        request: &OperatorRequest,
+        deadline: Deadline,
+    ) -> Result<u64, OperatorError> {
         if is_in_callback() {
             return Err(OperatorError::InCallback);
         }
@@ -127,14 +143,27 @@ impl Connection {
             let reason = format!("the request is longer than {limit} bytes: make fewer changes at once");
             return Err(OperatorError::NotApplied(NotApplied::Invalid(reason)));
         };
-        let address = self.address.clone();
-        let replied = self.line.write([frame].into(), deadline).and_then(|()| self.receive(deadline));
-        match replied {
-            Ok(Heard::Reply(Reply::Answer { id, end: End::Operated(answer) })) if id == self.calls => Ok(*answer),
-            Ok(_) => Err(OperatorError::ConnectionLost { address, message: "it answered another request".into() }),
-            Err(Failure::TimedOut) => Err(OperatorError::Unknown(Unknown::TimedOut)),
-            Err(failure) => Err(OperatorError::ConnectionLost { address, message: failure.to_string() }),
+        self.line.write([frame].into(), deadline).map(|()| self.calls).map_err(|failure| self.error_of(&failure))
+    }
+
+    /// Waits for the next answer, and returns it with the number of its call.
+    pub(super) fn answer(&mut self, deadline: Deadline) -> Result<(u64, OperatorAnswer), OperatorError> {
+        match self.receive(deadline).map_err(|failure| self.error_of(&failure))? {
+            Heard::Reply(Reply::Answer { id, end: End::Operated(answer) }) => Ok((id, *answer)),
+            _ => Err(self.lost("it answered another request")),
         }
+    }
+
+    fn error_of(&self, failure: &Failure) -> OperatorError {
+        if matches!(failure, Failure::TimedOut) {
+            OperatorError::Unknown(Unknown::TimedOut)
+        } else {
+            self.lost(failure)
+        }
+    }
+
+    pub(super) fn lost(&self, message: impl ToString) -> OperatorError {
+        OperatorError::ConnectionLost { address: self.address.clone(), message: message.to_string() }
     }
 
     fn receive(&mut self, deadline: Deadline) -> Result<Heard, Failure> {

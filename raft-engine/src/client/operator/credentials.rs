@@ -21,12 +21,26 @@ pub struct Credentials {
     cluster: String,
     sources: Sources,
     plaintext: Plaintext,
+    takes_backups: bool,
 }
 
 impl Credentials {
     /// For the cluster with this name, without a secret or a certificate yet.
     pub fn new(cluster: impl Into<String>) -> Self {
-        Self { cluster: cluster.into(), sources: Sources::default(), plaintext: Plaintext::default() }
+        Self {
+            cluster: cluster.into(),
+            sources: Sources::default(),
+            plaintext: Plaintext::default(),
+            takes_backups: false,
+        }
+    }
+
+    /// The same for [`Operator::backup`](super::Operator::backup). That is a right of its own, because a backup has the data of
+    /// users. The certificate has `operator/backup` in the place of a server's id. It allows backups, snapshots and the status, and
+    /// nothing else.
+    #[must_use]
+    pub fn for_backups(self) -> Self {
+        Self { takes_backups: true, ..self }
     }
 
     /// Changes one setting by its name.
@@ -49,8 +63,11 @@ impl Credentials {
     pub(super) fn load(&self) -> Result<Way, ConfigError> {
         check_encryption(&self.sources, self.plaintext)?;
         let cluster = cluster_id(&self.cluster)?;
-        let owner = Owner { cluster: self.cluster.clone(), subject: Subject::Operator };
+        let owner = Owner {
+            cluster: self.cluster.clone(),
+            subject: if self.takes_backups { Subject::Backup } else { Subject::Operator },
+        };
         let credentials = load_credentials(&self.sources, &owner)?.map(|loaded| loaded.credentials());
-        Ok(Way { cluster, credentials, plaintext: self.plaintext })
+        Ok(Way { cluster, credentials, plaintext: self.plaintext, takes_backups: self.takes_backups })
     }
 }

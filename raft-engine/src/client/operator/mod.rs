@@ -4,6 +4,7 @@
 //! programs: tools, monitoring, scripts. It needs the address of one server, and what proves to the cluster that it may
 //! ask ([`Credentials`]). The servers decide what it may do; the code here only waits for them.
 
+mod backup;
 mod connection;
 mod credentials;
 mod error;
@@ -276,6 +277,18 @@ impl Operator {
     ) -> Result<Arc<ConsistencyCheck>, OperatorError> {
         match self.ask_leader(group, &OperatorRequest::CheckConsistency { timeout }, timeout)? {
             OperatorAnswer::Ended(Outcome::ConsistencyChecked(check)) => Ok(check),
+            other => Err(self.other_end(other)),
+        }
+    }
+
+    /// Raises the format of a group to the newest that all its members know, at the leader, without the waiting time. Afterwards no
+    /// member can go back to a release that does not know it. It succeeds, too, if the leader knows no newer format.
+    ///
+    /// # Errors
+    /// [`NotApplied::Invalid`] names a member that holds the group back.
+    pub fn upgrade(&mut self, group: GroupId, timeout: Duration) -> Result<(), OperatorError> {
+        match self.ask_leader(group, &OperatorRequest::Upgrade { timeout }, timeout)? {
+            OperatorAnswer::Ended(Outcome::MembersChanged { .. }) => Ok(()),
             other => Err(self.other_end(other)),
         }
     }

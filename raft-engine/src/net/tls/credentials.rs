@@ -115,7 +115,7 @@ impl Credentials {
         let sides: &[Side] = match owner.subject {
             Subject::Server(_) | Subject::Named(_) => &[Side::Acceptor, Side::Dialler],
             // No program dials an operator or a client.
-            Subject::Operator | Subject::Client(_) | Subject::Reader(_) => &[Side::Dialler],
+            Subject::Operator | Subject::Backup | Subject::Client(_) | Subject::Reader(_) => &[Side::Dialler],
         };
         for &side in sides {
             match self.trust.check(&self.shown, side, UnixTime::now()) {

@@ -7,6 +7,7 @@ use raft_proto::types::{ClientName, ServerId, ServerName, Subject};
 
 /// What operators have in the place of an id.
 const OPERATOR: &str = "operator";
+const BACKUP: &str = "operator/backup";
 /// What clients have in the place of an id, before their name; and those that are read-only.
 const CLIENT: &str = "client/";
 const READER: &str = "reader/";
@@ -73,6 +74,7 @@ impl Uris {
             Subject::Client(name) => format!("{}{CLIENT}{name}{}", self.before, self.after),
             Subject::Reader(name) => format!("{}{READER}{name}{}", self.before, self.after),
             Subject::Named(name) => format!("{}{name}{}", self.before, self.after),
+            Subject::Backup => format!("{}{BACKUP}{}", self.before, self.after),
             Subject::Operator => format!("{}{OPERATOR}{}", self.before, self.after),
         }
     }
@@ -81,6 +83,7 @@ impl Uris {
     pub(super) fn subject(&self, uri: &str) -> Option<Subject> {
         let subject = match uri.strip_prefix(&*self.before)?.strip_suffix(&*self.after)? {
             OPERATOR => Subject::Operator,
+            BACKUP => Subject::Backup,
             client if let Some(name) = client.strip_prefix(CLIENT) => Subject::Client(ClientName::new(name)?),
             reader if let Some(name) = reader.strip_prefix(READER) => Subject::Reader(ClientName::new(name)?),
             name if self.has_names

@@ -30,7 +30,7 @@ AT(raft_command, data, 24);
 AT(raft_command, length, 32);
 AT(raft_command, tag, 40);
 AT(raft_command, flags, 48);
-AT(raft_command, reserved0, 52);
+AT(raft_command, version, 52);
 AT(raft_command, wall_time, 56);
 AT(raft_command, client, 64);
 
@@ -73,7 +73,7 @@ SIZE(raft_time, 16);
 AT(raft_time, log_time, 0);
 AT(raft_time, wall_time, 8);
 
-SIZE(raft_state_machine, 144);
+SIZE(raft_state_machine, 160);
 AT(raft_state_machine, size, 0);
 AT(raft_state_machine, command_stride, 8);
 AT(raft_state_machine, completion_stride, 16);
@@ -92,8 +92,11 @@ AT(raft_state_machine, digest, 112);
 AT(raft_state_machine, snapshot_files, 120);
 AT(raft_state_machine, check, 128);
 AT(raft_state_machine, deadline, 136);
+AT(raft_state_machine, upgrade, 144);
+AT(raft_state_machine, version, 152);
+AT(raft_state_machine, oldest_version, 156);
 
-SIZE(raft_group_options, 96);
+SIZE(raft_group_options, 104);
 AT(raft_group_options, size, 0);
 AT(raft_group_options, group, 8);
 AT(raft_group_options, mode, 16);
@@ -107,6 +110,8 @@ AT(raft_group_options, setting_count, 64);
 AT(raft_group_options, contacts, 72);
 AT(raft_group_options, contact_count, 80);
 AT(raft_group_options, deadline, 88);
+AT(raft_group_options, version, 96);
+AT(raft_group_options, oldest_version, 100);
 
 SIZE(raft_proposal, 48);
 AT(raft_proposal, tag, 0);
@@ -161,7 +166,7 @@ AT(raft_server_info, log_writes, 80);
 AT(raft_server_info, log_bytes, 88);
 AT(raft_server_info, stopped_reason, 96);
 
-SIZE(raft_group_info, 936);
+SIZE(raft_group_info, 1200);
 AT(raft_group_info, size, 0);
 AT(raft_group_info, group, 8);
 AT(raft_group_info, role, 16);
@@ -189,6 +194,9 @@ AT(raft_group_info, applied_revision, 408);
 AT(raft_group_info, not_bootstrapped_reason, 416);
 AT(raft_group_info, leader_silence_ms, 672);
 AT(raft_group_info, damage, 680);
+AT(raft_group_info, version, 936);
+AT(raft_group_info, format, 940);
+AT(raft_group_info, outdated_reason, 944);
 
 SIZE(raft_metrics, 136);
 AT(raft_metrics, size, 0);
@@ -271,7 +279,7 @@ AT(raft_work_item, rejection_code, 72);
 AT(raft_work_item, client_length, 76);
 AT(raft_work_item, wall_time, 80);
 AT(raft_work_item, flags, 88);
-AT(raft_work_item, reserved0, 92);
+AT(raft_work_item, version, 92);
 
 SIZE(raft_work, 112);
 AT(raft_work, size, 0);

@@ -43,8 +43,8 @@ use self::replies::Replies;
 use self::table::{Bounds, Classification, Table};
 use crate::codec;
 use crate::types::{
-    Ballot, ClientName, ClusterId, Commands, Configuration, Entry, EntryKind, GroupClock, GroupId, GroupSettings,
-    GroupTime, Index, LogTime, PackedCommand, Reached, Revision, SessionId, SessionKey, Term, WallTime,
+    Ballot, ClientName, ClusterId, Commands, Configuration, Entry, EntryKind, GroupClock, GroupId, GroupTime, Index,
+    LogTime, PackedCommand, Reached, Revision, SessionId, SessionKey, Term, Version, WallTime,
 };
 
 /// The longest reply that is kept for retries, in bytes.
@@ -139,6 +139,9 @@ pub struct Command<'a> {
     /// The leader made it, because the deadline of the state machine has come. It has no bytes, and its result is dropped. Only a
     /// state machine that names deadlines gets ticks.
     pub is_tick: bool,
+    /// The version of the group at this command. It is the same on every server, and may be below that of the state machine. Apply
+    /// the command as that version did.
+    pub version: Version,
 }
 
 impl Command<'_> {
@@ -173,6 +176,8 @@ pub struct Admitted {
     clients: Vec<ClientName>,
     /// One for each request; empty if the host applies all of them.
     decisions: Vec<Decision>,
+    /// The version of the group. An upgrade is alone in its batch.
+    pub(super) version: Version,
 }
 
 impl Admitted {
@@ -206,8 +211,8 @@ impl Admitted {
         let data = &entry.payload[place.start as usize..place.end as usize];
         let wall_time = self.wall_times[place.entry as usize];
         let client = self.clients.get(place.client as usize).map(ClientName::as_str);
-        let (revision, is_tick) = (place.revision, entry.kind == EntryKind::Tick);
-        Command { revision, term: entry.term, log_time: entry.log_time, wall_time, data, client, is_tick }
+        let (revision, is_tick, version) = (place.revision, entry.kind == EntryKind::Tick, self.version);
+        Command { revision, term: entry.term, log_time: entry.log_time, wall_time, data, client, is_tick, version }
     }
 
     /// How far the state is when the entries through `index` are applied.
@@ -350,7 +355,7 @@ impl Sessions {
                 }
                 return;
             }
-            EntryKind::Tick => {
+            EntryKind::Tick | EntryKind::Upgrade => {
                 let place = Place { revision, entry: at, start: 0, end: 0, client: u32::MAX };
                 self.admit_command(place, term, None, included, admitted, changes)
             }
@@ -362,7 +367,7 @@ impl Sessions {
                     self.table.begin(entry, ended);
                 }
                 self.table.expire(ended);
-                if let Some(settings) = settings_of(entry) {
+                if let Some(Configuration { settings, .. }) = configuration_of(entry) {
                     changes.0.push(ReplyChange::Bound { bytes: settings.session_reply_bytes });
                     self.table.bounds = Bounds::from(&settings);
                 }
@@ -535,13 +540,15 @@ impl Place {
     }
 }
 
-/// The group settings in a configuration entry.
-fn settings_of(entry: &Entry) -> Option<GroupSettings> {
-    let configuration = match entry.kind {
+/// The configuration in a bootstrap entry, or in an entry that holds nothing else.
+pub(super) fn configuration_of(entry: &Entry) -> Option<Configuration> {
+    match entry.kind {
         EntryKind::BootstrapEntry => {
-            codec::decode::<(ClusterId, GroupId, Configuration, Option<Ballot>, Revision)>(&entry.payload).ok()?.2
+            let payload =
+                codec::decode::<(ClusterId, GroupId, Configuration, Option<Ballot>, Revision)>(&entry.payload);
+            payload.ok().map(|payload| payload.2)
         }
-        _ => codec::decode::<Configuration>(&entry.payload).ok()?,
-    };
-    Some(configuration.settings)
+        EntryKind::Configuration | EntryKind::Upgrade => codec::decode(&entry.payload).ok(),
+        _ => None,
+    }
 }

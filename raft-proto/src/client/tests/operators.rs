@@ -12,7 +12,7 @@ use crate::transport::tests::samples::{hex, member};
 use crate::types::{
     Certificates, Change, ClientCounts, Configuration, ConsistencyCheck, DigestAnswer, Divergence, Election,
     ElectionReason, EventKind, EventReport, GroupId, GroupSettings, GroupStatus, GroupSummary, HostDigest, Identity,
-    Incarnation, LogLevel, LogTime, Member, MemberChange, MemberRole, NotApplied, Outcome, PeerLink, Role,
+    Incarnation, Lineage, LogLevel, LogTime, Member, MemberChange, MemberRole, NotApplied, Outcome, PeerLink, Role,
     ServerHealth, ServerId, ServerStatus, StateDigest, Unknown,
 };
 
@@ -36,7 +36,8 @@ const VALUES: &[(&str, &str)] = &[
         "answer: server status",
         "0000000001000000 0000000011111111 1111111111111111 1111111109000000 0000000099000000 00000000a3a3a3a3 \
          a3a3a3a3a3a3a3a3 a3a3a3a301002100 0000000000000000 1000000000000200 0000000000000200 0000000000000300 \
-         0000000000000000 0000000000000000 0000000000000000 0000000000000000 0000000000000000 0000000000000100 \
+         0000000000000000 0000000000000000 0000000000000000 0000000000000000 0000000000000000 000000000000 \
+         0500000000000000 302e312e30 0100 \
          0000000000000700 0000000000000100 0000050000000000 0000010200000000 0000001400000000 0000001200000000 \
          0000000000010800 000000000000",
     ),
@@ -47,7 +48,8 @@ const VALUES: &[(&str, &str)] = &[
          0000776879000102 0000000000000001 0000000000000000 0000000111111111 1111111111111111 1111111103000000 \
          00000000613a3100 0000000000000000 00 0200000000000000 0100000000222222 2222222222222222 2222222222030000 \
          0000000000623a32 0100000000000000 6300 00 000000000000 0000010000000000 0000090000000000 0000000000000000 \
-         00000000a0b83046 0300000010000000 0001000100000000 0000000200000000 0000000900000000 0000000102000000 \
+         0000000000000000 00000000a0b83046 0300000010000000 000100 0100 00000000 00 \
+         0100000000 0000000200000000 0000000900000000 0000000102000000 \
          0000000001100000 0000000000010f00 00000000000001dd dddddddddddddddd dddddddddddddddd dddddddddddddddd \
          dddddddddddddd07 0000000300000000 0000000100000000 00000000000000dd dddddddddddddddd dddddddddddddddd \
          dddddddddddddddd dddddddddddddd07 0000000200000000 0000000100000003 0000000000000002 000000010f000000 \
@@ -76,6 +78,15 @@ const VALUES: &[(&str, &str)] = &[
     ("request: set", "0c00000001000000 0000000001000000 0000000061010000 000000000031"),
     ("request: stop", "0d00000000f2052a 01000000"),
     ("request: delete", "0e00000000f2052a 01000000"),
+    ("request: upgrade", "0f00000000f2052a 01000000"),
+    ("request: commit index", "1000000000f2052a 01000000"),
+    ("request: hold snapshot", "1100000012000000 00000000"),
+    ("request: read snapshot", "1200000007000000 0900000000000000"),
+    (
+        "answer: held",
+        "08000000aaaaaaaa aaaaaaaaaaaaaaaa aaaaaaaaaaaaaaaa aaaaaaaaaaaaaaaa aaaaaaaa09000000 0000000007000000",
+    ),
+    ("answer: piece", "0900000002000000 000000006162"),
     ("answer: group stopped", "0200000008000000"),
     ("answer: group deleted", "0200000009000000"),
     (
@@ -119,6 +130,10 @@ pub(crate) fn requests() -> Vec<(&'static str, OperatorRequest)> {
         ("request: set", OperatorRequest::Set { settings: vec![("a".into(), "1".into())] }),
         ("request: stop", OperatorRequest::Stop { timeout }),
         ("request: delete", OperatorRequest::Delete { timeout }),
+        ("request: upgrade", OperatorRequest::Upgrade { timeout }),
+        ("request: commit index", OperatorRequest::CommitIndex { timeout }),
+        ("request: hold snapshot", OperatorRequest::HoldSnapshot { through: 18 }),
+        ("request: read snapshot", OperatorRequest::ReadSnapshot { crc: 7, offset: 9 }),
     ]
 }
 
@@ -160,6 +175,7 @@ fn group_status() -> GroupStatus {
 
 pub(crate) fn answers() -> Vec<(&'static str, OperatorAnswer)> {
     let server = ServerStatus {
+        release: "0.1.0".into(),
         id: ServerId(1),
         identity: Identity([0x11; 16]),
         incarnation: Incarnation { number: 9, nonce: 0x99, mac: [0xa3; 16] },
@@ -213,6 +229,8 @@ pub(crate) fn answers() -> Vec<(&'static str, OperatorAnswer)> {
         ("answer: events", OperatorAnswer::Events(vec![event(99, "no")])),
         ("answer: metrics", OperatorAnswer::Metrics(vec!["a 1".into()])),
         ("answer: settings", OperatorAnswer::Settings(vec![("a".into(), "1".into())])),
+        ("answer: held", OperatorAnswer::Held { lineage: Lineage([0xaa; 32]), bytes: 9, crc: 7 }),
+        ("answer: piece", OperatorAnswer::Piece("ab".into())),
     ]
 }
 

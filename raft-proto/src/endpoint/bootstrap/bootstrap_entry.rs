@@ -16,7 +16,7 @@ use crate::endpoint::settings::InitialMember;
 use crate::raft::Directories;
 use crate::types::{
     Ballot, ClusterId, Configuration, Entry, EntryKind, FIRST_INDEX, GroupId, GroupSettings, Lineage, LogTime,
-    MAX_REVISION_FLOOR, Member, MemberRole, NewEntry, Position, Revision, ServerId,
+    MAX_REVISION_FLOOR, Member, MemberRole, NewEntry, Position, Revision, ServerId, Versions,
 };
 
 /// The payload of the bootstrap entry.
@@ -76,10 +76,18 @@ impl BootstrapEntry {
             members,
             outgoing_voters: Vec::new(),
             removed: Vec::new(),
+            vacant: Vec::new(),
             change: None,
             settings: settings.clone(),
+            versions: Versions::default(),
         };
         Self { cluster: cluster.clone(), group, configuration, ballot: None, revision }
+    }
+
+    /// The same with the format and the version that a function of the members gives.
+    pub(crate) fn with_versions(mut self, of: impl FnOnce(&[Member]) -> Versions) -> Self {
+        self.configuration.versions = of(&self.configuration.members);
+        self
     }
 
     /// Reads the payload of a bootstrap entry.

@@ -149,7 +149,7 @@ impl NamedBootstrap {
         let mut payload =
             BootstrapEntry::of_members(&cx.server.me.cluster, cx.id(), members, &self.settings, cx.first_revision());
         payload.ballot = Some(ballot);
-        Some(payload)
+        Some(payload.with_versions(|members| cx.first_versions(members)))
     }
 
     /// Why the group is not bootstrapped yet.

@@ -47,6 +47,26 @@ pub(crate) fn on_request(cx: &mut Context<'_>, peer: &Peer) -> bool {
                 cx.me()
             )
         }
+        _ if let Err(reason) = cx.program_to_add(id, peer.identity).check(configuration.versions) => {
+            format!("server {id} does not get the place of {name}, because {reason}")
+        }
+        (None, Some(_))
+            if let Some(initial) =
+                cx.settings.initial_member(name).filter(|_| configuration.vacant.contains(&name)) =>
+        {
+            let place = Member {
+                metadata: initial.metadata.clone(),
+                ..Member::voter(id, peer.identity, initial.address.clone())
+            };
+            let fill = |place| move |raft: &mut Raft| raft.fill_vacancy(now, (id, peer.into()), place);
+            if find(cx, peer, &place).and_then(|place| cx.common.run(fill(place))) == Some(true) {
+                return false;
+            }
+            format!(
+                "the group was restored, and its leader adds its servers one after the other. {name} must answer at {}",
+                place.address
+            )
+        }
         (None, _) => {
             format!("the group has no member with the name {name}: this server waits until an operator adds it")
         }

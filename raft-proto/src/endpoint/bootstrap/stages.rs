@@ -25,7 +25,7 @@ use crate::endpoint::event::{ConnectionId, HostEvent};
 use crate::endpoint::peers::Peers;
 use crate::raft::{Directory, Raft, Restored};
 use crate::transport::{Peer, PeerMessage};
-use crate::types::{Ballot, Configuration, Entry, HardState, Lineage, Position, Role, ServerId};
+use crate::types::{Ballot, Entry, HardState, Lineage, Position, Role, ServerId};
 
 /// How this server gets the bootstrap entry of a group, until it has it.
 #[derive(Debug, Default)]
@@ -103,8 +103,11 @@ impl Bootstrap {
     /// Tells a peer with which arguments this server was started, and whether it has a bootstrap entry. This is repeated on
     /// every new connection, because an answer may have been lost with the old one.
     pub(crate) fn introduce(&self, cx: &mut Context<'_>, to: ServerId) {
+        if cx.common.stopped.is_some() {
+            return;
+        }
+        cx.announce(to);
         let message = match self {
-            _ if cx.common.stopped.is_some() => return,
             Self::Joining(joining) => {
                 joining.named.iter().for_each(|named| named.introduce(cx, to));
                 if let Some(digest) = joining.agreed.filter(|_| joining.entry.is_none()) {
@@ -242,7 +245,8 @@ impl Bootstrap {
         let Bootstrapping { members, settings, .. } = &*bootstrapping;
         let payload =
             BootstrapEntry::new(&cx.server.me.cluster, cx.id(), members, settings, &directories, cx.first_revision());
-        match Configuration::check_witnesses(&payload.configuration().members) {
+        let payload = payload.with_versions(|members| cx.first_versions(members));
+        match cx.check_first_members(payload.configuration()) {
             Ok(()) => bootstrapping.take_entry(cx, payload.to_entry(), &payload),
             Err(reason) => self.on_refused(cx, cx.me(), reason),
         }
@@ -272,7 +276,11 @@ impl Bootstrap {
         if cx.common.stopped.is_some() {
             return;
         }
+        let versions = BootstrapEntry::read(&entry).map(|payload| payload.configuration().versions).unwrap_or_default();
         let taken = match self {
+            _ if let Err(reason) = cx.program().check_new_enough(versions) => {
+                Err(format!("server {} cannot be a member of group {}, because {reason}", cx.me(), cx.id()))
+            }
             Self::Bootstrapping(bootstrapping) if bootstrapping.entry.is_none() => {
                 let checked = bootstrapping.check_entry(&entry, cx.me(), cx.server.identity);
                 checked.map(|payload| bootstrapping.take_entry(cx, entry, &payload))
@@ -369,7 +377,7 @@ impl Joining {
     fn bootstrap_if_ready(&mut self, cx: &mut Context<'_>) {
         let named = self.named.as_ref().filter(|_| cx.server.takes_part() && cx.common.stopped.is_none());
         let Some(payload) = named.and_then(|named| named.bootstrap_entry(cx)) else { return };
-        if let Err(reason) = Configuration::check_witnesses(&payload.configuration().members) {
+        if let Err(reason) = cx.check_first_members(payload.configuration()) {
             self.refusal = Some((cx.me(), reason.clone()));
             return cx.report_refusal(cx.me(), reason);
         }

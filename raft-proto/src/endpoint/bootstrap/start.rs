@@ -15,7 +15,7 @@ use crate::raft::{Raft, Restored, configuration_in};
 use crate::storage::RecoveredGroup;
 use crate::types::{
     Configuration, Entry, EntryKind, FIRST_INDEX, FileName, GroupId, GroupSettings, Index, Member, MemberRole,
-    Position, QuorumRecovery, Reached, Revision, SnapshotMeta, Time,
+    Position, Program, QuorumRecovery, Reached, Revision, SnapshotMeta, Time, VersionRange,
 };
 
 /// The configurations in a group's log, by the index of their entries, ascending. The last one is in force.
@@ -55,14 +55,19 @@ impl Endpoint {
         self.recovered.values().filter(is_damaged).any(|group| is_alone(group) == Some(true))
     }
 
-    /// Starts a group. `applied` is the last command that the host's own state includes.
+    /// Starts a group. `applied` is the last command that the host's own state includes, and `versions` are those of its
+    /// state machine.
     pub(crate) fn start_group(
         &mut self,
         now: Time,
         id: GroupId,
         mode: StartMode,
-        applied: Revision,
+        (applied, versions): (Revision, VersionRange),
     ) -> Result<(), String> {
+        if versions.oldest > versions.newest {
+            let VersionRange { oldest, newest } = versions;
+            return Err(format!("the oldest version of the state machine, {oldest}, is above its version, {newest}"));
+        }
         if self.groups.get(id).is_some() {
             return Err(format!("group {id} is started already"));
         }
@@ -102,9 +107,10 @@ impl Endpoint {
         match (recovered, bootstrapping, mode) {
             (Some(recovered), bootstrapping, _) => {
                 check_restart(recovered, bootstrapping.as_ref(), applied)?;
+                check_program(recovered, self.shared.settings.program(versions), applied)?;
                 check_recovered_initial_member(recovered, &self.shared.settings)?;
                 let recovered = self.recovered.remove(&id).ok_or("the group was recovered")?;
-                self.continue_group(now, recovered, applied)
+                self.continue_group(now, recovered, applied, versions)
             }
             (None, _, _) if applied > 0 => {
                 let why =
@@ -116,15 +122,17 @@ impl Endpoint {
             }
             (None, Some(bootstrapping), _) => {
                 bootstrapping.check_new(&self.shared.settings)?;
-                self.begin_bootstrapping(now, id, bootstrapping);
+                self.begin_bootstrapping(now, (id, versions), bootstrapping);
                 Ok(())
             }
             (None, None, StartMode::Join { contacts }) => {
-                check_contacts(&contacts).map(|()| self.begin_joining(now, id, contacts, None))
+                check_contacts(&contacts).map(|()| self.begin_joining(now, (id, versions), contacts, None))
             }
-            (None, None, StartMode::Bootstrap { settings, .. }) => self.begin_named_bootstrap(now, id, settings),
+            (None, None, StartMode::Bootstrap { settings, .. }) => {
+                self.begin_named_bootstrap(now, (id, versions), settings)
+            }
             (None, None, _) if self.shared.settings.name.is_some() => {
-                self.begin_named_bootstrap(now, id, GroupSettings::default())
+                self.begin_named_bootstrap(now, (id, versions), GroupSettings::default())
             }
             (None, None, _) => {
                 Err("it is not in the data directory: give the members that bootstrap it, or join it".into())
@@ -133,19 +141,30 @@ impl Endpoint {
     }
 
     /// Begins to bootstrap a new group.
-    fn begin_bootstrapping(&mut self, now: Time, id: GroupId, bootstrapping: Bootstrapping) {
+    fn begin_bootstrapping(
+        &mut self,
+        now: Time,
+        (id, versions): (GroupId, VersionRange),
+        bootstrapping: Bootstrapping,
+    ) {
         let me = self.shared.server.me.id;
         let members = bootstrapping.members.clone();
-        self.groups.insert(Common::new(id, None), Group::new(now, Bootstrap::Bootstrapping(bootstrapping)));
+        self.groups.insert(Common::new(id, versions, None), Group::new(now, Bootstrap::Bootstrapping(bootstrapping)));
         let Some((group, mut cx)) = self.groups.enter(&mut self.shared, now, id) else { return };
         members.iter().for_each(|member| cx.know_peer(member.id, &member.address));
+        cx.announce_to_all();
         let others = members.iter().map(|member| member.id).filter(|&other| other != me);
         others.for_each(|other| group.bootstrap.introduce(&mut cx, other));
         group.bootstrap.bootstrap_if_ready(&mut cx);
     }
 
     /// A named server lacks a group: it asks the initial members for it, and bootstraps it with them if it does not exist.
-    fn begin_named_bootstrap(&mut self, now: Time, id: GroupId, group: GroupSettings) -> Result<(), String> {
+    fn begin_named_bootstrap(
+        &mut self,
+        now: Time,
+        (id, versions): (GroupId, VersionRange),
+        group: GroupSettings,
+    ) -> Result<(), String> {
         let settings = &self.shared.settings;
         if settings.name.is_none() || settings.initial_members.is_empty() {
             return Err("it is not in the data directory: set `initial_members`, or join it".into());
@@ -155,7 +174,7 @@ impl Endpoint {
         if named.is_none() {
             check_contacts(&contacts)?;
         }
-        self.begin_joining(now, id, contacts, named);
+        self.begin_joining(now, (id, versions), contacts, named);
         Ok(())
     }
 
@@ -170,11 +189,11 @@ impl Endpoint {
     pub(super) fn begin_joining(
         &mut self,
         now: Time,
-        id: GroupId,
+        (id, versions): (GroupId, VersionRange),
         contacts: Vec<String>,
         named: Option<NamedBootstrap>,
     ) {
-        self.groups.insert(Common::new(id, None), Group::new(now, Bootstrap::Joining(Joining::new(named))));
+        self.groups.insert(Common::new(id, versions, None), Group::new(now, Bootstrap::Joining(Joining::new(named))));
         for address in contacts {
             let seed = self.shared.random.u64(..);
             self.shared.peers.know_contact(address, seed);
@@ -188,7 +207,13 @@ impl Endpoint {
     }
 
     /// Continues a group that the data directory holds.
-    fn continue_group(&mut self, now: Time, recovered: RecoveredGroup, applied: Revision) -> Result<(), String> {
+    fn continue_group(
+        &mut self,
+        now: Time,
+        recovered: RecoveredGroup,
+        applied: Revision,
+        versions: VersionRange,
+    ) -> Result<(), String> {
         let id = recovered.group;
         let bootstrap_entry = recovered.bootstrap_entry.ok_or("the bootstrap entry is missing")?;
         let payload = BootstrapEntry::read(&bootstrap_entry)?;
@@ -215,9 +240,9 @@ impl Endpoint {
         let may_have_old_holders = lineage != lineage_of(&bootstrap_entry) && !are_holders_gone;
         let bootstrapped =
             Bootstrapped { raft, bootstrap_entry, lineage, digest: payload.digest(), may_have_old_holders };
-        let mut common = Common::new(id, Some(bootstrapped));
+        let mut common = Common::new(id, versions, Some(bootstrapped));
         common.machine =
-            Machine { applied: Reached { index: 0, revision: applied }, included: applied, ..Machine::default() };
+            Machine { applied: Reached { index: 0, revision: applied }, included: applied, ..common.machine };
         let mut group = Group::new(now, Bootstrap::Done);
         self.shared.log.set_recorded_commit(id, recovered.commit);
         // The host may hold its own state already, but its sessions do not: they begin at the snapshot or at the bootstrap entry,
@@ -263,6 +288,18 @@ fn check_recovered_initial_member(recovered: &RecoveredGroup, settings: &Setting
     }
 }
 
+/// Whether this program knows all numbers in the log of a group, from the state on with which the host begins.
+fn check_program(recovered: &RecoveredGroup, program: Program, applied: Revision) -> Result<(), String> {
+    let payload = BootstrapEntry::read(recovered.bootstrap_entry.as_ref().ok_or("the bootstrap entry is missing")?)?;
+    let all = configurations_of(recovered.snapshot.as_ref(), &payload, &recovered.configurations)?;
+    let included = recovered.configurations.iter().take_while(|entry| entry.last_revision <= applied).count();
+    // A server that has only the bootstrap entry begins with what the leader sends.
+    let first =
+        program.check_old_enough(all[included].1.versions.host).err().filter(|_| recovered.last.index > FIRST_INDEX);
+    let reason = program.check_new_enough(all[all.len() - 1].1.versions).err().or(first);
+    reason.map_or(Ok(()), |reason| Err(format!("this server cannot run it, because {reason}")))
+}
+
 /// Whether a group in the data directory can continue with these arguments.
 fn check_restart(
     recovered: &RecoveredGroup,
@@ -272,7 +309,10 @@ fn check_restart(
     let id = recovered.group;
     let bootstrap_entry = recovered.bootstrap_entry.as_ref().ok_or("the bootstrap entry is missing")?;
     let payload = BootstrapEntry::read(bootstrap_entry)?;
-    if bootstrapping.is_some_and(|bootstrapping| bootstrapping.digest != payload.digest()) {
+    // A restore makes a bootstrap entry with one member, whatever the arguments of the program are.
+    let is_restored = payload.configuration().members.len() == 1
+        && recovered.lineage.is_some_and(|it| it != lineage_of(bootstrap_entry));
+    if bootstrapping.is_some_and(|bootstrapping| bootstrapping.digest != payload.digest()) && !is_restored {
         let reason = "the group was bootstrapped with other arguments (cluster, group or member list): start it with those, or \
                       without a member list. To change its members, ask the leader of the running group, and let new \
                       servers join";

@@ -25,7 +25,7 @@ impl Endpoint {
         }
         let stored = self.recovered.values().filter(|group| group.bootstrap_entry.is_some());
         for id in Vec::from_iter(stored.map(|group| group.group)) {
-            if let Err(reason) = self.start_group(now, id, StartMode::Restart, 0) {
+            if let Err(reason) = self.start_group(now, id, StartMode::Restart, Default::default()) {
                 self.shared.warn(format!("group {id} cannot start: {reason}"));
             }
             self.report_damage(now, id);
@@ -40,7 +40,7 @@ impl Endpoint {
         let is_stored = self.recovered.get(&id).is_some_and(|group| group.bootstrap_entry.is_some());
         if !is_stored && !self.is_started(id) && !self.is_deleted(id) {
             let named = self.named_bootstrap(id, GroupSettings::default());
-            self.begin_joining(now, id, self.shared.settings.other_initial_addresses(), named);
+            self.begin_joining(now, (id, Default::default()), self.shared.settings.other_initial_addresses(), named);
         }
     }
 }

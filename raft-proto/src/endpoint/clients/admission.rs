@@ -137,18 +137,24 @@ impl Endpoint {
             (wire::Party::Client { .. }, false, _) => {
                 refuse("this is the port of the servers: a client needs the `client_listen` of a member".into())
             }
-            (wire::Party::Operator { .. }, true, _) => {
+            (wire::Party::Operator { .. } | wire::Party::Backup { .. }, true, _) => {
                 refuse("this is the port of clients: an operator needs the address at which servers listen".into())
             }
             (wire::Party::Operator { .. }, _, Some(subject)) if subject != Subject::Operator => {
                 refuse(format!("an operator shows the certificate of {subject}: give it one that names an operator"))
             }
+            (wire::Party::Backup { .. }, _, Some(subject)) if subject != Subject::Backup => refuse(format!(
+                "a backup has the data of users, and the certificate of {subject} does not allow it: use one for operator/backup"
+            )),
             _ if !is_own_cluster => refuse(
                 "the server at this address belongs to another cluster: check the cluster's name and the address"
                     .into(),
             ),
             (wire::Party::Operator { server }, ..) => {
-                self.admit_operator(now, server).map(|()| (Party::Operator, None))
+                self.admit_operator(now, server).map(|()| (Party::Operator { takes_backups: false }, None))
+            }
+            (wire::Party::Backup { server }, ..) => {
+                self.admit_operator(now, server).map(|()| (Party::Operator { takes_backups: true }, None))
             }
             (wire::Party::Client { group, name, writes }, _, None) => {
                 self.admit_client(now, group, name.unwrap_or_else(ClientName::anonymous), false, writes)
@@ -175,7 +181,7 @@ impl Endpoint {
                 format!("another server than server {wanted} has this address: check the address"),
             ));
         }
-        let operators = || self.clients.of_operators().filter(|(_, it)| matches!(it.party, Party::Operator));
+        let operators = || self.clients.of_operators().filter(|(_, it)| matches!(it.party, Party::Operator { .. }));
         if operators().count() >= MAX_OPERATORS {
             let idlest = operators().filter_map(|(id, connection)| Some((connection.idle_since()?, *id))).min();
             let busy = || {

@@ -31,7 +31,10 @@ pub(super) enum Party {
         authenticated: Option<Subject>,
         preface: usize,
     },
-    Operator,
+    /// An operator, or a taker of backups.
+    Operator {
+        takes_backups: bool,
+    },
     Client(Box<Client>),
 }
 
@@ -125,7 +128,7 @@ impl Connection {
                 bytes.advance(count);
                 return self.cutter.next(bytes, MAX_HELLO_BYTES);
             }
-            Party::Operator => OperatorRequest::MAX_BYTES,
+            Party::Operator { .. } => OperatorRequest::MAX_BYTES,
             Party::Client(_) => MAX_FRAME_BYTES,
         };
         self.heard_at = now;
@@ -218,7 +221,7 @@ impl Connection {
     pub(super) fn deadline(&self) -> Time {
         let idle = match self.party {
             Party::Unknown { .. } => return self.heard_at + HELLO_TIME,
-            Party::Operator => self.idle_since().map(|since| since + IDLE_TIME),
+            Party::Operator { .. } => self.idle_since().map(|since| since + IDLE_TIME),
             Party::Client(_) => None,
         };
         let receiving = self.cutter.is_inside_frame().then_some(self.heard_at + STALL_TIME);

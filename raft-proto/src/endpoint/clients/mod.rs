@@ -188,7 +188,9 @@ impl Endpoint {
             }
             match connection.party {
                 Party::Unknown { authenticated, .. } => self.on_hello(now, id, authenticated, &frame)?,
-                Party::Operator => self.on_operator_call(now, id, read_frame::<Call>(&frame)?)?,
+                Party::Operator { takes_backups } => {
+                    self.on_operator_call(now, id, takes_backups, read_frame::<Call>(&frame)?)?
+                }
                 Party::Client(_) => self.on_client_call(now, id, read_frame::<Call>(&frame)?)?,
             }
         }

@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+
 use super::Clients;
 use super::calls::Pending;
 use super::connection::{Caller, Kind};
@@ -12,12 +14,11 @@ use crate::client::wire::{self, Call, End, Violation};
 use crate::client::{OperatorAnswer, OperatorRequest};
 use crate::endpoint::Endpoint;
 use crate::endpoint::event::{Effect, Question, Request};
+use crate::storage::ReadError;
 use crate::types::{ConnectionId, GroupId, GroupSummary, NotApplied, Outcome, RequestId, Time};
 
 /// The most requests of operators that are in progress. Some may be those of connections that have ended.
 const MAX_REQUESTS: usize = 16;
-/// The most calls of one operator whose answers it has not taken.
-const MAX_CALLS: usize = 4;
 /// The most groups in one answer.
 const GROUPS_PER_ANSWER: usize = 256;
 
@@ -30,10 +31,14 @@ fn request_to_group(request: OperatorRequest) -> Option<(Request, Option<Duratio
         | OperatorRequest::Events { .. }
         | OperatorRequest::Metrics
         | OperatorRequest::Settings
+        | OperatorRequest::HoldSnapshot { .. }
+        | OperatorRequest::ReadSnapshot { .. }
         | OperatorRequest::Set { .. } => return None,
+        OperatorRequest::CommitIndex { timeout } => (Request::CommitIndex, Some(timeout)),
         OperatorRequest::Stop { timeout } => (Request::Stop, Some(timeout)),
         OperatorRequest::Delete { timeout } => (Request::Delete, Some(timeout)),
         OperatorRequest::ChangeMembers { changes, timeout } => (Request::ChangeMembers { changes }, Some(timeout)),
+        OperatorRequest::Upgrade { timeout } => (Request::Upgrade, Some(timeout)),
         OperatorRequest::CancelChange => (Request::CancelChange, None),
         OperatorRequest::TransferLeadership { to, timeout } => (Request::TransferLeadership { to }, Some(timeout)),
         OperatorRequest::CancelTransfer => (Request::CancelTransfer, None),
@@ -48,6 +53,20 @@ fn end_with(mut answer: OperatorAnswer) -> End {
 }
 
 impl Clients {
+    /// A piece of a snapshot was read for a backup.
+    pub(in crate::endpoint) fn snapshot_read(&mut self, request_id: RequestId, bytes: Result<Bytes, ReadError>) {
+        let failed = |error| match error {
+            ReadError::Storage(error) => NotApplied::Failed(error.to_string()),
+            _ => NotApplied::Failed(
+                "the server has removed the snapshot, because its disk is full or it was not read for long".into(),
+            ),
+        };
+        self.answered(
+            request_id,
+            bytes.map_or_else(|error| OperatorAnswer::Ended(Outcome::NotApplied(failed(error))), OperatorAnswer::Piece),
+        );
+    }
+
     /// The I/O layer has answered a question.
     pub(in crate::endpoint) fn answered(&mut self, request_id: RequestId, answer: OperatorAnswer) {
         if let Some(Pending::Other(caller)) = self.pending.remove(&request_id) {
@@ -57,11 +76,22 @@ impl Clients {
 }
 
 impl Endpoint {
-    pub(super) fn on_operator_call(&mut self, now: Time, id: ConnectionId, call: Call) -> Result<(), Violation> {
+    pub(super) fn on_operator_call(
+        &mut self,
+        now: Time,
+        id: ConnectionId,
+        takes_backups: bool,
+        call: Call,
+    ) -> Result<(), Violation> {
         let wire::Request::Operate { group, request } = call.request else {
             return Err(Violation::Rule("an operator asks for what only clients get"));
         };
-        if self.clients.connections.get(&id).is_some_and(|connection| connection.calls() >= MAX_CALLS) {
+        let is_allowed = if takes_backups { request.is_for_backup() } else { !request.reads_data() };
+        if !is_allowed {
+            return Err(Violation::Rule("it asks for what its credentials do not allow"));
+        }
+        if self.clients.connections.get(&id).is_some_and(|connection| connection.calls() >= OperatorRequest::MAX_CALLS)
+        {
             return Err(Violation::Rule("it has too many calls whose answers it has not taken"));
         }
         let caller = self.clients.caller(id, call.id, Kind::Other, 0);
@@ -81,6 +111,13 @@ impl Endpoint {
             OperatorRequest::Health => OperatorAnswer::Health(self.health()),
             OperatorRequest::Delete { .. } if self.is_deleted(group) => OperatorAnswer::Ended(Outcome::GroupDeleted),
             _ if self.is_deleted(group) => refused(NotApplied::Deleted),
+            OperatorRequest::HoldSnapshot { through } => {
+                let held = self.enter(now, group).map(|(group, mut cx)| group.snapshots.hold(&mut cx, through));
+                held.unwrap_or(Err(NotApplied::Closed)).unwrap_or_else(refused)
+            }
+            OperatorRequest::ReadSnapshot { crc, offset } => {
+                return self.read_for_backup(now, caller, group, (crc, offset));
+            }
             _ => match (self.group_status(group), request_to_group(request)) {
                 (None, _) => refused(NotApplied::Invalid(format!("group {group} is not started on server {me}"))),
                 (Some(status), None) => OperatorAnswer::GroupStatus(Box::new(status)),
@@ -93,6 +130,15 @@ impl Endpoint {
             },
         };
         self.clients.answer(caller, end_with(answer));
+    }
+
+    fn read_for_backup(&mut self, now: Time, caller: Caller, group: GroupId, place: (u32, u64)) {
+        let request_id = self.clients.begin(Pending::Other(caller));
+        let is_begun =
+            self.enter(now, group).is_some_and(|(group, mut cx)| group.snapshots.read_held(&mut cx, request_id, place));
+        if !is_begun {
+            self.clients.snapshot_read(request_id, Err(ReadError::Changed { group }));
+        }
     }
 
     /// Asks what only the I/O layer knows.

@@ -35,6 +35,13 @@ pub(crate) fn is_final(cx: &Context<'_>, error: &ReadError) -> bool {
     }
 }
 
+/// Checks that the state machine still knows the version at which it would get the requests in these entries.
+pub(crate) fn check_version(cx: &Context<'_>, entries: &[Entry]) -> Result<(), String> {
+    let Some(raft) = cx.common.raft().filter(|_| cx.common.machine.versions.oldest > 0) else { return Ok(()) };
+    let first = entries.iter().find(|entry| entry.count > 0 && entry.last_revision > cx.common.machine.included);
+    first.map_or(Ok(()), |entry| cx.program().check_old_enough(raft.configuration_at(entry.index - 1).1.versions.host))
+}
+
 impl Apply {
     /// The next batch of committed entries, unless the state machine is busy or there is none.
     pub(crate) fn next_batch(&mut self, cx: &mut Context<'_>) -> Option<Vec<Entry>> {

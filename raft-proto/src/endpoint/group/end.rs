@@ -16,6 +16,7 @@ impl Group {
             false => self.end_requests(cx, Unknown::Stopped, &NotApplied::Stopped),
         }
         self.snapshots.end(cx);
+        cx.announce_to_all();
     }
 
     /// The host or an operator stops the group. A leader hands over first.
@@ -71,6 +72,7 @@ impl Group {
         rest.extend(self.snapshots.take_waiting());
         self.membership.end(cx, unknown, not_applied);
         self.digests.end(cx, unknown);
+        self.upgrade.end(cx, unknown);
         cx.refuse(rest, not_applied.clone());
         cx.end_waits(not_applied.clone());
         let (maybe_applied, refused) = cx.common.requests.end();

@@ -134,6 +134,7 @@ impl Group {
         if let Some(deadline) = deadline {
             let asked = match request {
                 Request::Read { consistency } => Asked::Read(consistency),
+                Request::CommitIndex => Asked::Read(Consistency::Linearizable),
                 Request::Delete => Asked::Entry(NewEntry::deletion()),
                 _ => Asked::Nothing,
             };
@@ -143,10 +144,14 @@ impl Group {
         let abort_after = time - (time / 4).min(ABORT_TIME);
         match request {
             Request::Read { consistency } => self.read(cx, request_id, consistency),
-            Request::Stop | Request::Snapshot if cx.settings.is_witness => {
+            Request::Stop | Request::Snapshot | Request::CommitIndex if cx.settings.is_witness => {
                 let reason =
                     "this server is a witness, which runs all its groups and has no state machine: ask a full server";
                 cx.refuse([request_id], NotApplied::Invalid(reason.into()));
+            }
+            Request::CommitIndex => {
+                cx.common.commit_queries.push(request_id);
+                self.read(cx, request_id, Consistency::Linearizable);
             }
             Request::Stop => self.stop_for(cx, request_id),
             Request::Delete => {
@@ -156,6 +161,7 @@ impl Group {
             _ if let Some(reason) = cx.stall_reason() => cx.refuse([request_id], reason),
             Request::Snapshot => self.snapshots.take_for(cx, request_id),
             Request::ChangeMembers { changes } => self.membership.change(cx, request_id, changes, abort_after),
+            Request::Upgrade => self.upgrade.request(cx, request_id),
             Request::CancelChange => self.membership.cancel_change(cx, request_id),
             Request::TransferLeadership { to } => self.membership.transfer(cx, request_id, to, abort_after),
             Request::CancelTransfer => self.membership.cancel_transfer(cx, request_id),

@@ -91,7 +91,17 @@ impl Group {
         message: PeerMessage,
     ) {
         match message {
-            PeerMessage::Raft(message) => {
+            PeerMessage::FormatNeeded { format, release } if format > cx.program().format => {
+                let known = cx.program().format;
+                let reason = format!("its library knows formats up to {known}, and the group needs format {format}");
+                cx.note_outdated(from, &format!("{reason}: start it with libraft {release} or a later release"));
+            }
+            PeerMessage::Raft(mut message) => {
+                if let Message::Append { entries, .. } = &mut message
+                    && !cx.keep_known(from, entries)
+                {
+                    return;
+                }
                 let (now, has_capacity) = (cx.now, cx.lacks_capacity().is_none());
                 if let Message::Append { previous, .. } = &message
                     && !has_capacity

@@ -30,6 +30,8 @@ struct Waiting {
     request_id: RequestId,
     changes: Vec<MemberChange>,
     deadline: Time,
+    /// Why the program of a server that it adds cannot serve the group, as far as that has announced.
+    unfit: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -137,7 +139,7 @@ impl Membership {
             cx.know_peer(id, address);
             cx.peers.dial_soon(id);
         }
-        self.waiting = Some(Waiting { request_id, changes, deadline: now + abort_after });
+        self.waiting = Some(Waiting { request_id, changes, deadline: now + abort_after, unfit: None });
         self.begin_if_ready(cx);
     }
 
@@ -148,10 +150,24 @@ impl Membership {
     /// Gives the change to Raft, if every server that it adds is connected, and this leader has committed an entry in
     /// its term.
     pub(crate) fn begin_if_ready(&mut self, cx: &mut Context<'_>) {
-        let Some(change) = &self.waiting else { return };
+        let Some(change) = &mut self.waiting else { return };
         let directory = |id| cx.peers.peer(id).map(|peer| (id, peer.into()));
         let directories: Option<Directories> = added(&change.changes).map(|(id, _)| directory(id)).collect();
         let Some(directories) = directories else { return };
+        let versions = cx.common.raft().map(|raft| raft.configuration().versions).unwrap_or_default();
+        let mut unfit = None;
+        for (&id, directory) in &directories {
+            // Its own connection may come a moment later, and its announcement after that.
+            let program = cx.program_to_add(id, directory.identity);
+            unfit = unfit.or(program
+                .check(versions)
+                .err()
+                .map(|reason| format!("server {id} cannot be added, because {reason}")));
+        }
+        if unfit.is_some() {
+            change.unfit = unfit;
+            return;
+        }
         let (now, abort_after) = (cx.now, change.deadline.since(cx.now));
         let settings = cx.settings;
         let begun = cx.ask(|raft| {
@@ -288,6 +304,7 @@ impl Membership {
                 .map(|(peer, address)| format!("server {peer} could not be reached at {address}"))
                 .collect();
             let reason = match is_leader {
+                true if let Some(unfit) = change.unfit.filter(|_| absent.is_empty()) => NotApplied::Invalid(unfit),
                 true if absent.is_empty() => {
                     NotApplied::DeadlineExceeded("the leader could not commit an entry in its term".into())
                 }

@@ -18,6 +18,7 @@
 //! | `repair` | gets copies of entries that the disk has damaged, and gives such copies |
 //! | `quiescence` | stops the timers of an idle group |
 //! | `snapshots` | takes, sends and receives snapshots, and truncates the log |
+//! | `upgrade` | raises the format and the version of the group |
 //! | `wall_time` | warns when the wall time jumps or is far from the clocks, and when a deadline stays in the past |
 //!
 //! *The bootstrap entry* is the first entry of a group's log. It holds the arguments with which the group was bootstrapped. Its
@@ -37,6 +38,7 @@ mod quiescence;
 mod reads;
 mod repair;
 mod snapshots;
+mod upgrade;
 mod wall_time;
 
 use std::sync::Arc;
@@ -53,6 +55,7 @@ use self::quiescence::Quiescence;
 use self::reads::{PeerRead, Reads};
 use self::repair::Repair;
 use self::snapshots::Snapshots;
+use self::upgrade::Upgrade;
 use self::wall_time::WallTimeWarnings;
 use super::bootstrap::stages::Bootstrap;
 use super::context::{Context, WARN_AFTER};
@@ -68,7 +71,7 @@ use crate::apply::Work;
 use crate::raft::{self, Capacity, Persist, Raft};
 use crate::storage::{ReadError, Record, StorageError};
 use crate::transport::PeerMessage;
-use crate::types::{Configuration, Entry, EntryKind, Index, Revision, Role, ServerId, Term, Time};
+use crate::types::{Configuration, Entry, EntryKind, Format, Index, Message, Revision, Role, ServerId, Term, Time};
 
 /// Entries read from the log for one peer at a time, in bytes.
 const FETCH_BYTES: usize = 512 << 10;
@@ -111,6 +114,7 @@ pub(super) struct Group {
     pub(super) wall_time: WallTimeWarnings,
     pub(super) campaign: Campaign,
     elections: Elections,
+    upgrade: Upgrade,
     notified: Notified,
     /// The configuration at the index in `notified`. Another leader may have put another one there.
     configuration: Option<Arc<Configuration>>,
@@ -138,7 +142,7 @@ impl Group {
         } else {
             self.quiescence.until().unwrap_or_else(|| raft.deadline())
         };
-        let of_raft = of_raft.min(self.repair.deadline());
+        let of_raft = of_raft.min(self.repair.deadline()).min(self.upgrade.deadline());
         of_raft.min(self.membership.deadline()).min(self.snapshots.deadline()).min(self.digests.deadline())
     }
 
@@ -152,6 +156,7 @@ impl Group {
         self.advance_requests(cx);
         self.digests.advance(cx);
         self.membership.begin_if_ready(cx);
+        self.upgrade.advance(cx);
         let (now, has_capacity) = (cx.now, cx.lacks_capacity().is_none());
         let may_tick = self.may_tick(cx);
         cx.replicate(|raft| {
@@ -188,6 +193,7 @@ impl Group {
         }
         self.proposals.resolve(cx);
         self.membership.resolve(cx);
+        self.upgrade.resolve(cx);
         if !self.forwarding.is_idle() {
             self.forwarding.advance(cx);
         }
@@ -271,12 +277,29 @@ impl Group {
     }
 
     fn deliver(&mut self, cx: &mut Context<'_>, mut entries: Vec<Entry>) {
+        while let Some(at) =
+            entries.iter().position(|entry| entry.kind == EntryKind::Upgrade).filter(|_| entries.len() > 1)
+        {
+            let rest = entries.split_off(at.max(1));
+            self.deliver(cx, std::mem::replace(&mut entries, rest));
+        }
         // The executor must see which deadline the last tick has left.
         if let Some(tick) = entries.iter().rposition(|entry| entry.kind == EntryKind::Tick)
             && tick + 1 < entries.len()
         {
             let rest = entries.split_off(tick + 1);
             self.deliver(cx, std::mem::replace(&mut entries, rest));
+        }
+        if let Err(reason) = apply::check_version(cx, &entries) {
+            return self
+                .stop(cx, format!("server {} cannot apply the log of group {}, because {reason}", cx.me(), cx.id()));
+        }
+        if cx.common.stopped.is_some() {
+            return;
+        }
+        // Then the log before it is no longer needed, and a later program need not know its commands.
+        if let [Entry { kind: EntryKind::Upgrade, index, .. }] = entries[..] {
+            self.snapshots.take_after_upgrade(index);
         }
         let proposed = self.proposals.take_delivered(cx, &entries);
         let about_digests = entries.last().filter(|entry| entry.kind.ends_batch()).cloned();
@@ -333,6 +356,9 @@ impl Group {
     fn carry_out_later(&mut self, cx: &mut Context<'_>, effect: raft::Effect) {
         match effect {
             raft::Effect::Send { to, message } => {
+                if cx.settings.newest_format >= Format::TRIAL && matches!(message, Message::Append { .. }) {
+                    cx.send(to, &PeerMessage::Trial);
+                }
                 cx.send(to, &PeerMessage::Raft(message));
             }
             raft::Effect::SendSnapshot { to, number } => self.snapshots.send_to(cx, to, number),
@@ -468,7 +494,7 @@ impl Group {
                     self.deliver(cx, entries);
                 }
             }
-            (ReadPurpose::SendSnapshot(..), _) => {}
+            (ReadPurpose::SendSnapshot(..) | ReadPurpose::Backup(_), _) => {}
         }
     }
 

@@ -5,8 +5,8 @@
 
 use super::{Peers, Stream};
 use crate::endpoint::event::{ConnectionId, Effect};
-use crate::transport::{Connection, Peer, PeerMessage, Purpose};
-use crate::types::{GroupId, Identity, Lineage, ServerId, Time};
+use crate::transport::{Connection, MAX_GROUPS, Peer, PeerMessage, Purpose};
+use crate::types::{GroupId, Identity, Lineage, Program, ServerId, Time, Version, VersionRange};
 
 impl Peers {
     /// Sends a message of a group to a peer. `identity` is the data directory that the group's configuration names, if
@@ -113,6 +113,31 @@ impl Peers {
     /// Proposals for a leader wait until a connection has capacity: says so then, by [`Peers::take_changed`].
     pub(crate) fn wait_for_capacity(&mut self) {
         self.do_forwards_wait = true;
+    }
+
+    // ---- programs ----
+
+    /// The peer has announced the versions of a state machine on a connection, or has withdrawn them.
+    pub(crate) fn note_versions(
+        &mut self,
+        connection: ConnectionId,
+        group: GroupId,
+        said: Option<(VersionRange, Option<Version>)>,
+    ) {
+        let Some(Stream { versions, .. }) = self.streams.get_mut(&connection) else { return };
+        versions.remove(&group);
+        let has_place = versions.len() < MAX_GROUPS;
+        versions.extend(said.filter(|_| has_place).map(|said| (group, said)));
+    }
+
+    /// What a data directory has announced for a group on its present connection to this server, if it has one.
+    pub(crate) fn program(&self, group: GroupId, id: ServerId, identity: Identity) -> Option<Program> {
+        self.streams.values().filter(|stream| stream.dialled.is_none()).find_map(|stream| {
+            let peer =
+                stream.peer().filter(|it| (it.id, it.identity, it.purpose) == (id, identity, Purpose::Messages))?;
+            let (range, version_limit) = stream.versions.get(&group).copied().unwrap_or_default();
+            Some(Program { format: peer.format, versions: Some(range).filter(|_| !peer.is_witness), version_limit })
+        })
     }
 
     // ---- lineages ----

@@ -30,7 +30,7 @@ use super::host_events::EventLimit;
 use super::settings::Settings;
 use crate::raft::Directory;
 use crate::transport::{Backoff, Connection, ConnectionEvent, ConnectionLimits, Local, Peer, Purpose};
-use crate::types::{GroupId, Identity, Incarnation, Lineage, ServerId, Subject, Time};
+use crate::types::{GroupId, Identity, Incarnation, Lineage, ServerId, Subject, Time, Version, VersionRange};
 
 pub(super) use self::capacity::Served;
 pub(super) use self::handshake::Established;
@@ -102,6 +102,8 @@ struct Stream {
     said_address: String,
     /// The lineages of groups that the peer named on it.
     lineages: BTreeMap<GroupId, Lineage>,
+    /// The versions of state machines that the peer announced on it, and its `version_limit`.
+    versions: BTreeMap<GroupId, (VersionRange, Option<Version>)>,
     /// Groups whose entries wait for capacity on it.
     queue: Queue,
     /// The length of proposals that were forwarded on it and have no answer.

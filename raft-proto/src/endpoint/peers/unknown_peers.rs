@@ -93,7 +93,7 @@ impl Peers {
         if let Some(dialled) = dialled.filter(|dialled| pending(dialled) > Some(MAX_PENDING_BYTES)) {
             return vec![id, dialled];
         }
-        if stream.lineages.len() > MAX_GROUPS {
+        if stream.lineages.len().max(stream.versions.len()) > MAX_GROUPS {
             return vec![id];
         }
         let unfinished = |stream: &Stream| stream.connection.as_ref().map_or(0, Connection::unfinished_bytes);

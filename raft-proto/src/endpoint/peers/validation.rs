@@ -71,6 +71,7 @@ pub(crate) fn may_say(raft: &Raft, peer: &Peer, message: &PeerMessage) -> bool {
         PeerMessage::Raft(Message::PreVote { .. } | Message::Vote { .. }) | PeerMessage::RepairRequest { .. } => {
             may_be_member
         }
+        PeerMessage::FormatNeeded { .. } => may_be_member && !raft.has_removed(peer.id),
         PeerMessage::RepairReply { .. } if raft.leader() == Some(peer.id) => may_be_member,
         PeerMessage::SnapshotStart { number: FOR_REPAIR, .. } if raft.leader() != Some(peer.id) => {
             named == Some(peer.identity)
@@ -230,7 +231,7 @@ pub(crate) fn check_configuration(configuration: &Configuration) -> Result<(), &
     if members.len() > 2 * Configuration::MAX_MEMBERS || targets.len() > Configuration::MAX_MEMBERS {
         return Err("a configuration with too many members");
     }
-    if removed.len() > Configuration::MAX_REMOVED {
+    if removed.len() > Configuration::MAX_REMOVED || configuration.vacant.len() > Configuration::MAX_MEMBERS {
         return Err("a configuration with too many removed servers");
     }
     if !members.is_sorted_by(|a, b| a.id < b.id) || !targets.is_sorted_by(|a, b| a.id < b.id) {

@@ -14,6 +14,7 @@ mod peers;
 mod quiescence;
 mod requests;
 mod ticks;
+mod upgrades;
 mod wall_time;
 mod witness;
 
@@ -125,6 +126,8 @@ struct Cluster {
     servers: BTreeMap<u64, Server>,
     files: BTreeMap<u64, Disk>,
     settings: BTreeMap<u64, Settings>,
+    /// The versions of the state machines that each server starts from now on, unless they are 0.
+    versions: BTreeMap<u64, crate::types::VersionRange>,
     streams: BTreeSet<Stream>,
     /// The server at each address that is not `host:ID`.
     names: BTreeMap<String, u64>,
@@ -227,7 +230,8 @@ impl Cluster {
     }
 
     fn start_group(&mut self, id: u64, group: GroupId, mode: StartMode) {
-        self.handle(id, Event::StartGroup { group, mode, applied: 0 });
+        let versions = self.versions.get(&id).copied().unwrap_or_default();
+        self.handle(id, Event::StartGroup { group, mode, applied: 0, versions });
     }
 
     fn group_ids(&self) -> Vec<GroupId> {

@@ -9,16 +9,20 @@ use super::names::{manifest_name, new_manifest_name};
 use super::segment::{SegmentId, SegmentNonce};
 use super::tombstones::Tombstones;
 use crate::codec;
-use crate::storage::error::{corrupt, undecodable, unknown_version};
+use crate::storage::error::{corrupt, undecodable};
 use crate::storage::{DirectoryKey, StorageError};
-use crate::types::{Ballot, ClusterId, DiskStep, GroupId, Identity, ServerId};
+use crate::types::{Ballot, ClusterId, DiskStep, Format, GroupId, Identity, ServerId, received};
 
 const MAGIC: [u8; 8] = *b"raftmani";
-const VERSION: u32 = 1;
 
 /// The content of the manifest.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Manifest {
+    /// No file of the directory has bytes of a later format. It is the version in the header.
+    #[serde(skip)]
+    pub(crate) format: Format,
+    /// The first release that knows the format. It has this place in all formats.
+    pub(crate) release: String,
     pub(crate) cluster: ClusterId,
     pub(crate) server: ServerId,
     pub(crate) is_witness: bool,
@@ -36,6 +40,21 @@ pub(crate) struct Manifest {
     pub(crate) segments: Vec<LiveSegment>,
     /// The file may lack those whose records are in its segments.
     pub(crate) tombstones: Tombstones,
+}
+
+/// The text at the beginning of the body of a manifest of any format.
+fn release_in(body: &[u8]) -> Option<String> {
+    let length = usize::try_from(u64::from_le_bytes(*body.first_chunk()?)).ok()?;
+    codec::decode(body.get(..length.checked_add(8)?)?).ok()
+}
+
+fn too_new(format: u32, release: &str) -> StorageError {
+    let release = received(release.to_owned());
+    undecodable(
+        &manifest_name(),
+        0,
+        format_args!("it has format {format}, which needs libraft {release} or a later release"),
+    )
 }
 
 /// Why a directory is refused.
@@ -80,7 +99,7 @@ impl Manifest {
 
     /// The bytes of the file.
     pub(crate) fn encode(&self) -> Bytes {
-        with_file_header(MAGIC, VERSION, &codec::encode(self))
+        with_file_header(MAGIC, self.format.0.into(), &codec::encode(self))
     }
 
     /// Reads the bytes of the file.
@@ -96,13 +115,22 @@ impl Manifest {
         if !is_sealed(bytes) || version == 0 {
             return Err(damaged("the manifest's checksum is wrong"));
         }
-        if version > VERSION {
-            return Err(undecodable(&manifest_name(), 0, unknown_version(version, VERSION)));
-        }
+        let body = &bytes[FILE_HEADER_BYTES..];
+        let newer = || too_new(version, &release_in(body).unwrap_or_default());
+        let format = u16::try_from(version).map(Format).ok().filter(|it| *it <= Format::TRIAL).ok_or_else(newer)?;
         if u64_at(bytes, 16) != (bytes.len() - FILE_HEADER_BYTES) as u64 {
             return Err(damaged("the manifest has another length than its header says"));
         }
-        codec::decode_own(&bytes[FILE_HEADER_BYTES..]).map_err(|error| undecodable(&manifest_name(), 0, error))
+        match codec::decode_own(body) {
+            Ok(manifest) => Ok(Self { format, ..manifest }),
+            Err(_) if format > Format::NEWEST => Err(newer()),
+            Err(error) => Err(undecodable(&manifest_name(), 0, error)),
+        }
+    }
+
+    /// Checks that a server which knows formats up to `newest` may open the directory.
+    pub(crate) fn check_format(&self, newest: Format) -> Result<(), StorageError> {
+        if self.format <= newest { Ok(()) } else { Err(too_new(self.format.0.into(), &self.release)) }
     }
 
     /// The steps that replace the file by this manifest.

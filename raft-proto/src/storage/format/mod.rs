@@ -2,6 +2,7 @@
 //!
 //! The code here encodes and decodes. It must never know when a file is written, or what to do about a damaged one.
 
+pub(super) mod backup;
 pub(super) mod batch;
 pub(super) mod header;
 pub(super) mod key;

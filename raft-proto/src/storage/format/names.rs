@@ -107,3 +107,10 @@ fn are_numbers(parts: &[&str]) -> bool {
 fn is_crc(part: &str) -> bool {
     part.len() == 8 && part.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
+
+/// The last entry and the CRC of a snapshot of this group, if this is the name of one.
+pub fn snapshot_in(file: &FileName, group: GroupId) -> Option<(Index, u32)> {
+    let (index, rest) = file.0.strip_prefix(&format!("snapshot-{group}-"))?.split_once('-')?;
+    let (_term, crc) = rest.split_once('-').filter(|_| is_snapshot(file))?;
+    Some((index.parse().ok()?, u32::from_str_radix(crc, 16).ok()?))
+}

@@ -14,11 +14,10 @@ use crate::codec;
 use crate::storage::error::unknown_version;
 use crate::storage::{SnapshotError, SnapshotHead};
 use crate::types::{
-    Configuration, Entry, GroupId, Index, Lineage, LogTime, Position, Revision, SnapshotMeta, SnapshotSection,
+    Configuration, Entry, Format, GroupId, Index, Lineage, LogTime, Position, Revision, SnapshotMeta, SnapshotSection,
 };
 
 const MAGIC: [u8; 8] = *b"raftsnap";
-const VERSION: u32 = 1;
 pub(crate) const BLOCK_HEADER_BYTES: usize = 12;
 pub(crate) const FOOTER_BYTES: usize = 24;
 
@@ -67,15 +66,35 @@ impl FileHead {
         }
     }
 
+    /// The reverse of [`FileHead::new`]; `None` if the bootstrap entry is damaged.
+    pub(crate) fn describe(&self) -> Option<SnapshotHead> {
+        let Self { position, log_time, last_revision, configuration_index, lineage, .. } = *self;
+        let (configuration, bootstrap_entry) = (self.configuration.clone(), self.bootstrap_entry()?);
+        Some(SnapshotHead {
+            position,
+            log_time,
+            last_revision,
+            configuration,
+            configuration_index,
+            bootstrap_entry,
+            lineage,
+        })
+    }
+
     /// The bootstrap entry; `None` if it is damaged.
     pub(crate) fn bootstrap_entry(&self) -> Option<Entry> {
         self.bootstrap_entry.entry()
     }
 }
 
-/// The bytes of the header.
+/// The bytes of the header, in the format that the group had at the snapshot's last entry.
 pub(crate) fn encode_header(head: &FileHead) -> Bytes {
-    with_file_header(MAGIC, VERSION, &codec::encode(head))
+    let format = head.configuration.versions.format;
+    let mut body = codec::encode(head);
+    if format >= Format::TRIAL {
+        codec::encode_into(&head.position.index, &mut body);
+    }
+    with_file_header(MAGIC, format.0.into(), &body)
 }
 
 /// The blocks that hold these bytes of a section.
@@ -253,10 +272,19 @@ impl SnapshotReader {
         if !is_sealed(&header) {
             return Err(self.damaged("the checksum of its header is wrong"));
         }
-        if u32_at(&header, 8) != VERSION {
-            return Err(self.undecodable(unknown_version(u32_at(&header, 8), VERSION)));
+        let (format, body) = (u32_at(&header, 8), &header[FILE_HEADER_BYTES..]);
+        let unknown = || self.undecodable(unknown_version(format, Format::NEWEST.0.into()));
+        let head: FileHead = match u16::try_from(format).map(Format) {
+            Ok(Format::FIRST) => codec::decode(body).map_err(|error| self.undecodable(error))?,
+            Ok(Format::TRIAL) => match codec::decode::<(FileHead, Index)>(body) {
+                Ok((head, index)) if index == head.position.index => head,
+                _ => return Err(unknown()),
+            },
+            _ => return Err(unknown()),
+        };
+        if format != u32::from(head.configuration.versions.format.0) {
+            return Err(self.undecodable("it has another format than its group"));
         }
-        let head: FileHead = codec::decode(&header[FILE_HEADER_BYTES..]).map_err(|error| self.undecodable(error))?;
         if head.group != self.group || head.bootstrap_entry().is_none() {
             return Err(self.damaged("it belongs to another group, or its bootstrap entry is damaged"));
         }

@@ -149,7 +149,7 @@ impl State {
 
 /// Whether the state holds the payload of such an entry: it names the members of its group.
 pub(crate) fn keeps_payload(index: Index, kind: EntryKind) -> bool {
-    index == FIRST_INDEX || matches!(kind, EntryKind::Configuration | EntryKind::Recovery)
+    index == FIRST_INDEX || matches!(kind, EntryKind::Configuration | EntryKind::Upgrade | EntryKind::Recovery)
 }
 
 impl GroupState {

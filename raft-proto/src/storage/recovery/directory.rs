@@ -61,6 +61,7 @@ pub(crate) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Re
     };
     let bytes = files.read(&manifest_name(), 0, length as usize)?;
     let mut manifest = Manifest::decode(&bytes)?;
+    manifest.check_format(options.newest_format)?;
     check_owner(&manifest, options)?;
     if let Some(refused) = manifest.refused.as_ref().filter(|_| !options.ignores_refusal) {
         return Err(StorageError::Refused { reason: refused.reason.clone() });

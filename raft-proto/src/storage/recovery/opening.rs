@@ -18,7 +18,7 @@ use crate::storage::work::Purpose;
 use crate::storage::write::rotation::ActiveSegment;
 use crate::storage::{Recovered, RecoveredGroup, Storage, StorageError, StorageOptions};
 use crate::types::{
-    ClusterId, DiskError, DiskStep, DiskWork, Entry, FileName, GroupId, Identity, Incarnation, Index, LogTime,
+    ClusterId, DiskError, DiskStep, DiskWork, Entry, FileName, Format, GroupId, Identity, Incarnation, Index, LogTime,
     ReadFiles, ServerId,
 };
 
@@ -117,6 +117,8 @@ impl Storage {
             Directory::Known(found) => found,
             Directory::New { leftovers } => {
                 let manifest = Manifest {
+                    format: Format::FIRST,
+                    release: Format::FIRST.first_release().into(),
                     cluster: options.cluster.clone(),
                     server: options.server,
                     is_witness: options.is_witness,

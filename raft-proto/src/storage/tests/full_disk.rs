@@ -172,12 +172,12 @@ fn records_that_wait_need_not_fit_one_segment() {
     let mut world = ready_with(Disk::default(), 1, options);
     let last = write_while(&mut world, 1_000, |world| world.storage.active.offset < 400 << 10);
     world.disk.set_capacity(Some(0));
-    append(&mut world, last + 1, last + 800, 1, 1_000);
+    append(&mut world, last + 1, last + 780, 1, 1_000);
     assert!(
         votes(&mut world),
         "the records before the vote take the rest of the segment, and the space of the spare file"
     );
-    assert_eq!(world.storage.durable_index(GROUP), last + 800);
+    assert_eq!(world.storage.durable_index(GROUP), last + 780);
 }
 
 /// The copies would free the oldest segment. A snapshot frees more, and its mark must not wait behind them, nor for the

@@ -1,5 +1,6 @@
 //! Tests of storage on a disk in memory. A power cut loses, tears or reorders writes that were not synced.
 
+mod backups;
 mod crash;
 mod damage;
 mod full_disk;

@@ -38,7 +38,7 @@ pub(super) fn forge(disk: &mut Disk, name: &FileName, offset: usize, change: imp
 }
 
 fn is_of_version_2(opened: &Result<(), StorageError>) -> bool {
-    matches!(opened, Err(StorageError::Undecodable { what, .. }) if what.contains("version 2, and this release knows 1"))
+    matches!(opened, Err(StorageError::Undecodable { what, .. }) if what.contains("version 2, and this release knows 1") || what.contains("it has format 2"))
 }
 
 /// Changes the manifest.

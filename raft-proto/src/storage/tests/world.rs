@@ -17,6 +17,7 @@ use crate::types::{
 
 pub(super) fn options() -> StorageOptions {
     StorageOptions {
+        newest_format: Default::default(),
         first_segment_bytes: u64::MAX,
         cluster: ClusterId::new("test").unwrap(),
         server: ServerId(1),

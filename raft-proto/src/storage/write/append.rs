@@ -102,6 +102,7 @@ impl Storage {
         if let Err(what) = log.append(&entries, self.last_record) {
             panic!("these entries do not fit the log of group {group}: {what}");
         }
+        self.allow_format(entries.iter().map(Entry::first_format).max().unwrap_or_default());
         for entry in entries {
             self.appended_bytes += (crate::storage::format::batch::ROW_BYTES + entry.payload.len()) as u64;
             self.push_pending(Pending::Entry { group, entry });

@@ -72,7 +72,7 @@ impl Storage {
     /// rotation, a full disk or a failure prevents it. Records then continue to gather. The caller limits the writes
     /// in flight.
     pub fn write_next(&mut self) -> Option<WriteNumber> {
-        if !self.is_open() || self.pending.is_empty() {
+        if !self.is_open() || self.pending.is_empty() || !self.is_format_durable() {
             return None;
         }
         let plan = self.plan(self.capacity_for_records());

@@ -17,7 +17,7 @@ use crate::storage::format::names::{segment_name, spare_name};
 use crate::storage::format::segment::{BLOCK_BYTES, SegmentId, encode_header};
 use crate::storage::work::Purpose;
 use crate::storage::{Storage, StorageEvent};
-use crate::types::{DiskError, DiskStep, DiskWork, FileName, Identity, Lack, Lacking};
+use crate::types::{DiskError, DiskStep, DiskWork, FileName, Format, Identity, Lack, Lacking};
 
 /// A spare file is filled in pieces of this many bytes, so that log writes and other jobs need not wait long
 /// for the disk.
@@ -154,6 +154,8 @@ enum Goal {
     Released { dead: Vec<LiveSegment> },
     /// The directory is refused. Report it.
     Refused,
+    /// The directory may have bytes of a newer format. Continue to write.
+    Format,
     /// A promise is recorded. Report it.
     Promise,
     /// The end of the log is recorded. The log is closed.
@@ -424,6 +426,7 @@ impl Storage {
                     }
                 }
                 Goal::Refused => self.events.push(StorageEvent::DirectoryRefused),
+                Goal::Format => {}
                 Goal::Promise => self.events.push(StorageEvent::Promised),
                 Goal::Closed => self.closing = Closing::Done,
             }
@@ -591,6 +594,20 @@ impl Storage {
 
     pub(in crate::storage) fn record_promise(&mut self) {
         self.write_manifest(Goal::Promise);
+    }
+
+    /// Lets the directory have bytes of this format. Returns whether they may be stored now. If not, the manifest is being
+    /// written: an older release must refuse the directory before it could meet them.
+    pub fn allow_format(&mut self, format: Format) -> bool {
+        if format > self.manifest.format {
+            (self.manifest.format, self.manifest.release) = (format, format.first_release().into());
+            self.write_manifest(Goal::Format);
+        }
+        self.is_format_durable()
+    }
+
+    pub(in crate::storage) fn is_format_durable(&self) -> bool {
+        !self.rotation.open_goals().any(|goal| *goal == Goal::Format)
     }
 
     /// Whether every call of [`Storage::promise`] is durable.

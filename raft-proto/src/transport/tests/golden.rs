@@ -15,8 +15,8 @@ use super::samples::{from_hex, hex};
 use super::{Book, GROUP, NOW, Side, append, entry, exchange, limits, snapshot_meta};
 use crate::transport::{Load, NoCopy, ServerHeartbeat};
 use crate::types::{
-    AppendOutcome, Ballot, Entry, EntryKind, GroupId, HostDigest, Incarnation, Lineage, LogTime, Message, NewEntry,
-    Position, ServerId, SnapshotMeta, StateDigest, WallTime,
+    AppendOutcome, Ballot, Entry, EntryKind, Format, GroupId, HostDigest, Incarnation, Lineage, LogTime, Message,
+    NewEntry, Position, ServerId, SnapshotMeta, StateDigest, VersionRange, WallTime,
 };
 
 /// A name, and the frame: magic, layout, kind, reserved, group, metadata length, payload length, CRC, metadata,
@@ -71,6 +71,17 @@ const FRAMES: &[(&str, &str)] = &[
         "726674 01 11 000000 0700000000000000 20000000 00000000 fba66dc7 \
          000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f",
     ),
+    (
+        "Versions",
+        "726674 01 14 000000 0700000000000000 0e000000 00000000 09430fee \
+         01 01000000 03000000 01 02000000",
+    ),
+    (
+        "FormatNeeded",
+        "726674 01 15 000000 0700000000000000 0f000000 00000000 c0d69570 \
+         0200 0500000000000000 312e312e30",
+    ),
+    ("Trial", "726674 01 7f 000000 0700000000000000 00000000 00000000 fca8e203"),
     ("DeletionQuery", "726674 01 12 000000 0700000000000000 00000000 00000000 d77e894f"),
     (
         "Deleted",
@@ -180,23 +191,24 @@ const FRAMES: &[(&str, &str)] = &[
     ("Removed", "726674 01 29 000000 0700000000000000 08000000 00000000 0b5d842b 0f00000000000000"),
     (
         "LogStart",
-        "726674 01 2a 000000 0700000000000000 f2000000 00000000 46fce87b \
+        "726674 01 2a 000000 0700000000000000 01010000 00000000 4826556a \
          0600000000000000 0200000000000000 0500000000000000 5a00000000000000 4d00000000000000 4200000000000000 \
          0200000000000000 0100000000000000 0000000011111111 1111111111111111 1111111111030000 0000000000613a31 \
          0100000000000000 c100000200000000 0000000100000022 2222222222222222 2222222222222222 0300000000000000 \
          623a320000000000 0000000001010000 0000000000010000 0000000000010000 0000000000090000 0000000000000000 \
-         00000000000000a0 b830460300000010 0000000001000400 0000000000000000 0000000000000000 0000000000000000 \
-         0000",
+         0000000000000000 00000000000000a0 b830460300000010 0000000001000100 0000000000040000 0000000000000000 \
+         0000000000000000 0000000000000000 00",
     ),
     (
         "SnapshotStart",
-        "726674 01 30 000000 0700000000000000 17010000 04000000 fbed1541 \
+        "726674 01 30 000000 0700000000000000 26010000 04000000 1a8196a8 \
          0600000000000000 0200000000000000 0500000000000000 5a00000000000000 4d00000000000000 4200000000000000 \
          0200000000000000 0100000000000000 0000000011111111 1111111111111111 1111111111030000 0000000000613a31 \
          0100000000000000 c100000200000000 0000000100000022 2222222222222222 2222222222222222 0300000000000000 \
          623a320000000000 0000000000010000 0000000000010000 0000000000010000 0000000000090000 0000000000000000 \
-         00000000000000a0 b830460300000010 0000000001000400 0000000000000010 0000000000000403 0201000200000000 \
-         0000000000000000 0000000000000000 0000000000000000 0000000000000104 0000006008d3dc66 6f726d",
+         0000000000000000 00000000000000a0 b830460300000010 0000000001000100 0000000000040000 0000000000001000 \
+         0000000000040302 0100020000000000 0000000000000000 0000000000000000 0000000000000000 0000000000010400 \
+         00006008d3dc666f 726d",
     ),
     (
         "SnapshotChunk",
@@ -342,6 +354,9 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
         ("Lineage", PeerMessage::Lineage(lineage)),
         ("LineageRefused", PeerMessage::LineageRefused(lineage)),
         ("DeletionQuery", PeerMessage::DeletionQuery),
+        ("Versions", PeerMessage::Versions { range: Some(VersionRange { oldest: 1, newest: 3 }), limit: Some(2) }),
+        ("FormatNeeded", PeerMessage::FormatNeeded { format: Format(2), release: "1.1.0".into() }),
+        ("Trial", PeerMessage::Trial),
         ("Deleted", PeerMessage::Deleted(lineage)),
         ("Introduce, not bootstrapped", PeerMessage::Introduce { digest, bootstrapped: None }),
         ("Introduce, bootstrapped", PeerMessage::Introduce { digest, bootstrapped: Some(lineage) }),
@@ -463,7 +478,7 @@ fn the_frames_of_the_handshake_are_pinned() {
     let earlier = Incarnation { number: 5, nonce: 0xbeef, mac: [0xa1; 16] };
     let mut from = Book::new(2, 6);
     from.local.incarnation = Incarnation { number: 6, nonce: 0x00ab_cdef, mac: [0xa2; 16] };
-    from.local.version_max = 3;
+    from.local.newest_format = Format(3);
     from.local.address = "b:2".to_owned();
     from.history = vec![earlier];
     let mut to = Book::new(1, 9).remembering(from.local.identity, earlier);

@@ -63,10 +63,10 @@ fn two_servers_of_one_cluster_connect() {
     let (dialler, acceptor) = meet(Book::new(2, 3), Book::new(1, 4));
     let peer = dialler.established().unwrap();
     assert_eq!((peer.id, peer.identity, peer.incarnation), (ServerId(1), identity(1), pair(1, 4)));
-    assert_eq!((peer.version, peer.purpose, peer.may_remember), (1, Purpose::Messages, true));
+    assert_eq!((peer.format.0, peer.purpose, peer.may_remember), (1, Purpose::Messages, true));
     let peer = acceptor.established().unwrap();
     assert_eq!((peer.id, peer.identity, peer.incarnation), (ServerId(2), identity(2), pair(2, 3)));
-    assert_eq!((peer.version, peer.purpose, peer.may_remember), (1, Purpose::Messages, true));
+    assert_eq!((peer.format.0, peer.purpose, peer.may_remember), (1, Purpose::Messages, true));
     assert_eq!(dialler.connection.deadline(), Time::NEVER);
 }
 
@@ -74,7 +74,7 @@ fn two_servers_of_one_cluster_connect() {
 fn the_highest_common_version_is_chosen() {
     let ranged = |id, min, max| {
         let mut book = Book::new(id, 1);
-        (book.local.version_min, book.local.version_max) = (min, max);
+        (book.local.oldest_format.0, book.local.newest_format.0) = (min, max);
         book
     };
     for ((min, max), (other_min, other_max), spoken) in [
@@ -87,8 +87,8 @@ fn the_highest_common_version_is_chosen() {
         let (dialler, acceptor) = meet(ranged(2, min, max), ranged(1, other_min, other_max));
         match spoken {
             Some(version) => {
-                assert_eq!(dialler.established().unwrap().version, version);
-                assert_eq!(acceptor.established().unwrap().version, version);
+                assert_eq!(dialler.established().unwrap().format.0, version);
+                assert_eq!(acceptor.established().unwrap().format.0, version);
             }
             None => {
                 let text = both_report(&dialler, &acceptor, RefusalKind::Version, false);

@@ -117,8 +117,8 @@ fn bytes_of_another_protocol_or_layout_are_refused() {
     let mut bytes = claim(0).to_vec();
     bytes[3] = 2;
     assert_eq!(accept(bytes.clone().into()), Violation::FrameVersion { version: 2 });
-    (bytes[3], bytes[4]) = (1, 0x7f);
-    assert_eq!(accept(bytes.clone().into()), Violation::UnknownKind { kind: 0x7f });
+    (bytes[3], bytes[4]) = (1, 0x7e);
+    assert_eq!(accept(bytes.clone().into()), Violation::UnknownKind { kind: 0x7e });
     (bytes[4], bytes[6]) = (0x26, 1);
     assert_eq!(accept(bytes.into()), Violation::ReservedBits);
 }

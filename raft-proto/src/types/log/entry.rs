@@ -4,7 +4,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::types::{
-    ClientName, Commands, CommandsBuilder, Index, LogTime, Position, Revision, SessionId, SessionKey, Term, WallTime,
+    ClientName, Commands, CommandsBuilder, Format, Index, LogTime, Position, Revision, SessionId, SessionKey, Term,
+    WallTime,
 };
 
 /// The kind of an entry, which says what its payload is. The numbers are on disk and on the wire.
@@ -39,6 +40,9 @@ pub enum EntryKind {
     Tick = 11,
     /// Deletes the group. No state machine gets this entry, nor a later one. Empty.
     Deletion = 12,
+    /// A [`crate::types::Configuration`] in which the host's version is higher by one. It takes a revision, at which the state
+    /// machine is upgraded.
+    Upgrade = 13,
 }
 
 impl EntryKind {
@@ -57,7 +61,28 @@ impl EntryKind {
             10 => Some(Self::CheckResult),
             11 => Some(Self::Tick),
             12 => Some(Self::Deletion),
+            13 => Some(Self::Upgrade),
             _ => None,
+        }
+    }
+
+    /// The first format that has entries of this kind with this payload. A leader appends none before that format is committed.
+    pub fn first_format(self, payload: &[u8]) -> Format {
+        match self {
+            Self::NoOp if payload.len() == NewEntry::TRIAL_BYTES => Format::TRIAL,
+            Self::BootstrapEntry
+            | Self::NoOp
+            | Self::Configuration
+            | Self::Commands
+            | Self::SessionOpen
+            | Self::SessionRenewal
+            | Self::SessionClose
+            | Self::Recovery
+            | Self::DigestRequest
+            | Self::CheckResult
+            | Self::Tick
+            | Self::Deletion
+            | Self::Upgrade => Format::FIRST,
         }
     }
 
@@ -76,6 +101,8 @@ impl EntryKind {
     pub fn admits(self, payload: &[u8], count: u32) -> bool {
         match self {
             Self::BootstrapEntry | Self::Configuration | Self::Recovery | Self::CheckResult => count == 0,
+            Self::Upgrade => count == 1,
+            Self::NoOp if payload.len() == NewEntry::TRIAL_BYTES => count == 0,
             Self::NoOp => (matches!(payload, [] | Reading::RESET) || Reading::read(payload).is_some()) && count == 0,
             Self::DigestRequest => payload.is_empty() && count == 0,
             Self::Tick | Self::Deletion => payload.is_empty() && count == 1,
@@ -132,6 +159,9 @@ pub struct NewEntry {
 }
 
 impl NewEntry {
+    /// The length of the field that a no-op has in [`Format::TRIAL`].
+    pub(crate) const TRIAL_BYTES: usize = 8;
+
     /// An entry with these commands.
     pub fn commands(commands: CommandsBuilder) -> Self {
         Self { kind: EntryKind::Commands, count: commands.count(), payload: commands.into_payload() }
@@ -258,6 +288,11 @@ impl Entry {
     /// The revision that the log had reached before this entry. After a [`EntryKind::Recovery`] it has no meaning.
     pub fn revision_before(&self) -> Revision {
         self.last_revision.saturating_sub(self.count.into())
+    }
+
+    /// See [`EntryKind::first_format`].
+    pub fn first_format(&self) -> Format {
+        self.kind.first_format(&self.payload)
     }
 
     /// The position of the entry.

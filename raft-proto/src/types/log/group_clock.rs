@@ -50,7 +50,7 @@ impl GroupClock {
 
     /// Takes the next entry, which comes `step` of log time after the one before.
     pub fn pass(&mut self, entry: &Entry, step: Duration) {
-        let has_commands = matches!(entry.kind, EntryKind::Commands | EntryKind::Tick);
+        let has_commands = matches!(entry.kind, EntryKind::Commands | EntryKind::Tick | EntryKind::Upgrade);
         self.run(if has_commands { step } else { step.min(Self::LONGEST_STEP) });
         if has_commands {
             self.shown = self.present();

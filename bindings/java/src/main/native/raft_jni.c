@@ -128,7 +128,7 @@ NATIVE(jlong, open)
 /* Returns the group; or, with settings for coordination, its client. */
 NATIVE(jlong, start)
 (JNIEnv *env, jclass class, jlong server, jlong group, jint mode, jlongArray ids, jobjectArray addresses,
- jobjectArray shared, jobjectArray coordination, jlongArray deadline) {
+ jobjectArray shared, jobjectArray coordination, jlongArray deadline, jint oldest_version, jint version) {
     list contacts = borrow_all(env, addresses);
     size_t count = contacts.count;
     jlong *numbers = (*env)->GetLongArrayElements(env, ids, NULL);
@@ -139,6 +139,8 @@ NATIVE(jlong, start)
     raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = (uint64_t)group, .mode = (uint32_t)mode};
     raft_time next;
     start.deadline = deadline_of(env, deadline, &next);
+    start.oldest_version = (uint32_t)oldest_version;
+    start.version = (uint32_t)version;
     list settings = borrow_all(env, shared);
     if (mode == RAFT_START_BOOTSTRAP) {
         start.members = members, start.member_count = count;

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::table::{MAX_ABANDONED, MAX_APPLIED};
 use super::*;
+use crate::types::GroupSettings;
 use crate::types::{CommandsBuilder, Identity, Member, NewEntry, Position, ServerId};
 
 /// The sessions of one server, and a host that numbers the commands that it applies.

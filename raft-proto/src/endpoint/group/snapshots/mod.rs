@@ -4,6 +4,7 @@
 //! The order is always the same. First the file is complete and durable under its name. Then the log has a durable
 //! *record* of the snapshot. Only then is the state machine restored from the file, or the log truncated up to it.
 
+mod backup;
 mod receive;
 mod request;
 mod retain;
@@ -31,6 +32,7 @@ pub(crate) struct Snapshots {
     sending: Sending,
     receiving: Receiving,
     retained: Retained,
+    held: Vec<backup::Held>,
     requested: Option<Requested>,
     /// The witness that waits for the snapshot that is being taken.
     requested_by: Option<ServerId>,
@@ -40,6 +42,8 @@ pub(crate) struct Snapshots {
     last_bytes: u64,
     /// An entry that is to leave the log for a snapshot, because it is damaged or cannot be read.
     to_cover: Option<Index>,
+    /// The last upgrade of the state machine, until there was an attempt to take a snapshot after it.
+    upgraded_at: Option<Index>,
 }
 
 /// Whether the disk has damaged the group's latest snapshot. The state machine then writes a new one, also without a new entry.
@@ -60,6 +64,8 @@ impl Snapshots {
             self.compact_all(cx);
         } else if self.to_cover.is_some() || is_damaged(cx) {
             self.take(cx);
+        } else if self.upgraded_at.is_some_and(|index| index <= self.recorded || self.take(cx)) {
+            self.upgraded_at = None;
         }
         // A server that cannot record a term answers no leader, and so gets no further stream.
         if cx.common.role() == Role::Leader || cx.log.storage.holds_back_records() {
@@ -71,6 +77,11 @@ impl Snapshots {
             self.compact(cx);
         }
         self.sending.tick(cx);
+    }
+
+    /// The state machine is given the upgrade at this entry: takes a snapshot soon.
+    pub(crate) fn take_after_upgrade(&mut self, index: Index) {
+        self.upgraded_at = Some(index);
     }
 
     // ---- what a repair asks ----

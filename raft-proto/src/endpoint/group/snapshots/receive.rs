@@ -96,6 +96,11 @@ impl Snapshots {
         if self.receiving.is_installing() || cx.common.machine.is_restoring {
             return cx.close(connection);
         }
+        let versions = start.meta.configuration.versions;
+        let is_known = cx.program().check(versions).map_err(|reason| cx.note_outdated(from, &reason)).is_ok();
+        if !is_known || !cx.log.storage.allow_format(versions.format) {
+            return cx.close(connection);
+        }
         let (id, now, position) = (cx.id(), cx.now, start.meta.position);
         let offer = cx.common.run(|raft| raft.snapshot_offered(now, from, start.term, start.number, position));
         if offer != Some(Offer::Wanted) {

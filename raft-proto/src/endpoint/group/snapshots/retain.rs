@@ -145,6 +145,7 @@ impl Snapshots {
         for given in self.retained.given.values_mut() {
             given.is_kept = given.meta.position.index >= recorded || kept.contains(&given.meta);
         }
+        kept.extend(self.held_for_backups(cx));
         cx.log.storage.compact(cx.common.id, through, &kept);
         self.receiving.end_if_dropped(cx, recorded);
         let retains = through < recorded || !kept.is_empty();

@@ -120,6 +120,9 @@ impl Snapshots {
             return false;
         }
         let (configuration_index, configuration) = bootstrapped.raft.configuration_at(index);
+        if !cx.log.storage.allow_format(configuration.versions.format) {
+            return false;
+        }
         let head = SnapshotHead {
             position: Position { term, index },
             log_time: machine.given.log_time,

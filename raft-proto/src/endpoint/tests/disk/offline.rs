@@ -34,6 +34,7 @@ pub(in crate::endpoint::tests) fn request() -> RecoveryRequest {
 
 pub(in crate::endpoint::tests) fn options() -> StorageOptions {
     StorageOptions {
+        newest_format: Default::default(),
         first_segment_bytes: u64::MAX,
         cluster: cluster_id(),
         server: ME,
@@ -107,6 +108,8 @@ fn configuration(identity: Identity) -> Configuration {
     Configuration {
         members: (1..=4).map(member).collect(),
         outgoing_voters: vec![ServerId(1), ME],
+        vacant: Vec::new(),
+        versions: Default::default(),
         removed: Vec::new(),
         change: None,
         settings: GroupSettings { max_sessions: 5, ..GroupSettings::default() },
@@ -229,6 +232,8 @@ fn a_recovery_records_in_the_log_what_it_did() {
     let expected = QuorumRecovery {
         configuration: Configuration {
             members: vec![me],
+            vacant: Vec::new(),
+            versions: Default::default(),
             outgoing_voters: Vec::new(),
             removed: former.members.iter().map(|member| member.id).filter(|&id| id != ME).collect(),
             change: None,

@@ -20,7 +20,10 @@ fn a_truncated_log_is_reported_when_the_first_group_starts() {
     let mut endpoint = Endpoint::open(Settings::default(), me, &mut disk, [5; 32]).unwrap();
     assert_eq!(endpoint.take_effects(), []);
     let mut start = |group| {
-        endpoint.handle(Time(0), Event::StartGroup { group, mode: StartMode::Restart, applied: 0 });
+        endpoint.handle(
+            Time(0),
+            Event::StartGroup { group, mode: StartMode::Restart, applied: 0, versions: Default::default() },
+        );
         let host_events = endpoint.take_effects().into_iter().filter_map(|effect| match effect {
             Effect::HostEvent(HostEvent::Warning { message, .. }) => Some(message),
             _ => None,

@@ -64,7 +64,7 @@ impl Cluster {
     }
 
     /// All servers lose a command, and end. The group is recovered on server 1. Returns what its directory holds then, too.
-    fn lose_and_recover(&mut self, command: &[u8]) -> (QuorumRecovery, GroupReport) {
+    pub(in crate::endpoint::tests) fn lose_and_recover(&mut self, command: &[u8]) -> (QuorumRecovery, GroupReport) {
         for id in 1..=self.files.len() as u64 {
             self.kill(id);
             self.damage(id, command);
@@ -172,7 +172,7 @@ fn a_state_with_dropped_commands_is_refused() {
     cluster.lose_and_recover(COMMANDS[1]);
     let starts = revisions.into_iter().map(|applied| {
         let mut endpoint = cluster.open(1, 1, cluster.settings[&1].clone(), [2; 32]).expect("it opens");
-        endpoint.start_group(Time(0), GROUP, StartMode::Restart, applied).is_ok()
+        endpoint.start_group(Time(0), GROUP, StartMode::Restart, (applied, Default::default())).is_ok()
     });
     assert_eq!(Vec::from_iter(starts), [true, false, false]);
 }

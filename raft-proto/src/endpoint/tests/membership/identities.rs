@@ -256,7 +256,9 @@ fn a_copy_serves_only_the_groups_that_were_recovered_in_it() {
     // The copy has the first one. It may be older than the second.
     for (group, mode) in [(1, StartMode::Restart), (2, join)] {
         assert!(
-            endpoint.start_group(now, GroupId(GROUP.0 + group), mode, 0).is_err_and(|why| why.contains("is a copy"))
+            endpoint
+                .start_group(now, GroupId(GROUP.0 + group), mode, Default::default())
+                .is_err_and(|why| why.contains("is a copy"))
         );
     }
     // The old members have met the recovered directory, and still detect the copy.

@@ -218,8 +218,9 @@ impl Words<'_> {
             truncations: _, // Raft itself never reads it.
             knows_time_since: _,
             next_tick: _,
-            group_time: _, // It decides nothing here: all entries have the same time.
-            clocks: _,     // No server has a wall clock.
+            group_time: _,       // It decides nothing here: all entries have the same time.
+            is_raise_blocked: _, // No number rises.
+            clocks: _,           // No server has a wall clock.
             configurations,
             pending_restore: _, // Nothing waits for it at a witness, and no other server has one.
             has_capacity,

@@ -28,6 +28,7 @@ final class Constants {
     static final int WORK_EVENT = 7;
     static final int WORK_END = 8;
     static final int WORK_CHECK = 9;
+    static final int WORK_UPGRADE = 10;
     static final int COMMAND_PROPOSED_HERE = 1;
     static final int COMMAND_TICK = 2;
     static final int OP_GET = 1;
@@ -58,7 +59,7 @@ final class Constants {
     static final int WORK_ITEM_CLIENT_LENGTH = 76;
     static final int WORK_ITEM_WALL_TIME = 80;
     static final int WORK_ITEM_FLAGS = 88;
-    static final int WORK_ITEM_RESERVED0 = 92;
+    static final int WORK_ITEM_VERSION = 92;
     static final int WORK_ITEM_BYTES = 96;
     static final int WORK_RESULT_OFFSET = 0;
     static final int WORK_RESULT_LENGTH = 8;

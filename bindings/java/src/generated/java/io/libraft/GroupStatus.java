@@ -36,6 +36,10 @@ import java.nio.ByteBuffer;
  *     never heard from one, since the server was opened.
  * @param damage If the disk has damaged the snapshot or entries: the file, or the entry that this server waits for
  *     and what members answered; else empty.
+ * @param version The version of the group's state machine that is known to be committed. It never goes back. So a
+ *     command that you propose after you have seen a version here is applied at that version or at a later one.
+ * @param format The library's format that the group uses.
+ * @param outdatedReason If the program of this server is too old or too new to follow the group, why; else empty.
  */
 public record GroupStatus(
         long group,
@@ -61,7 +65,10 @@ public record GroupStatus(
         long appliedRevision,
         String notBootstrappedReason,
         long leaderSilenceMs,
-        String damage) {
+        String damage,
+        int version,
+        int format,
+        String outdatedReason) {
     static GroupStatus read(ByteBuffer from) {
         return new GroupStatus(
                 from.getLong(8),
@@ -87,6 +94,9 @@ public record GroupStatus(
                 from.getLong(408),
                 Native.text(from, 416),
                 from.getLong(672),
-                Native.text(from, 680));
+                Native.text(from, 680),
+                from.getInt(936),
+                from.getInt(940),
+                Native.text(from, 944));
     }
 }

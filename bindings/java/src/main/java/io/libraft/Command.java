@@ -13,10 +13,11 @@ import java.util.function.Consumer;
  * @param data what was proposed; yours to keep
  * @param client the name of the client that proposed it; empty if a member did
  * @param isTick the leader made it, because {@link StateMachine#deadline} has come; it has no data, and its result is dropped
+ * @param version the version of the group at this command: apply it as that version of the state machine did
  * @param woken gets the keys of {@link #wake}
  */
 public record Command(long revision, long term, long logTime, long wallTime, byte[] data, String client, boolean isTick,
-        Consumer<String> woken) {
+        int version, Consumer<String> woken) {
     /** Says that this command has changed a key: the queries that wait for a prefix of it are asked again. Only in {@code apply}. */
     public void wake(String key) {
         woken.accept(key);

@@ -90,7 +90,7 @@ final class Native {
     static native long open(byte[] cluster, long id, byte[] directory, byte[] listen, byte[][] settings);
 
     static native long start(long server, long group, int mode, long[] ids, byte[][] addresses, byte[][] settings, byte[][] coordination,
-            long[] deadline);
+            long[] deadline, int oldestVersion, int version);
 
     static native void close(long server);
 

@@ -19,11 +19,16 @@ public final class Node extends Group implements AutoCloseable {
      */
     public static Node open(Config config, StateMachine machine) {
         long[] deadline = machine.deadline().words();
+        int oldest = machine.oldestVersion();
+        int version = machine.version();
+        if (oldest < 0 || version < 0) {
+            throw new IllegalArgumentException("a version is not negative");
+        }
         long server = config.openServer(key -> true);
         Node node = new Node(server, machine);
         node.worker.start();
         try {
-            node.requests.start(config.startGroup(server, null, deadline));
+            node.requests.start(config.startGroup(server, null, deadline, oldest, version));
         } catch (RuntimeException failure) {
             node.closeAndWait();
             throw failure;

@@ -31,6 +31,30 @@ public interface StateMachine {
     /** Replaces the whole state by a snapshot. */
     void restore(InputStream snapshot) throws Exception;
 
+    /** The same, for a state machine that needs the version which the group had when the snapshot was taken. */
+    default void restore(InputStream snapshot, int version) throws Exception {
+        restore(snapshot);
+    }
+
+    /**
+     * Returns the version of this state machine; by default 0. It is called once, at the start. The version of the group follows when all
+     * members have the new one. Until then, behave as {@link Command#version} says.
+     */
+    default int version() {
+        return 0;
+    }
+
+    /** Returns the oldest version whose commands it still applies, and whose snapshots it still restores; by default 0. */
+    default int oldestVersion() {
+        return 0;
+    }
+
+    /**
+     * Converts the state, because the version of the group rises by one. Every server calls it between the same two commands. It has the
+     * rules of {@link #apply}, and a revision of its own. A new group begins with the version of its members, without this call.
+     */
+    default void upgrade(int to, long revision) throws Exception {}
+
     /**
      * Returns when the state next has work to do without a command; by default never. It is called at the start, and after {@link
      * #apply} and {@link #restore}. It must depend only on the state, and be fast.

@@ -276,7 +276,7 @@ final class Worker {
                     items.getLong(at + WORK_ITEM_LOG_TIME), items.getLong(at + WORK_ITEM_WALL_TIME),
                     Arrays.copyOfRange(piece.data(), from, from + length),
                     named == 0 ? "" : new String(piece.data(), from - named, named, UTF_8),
-                    (items.getInt(at + WORK_ITEM_FLAGS) & COMMAND_TICK) != 0, woken);
+                    (items.getInt(at + WORK_ITEM_FLAGS) & COMMAND_TICK) != 0, items.getInt(at + WORK_ITEM_VERSION), woken);
             int begin = answer.length;
             RejectedException failure = null;
             try {
@@ -307,11 +307,13 @@ final class Worker {
                 byte[] digest = machine.digest();
                 answer.append(digest == null ? new byte[0] : digest);
             }
-            case WORK_RESTORE -> machine.restore(new BufferedInputStream(new Reader(piece.handle()), SNAPSHOT_BYTES));
+            case WORK_RESTORE -> machine.restore(new BufferedInputStream(new Reader(piece.handle()), SNAPSHOT_BYTES),
+                    piece.items().getInt(WORK_ITEM_VERSION));
+            case WORK_UPGRADE -> machine.upgrade(piece.items().getInt(WORK_ITEM_VERSION), piece.items().getLong(WORK_ITEM_REVISION));
             case WORK_SNAPSHOT -> snapshot(piece.writer());
             default -> throw new IllegalStateException("this version does not know work of kind " + piece.kind());
         }
-        if (piece.kind() == WORK_APPLY || piece.kind() == WORK_RESTORE) {
+        if (piece.kind() == WORK_APPLY || piece.kind() == WORK_RESTORE || piece.kind() == WORK_UPGRADE) {
             answer.deadline = machine.deadline().words();
         }
     }

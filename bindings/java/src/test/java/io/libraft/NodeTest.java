@@ -212,6 +212,51 @@ class NodeTest {
         }
     }
 
+    /** Answers each command with all the versions that it was told. */
+    private record Versioned(int oldestVersion, int version, StringBuilder told) implements StateMachine {
+        Versioned(int oldestVersion, int version) {
+            this(oldestVersion, version, new StringBuilder());
+        }
+
+        @Override
+        public byte[] apply(Command command) {
+            return told.append("apply " + command.version() + ";").toString().getBytes();
+        }
+
+        @Override
+        public void upgrade(int to, long revision) {
+            told.append("upgrade " + to + ";");
+        }
+
+        @Override
+        public Snapshot snapshot() {
+            return out -> {};
+        }
+
+        @Override
+        public void restore(InputStream snapshot) {
+            throw new UnsupportedOperationException("it needs the version");
+        }
+
+        @Override
+        public void restore(InputStream snapshot, int taken) {
+            told.append("restore " + taken + ";");
+        }
+    }
+
+    @Test
+    void theVersionOfAGroupRisesInSteps() throws Exception {
+        Config.Builder config = config(1, addresses(1));
+        try (Node first = open(config, new Versioned(0, 1))) {
+            get(first.propose(new byte[0]));
+            get(first.snapshot());
+        }
+        assertThrows(RaftException.class, () -> open(config, new Versioned(2, 3)));
+        Node node = open(config, new Versioned(1, 3));
+        until(() -> node.status().version() == 3);
+        assertEquals("restore 1;upgrade 2;upgrade 3;apply 3;", new String(get(node.propose(new byte[0])).result()));
+    }
+
     @Test
     void aTimerFiresAfterARestoreAndAfterACommand() throws Exception {
         Config.Builder config = config(1, addresses(1));

@@ -1,0 +1,54 @@
+package raft_test
+
+import (
+	"fmt"
+	"io"
+	"testing"
+
+	raft "libraft"
+)
+
+// versioned answers each command with all the versions that it was told.
+type versioned struct {
+	oldest, version uint32
+	told            string
+}
+
+func (v *versioned) Versions() (uint32, uint32) { return v.oldest, v.version }
+
+func (v *versioned) Apply(command raft.Command) ([]byte, error) {
+	v.told += fmt.Sprint("apply ", command.Version, ";")
+	return []byte(v.told), nil
+}
+
+func (v *versioned) Upgrade(to uint32, _ uint64) error {
+	v.told += fmt.Sprint("upgrade ", to, ";")
+	return nil
+}
+
+func (v *versioned) RestoreVersion(_ io.Reader, version uint32) error {
+	v.told = fmt.Sprint("restore ", version, ";")
+	return nil
+}
+
+func (v *versioned) Restore(io.Reader) error { panic("an Upgrader gets RestoreVersion") }
+
+func (v *versioned) Snapshot() (func(io.Writer) error, error) {
+	return func(io.Writer) error { return nil }, nil
+}
+
+func TestVersionRisesInSteps(t *testing.T) {
+	ctx, settings := limit(t), config(t.TempDir(), 1, addresses(t, 1))
+	node := open(t, settings, &versioned{version: 1})
+	must(node.Propose(ctx, nil))
+	must(node.Snapshot(ctx))
+	node.Close()
+	if _, err := raft.Open(settings, &versioned{oldest: 2, version: 3}); err == nil {
+		t.Fatal("it cannot restore version 1")
+	}
+	node = open(t, settings, &versioned{oldest: 1, version: 3})
+	until(t, "version 3", func() bool { return must(node.Status()).Version == 3 })
+	if told := string(must(node.Propose(ctx, nil)).Result); told != "restore 1;upgrade 2;upgrade 3;apply 3;" {
+		t.Fatal(told)
+	}
+}

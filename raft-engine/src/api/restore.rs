@@ -1,0 +1,178 @@
+//! Makes the data directory of a first server from a backup. It is built under another name, and renamed when it is complete.
+
+use std::fs;
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use raft_proto::endpoint::{BackupReader, BackupReport, Restore, RestoreRefusal, RestoreRequest, RestoredGroup};
+use raft_proto::types::{ClusterId, RecoveryOptions, ServerId, ServerName};
+
+use super::backup::{BackupError, beside, next_piece, sync_folder_of};
+use super::offline::open_disk;
+use crate::config::cluster_id;
+use crate::disk::lock::DirectoryLock;
+use crate::disk::{Directory, DirectoryFiles};
+use crate::os::clock::Clock;
+use crate::os::sys::SurvivesFileLimit;
+
+/// Which server a restore makes. Set one of `id` and `name`.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct RestoreOptions {
+    /// Its id. It may be that of an old server.
+    pub id: Option<u64>,
+    /// Its name, if the servers have names. The other named voters of the backup then join by themselves.
+    pub name: Option<String>,
+    /// The address at which its peers dial it. `None`: that of the member with this id or name in the backup.
+    pub address: Option<String>,
+    /// Its metadata, such as its address for clients. `None`: that of the backup; but none in a clone, or at another address.
+    pub metadata: Option<Vec<u8>>,
+    /// Its cluster. With another one than that of the backup, it is a clone, and neither can reach the other.
+    pub cluster: Option<String>,
+    /// As for a recovery from the loss of a quorum.
+    pub recovery: RecoveryOptions,
+}
+
+/// The result of a restore.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Restored {
+    /// What the backup held.
+    pub backup: BackupReport,
+    /// The cluster of the new server.
+    pub cluster: ClusterId,
+    /// Its id.
+    pub server: ServerId,
+    /// Its groups.
+    pub groups: Vec<RestoredGroup>,
+}
+
+type Error = BackupError<RestoreRefusal>;
+
+fn invalid(text: impl ToString) -> Error {
+    BackupError::Source(RestoreRefusal::Invalid(text.to_string()))
+}
+
+fn unwritten(error: impl ToString) -> Error {
+    BackupError::Source(RestoreRefusal::Disk(error.to_string()))
+}
+
+/// Makes `directory` from a backup. Its server is the only member of every group in the backup, and leads when it is started. Blocks
+/// until the directory is durable. `progress` is told the bytes so far.
+///
+/// Each group gets a new lineage: old servers are refused, and old clients are told. Sessions, leases and watches end. Revisions go on at
+/// the time of day, by the clock of this machine, so fencing tokens do not go back. **Stop all old servers first**: a majority of them
+/// would go on as the old group.
+///
+/// # Errors
+/// The backup is not whole, the directory is not empty, or the options do not fit the backup. There is no new directory then.
+pub fn restore(
+    from: &mut dyn Read,
+    directory: &Path,
+    options: &RestoreOptions,
+    progress: &mut dyn FnMut(u64),
+) -> Result<Restored, BackupError<RestoreRefusal>> {
+    let _survives = SurvivesFileLimit::new();
+    let target = free_place(directory)?;
+    let (mut reader, first) = (BackupReader::default(), next_piece(from)?);
+    let (mut bytes, parts) = (first.len() as u64, reader.push(first)?);
+    let Some(original) = reader.cluster().cloned() else {
+        return Err(reader.finish().expect_err("it has no header").into());
+    };
+    let request = request_of(options, original)?;
+    let (cluster, server) = (request.cluster.clone(), request.server);
+
+    let unfinished = beside(&target, ".restoring");
+    let lock = empty_directory(&unfinished)?;
+    let fill = || {
+        let (mut disk, completions) = open_disk(&lock).map_err(unwritten)?;
+        let mut carry_out = |id, work| {
+            disk.submit(id, work);
+            match disk.log.take_write() {
+                Some(write) => disk.log.written(write.carry_out()).1,
+                None => completions.recv().expect("the disk reports the end of all work").1,
+            }
+        };
+        let mut seed = [0; 32];
+        getrandom::fill(&mut seed).map_err(unwritten)?;
+        let mut files = DirectoryFiles::new(lock.directory().clone());
+        let mut restore = Restore::open(&mut files, &mut carry_out, request, seed).map_err(BackupError::Source)?;
+        let mut parts = parts;
+        loop {
+            parts.into_iter().try_for_each(|part| restore.push(part)).map_err(BackupError::Source)?;
+            progress(bytes);
+            let piece = next_piece(from)?;
+            if piece.is_empty() {
+                break;
+            }
+            (bytes, parts) = (bytes + piece.len() as u64, reader.push(piece)?);
+        }
+        let backup = reader.finish()?;
+        let groups = restore.finish().map_err(BackupError::Source)?;
+        fs::rename(&unfinished, &target).and_then(|()| sync_folder_of(&target)).map_err(unwritten)?;
+        Ok(Restored { backup, cluster, server, groups })
+    };
+    fill().inspect_err(|_| drop(fs::remove_dir_all(&unfinished)))
+}
+
+/// The absolute path, if a rename can put a directory there.
+fn free_place(directory: &Path) -> Result<PathBuf, Error> {
+    let failed = |error: io::Error| invalid(format!("{}: {error}", directory.display()));
+    let path = match directory.canonicalize() {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return std::path::absolute(directory).map_err(failed),
+        path => path.map_err(failed)?,
+    };
+    let device = |path: &Path| path.metadata().map(|metadata| metadata.dev()).ok();
+    if path.parent().and_then(device) != device(&path) {
+        return Err(invalid(format!(
+            "{} is the root of a volume: name a folder in it, also as `data_dir`",
+            path.display()
+        )));
+    }
+    if path.metadata().map_err(failed)?.uid() != rustix::process::geteuid().as_raw() {
+        return Err(invalid(format!(
+            "{} belongs to another user: restore as the user that runs the server",
+            path.display()
+        )));
+    }
+    match path.read_dir().map_err(failed)?.next() {
+        Some(_) => Err(invalid(format!(
+            "{} is not empty, and a restore replaces nothing: move it elsewhere first",
+            path.display()
+        ))),
+        None => Ok(path),
+    }
+}
+
+/// Locks a directory, and removes what an earlier restore has left in it.
+fn empty_directory(path: &Path) -> Result<DirectoryLock, Error> {
+    let lock = Directory::make(path).and_then(DirectoryLock::acquire).map_err(unwritten)?;
+    let left = lock.directory().list().map_err(unwritten)?;
+    let left = Vec::from_iter(left.iter().filter(|(file, _)| raft_proto::endpoint::is_file_of_log(file)));
+    // One more is the lock.
+    if path.read_dir().map_err(unwritten)?.count() > left.len() + 1 {
+        return Err(invalid(format!("{} has files that no restore has written: move it elsewhere", path.display())));
+    }
+    left.iter().try_for_each(|(file, _)| lock.directory().remove(file)).map_err(unwritten)?;
+    Ok(lock)
+}
+
+fn request_of(options: &RestoreOptions, original: ClusterId) -> Result<RestoreRequest, Error> {
+    let (server, name) = match (options.id, &options.name) {
+        (Some(id @ 1..), None) => (ServerId(id), None),
+        (None, Some(name)) => {
+            let name = ServerName::new(name)
+                .ok_or_else(|| invalid(format!("the name of a server is {}", ServerName::FORM)))?;
+            (ServerId::draw(getrandom::u64().map_err(unwritten)?), Some(name))
+        }
+        _ => return Err(invalid("a restore needs either the id of the new server, which is not 0, or its name")),
+    };
+    let cluster = options.cluster.as_deref().map_or(Ok(original.clone()), cluster_id).map_err(invalid)?;
+    if cluster != original && options.address.is_none() {
+        return Err(invalid(format!("a clone of cluster {original} needs an address of its own")));
+    }
+    let metadata = options.metadata.clone().or((cluster != original).then(Vec::new));
+    let (address, options) = (options.address.clone(), options.recovery);
+    Ok(RestoreRequest { cluster, server, name, address, metadata, options, clock: Clock::new().wall().1 })
+}

@@ -1,0 +1,110 @@
+//! A backup over the network. For each group: learn what is committed, have a snapshot of that taken, and read its file.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::time::Duration;
+
+use raft_proto::client::{OperatorAnswer, OperatorRequest};
+use raft_proto::endpoint::{BackupFile, BackupReport, NotApplied, Outcome};
+use raft_proto::types::GroupId;
+
+use super::{Operator, OperatorError};
+use crate::api::backup::{BackupError, BackupWriter, Progress, SNAPSHOT_TIME, until_there};
+use crate::net::line::Deadline;
+
+impl Operator {
+    /// Writes a backup of these groups to `out`, and verifies it on the way. The server may be any full member. The credentials must
+    /// be [for backups](super::Credentials::for_backups). For a file, use [`NewFile`](crate::backup::NewFile).
+    ///
+    /// The backup has every command that was acknowledged before this call began. The groups are not at one moment. `timeout` is for
+    /// each step but the writing of a snapshot. `progress` is told the bytes so far, and those that are known to come.
+    ///
+    /// # Errors
+    /// `out` has no whole backup then. A member that reaches no leader gives none.
+    pub fn backup(
+        &mut self,
+        groups: &[GroupId],
+        out: &mut dyn Write,
+        timeout: Duration,
+        progress: Progress<'_>,
+    ) -> Result<BackupReport, BackupError<OperatorError>> {
+        if !self.way.takes_backups {
+            let reason = "a backup needs credentials `for_backups`".into();
+            return Err(BackupError::Source(OperatorError::NotApplied(NotApplied::Denied(reason))));
+        }
+        let groups = BTreeMap::from_iter(groups.iter().map(|group| (*group, ())));
+        let mut writer = BackupWriter::new(self.way.cluster.clone(), groups.len(), out, progress);
+        for &group in groups.keys() {
+            let file = self.hold(group, timeout).map_err(BackupError::Source)?;
+            writer.begin(file)?;
+            self.copy(file, &mut writer, timeout)?;
+        }
+        writer.finish()
+    }
+
+    /// Has the server keep a snapshot with all that is committed now.
+    fn hold(&mut self, group: GroupId, timeout: Duration) -> Result<BackupFile, OperatorError> {
+        // The server says what it has waited for, if it gets the time for that.
+        let longer = timeout.saturating_add(Duration::from_secs(1));
+        let through = match self.ask_leader(group, &OperatorRequest::CommitIndex { timeout }, longer)? {
+            OperatorAnswer::Ended(Outcome::CommitIndex { index }) => index,
+            other => return Err(self.other_end(other)),
+        };
+        let behind = Deadline::after(timeout);
+        until_there(|| {
+            match self.ask(group, &OperatorRequest::HoldSnapshot { through }, Deadline::after(timeout))? {
+                OperatorAnswer::Held { lineage, bytes, crc } => {
+                    return Ok(Some(BackupFile { group, lineage, bytes, crc }));
+                }
+                OperatorAnswer::Ended(Outcome::NotApplied(NotApplied::Busy)) => {}
+                other => return Err(self.other_end(other)),
+            }
+            let taken = match self.group_status(group, timeout)?.delivered >= through {
+                true => self.snapshot(group, SNAPSHOT_TIME).map(drop),
+                false if behind.left().is_ok() => Ok(()),
+                false => Err(OperatorError::NotApplied(NotApplied::DeadlineExceeded(format!(
+                    "server {} is behind the leader",
+                    self.server
+                )))),
+            };
+            match taken {
+                Ok(()) | Err(OperatorError::NotApplied(NotApplied::Busy)) => Ok(None),
+                Err(error) => Err(error),
+            }
+        })
+    }
+
+    /// Reads the file. Several pieces are asked for at a time, and may come in any order.
+    fn copy(
+        &mut self,
+        file: BackupFile,
+        writer: &mut BackupWriter<'_>,
+        timeout: Duration,
+    ) -> Result<(), BackupError<OperatorError>> {
+        let mut connection = self.connection.take().expect("the last request has succeeded");
+        let mut offsets = (0..file.bytes).step_by(OperatorRequest::PIECE_BYTES);
+        let mut pieces = BTreeMap::new();
+        loop {
+            let deadline = Deadline::after(timeout);
+            for offset in offsets.by_ref().take(OperatorRequest::MAX_CALLS - 1 - pieces.len()) {
+                let call =
+                    connection.send(file.group, &OperatorRequest::ReadSnapshot { crc: file.crc, offset }, deadline);
+                pieces.insert(call.map_err(BackupError::Source)?, None);
+            }
+            match pieces.first_entry() {
+                None => break,
+                Some(first) if first.get().is_some() => {
+                    first.remove().into_iter().try_for_each(|piece| writer.write(piece))?
+                }
+                Some(_) => match connection.answer(deadline).map_err(BackupError::Source)? {
+                    (call, OperatorAnswer::Piece(piece)) if pieces.contains_key(&call) => {
+                        _ = pieces.insert(call, Some(piece))
+                    }
+                    (_, other) => return Err(BackupError::Source(self.other_end(other))),
+                },
+            }
+        }
+        self.connection = Some(connection);
+        Ok(())
+    }
+}

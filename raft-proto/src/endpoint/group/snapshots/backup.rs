@@ -1,0 +1,60 @@
+//! The snapshots that takers of backups read. Such a file stays although a newer one replaces it, but the log behind it does not.
+
+use std::time::Duration;
+
+use super::{Snapshots, is_damaged};
+use crate::client::{OperatorAnswer, OperatorRequest};
+use crate::endpoint::context::Context;
+use crate::endpoint::log::ReadPurpose;
+use crate::types::{Index, NotApplied, RequestId, SnapshotMeta, Time};
+
+/// A snapshot is kept for so long after the last read.
+const HELD_FOR: Duration = Duration::from_secs(60);
+
+/// The most snapshots of a group that are kept so. A further one takes the place of the one that was not read for the longest time.
+const MOST_HELD: usize = 2;
+
+/// A snapshot that is being read, and until when it is kept.
+pub(super) type Held = (SnapshotMeta, Time);
+
+impl Snapshots {
+    /// Keeps the latest snapshot, if it includes the entry `through`.
+    pub(crate) fn hold(&mut self, cx: &mut Context<'_>, through: Index) -> Result<OperatorAnswer, NotApplied> {
+        cx.check_open()?;
+        let latest = cx.log.storage.snapshot(cx.id()).map(|(meta, _)| meta.clone());
+        let latest = latest.filter(|meta| meta.position.index >= through && !is_damaged(cx));
+        let (meta, bootstrapped) = latest.zip(cx.common.active()).ok_or(NotApplied::Busy)?;
+        let answer = OperatorAnswer::Held { lineage: bootstrapped.lineage, bytes: meta.file_bytes, crc: meta.file_crc };
+        self.keep_for_backup(cx.now, meta);
+        Ok(answer)
+    }
+
+    /// Reads a piece of the snapshot with this CRC. Returns false if none is held.
+    pub(crate) fn read_held(&mut self, cx: &mut Context<'_>, request_id: RequestId, (crc, offset): (u32, u64)) -> bool {
+        let held = self.held.iter().find(|(meta, _)| meta.file_crc == crc && offset < meta.file_bytes);
+        let Some((meta, _)) = held.cloned() else { return false };
+        cx.log.read_snapshot(
+            ReadPurpose::Backup(request_id),
+            cx.common.id,
+            &meta,
+            offset,
+            OperatorRequest::PIECE_BYTES,
+        );
+        self.keep_for_backup(cx.now, meta);
+        true
+    }
+
+    fn keep_for_backup(&mut self, now: Time, meta: SnapshotMeta) {
+        self.held.retain(|(other, _)| *other != meta);
+        self.held.drain(..(self.held.len() + 1).saturating_sub(MOST_HELD));
+        self.held.push((meta, now + HELD_FOR));
+    }
+
+    /// The snapshots before the latest one that backups still need. A full disk keeps none.
+    pub(super) fn held_for_backups(&mut self, cx: &Context<'_>) -> impl Iterator<Item = SnapshotMeta> {
+        self.held.retain(|(_, until)| cx.now < *until);
+        let older =
+            self.held.iter().filter(|(meta, _)| meta.position.index < self.recorded && cx.log.storage.has_capacity());
+        older.map(|(meta, _)| meta.clone())
+    }
+}

@@ -1,0 +1,115 @@
+//! Tells Raft what the members have announced, so that the format and the version of the group can rise (`raft/upgrade.rs`).
+
+use std::time::Duration;
+
+use crate::endpoint::context::Context;
+use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId, Unknown};
+use crate::raft::{Announced, Raft};
+use crate::types::{Configuration, Format, ServerId, Time};
+
+/// The upgrade of a group.
+#[derive(Debug, Default)]
+pub(crate) struct Upgrade {
+    /// The requests of operators, and the format that each waits for.
+    waiting: Vec<(RequestId, Format)>,
+    /// When the waiting time of the format is over.
+    due_at: Option<Time>,
+    /// What Raft was last told of a blocked raise.
+    is_blocked: bool,
+}
+
+fn announced(cx: &Context<'_>, configuration: &Configuration) -> Announced {
+    let own = cx.program();
+    let mut announced = Announced { format: own.format, host: own.allowed_version(), is_complete: true };
+    for program in configuration.members.iter().map(|member| cx.program_of(member)) {
+        announced.is_complete &= program.is_some();
+        announced.format = announced.format.min(program.unwrap_or(own).format);
+        announced.host = announced.host.min(program.unwrap_or(own).allowed_version());
+    }
+    announced
+}
+
+/// Whether the log has a raise that is not committed, and the voters that may know its numbers are no quorum.
+fn is_blocked(cx: &Context<'_>, raft: &Raft) -> bool {
+    let (configuration, committed) = (raft.configuration(), raft.versions());
+    let raised = configuration.versions;
+    let program = |id: ServerId| cx.program_of(configuration.member(id)?);
+    (raised.format, raised.host) != (committed.format, committed.host)
+        && !raft.is_quorum(|id| program(id).is_none_or(|program| program.check_new_enough(raised).is_ok()))
+}
+
+impl Upgrade {
+    /// When [`Upgrade::advance`] has something to do although nothing happens.
+    pub(crate) fn deadline(&self) -> Time {
+        self.due_at.unwrap_or(Time::NEVER)
+    }
+
+    /// An operator asks for the newest format that all members know.
+    pub(crate) fn request(&mut self, cx: &mut Context<'_>, request_id: RequestId) {
+        match cx.check_open().and_then(|()| Self::newest(cx)) {
+            Ok(format) => self.waiting.push((request_id, format)),
+            Err(refusal) => cx.refuse([request_id], refusal),
+        }
+    }
+
+    /// That format. It is an error if a member holds the group back.
+    fn newest(cx: &Context<'_>) -> Result<Format, NotApplied> {
+        let raft = cx.common.raft().filter(|raft| raft.is_leader() && !raft.is_witness());
+        let raft = raft.ok_or(NotApplied::NotLeader { leader: cx.common.leader().filter(|id| *id != cx.me()) })?;
+        let (present, own) = (raft.versions().format, cx.program().format);
+        for member in raft.configuration().members.iter().filter(|_| own > present) {
+            let obstacle = match cx.program_of(member) {
+                None => "is not connected: start it, or remove it",
+                Some(program) if program.format <= present => "knows no newer format: upgrade its library",
+                Some(_) => continue,
+            };
+            return Err(NotApplied::Invalid(format!(
+                "the group stays at format {present}, because server {} {obstacle}",
+                member.id
+            )));
+        }
+        Ok(announced(cx, raft.configuration()).format.max(present))
+    }
+
+    /// Before Raft acts on its timeouts.
+    pub(crate) fn advance(&mut self, cx: &mut Context<'_>) {
+        let now = cx.now;
+        self.due_at = cx.common.outdated.as_ref().map(|outdated| outdated.until).filter(|until| now < *until);
+        cx.common.outdated.take_if(|_| self.due_at.is_none());
+        let Some(raft) = cx.common.raft() else { return };
+        let (own, versions, is_blocked) = (cx.program(), raft.versions(), is_blocked(cx, raft));
+        let may_rise =
+            own.format > versions.format || own.allowed_version() > versions.host || versions.ready_since.is_some();
+        let announced = (may_rise && raft.is_leader()).then(|| announced(cx, raft.configuration()));
+        if std::mem::replace(&mut self.is_blocked, is_blocked) || is_blocked {
+            cx.common.run(|raft| raft.note_blocked_raise(now, is_blocked));
+        }
+        if let Some(announced) = announced {
+            let wait = if self.waiting.is_empty() { cx.settings.upgrade_after } else { Some(Duration::ZERO) };
+            let due_at = cx.common.run(|raft| raft.upgrade(now, announced, wait)).unwrap_or(Time::NEVER);
+            self.due_at = Some(due_at.min(self.deadline()));
+        }
+        if versions.format > Format::FIRST {
+            cx.log.storage.allow_format(versions.format);
+        }
+    }
+
+    /// Ends the requests whose format is committed, and those that this server cannot serve any more.
+    pub(crate) fn resolve(&mut self, cx: &mut Context<'_>) {
+        let Some(raft) = cx.common.raft().filter(|_| !self.waiting.is_empty()) else { return };
+        let (index, format) = (raft.configuration_at(raft.commit_index()).0, raft.versions().format);
+        let (is_leader, is_appended) = (raft.is_leader(), raft.configuration().versions.format > format);
+        let done = Vec::from_iter(self.waiting.extract_if(.., |(_, wanted)| *wanted <= format).map(|(id, _)| id));
+        cx.complete(done, Outcome::MembersChanged { index });
+        match Self::newest(cx) {
+            _ if !is_leader => self.end(cx, Unknown::LeadershipLost),
+            Err(refusal) if !is_appended => cx.refuse(self.waiting.drain(..).map(|(id, _)| id), refusal),
+            _ => {}
+        }
+    }
+
+    /// Ends all requests.
+    pub(crate) fn end(&mut self, cx: &mut Context<'_>, unknown: Unknown) {
+        cx.complete(self.waiting.drain(..).map(|(id, _)| id), Outcome::Unknown(unknown));
+    }
+}

@@ -1,0 +1,257 @@
+//! Makes a new data directory from a backup. Its server is the only member of every group, and other servers then join it.
+//!
+//! To the state, a restore is a recovery from the loss of a quorum (`offline.rs`): an entry behind the snapshot begins a new lineage,
+//! ends all sessions, and moves the revisions to the time of day. But no old member and no old address remains, neither in the snapshot
+//! nor in the bootstrap entry. So the ids are free again, and a clone under another cluster name never dials the original.
+//!
+//! A directory in which a restore has not finished is of no use. The caller gives it its name at the end.
+
+use bytes::Bytes;
+
+use super::bootstrap::bootstrap_entry::{BootstrapEntry, lineage_of};
+use super::event::MemberSpec;
+use super::offline::age_after;
+use super::settings::Settings;
+use crate::codec;
+use crate::storage::{BackupFile, BackupPart, Record, Recovered, SnapshotHead, Storage, StorageEvent, StorageOptions};
+use crate::types::{
+    ClusterId, Configuration, DiskDone, DiskError, DiskWork, DiskWorkId, Entry, EntryKind, Format, GroupId, HardState,
+    Lineage, MAX_REVISION_FLOOR, Member, NewEntry, Position, QuorumRecovery, ReadFiles, RecoveryOptions, Revision,
+    ServerId, ServerName, WallTime, first_revision,
+};
+
+/// Which server a restore makes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RestoreRequest {
+    /// Its cluster.
+    pub cluster: ClusterId,
+    /// Its id.
+    pub server: ServerId,
+    /// Its name, if it has one.
+    pub name: Option<ServerName>,
+    /// The address at which its peers dial it. `None`: that of the member with its name or its id in the backup.
+    pub address: Option<String>,
+    /// Its metadata. `None`: that of this member, unless the address is another one. Many hosts keep an address in it.
+    pub metadata: Option<Vec<u8>>,
+    /// What the operator adds.
+    pub options: RecoveryOptions,
+    /// The time of day.
+    pub clock: WallTime,
+}
+
+/// One group of a restored directory.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct RestoredGroup {
+    /// The group.
+    pub group: GroupId,
+    /// Its new lineage.
+    pub lineage: Lineage,
+    /// New commands get revisions above this.
+    pub revision: Revision,
+    /// Its only member, and the names that are vacant.
+    pub configuration: Configuration,
+    /// Its members in the backup.
+    pub former_members: Vec<Member>,
+}
+
+/// Why a restore has failed. The text says what to do.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum RestoreRefusal {
+    /// The request does not fit the backup.
+    #[error("{0}")]
+    Invalid(String),
+    /// The directory could not be written.
+    #[error("{0}")]
+    Disk(String),
+}
+
+/// Carries out one piece of disk work, and waits for its end.
+type Disk<'a> = &'a mut dyn FnMut(DiskWorkId, DiskWork) -> Result<DiskDone, DiskError>;
+
+/// A restore in progress. Every call blocks until the disk has done its work.
+pub struct Restore<'a> {
+    request: RestoreRequest,
+    storage: Storage,
+    opened: Recovered,
+    disk: Disk<'a>,
+    /// The group whose snapshot is being stored, and the entry that will follow that.
+    storing: Option<(GroupId, Entry)>,
+    groups: Vec<RestoredGroup>,
+}
+
+impl<'a> Restore<'a> {
+    /// Begins in an empty directory. `seed` is 32 fresh random bytes.
+    ///
+    /// # Errors
+    /// The request is invalid, or the disk has failed.
+    pub fn open(
+        files: &mut dyn ReadFiles,
+        disk: Disk<'a>,
+        request: RestoreRequest,
+        seed: [u8; 32],
+    ) -> Result<Self, RestoreRefusal> {
+        if request.options.revision_floor > MAX_REVISION_FLOOR {
+            return Err(RestoreRefusal::Invalid(format!(
+                "the floor for revisions may be at most {MAX_REVISION_FLOOR}"
+            )));
+        }
+        request.address.as_deref().map_or(Ok(()), MemberSpec::check_address).map_err(RestoreRefusal::Invalid)?;
+        if request.metadata.as_ref().is_some_and(|metadata| metadata.len() > MemberSpec::MAX_METADATA_BYTES) {
+            return Err(RestoreRefusal::Invalid(format!(
+                "metadata has at most {} bytes",
+                MemberSpec::MAX_METADATA_BYTES
+            )));
+        }
+        let Settings { first_segment_bytes, batch_bytes, .. } = Settings::default();
+        let options = StorageOptions {
+            cluster: request.cluster.clone(),
+            server: request.server,
+            is_witness: false,
+            newest_format: Format::NEWEST,
+            segment_bytes: first_segment_bytes,
+            first_segment_bytes,
+            planned_bytes: u64::MAX,
+            batch_bytes,
+            ignores_refusal: false,
+            tail_bytes: 0,
+        };
+        let (storage, opened) =
+            Storage::open(options, files, seed).map_err(|error| RestoreRefusal::Disk(error.to_string()))?;
+        let mut restore = Self { request, storage, opened, disk, storing: None, groups: Vec::new() };
+        restore.settle().map(|()| restore)
+    }
+
+    /// Stores the next part of the backup.
+    ///
+    /// # Errors
+    /// The request does not fit the group, or the disk has failed.
+    pub fn push(&mut self, part: BackupPart) -> Result<(), RestoreRefusal> {
+        match (part, &self.storing) {
+            (BackupPart::Begin(file, head), _) => self.begin(file, *head).map_err(RestoreRefusal::Invalid)?,
+            (BackupPart::Block(section, block), Some((group, _))) => {
+                self.storage.snapshot_chunk(*group, section, block)
+            }
+            (BackupPart::End, Some((group, _))) => self.storage.finish_snapshot(*group),
+            (_, None) => unreachable!("a reader gives the beginning of a group first"),
+        }
+        self.settle()
+    }
+
+    /// Closes the log. All of the directory is durable then.
+    ///
+    /// # Errors
+    /// The disk has failed.
+    pub fn finish(mut self) -> Result<Vec<RestoredGroup>, RestoreRefusal> {
+        self.storage.close();
+        self.settle().map(|()| self.groups)
+    }
+
+    /// The member that this server is. It takes over what the backup says of the one with its name or its id.
+    fn member(&self, group: GroupId, former: &Configuration) -> Result<Member, String> {
+        let RestoreRequest { server, name, address, metadata, .. } = &self.request;
+        let old = name.map_or(former.member(*server), |name| former.named(name)).filter(|old| !old.is_witness);
+        if let (None, Some(name)) = (name, old.and_then(|old| old.name)) {
+            return Err(format!("server {server} has the name {name}: restore it by that name"));
+        }
+        let Some(address) = address.clone().or(old.map(|old| old.address.clone())) else {
+            let known = former
+                .members
+                .iter()
+                .filter(|it| !it.is_witness)
+                .map(|it| it.name.map_or(it.id.to_string(), |name| name.to_string()));
+            let known = Vec::from_iter(known).join(", ");
+            return Err(format!(
+                "the servers of group {group} in the backup are {known}: name one of them, or give the address of this one"
+            ));
+        };
+        let kept = old.filter(|old| old.address == address).map(|old| old.metadata.clone());
+        let (metadata, priority) =
+            (metadata.clone().or(kept).unwrap_or_default(), old.map_or(Member::DEFAULT_PRIORITY, |old| old.priority));
+        Ok(Member { name: *name, priority, metadata, ..Member::voter(*server, self.opened.identity, address) })
+    }
+
+    fn begin(
+        &mut self,
+        BackupFile { group, lineage: former_lineage, .. }: BackupFile,
+        head: SnapshotHead,
+    ) -> Result<(), String> {
+        let RestoreRequest { cluster, name, options, clock, .. } = self.request.clone();
+        let (former, kept) = (&head.configuration, head.position);
+        if former.versions.format > Format::NEWEST {
+            return Err(format!(
+                "group {group} has format {}: restore it with a newer release of libraft",
+                former.versions.format
+            ));
+        }
+        let term = age_after(kept.term).ok_or_else(|| format!("group {group} has a term that no group reaches"))?;
+        let members = vec![self.member(group, former)?];
+        let payload =
+            BootstrapEntry::of_members(&cluster, group, members, &former.settings, head.bootstrap_entry.last_revision);
+        let payload = payload.with_versions(|_| former.versions);
+        let names = former.members.iter().filter(|member| former.is_voter(member.id)).filter_map(|member| member.name);
+        let vacant =
+            names.filter(|other| name.is_some_and(|own| own != *other)).take(Configuration::MAX_MEMBERS).collect();
+        let configuration = Configuration { vacant, ..payload.configuration().clone() };
+        let recovery = QuorumRecovery {
+            configuration: configuration.clone(),
+            cluster,
+            group,
+            identity: self.opened.identity,
+            incarnation: self.opened.incarnation,
+            former_lineage,
+            former_configuration: former.clone(),
+            former_term: kept.term,
+            kept,
+            kept_revision: head.last_revision,
+            dropped: 0,
+            committed: kept.index,
+            options,
+        };
+        let revision = first_revision(clock, options.revision_floor, Some(head.last_revision));
+        let new = NewEntry::of_engine(EntryKind::Recovery, Bytes::from(codec::encode(&recovery)));
+        let entry = Entry::numbered(Position { term, index: kept.index + 1 }, head.log_time, revision, new);
+        let (bootstrap_entry, lineage) = (payload.to_entry(), lineage_of(&entry));
+        self.storage.allow_format(former.versions.format);
+        self.storage.append(Record::Lineage { group, lineage });
+        self.storage.append(Record::Entries { group, entries: vec![bootstrap_entry.clone()] });
+        self.groups.push(RestoredGroup {
+            group,
+            lineage,
+            revision,
+            configuration: configuration.clone(),
+            former_members: former.members.clone(),
+        });
+        self.storage.begin_snapshot(group, SnapshotHead { configuration, bootstrap_entry, lineage, ..head });
+        self.storing = Some((group, entry));
+        Ok(())
+    }
+
+    /// Carries out all that storage wants done.
+    fn settle(&mut self) -> Result<(), RestoreRefusal> {
+        loop {
+            for event in self.storage.take_events() {
+                match event {
+                    StorageEvent::SnapshotStored { group, meta, bootstrap_entry, lineage, .. } => {
+                        let (_, entry) = self.storing.take().expect("one snapshot is stored at a time");
+                        let state = HardState { term: entry.term, vote: Some(self.request.server) };
+                        self.storage.append(Record::Snapshot { group, meta, bootstrap_entry, lineage });
+                        self.storage.append(Record::HardState { group, state });
+                        self.storage.append(Record::Entries { group, entries: vec![entry] });
+                    }
+                    StorageEvent::SnapshotFailed { error, .. } => return Err(RestoreRefusal::Disk(error.to_string())),
+                    StorageEvent::Lacking { error, .. } => return Err(RestoreRefusal::Disk(error.to_string())),
+                    StorageEvent::Failed { error } => return Err(RestoreRefusal::Disk(error.to_string())),
+                    _ => {}
+                }
+            }
+            self.storage.write_next();
+            let work = self.storage.take_work();
+            if work.is_empty() {
+                assert!(self.storage.pending_bytes() == 0, "storage reports why it does not write");
+                return Ok(());
+            }
+            work.into_iter().for_each(|(id, work)| self.storage.complete(id, (self.disk)(id, work)));
+        }
+    }
+}

@@ -1,0 +1,329 @@
+//! The format and the version of a group: when they rise, and what a server does that is too old.
+
+use super::*;
+use crate::types::{Format, MemberRole, Version, VersionRange};
+
+const OLD: Format = Format::FIRST;
+const NEW: Format = Format::TRIAL;
+
+impl Cluster {
+    /// Three servers, of which 1 leads. A format waits for so many milliseconds.
+    fn to_upgrade(wait_ms: Option<u64>) -> Self {
+        let mut cluster =
+            Self::with_settings(3, |_, settings| settings.upgrade_after = wait_ms.map(Duration::from_millis));
+        cluster.make_leader(1);
+        cluster
+    }
+
+    /// The next start of a server is with this library and this state machine.
+    fn install(&mut self, id: u64, format: Format, newest: Version) {
+        self.settings.get_mut(&id).unwrap().newest_format = format;
+        self.versions.insert(id, VersionRange { oldest: 0, newest });
+    }
+
+    fn restart_with(&mut self, ids: &[u64], format: Format, version: Version) {
+        for &id in ids {
+            self.kill(id);
+            self.install(id, format, version);
+            self.next_tag();
+            self.start(id);
+            self.pass(1_000);
+        }
+    }
+
+    fn numbers(&self, id: u64) -> (Format, Version) {
+        (self.status(id).versions.format, self.status(id).versions.host)
+    }
+
+    /// The same, committed or not.
+    fn numbers_in_log(&self, id: u64) -> (Format, Version) {
+        let versions = self.status(id).configuration.unwrap().versions;
+        (versions.format, versions.host)
+    }
+
+    /// Why a server that does not run cannot start its group.
+    fn refusal(&mut self, id: u64, format: Format, versions: VersionRange) -> String {
+        let settings = Settings { newest_format: format, ..self.settings[&id].clone() };
+        match self.open(id, id, settings, [99; 32]) {
+            Ok(mut endpoint) => endpoint.start_group(Time(0), GROUP, StartMode::Restart, (0, versions)).unwrap_err(),
+            Err(error) => error.to_string(),
+        }
+    }
+
+    /// Starts server 4, and asks the leader to add it.
+    fn add_fourth(&mut self, format: Format, versions: VersionRange) -> End {
+        let leader = self.until_led();
+        self.files.insert(4, Disk::default());
+        self.settings.insert(4, Settings { newest_format: format, ..usual_settings() });
+        self.versions.insert(4, versions);
+        self.run(4, 4, self.settings[&4].clone(), [4; 32]);
+        self.start_group(4, GROUP, StartMode::Join { contacts: vec!["host:1".into()] });
+        let add = MemberChange::Add {
+            id: ServerId(4),
+            role: MemberRole::Voter,
+            priority: 1,
+            address: "host:4".into(),
+            metadata: Vec::new(),
+        };
+        let tag = self.ask_for(leader, Request::ChangeMembers { changes: vec![add] }, 2_000);
+        self.pass(2_000);
+        self.end_of(leader, tag).unwrap().clone()
+    }
+}
+
+fn up_to(newest: Version) -> VersionRange {
+    VersionRange { oldest: 0, newest }
+}
+
+#[test]
+fn a_new_group_begins_with_what_all_members_know() {
+    let mut cluster = Cluster::unstarted(3, 1, |_, _| ());
+    [(1, 5), (2, 3), (3, 4)].into_iter().for_each(|(id, version)| cluster.install(id, NEW, version));
+    (1..=3).for_each(|id| cluster.start(id));
+    let leader = cluster.until_led();
+    assert_eq!(cluster.endpoint(leader).observe_configurations(GROUP)[0].1.versions.host, 3);
+    assert_eq!(cluster.numbers(leader), (NEW, 3));
+}
+
+#[test]
+fn a_new_group_waits_until_its_members_have_a_version_in_common() {
+    for old in [1, 3] {
+        let mut cluster = Cluster::unstarted(3, 1, |_, _| ());
+        cluster.versions.extend((1..=3).filter(|id| *id != old).map(|id| (id, VersionRange { oldest: 2, newest: 2 })));
+        (1..=3).for_each(|id| cluster.start(id));
+        cluster.pass(1_000);
+        assert!(cluster.status(1).not_bootstrapped.is_some_and(|why| why.contains("in common")));
+        cluster.restart_with(&[old], OLD, 2);
+        let leader = cluster.until_led();
+        assert_eq!(cluster.numbers(leader), (OLD, 2));
+    }
+}
+
+#[test]
+fn the_version_rises_in_steps_when_the_last_member_has_it() {
+    let mut cluster = Cluster::to_upgrade(None);
+    cluster.restart_with(&[1, 2], OLD, 2);
+    assert_eq!(cluster.numbers(1), (OLD, 0));
+    cluster.kill(3);
+    cluster.pass(2_000);
+    assert_eq!(cluster.numbers(1), (OLD, 0), "a member that is down has announced nothing");
+    let before = cluster.status(1).applied_revision;
+    cluster.install(3, OLD, 3);
+    cluster.start(3);
+    cluster.pass(1_000);
+    for id in 1..=3 {
+        assert_eq!((cluster.numbers(id), cluster.status(id).applied_revision), ((OLD, 2), before + 2));
+    }
+}
+
+#[test]
+fn the_version_rises_when_the_old_member_is_removed() {
+    let mut cluster = Cluster::to_upgrade(None);
+    cluster.restart_with(&[1, 2], OLD, 1);
+    cluster.make_leader(1);
+    cluster.ask_leader(removal_of(3));
+    cluster.pass(500);
+    assert_eq!(cluster.numbers(1), (OLD, 1));
+}
+
+#[test]
+fn a_limit_holds_the_version_back_until_it_is_lifted() {
+    let mut cluster = Cluster::to_upgrade(None);
+    let unlimited = cluster.settings[&3].clone();
+    cluster.settings.get_mut(&3).unwrap().version_limit = Some(1);
+    cluster.restart_with(&[3, 2, 1], OLD, 2);
+    cluster.make_leader(1);
+    assert_eq!(cluster.numbers(1), (OLD, 1));
+    cluster.handle(3, Event::Configure(Box::new(unlimited)));
+    cluster.pass(500);
+    assert_eq!(cluster.numbers(1), (OLD, 2));
+}
+
+#[test]
+fn a_stopped_group_withdraws_its_version() {
+    let mut cluster = Cluster::to_upgrade(None);
+    cluster.restart_with(&[3, 1], OLD, 1);
+    cluster.make_leader(1);
+    cluster.stop_group(3, GROUP);
+    cluster.restart_with(&[2], OLD, 1);
+    assert_eq!(cluster.numbers(1), (OLD, 0));
+}
+
+#[test]
+fn a_witness_has_a_format_and_no_version() {
+    let mut cluster = Cluster::with_settings(3, |id, settings| {
+        (settings.is_witness, settings.upgrade_after) = (id == 3, Some(Duration::ZERO))
+    });
+    cluster.restart_with(&[1, 2], NEW, 1);
+    cluster.pass(1_000);
+    assert_eq!(cluster.numbers(1), (OLD, 1));
+    cluster.restart_with(&[3], NEW, 0);
+    assert_eq!(cluster.numbers(1), (NEW, 1));
+}
+
+#[test]
+fn the_format_waits_across_elections_and_anew_after_a_step_back() {
+    let mut cluster = Cluster::to_upgrade(Some(10_000));
+    cluster.restart_with(&[1, 2, 3], NEW, 0);
+    cluster.pass(6_000);
+    cluster.restart_with(&[2], OLD, 0);
+    cluster.restart_with(&[2], NEW, 0);
+    cluster.pass(5_000);
+    let leader = cluster.until_led();
+    cluster.restart_with(&[leader], NEW, 0);
+    assert_eq!(cluster.numbers(1), (OLD, 0));
+    cluster.pass(5_000);
+    assert_eq!(cluster.numbers(1), (NEW, 0));
+}
+
+#[test]
+fn the_format_of_a_quiescent_group_rises() {
+    let mut cluster =
+        Cluster::with_settings(3, |_, it| (it.many_groups, it.upgrade_after) = (1, Some(Duration::from_secs(10))));
+    cluster.restart_with(&[1, 2, 3], NEW, 0);
+    cluster.pass(10_000);
+    assert_eq!(cluster.numbers(1), (NEW, 0));
+}
+
+#[test]
+fn an_operator_raises_the_format_or_learns_who_holds_it_back() {
+    let mut cluster = Cluster::to_upgrade(None);
+    cluster.restart_with(&[1, 2], NEW, 0);
+    cluster.make_leader(1);
+    let reason = "the group stays at format 1, because server 3 knows no newer format: upgrade its library";
+    assert_eq!(cluster.ask_leader(Request::Upgrade), refused(NotApplied::Invalid(reason.into())));
+    cluster.restart_with(&[3], NEW, 0);
+    assert_eq!(cluster.numbers(1), (OLD, 0));
+    assert!(matches!(cluster.ask_leader(Request::Upgrade), End::Ended(Outcome::MembersChanged { .. })));
+    assert_eq!(cluster.numbers(1), (NEW, 0));
+}
+
+#[test]
+fn until_the_format_rises_an_old_library_reads_all_that_a_new_one_writes() {
+    let mut cluster = Cluster::to_upgrade(None);
+    cluster.restart_with(&[1, 2], NEW, 0);
+    cluster.make_leader(1);
+    cluster.assert_applies(1, b"new", 500);
+    cluster.ask_leader(Request::Snapshot);
+    assert_eq!(cluster.status(3).outdated, None);
+    cluster.restart_with(&[1, 2], OLD, 0);
+    let leader = cluster.until_led();
+    cluster.assert_applies(leader, b"old", 500);
+}
+
+#[test]
+fn an_old_library_refuses_a_newer_directory_and_names_the_release() {
+    let mut cluster = Cluster::to_upgrade(Some(0));
+    cluster.restart_with(&[1, 2, 3], NEW, 0);
+    cluster.kill(2);
+    let reason = cluster.refusal(2, OLD, up_to(0));
+    assert!(reason.contains("it has format 2, which needs libraft the trial build or a later release"), "{reason}");
+}
+
+#[test]
+fn a_state_machine_outside_the_version_of_its_log_does_not_start() {
+    let mut cluster = Cluster::to_upgrade(None);
+    cluster.restart_with(&[1, 2, 3], OLD, 2);
+    cluster.kill(2);
+    assert!(cluster.refusal(2, OLD, up_to(1)).contains("has version 1, and the group needs version 2"));
+    assert!(cluster.refusal(2, OLD, VersionRange { oldest: 3, newest: 3 }).contains("continue from version 2"));
+}
+
+#[test]
+fn a_server_that_is_too_old_is_not_added() {
+    for (format, version, lacks) in [(OLD, 1, "needs format 2"), (NEW, 0, "needs version 1")] {
+        let mut cluster = Cluster::to_upgrade(Some(0));
+        cluster.restart_with(&[1, 2, 3], NEW, 1);
+        let end = cluster.add_fourth(format, up_to(version));
+        assert!(
+            matches!(&end, End::Ended(Outcome::NotApplied(NotApplied::Invalid(why))) if why.contains(lacks)),
+            "{end:?}"
+        );
+    }
+}
+
+#[test]
+fn a_new_member_need_not_know_the_versions_before_the_last_upgrade() {
+    let mut cluster = Cluster::to_upgrade(None);
+    cluster.restart_with(&[2, 3], OLD, 1);
+    cluster.assert_applies(1, b"of version 0", 500);
+    cluster.restart_with(&[1], OLD, 1);
+    let end = cluster.add_fourth(OLD, VersionRange { oldest: 1, newest: 1 });
+    assert!(matches!(end, End::Ended(Outcome::MembersChanged { .. })), "{end:?}");
+    assert_eq!((cluster.numbers(4), cluster.status(4).stopped), ((OLD, 1), None));
+}
+
+/// Server 1 leads, and appends a raise to these numbers that no other server gets.
+fn with_raise_at_the_leader(format: Format, version: Version) -> Cluster {
+    let mut cluster = Cluster::to_upgrade(None);
+    cluster.settings.get_mut(&1).unwrap().version_limit = Some(0);
+    cluster.restart_with(&[1, 2, 3], format, version);
+    cluster.make_leader(1);
+    cluster.assert_applies(1, b"before the raise", 500);
+    cluster.held.extend([(1, 2), (1, 3)]);
+    let settings =
+        Settings { version_limit: None, upgrade_after: Some(Duration::ZERO), ..cluster.settings[&1].clone() };
+    cluster.handle(1, Event::Configure(Box::new(settings)));
+    cluster.pass(5);
+    assert_eq!(cluster.numbers_in_log(1), (format, version));
+    cluster
+}
+
+#[test]
+fn a_member_that_went_back_takes_no_raise_and_says_so() {
+    for (format, version, lacks) in [(OLD, 1, "needs version 1"), (NEW, 0, "libraft the trial build")] {
+        let mut cluster = with_raise_at_the_leader(format, version);
+        cluster.kill(3);
+        cluster.held.clear();
+        cluster.pass(500);
+        assert_eq!(cluster.numbers(1), (format, version));
+        cluster.install(3, OLD, 0);
+        cluster.start(3);
+        cluster.pass(1_000);
+        assert_eq!(cluster.numbers_in_log(3), (OLD, 0));
+        let outdated = cluster.status(3).outdated;
+        assert!(outdated.as_ref().is_some_and(|reason| reason.contains(lacks)), "{outdated:?}");
+        assert!(matches!(
+            cluster.end_of_proposal(3, b""),
+            Some(End::Ended(Outcome::NotApplied(NotApplied::Unavailable(_))))
+        ));
+        cluster.assert_applies(1, b"without 3", 100);
+    }
+}
+
+#[test]
+fn a_member_that_went_back_is_no_part_of_the_quorum_for_a_raise() {
+    for (format, version) in [(OLD, 1), (NEW, 0)] {
+        let mut cluster = with_raise_at_the_leader(format, version);
+        cluster.kill(3);
+        cluster.held.remove(&(1, 3));
+        cluster.install(3, OLD, 0);
+        cluster.start(3);
+        cluster.pass(200);
+        assert!(cluster.status(3).outdated.is_some());
+        assert_eq!((cluster.numbers_in_log(3), cluster.numbers(1)), ((OLD, 0), (OLD, 0)));
+    }
+}
+
+#[test]
+fn a_leader_that_cannot_commit_a_raise_leaves_the_group_to_the_others() {
+    for (format, version) in [(OLD, 1), (NEW, 0)] {
+        let mut cluster = with_raise_at_the_leader(format, version);
+        [2, 3].into_iter().for_each(|id| cluster.kill(id));
+        cluster.held.clear();
+        for id in [2, 3] {
+            cluster.install(id, OLD, 0);
+            cluster.start(id);
+        }
+        cluster.pass(3_000);
+        let leader = cluster.until_led();
+        cluster.assert_applies(leader, b"after the way back", 500);
+        assert_eq!(cluster.numbers_in_log(1), (OLD, 0));
+    }
+}
+
+#[test]
+fn a_recovery_that_drops_an_upgrade_keeps_the_version_before_it() {
+    let (recovery, _) = with_raise_at_the_leader(OLD, 1).lose_and_recover(b"before the raise");
+    assert_eq!((recovery.dropped > 1, recovery.configuration.versions.host), (true, 0));
+}

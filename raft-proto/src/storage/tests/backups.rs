@@ -1,0 +1,37 @@
+//! The bytes of a backup.
+
+use bytes::Bytes;
+
+use crate::storage::fuzz::tests::backup;
+use crate::storage::{BackupDefect, BackupReader, BackupReport};
+
+fn read(bytes: &[u8], piece_bytes: usize) -> Result<BackupReport, BackupDefect> {
+    let mut reader = BackupReader::default();
+    bytes.chunks(piece_bytes).try_for_each(|piece| reader.push(Bytes::copy_from_slice(piece)).map(drop))?;
+    reader.finish()
+}
+
+#[test]
+fn a_backup_is_read_in_pieces_of_any_length() {
+    let bytes = backup();
+    let whole = read(&bytes, bytes.len()).unwrap();
+    assert_eq!((whole.groups.len(), whole.bytes), (2, bytes.len() as u64));
+    (1..100).for_each(|piece_bytes| assert_eq!(read(&bytes, piece_bytes).as_ref(), Ok(&whole)));
+}
+
+#[test]
+fn a_backup_that_is_cut_anywhere_is_refused() {
+    let bytes = backup();
+    (0..bytes.len()).for_each(|length| assert_eq!(read(&bytes[..length], 64), Err(BackupDefect::Cut(length as u64))));
+    assert!(matches!(read(&[&bytes[..], &[0]].concat(), 64), Err(BackupDefect::Damaged { .. })));
+}
+
+#[test]
+fn a_backup_with_any_changed_bit_is_refused_and_not_taken_for_newer() {
+    let bytes = backup();
+    for bit in 0..8 * bytes.len() {
+        let mut changed = bytes.clone();
+        changed[bit / 8] ^= 1 << (bit % 8);
+        assert!(read(&changed, 4096).is_err_and(|defect| defect != BackupDefect::Newer), "bit {bit}");
+    }
+}

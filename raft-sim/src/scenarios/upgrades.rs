@@ -1,0 +1,201 @@
+//! Servers are restarted with older and newer programs, in any order, and whatever the group has reached. These must hold:
+//!
+//! - a number rises only to what every member has run at some time;
+//! - no server holds a configuration with numbers that its program does not know;
+//! - a server is too old only if some log has a higher number than it knows;
+//! - the manifest of a directory has the format of every snapshot in it;
+//! - when all servers run the newest program, both numbers rise to it.
+//!
+//! The operator starts the newest program where an older one refuses to start.
+
+use std::time::Duration;
+
+use raft_proto::endpoint::Settings;
+use raft_proto::types::{Format, Version, VersionRange};
+
+use crate::checkers::invariants::at as server_at;
+use crate::checkers::violation::Violation;
+use crate::cluster::scheduled::Scheduled;
+use crate::cluster::{Checked, Phase, World, group_id};
+use crate::random::Rng;
+
+/// The newest format that a library knows, and the version of a state machine.
+type Program = (Format, Version);
+
+const OLDEST: Program = (Format::FIRST, 0);
+const NEWEST: Program = (Format::TRIAL, 3);
+
+/// The versions of a state machine that can serve any run.
+pub(crate) const ALL_VERSIONS: VersionRange = VersionRange { oldest: 0, newest: NEWEST.1 };
+
+fn both(one: Program, other: Program) -> Program {
+    (one.0.max(other.0), one.1.max(other.1))
+}
+
+/// The programs of the servers.
+pub(crate) struct Programs {
+    rng: Rng,
+    /// The mean time between two restarts.
+    pub(crate) interval: Duration,
+    wait: Duration,
+    /// What each server runs, and the newest that it ever ran.
+    installed: [(Program, Program); u8::BITS as usize],
+    /// The highest numbers in any log so far.
+    appended: Program,
+}
+
+impl Programs {
+    pub(crate) fn new(mut rng: Rng) -> Self {
+        let (interval, wait) =
+            (Duration::from_millis(rng.u64(50..1_000)), Duration::from_millis(rng.u64(..4) * rng.u64(..500)));
+        let first = if rng.u8(..4) == 0 { (Format::FIRST, 1) } else { OLDEST };
+        Self { rng, interval, wait, installed: [(first, first); _], appended: OLDEST }
+    }
+
+    fn install(&mut self, server: usize, program: Program) {
+        self.installed[server] = (program, both(self.installed[server].1, program));
+    }
+}
+
+impl World {
+    /// Some servers are restarted: mostly with a newer library or state machine, and sometimes with an older one.
+    pub(crate) fn change_program(&mut self) {
+        let Some(programs) = self.programs.as_mut().filter(|_| self.phase == Phase::Faults) else { return };
+        let rng = &mut programs.rng;
+        self.queue.after(rng.delay(programs.interval), Scheduled::ChangeProgram);
+        let (first, is_silent) = (rng.usize(..self.profile.servers), rng.bool());
+        let count = if rng.u8(..4) == 0 { 2 } else { 1 };
+        for server in (first..self.profile.servers).take(count) {
+            let Some(programs) = &mut self.programs else { return };
+            let (format, version) = programs.installed[server].0;
+            let program = match programs.rng.u8(..8) {
+                0 => (Format::FIRST, version),
+                1 => (format, version.saturating_sub(1)),
+                2 => (Format::TRIAL, version),
+                3 => (format, NEWEST.1.min(version + 1)),
+                _ => (Format::TRIAL, NEWEST.1.min(version + programs.rng.u32(1..3))),
+            };
+            // Its peers do not notice a power cut, and go on believing what it has announced.
+            if is_silent {
+                self.power_cut(server)
+            } else {
+                self.kill(server)
+            }
+            self.programs.iter_mut().for_each(|programs| programs.install(server, program));
+        }
+    }
+
+    /// The faults end, and all servers get the newest program.
+    pub(crate) fn upgrade_all(&mut self) {
+        for server in 0..u8::BITS as usize {
+            let Some(programs) = self.programs.as_mut().filter(|it| it.installed[server].0 != NEWEST) else { continue };
+            programs.install(server, NEWEST);
+            if server < self.profile.servers {
+                self.kill(server);
+            }
+        }
+    }
+
+    /// Completes the settings of a start.
+    pub(crate) fn install_program(&self, server: usize, settings: &mut Settings) {
+        if let Some(programs) = &self.programs {
+            (settings.newest_format, settings.upgrade_after) = (programs.installed[server].0.0, Some(programs.wait));
+        }
+    }
+
+    pub(crate) fn versions_of(&self, server: usize) -> VersionRange {
+        VersionRange { oldest: 0, newest: self.programs.as_ref().map_or(0, |programs| programs.installed[server].0.1) }
+    }
+
+    /// Whether a start has failed because the program is too old, and rightly so. The operator then starts the newest one.
+    pub(crate) fn is_too_old(&mut self, server: usize, reason: &str) -> bool {
+        let Some(programs) = &self.programs else { return false };
+        let installed = programs.installed[server].0;
+        let says_so = reason.contains("which needs libraft") || reason.contains("and the group needs");
+        if !says_so || both(installed, programs.appended) == installed {
+            return false;
+        }
+        self.coverage.programs_refused += 1;
+        self.queue.after(Duration::from_millis(1), Scheduled::StartNewest { server });
+        true
+    }
+
+    /// The operator has read that.
+    pub(crate) fn start_newest(&mut self, server: usize) {
+        self.kill(server);
+        self.programs.iter_mut().for_each(|programs| programs.install(server, NEWEST));
+        self.queue.after(Duration::from_millis(1), Scheduled::Start { server, epoch: self.servers[server].epoch });
+    }
+
+    /// At the end of an iteration.
+    pub(crate) fn check_programs(&mut self, server: usize) -> Checked {
+        let (Some(programs), Some(process)) = (&mut self.programs, &self.servers[server].process) else {
+            return Ok(());
+        };
+        let broken = |rule, what: String| Err(Violation::new(rule, format!("server {server}: {what}")));
+        let (installed, is_witness) = (programs.installed[server].0, process.settings.is_witness);
+        for id in (0..self.profile.groups).map(group_id) {
+            let Some((_, configuration)) = process.endpoint.observe_configurations(id).last() else { continue };
+            let numbers = (configuration.versions.format, configuration.versions.host);
+            let knows = |program: Program, is_witness| numbers.0 <= program.0 && (is_witness || numbers.1 <= program.1);
+            if !knows(installed, is_witness) {
+                return broken(
+                    "no server takes numbers that it does not know",
+                    format!("{numbers:?} with {installed:?}"),
+                );
+            }
+            if both(programs.appended, numbers) != programs.appended {
+                // Named servers move between places, and so do their programs.
+                let mut members = configuration.members.iter().filter(|member| member.name.is_none());
+                if let Some(old) = members.find(|it| !knows(programs.installed[server_at(it.id)].1, it.is_witness)) {
+                    return broken(
+                        "a number rises when all members know it",
+                        format!("{numbers:?}, and not server {}", old.id),
+                    );
+                }
+                self.coverage.formats_raised += u64::from(numbers.0 > programs.appended.0);
+                programs.appended = both(programs.appended, numbers);
+            }
+            if let Some(reason) = process.endpoint.observe_outdated(id) {
+                self.coverage.servers_outdated += 1;
+                if both(installed, programs.appended) == installed {
+                    return broken("a server that knows all numbers is not outdated", reason.into());
+                }
+            }
+        }
+        let disk = &self.servers[server].disk;
+        let format_of = |file| disk.content(file).and_then(|bytes| bytes.get(8).copied());
+        if programs.appended.0 == Format::TRIAL && self.servers[server].injuries.is_empty() {
+            let names = disk.names();
+            let manifest = names.iter().find(|file| file.0 == "manifest").and_then(format_of);
+            if let Some(newer) = names
+                .iter()
+                .find(|file| file.0.starts_with("snapshot-") && format_of(file) == Some(2) && manifest < Some(2))
+            {
+                return broken("the manifest rises before the first newer byte", newer.0.clone());
+            }
+        }
+        Ok(())
+    }
+
+    /// If all members of a group run: whether it has the newest numbers, and the reason if not.
+    pub(crate) fn is_upgraded(&self, group: usize) -> Result<(), String> {
+        let status = self.programs.as_ref().and_then(|_| self.status_of(self.leader(group)?, group));
+        let Some((versions, configuration)) = status.and_then(|status| Some((status.versions, status.configuration?)))
+        else {
+            return Ok(());
+        };
+        let runs = |server| {
+            self.invariants[group].takes_part(server)
+                && self.status_of(server, group).is_some_and(|it| it.stopped.is_none())
+        };
+        let is_member = |server, id| runs(server) && self.id_of(server) == id;
+        let all_run =
+            configuration.members.iter().all(|it| (0..self.profile.servers).any(|server| is_member(server, it.id)));
+        if all_run && (versions.format, versions.host) != NEWEST {
+            Err(format!("group {group} stays at {versions:?}"))
+        } else {
+            Ok(())
+        }
+    }
+}

@@ -1,0 +1,257 @@
+//! `raftctl backup`, `restore`, and `verify` for files.
+
+use std::fs::File;
+use std::io::{self, IsTerminal, Read, Write};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant, SystemTime};
+
+use raft_engine::backup::{self, BackupError, BackupReport, NewFile, RestoreOptions, Restored};
+use raft_engine::offline::RecoveryOptions;
+use raft_engine::operator::{Operator, OperatorError};
+use raft_engine::{GroupId, Member};
+use serde_json::{Value, json};
+
+use crate::arguments::{Restore, Target};
+use crate::directories::ahead_of_clock;
+use crate::output::{Exit, Failure, Output, heading, list, plain, quoted, table};
+use crate::survey::{credentials, timeout};
+
+/// Without `--timeout`: how long a member may take to hear from its leader, or to give the next bytes.
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// One line on a terminal that shows how far long work is. It is erased at the end.
+struct Bar {
+    verb: &'static str,
+    /// When it is next drawn; `None` if there is no terminal.
+    due: Option<Instant>,
+    is_drawn: bool,
+}
+
+impl Bar {
+    const INTERVAL: Duration = Duration::from_millis(200);
+
+    fn new(verb: &'static str, output: Output) -> Self {
+        let is_shown = io::stderr().is_terminal() && !output.is_json;
+        Self { verb, due: is_shown.then(Instant::now), is_drawn: false }
+    }
+
+    fn show(&mut self, done: u64, all: Option<u64>) {
+        let of = all.map(|all| format!(" of {} MB", all / 1_000_000)).unwrap_or_default();
+        self.draw(&format!("{} {} MB{of}", self.verb, done / 1_000_000));
+    }
+
+    fn draw(&mut self, text: &str) {
+        if self.due.is_some_and(|due| Instant::now() >= due) {
+            (self.due, self.is_drawn) = (Some(Instant::now() + Self::INTERVAL), true);
+            let _ = write!(io::stderr(), "\r{text}\x1b[K");
+        }
+    }
+}
+
+impl Drop for Bar {
+    fn drop(&mut self) {
+        if self.is_drawn {
+            let _ = write!(io::stderr(), "\r\x1b[K");
+        }
+    }
+}
+
+fn is_pipe(path: &Path) -> bool {
+    path == Path::new("-")
+}
+
+/// Whether `raftctl verify` takes this for a backup, and not for a data directory.
+pub(crate) fn is_backup(path: &Path) -> bool {
+    is_pipe(path) || path.exists() && !path.is_dir()
+}
+
+/// A backup to read, and its length if that is known.
+fn open(path: &Path) -> io::Result<(Box<dyn Read>, Option<u64>)> {
+    if is_pipe(path) {
+        return Ok((Box::new(io::stdin()), None));
+    }
+    let file = File::open(path)?;
+    let bytes = file.metadata().ok().filter(|metadata| metadata.is_file()).map(|metadata| metadata.len());
+    Ok((Box::new(file), bytes))
+}
+
+fn began(report: &BackupReport) -> String {
+    humantime::format_rfc3339_seconds(SystemTime::UNIX_EPOCH + Duration::from_nanos(report.began_at.0)).to_string()
+}
+
+/// What a backup holds: as JSON, and as text.
+fn described(path: &Path, report: &BackupReport) -> (Value, String) {
+    let BackupReport { release, cluster, bytes, groups, .. } = report;
+    let mut rows = vec![heading("GROUP REVISION VERSION FORMAT BYTES")];
+    let mut json = Vec::new();
+    for it in groups {
+        let (version, format) = (it.versions.host, it.versions.format.0);
+        rows.push(
+            [it.group.0, it.revision, version.into(), format.into(), it.bytes].map(|number| number.to_string()).into(),
+        );
+        json.push(json!({
+            "group": it.group.0, "revision": it.revision, "version": version, "format": format, "bytes": it.bytes,
+            "lineage": it.lineage.to_string(),
+        }));
+    }
+    let (file, began) = (plain(path.display()), began(report));
+    let text = format!(
+        "{} is a whole backup of cluster {cluster}, with all that was acknowledged before {began}.\n",
+        quoted(&file)
+    );
+    let json = json!({ "file": file, "cluster": cluster.as_str(), "began": began, "release": release, "bytes": bytes, "groups": json });
+    (json, text + &table(&rows))
+}
+
+/// A stream that notes whether it got a byte.
+struct Watched<W>(W, bool);
+
+impl<W: Write> Write for Watched<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.1 = true;
+        self.0.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+/// Asks one address after the other, until a member gives a backup.
+pub(crate) fn backup(target: &Target, path: &Path, all_groups: bool, output: Output) -> Result<Exit, Failure> {
+    let credentials = credentials(target)?.1.for_backups();
+    if is_pipe(path) && (io::stdout().is_terminal() || output.is_json) {
+        return Err(Failure::usage(
+            "the standard output takes the backup: send it to a pipe or a file, and give no --json",
+        ));
+    }
+    let limit = target.timeout.unwrap_or(STEP_TIMEOUT);
+    let take = |address: &String, out: &mut dyn Write| {
+        let mut operator = Operator::connect(address, &credentials, timeout(target)).map_err(BackupError::Source)?;
+        let mut groups = vec![GroupId(target.group)];
+        if all_groups {
+            groups = operator
+                .server_status(limit)
+                .map_err(BackupError::Source)?
+                .groups
+                .iter()
+                .map(|group| group.id)
+                .collect();
+        }
+        let mut bar = Bar::new("copied", output);
+        bar.draw(&format!("server {} takes a snapshot", operator.server()));
+        operator.backup(&groups, out, limit, &mut |done, all| bar.show(done, Some(all)))
+    };
+    let mut failures = String::new();
+    for address in &target.address {
+        let (mut pipe, mut file) =
+            (Watched(io::stdout(), false), (!is_pipe(path)).then(|| NewFile::create(path)).transpose()?);
+        match take(address, file.as_mut().map_or(&mut pipe, |file| file as &mut dyn Write)) {
+            Ok(report) => {
+                let (json, text) = described(path, &report);
+                let Some(file) = file else { return Ok(Exit::Done) };
+                file.finish()
+                    .map_err(|error| Failure::new(format_args!("{} was not made: {error}", plain(path.display()))))?;
+                return output.finish(&json, &text);
+            }
+            Err(BackupError::Source(OperatorError::Credentials(error))) => return Err(Failure::usage(error)),
+            Err(BackupError::Io(error)) => {
+                return Err(Failure::new(format_args!("there is no backup: {}", plain(error))));
+            }
+            Err(BackupError::Defect(_)) if !pipe.1 => {
+                failures += &format!("\n  {address}: its snapshot is damaged, or of a newer release")
+            }
+            Err(error) => failures += &format!("\n  {address}: {}", plain(error)),
+        }
+        if pipe.1 {
+            break;
+        }
+    }
+    Err(Failure::new(format_args!(
+        "there is no backup. A full member that reaches the leader gives one: see `raftctl status`{failures}"
+    )))
+}
+
+pub(crate) fn verify(paths: &[PathBuf], output: Output) -> Result<Exit, Failure> {
+    let (mut all, mut texts, mut exit) = (Vec::new(), String::new(), Exit::Done);
+    for path in paths {
+        let mut bar = Bar::new("verified", output);
+        let opened = open(path).map_err(BackupError::Io);
+        let (json, text) =
+            match opened.and_then(|(mut from, bytes)| backup::verify(&mut from, &mut |done| bar.show(done, bytes))) {
+                Ok(report) => described(path, &report),
+                Err(error) => {
+                    exit = Exit::Failed;
+                    (
+                        json!({ "file": plain(path.display()), "error": plain(&error) }),
+                        format!("{}: {}\n", quoted(path.display()), plain(error)),
+                    )
+                }
+            };
+        all.push(json);
+        texts += &text;
+    }
+    output.show(&all.into(), &texts).map(|()| exit)
+}
+
+pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> Result<Exit, Failure> {
+    let Restore { file, directory, id, name, member_address, metadata, revision_floor, holders_gone } = arguments;
+    let mut options = RestoreOptions::default();
+    (options.id, options.name, options.address, options.cluster) =
+        (*id, name.clone(), member_address.clone(), target.cluster.clone());
+    options.metadata = metadata.clone().map(String::into_bytes);
+    options.recovery = RecoveryOptions { revision_floor: *revision_floor, are_holders_gone: *holders_gone };
+    let restored = {
+        let mut bar = Bar::new("restored", output);
+        let opened = open(file).map_err(BackupError::Io);
+        opened.and_then(|(mut from, bytes)| {
+            backup::restore(&mut from, directory, &options, &mut |done| bar.show(done, bytes))
+        })
+    };
+    let failed = |error| Failure::new(format_args!("{} was not restored: {}", quoted(file.display()), plain(error)));
+    let Restored { backup, cluster, server, groups, .. } = restored.map_err(failed)?;
+    let (first, revision) =
+        (&groups[0].configuration, groups.iter().map(|group| group.revision).max().unwrap_or_default());
+    let mut others = match name {
+        Some(_) if first.vacant.is_empty() => "Start other servers with empty directories, and add each".into(),
+        Some(_) => format!(
+            "Start {} with empty directories. With a secret or certificates they join by themselves; else use `raftctl add`",
+            list(&first.vacant)
+        ),
+        None => format!(
+            "Start the other servers with empty directories. They must join at {}, and not bootstrap the group. Add each to each group",
+            plain(&first.members[0].address)
+        ),
+    };
+    // The metadata may be where a program sends its clients.
+    let is_missing = |member: &&Member| cluster == backup.cluster && member.name.is_none() && member.id != server;
+    let mut commands = String::new();
+    for Member { id, address, metadata, .. } in groups[0].former_members.iter().filter(is_missing) {
+        let metadata = Some(String::from_utf8_lossy(metadata)).filter(|text| !text.is_empty());
+        let metadata = metadata.map(|text| format!(" --metadata {}", quoted(text))).unwrap_or_default();
+        commands += &format!("\n         raftctl add {id} {}{metadata}", quoted(address));
+    }
+    others += if commands.is_empty() { "." } else { ". As they were in the backup:" };
+    let old = match cluster == backup.cluster {
+        true => "Stop all old servers, wherever they are: a majority of them would go on as the old group".into(),
+        false => format!("Give the clone a secret of its own. It cannot reach cluster {}", backup.cluster),
+    };
+    let locks = if *holders_gone {
+        ""
+    } else {
+        "\n  A group for coordination gives no lease and no lock for `max_ttl_ms` after its start."
+    };
+    let text = format!(
+        "{} is the directory of server {} of cluster {cluster}, with the state of {}. Revisions go on after {revision}.\n  What to do:\n    \
+         1. {old}.\n    2. Start this server, without a state of its own on disk, and check your data.\n    3. {others}{commands}{locks}{}",
+        quoted(directory.display()),
+        name.as_ref().map_or(server.to_string(), plain),
+        began(&backup),
+        ahead_of_clock(revision),
+    );
+    let groups = groups
+        .iter()
+        .map(|it| json!({ "group": it.group.0, "revision": it.revision, "lineage": it.lineage.to_string() }));
+    output
+        .finish(&json!({ "cluster": cluster.as_str(), "server": server.0, "groups": groups.collect::<Value>() }), &text)
+}

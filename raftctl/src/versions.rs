@@ -1,0 +1,80 @@
+//! What `raftctl status` says of an upgrade: the numbers of the group, what holds them back, and whether a member can go back.
+
+use raft_engine::{Program, Versions};
+use serde_json::{Value, json};
+
+use crate::output::list;
+use crate::survey::{Asked, Survey};
+
+/// A number of the group that some member could raise.
+struct Pending {
+    /// The highest that a member knows.
+    next: u32,
+    /// The members that do not answer, or do not allow a higher number than the group has.
+    held_by: Vec<u64>,
+}
+
+fn program(asked: &Asked) -> Option<Program> {
+    Some(asked.answer()?.active()?.program)
+}
+
+/// `known` is the highest number that a program knows, if that concerns it, and `allowed` the highest that it allows.
+fn pending(
+    survey: &Survey,
+    present: u32,
+    known: impl Fn(Program) -> Option<u32>,
+    allowed: impl Fn(Program) -> u32,
+) -> Option<Pending> {
+    let members = || survey.servers.iter().filter(|asked| asked.member.is_some());
+    let next = members().filter_map(|asked| known(program(asked)?)).max().filter(|next| *next > present)?;
+    let holds = |asked: &&Asked| program(asked).is_none_or(|program| allowed(program) <= present);
+    Some(Pending { next, held_by: members().filter(holds).filter_map(|asked| Some(asked.id()?.0)).collect() })
+}
+
+/// As JSON and as text; `None` if no server has the group.
+pub(crate) fn described(survey: &Survey) -> Option<(Value, String)> {
+    let (informed, status) = survey.best_informed()?;
+    let Versions { format, host, .. } = status.versions;
+    let of_library = |program: Program| u32::from(program.format.0);
+    let formats = pending(survey, format.0.into(), |program| Some(of_library(program)), of_library);
+    let versions = pending(survey, host, |program| Some(program.versions?.newest), |program| program.allowed_version());
+    let mut text = format!("\nThe group has format {format} and version {host}. ");
+    text += match formats.is_some() || versions.is_some() {
+        true => "A member can still go back to any program that knows both.\n",
+        false => "No member knows a newer one, or can go back to a program that lacks one of them.\n",
+    };
+    if let Some(Pending { next, held_by }) = &formats {
+        text += &match informed.answer().and_then(|answer| answer.setting("upgrade_after_ms")?.parse().ok()) {
+            _ if !held_by.is_empty() => {
+                format!("Format {next} waits for server {}: an older library, or no answer.\n", list(held_by))
+            }
+            Some(wait) => {
+                let wait = humantime::format_duration(std::time::Duration::from_millis(wait));
+                format!("Format {next} comes when all members have known it for {wait}, or by `raftctl upgrade`.\n")
+            }
+            None => format!("Format {next} comes by `raftctl upgrade`.\n"),
+        };
+    }
+    if let Some(Pending { next, held_by }) = versions.as_ref().filter(|pending| !pending.held_by.is_empty()) {
+        text += &format!(
+            "Version {next} waits for server {}: an older program, `version_limit`, or no answer.\n",
+            list(held_by)
+        );
+    }
+    let json =
+        |pending: Option<Pending>| pending.map(|Pending { next, held_by }| json!({ "next": next, "held_by": held_by }));
+    Some((
+        json!({ "format": format.0, "version": host, "pending_format": json(formats), "pending_version": json(versions) }),
+        text,
+    ))
+}
+
+/// The release of a server, and the version of its state machine if it has one above 0.
+pub(crate) fn release(asked: &Asked) -> String {
+    let version = program(asked)
+        .and_then(|program| program.versions)
+        .map(|versions| versions.newest)
+        .filter(|version| *version > 0);
+    let version = version.map(|version| format!(" (version {version})")).unwrap_or_default();
+    asked.answer().map(|answer| format!("{}{version}", answer.server.release)).unwrap_or_default()
+}

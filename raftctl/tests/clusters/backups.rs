@@ -1,0 +1,189 @@
+//! Backups, and what is made of them.
+
+use std::fs;
+use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
+use std::process::Stdio;
+
+use raft_tests::wait::until;
+
+use crate::cluster::{Cluster, PRIVATE, Ran, raftctl};
+
+impl Cluster {
+    fn file(&self, name: &str) -> String {
+        self.path(name).display().to_string()
+    }
+
+    /// Makes the file `backup`. Returns its path.
+    fn back_up(&self, id: u64) -> String {
+        let file = self.file("backup");
+        self.change(id, &format!("backup {file}")).says(0, &["is a whole backup of cluster test"]);
+        file
+    }
+
+    fn until_items(&self, id: u64, items: &[Vec<u8>]) {
+        self.seen(id).wait("the items of the backup", |state| state.items == items);
+    }
+}
+
+fn run(words: &str) -> Ran {
+    Ran::of(&mut raftctl(words))
+}
+
+#[test]
+fn a_follower_gives_all_that_was_acknowledged_and_empty_servers_join_the_restored_one() {
+    let mut cluster = Cluster::new();
+    cluster.make_leader(1);
+    cluster.propose(1, 3 << 20);
+    let (file, items) = (cluster.back_up(2), cluster.seen(1).items());
+    assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
+    cluster.ask(2, &format!("backup {file}")).says(1, &["a backup replaces no file"]);
+    cluster.propose(1, 1);
+    (1..=3).for_each(|id| cluster.stop(id));
+
+    let restore = format!("restore {file} {} --id 1", cluster.directory(1));
+    run(&restore).says(1, &["is not empty"]);
+    fs::remove_dir_all(cluster.directory(1)).unwrap();
+    let add = format!("raftctl add 2 {} --metadata ", cluster.address(2));
+    run(&restore).says(0, &["Stop all old servers", &add, PRIVATE]);
+    cluster.start(1);
+    cluster.until_items(1, &items);
+
+    // An old server gets nothing, and keeps what it has.
+    cluster.start(2);
+    cluster.until_says(2, "events", "data directory");
+    cluster.start(4);
+    cluster.change(1, &format!("add 4 {}", cluster.address(4)));
+    cluster.until_items(4, &items);
+    assert!(cluster.seen(2).items().len() > items.len() || cluster.node(2).status().leader.is_none());
+    cluster.until_healthy(4);
+}
+
+#[test]
+fn a_follower_that_forwards_nothing_gives_a_backup() {
+    let mut cluster = Cluster::new();
+    let mut config = cluster.config(2);
+    config.set("forwarding", "off").unwrap();
+    cluster.start_with(config);
+    cluster.make_leader(1);
+    cluster.back_up(2);
+}
+
+#[test]
+fn named_servers_join_by_themselves() {
+    let mut cluster = Cluster::stopped();
+    let [id, ..] = [1, 2, 3].map(|place| cluster.start_named(place, &format!("first-{place}")));
+    cluster.propose(1, 1);
+    let (file, items) = (cluster.back_up(3), cluster.seen(1).items());
+    (1..=3).for_each(|place| cluster.stop(place));
+    run(&format!("restore {file} {} --id {id}", cluster.file("second-1"))).says(1, &["has the name s1"]);
+    run(&format!("restore {file} {} --name s9", cluster.file("second-2"))).says(1, &["name one of them"]);
+    run(&format!("restore {file} {} --name s2", cluster.file("second-2"))).says(0, &["they join by themselves"]);
+    [2, 1, 3].into_iter().for_each(|place| _ = cluster.start_named(place, &format!("second-{place}")));
+    (1..=3).for_each(|place| cluster.until_items(place, &items));
+    until("three voters", || cluster.node(2).status().configuration.unwrap().voters().count() == 3);
+    cluster.until_healthy(1);
+}
+
+#[test]
+fn a_clone_runs_beside_its_original() {
+    let mut cluster = Cluster::new();
+    let (file, items) = (cluster.back_up(1), cluster.seen(1).items());
+    let restore = format!("restore {file} {} --id 4 --cluster trial", cluster.directory(4));
+    run(&restore).says(1, &["needs an address of its own"]);
+    run(&format!("{restore} --member-address {}", cluster.address(4))).says(0, &["cannot reach cluster test"]);
+    let mut config = cluster.config(4);
+    config.cluster = "trial".into();
+    cluster.start_with(config);
+    cluster.propose(4, 100);
+    assert_eq!(cluster.seen(4).items()[..items.len()], items);
+    assert_eq!(
+        (cluster.seen(1).items(), cluster.node(4).server().status().engine.connected_peers),
+        (items, Vec::new())
+    );
+    cluster.until_healthy(1);
+}
+
+/// Hosts send their clients to the address in the metadata.
+#[test]
+fn metadata_stays_with_its_cluster_and_its_address() {
+    let mut cluster = Cluster::new();
+    let (file, address) = (cluster.back_up(1), cluster.address(1));
+    (1..=3).for_each(|id| cluster.stop(id));
+    let clone = format!("--cluster trial --member-address {address}");
+    for (more, metadata) in [("", PRIVATE), (&clone, ""), ("--member-address other:1", ""), ("--metadata new", "new")] {
+        fs::remove_dir_all(cluster.directory(1)).unwrap();
+        run(&format!("restore {file} {} --id 1 {more}", cluster.directory(1))).says(0, &[]);
+        let report = raft_engine::offline::inspect(&cluster.node(1).directory).unwrap();
+        assert_eq!(report.groups[0].configuration.members[0].metadata, metadata.as_bytes(), "{more}");
+    }
+}
+
+#[test]
+fn a_member_that_is_cut_off_gives_no_backup() {
+    let cluster = Cluster::without(&[2, 3]);
+    let file = cluster.file("backup");
+    Ran::of(&mut cluster.command(1, &format!("backup {file} --timeout 1"))).says(1, &["there is no backup"]);
+    assert!(!cluster.path("backup").exists() && !cluster.path("backup.partial").exists());
+}
+
+#[test]
+fn one_stream_has_all_groups() {
+    let cluster = Cluster::new();
+    (1..=3).for_each(|id| cluster.start_group(id, 7));
+    cluster.ask_until(1, "snapshot --group 7", |ran| ran.code == 0);
+    let mut backup = cluster.command(1, "backup - --all-groups --timeout 30").stdout(Stdio::piped()).spawn().unwrap();
+    let words = format!("restore - {} --id 3 --json", cluster.file("restored"));
+    let restored = Ran::of(raftctl(&words).stdin(backup.stdout.take().unwrap())).json();
+    assert!(backup.wait().unwrap().success());
+    assert_eq!([0, 1].map(|at| restored["groups"][at]["group"].as_u64()), [Some(1), Some(7)]);
+    run(&format!("verify {}", cluster.file("restored"))).says(0, &[]);
+}
+
+#[test]
+fn a_cut_or_changed_file_gives_an_error_and_no_directory() {
+    let cluster = Cluster::new();
+    let whole = fs::read(cluster.back_up(1)).unwrap();
+    let mut changed = whole.clone();
+    changed[whole.windows(5).rposition(|it| PRIVATE.as_bytes().starts_with(it)).unwrap()] ^= 1;
+    let (file, directory) = (cluster.file("other"), cluster.file("restored"));
+    for (bytes, says) in
+        [(&whole[..whole.len() - 1], "is cut off"), (&changed, "is damaged"), (b"text", "not a backup")]
+    {
+        fs::write(&file, bytes).unwrap();
+        run(&format!("verify {file}")).says(1, &[says]);
+        run(&format!("restore {file} {directory} --id 1")).says(1, &[says]);
+        assert!(!cluster.path("restored").exists() && !cluster.path("restored.restoring").exists());
+    }
+}
+
+#[test]
+fn a_kill_leaves_no_result_and_is_no_obstacle() {
+    let cluster = Cluster::new();
+    cluster.propose(1, 3 << 20);
+    let (partial, file) = (cluster.path("backup.partial"), cluster.file("backup"));
+    let hangs = cluster.seen(1).state.lock().unwrap();
+    let mut backup = cluster.command(1, &format!("backup {file} --timeout 30")).spawn().unwrap();
+    until("it has begun", || partial.exists());
+    backup.kill().and_then(|()| backup.wait()).unwrap();
+    drop(hangs);
+    assert!(!cluster.path("backup").exists());
+    let whole = fs::read(cluster.back_up(1)).unwrap();
+    assert!(!partial.exists());
+
+    let words = format!("restore - {} --id 1", cluster.file("restored"));
+    for bytes in [3 << 19, whole.len()] {
+        let mut restore = raftctl(&words).stdin(Stdio::piped()).spawn().unwrap();
+        restore.stdin.as_mut().unwrap().write_all(&whole[..bytes]).unwrap();
+        restore.kill().and_then(|()| restore.wait()).unwrap();
+        assert!(cluster.path("restored.restoring").exists() && !cluster.path("restored").exists());
+    }
+    let (restore, other) =
+        (|| Ran::of(raftctl(&words).stdin(fs::File::open(&file).unwrap())), cluster.path("restored.restoring/notes"));
+    fs::write(&other, "").unwrap();
+    restore().says(1, &["files that no restore has written"]);
+    fs::remove_file(other).unwrap();
+    restore().says(0, &[]);
+    run(&format!("verify {}", cluster.file("restored"))).says(0, &[]);
+    assert!(!cluster.path("restored.restoring").exists());
+}

@@ -1,0 +1,149 @@
+//! A release with a second format rolls forward, back and forward again under load. With `RAFT_TRIAL_FORMAT`, the key-value server
+//! plays that release, if it was built with the feature `trial-format`, as `make examples PROFILE=checked` does.
+
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use raft_engine::operator::{Credentials, Operator};
+use raft_engine::{GroupId, GroupStatus, generate_secret};
+use raft_tests::kv::{KvCluster, Setup, raftctl};
+use raft_tests::wait::{BOUND, poll, retry, until};
+use raft_tests::workload::Workload;
+
+struct Rollout {
+    cluster: KvCluster,
+    secret: String,
+    is_named: bool,
+}
+
+impl Rollout {
+    fn new(is_named: bool) -> Self {
+        let secret = generate_secret().expect("random bytes");
+        let setup = Setup::new(3).with("secret", &secret).with("forwarding", "on").with("segment_bytes", 1 << 20);
+        let mut cluster = KvCluster::prepare(setup.with("snapshot_log_bytes", 2 << 20).with("log_bytes", 4 << 20));
+        let members = [1, 2, 3].map(|id| format!("s{id}={}/{}", cluster.address(id), cluster.client_address(id)));
+        for id in (1..=3).filter(|_| is_named) {
+            cluster.configure(id, "name", format!("s{id}"));
+            cluster.configure(id, "initial_members", members.join(","));
+        }
+        std::fs::write(cluster.folder().join("secret"), &secret).expect("a file");
+        Self { cluster, secret, is_named }
+    }
+
+    fn launch(&mut self, id: u64, is_new: bool) {
+        self.cluster.wrap(if is_new { &["env", "RAFT_TRIAL_FORMAT=1"] } else { &[] });
+        match self.is_named {
+            true => self.cluster.launch_with(id, &["--id".into(), "auto".into()]),
+            false => self.cluster.launch(id),
+        }
+    }
+
+    fn status(&self, id: u64) -> GroupStatus {
+        let mut credentials = Credentials::new("test");
+        credentials.set("secret", &self.secret).expect("a secret");
+        let address = self.cluster.address(id).to_string();
+        retry(|| Operator::connect(&address, &credentials, BOUND)?.group_status(GroupId(1), BOUND))
+    }
+
+    fn until_says(&self, words: &str, text: &str) {
+        let mut command = Command::new(raftctl());
+        command.args([words, "--cluster", "test", "--address", &self.cluster.address(1).to_string()]);
+        command.env("RAFT_SECRET_FILE", self.cluster.folder().join("secret"));
+        retry(|| {
+            let output = command.output().expect("raftctl runs");
+            let said = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+            if said.contains(text) { Ok(()) } else { Err(format!("\"{text}\" in: {said}")) }
+        });
+    }
+
+    /// Kills a server, and starts it with a release when it needs a snapshot.
+    fn replace(&mut self, id: u64, is_new: bool, workload: &Workload) {
+        self.cluster.kill(id);
+        let (others, value) = (self.cluster.others(id), "x".repeat(200_000));
+        let last = others.iter().map(|&other| self.status(other).last).max();
+        let mut client = self.cluster.client();
+        while others.iter().any(|&other| Some(self.status(other).first) <= last.map(|last| last + 1)) {
+            client.repeat(&["SET", "filler", &value]);
+        }
+        self.launch(id, is_new);
+        let commit = self.status(others[0]).commit;
+        until("it has caught up", || self.status(id).applied >= commit);
+        workload.wait_progress(100);
+    }
+}
+
+/// The longest time in which no request is acknowledged during an action.
+fn longest_pause(workload: &Workload, action: impl FnOnce() + Send) -> Duration {
+    std::thread::scope(|scope| {
+        let (action, mut longest) = (scope.spawn(action), Duration::ZERO);
+        while !action.is_finished() {
+            let began = Instant::now();
+            workload.wait_progress(1);
+            longest = longest.max(began.elapsed());
+        }
+        longest
+    })
+}
+
+fn roll_forward_back_and_forward(is_named: bool) {
+    let mut rollout = Rollout::new(is_named);
+    (1..=3).for_each(|id| rollout.launch(id, false));
+    (1..=3).for_each(|id| _ = poll("a leader", || rollout.status(id).leader));
+    let workload = Workload::start(&rollout.cluster.client_addresses(), 4, 1);
+    let roll = |rollout: &mut Rollout, what, is_new| {
+        let pause = longest_pause(&workload, || (1..=3).for_each(|id| rollout.replace(id, is_new, &workload)));
+        println!("{what}: the longest pause was {pause:.1?}");
+    };
+    roll(&mut rollout, "restarts", false);
+    roll(&mut rollout, "forward", true);
+    rollout.until_says("status", "Format 2 comes when all members have known it for 3days");
+    rollout.replace(2, false, &workload);
+    rollout.until_says("status", "Format 2 waits for server");
+    rollout.until_says("upgrade", "knows no newer format");
+    roll(&mut rollout, "back", false);
+    roll(&mut rollout, "forward again", true);
+    rollout.until_says("status", "can still go back");
+    let pause = longest_pause(&workload, || rollout.until_says("upgrade", "has format 2"));
+    println!("the raise: the longest pause was {pause:.1?}");
+    roll(&mut rollout, "restarts with the new format", true);
+
+    rollout.cluster.kill(3);
+    let files = |rollout: &Rollout| {
+        let files =
+            std::fs::read_dir(rollout.cluster.data(3)).expect("a directory").map(|it| it.expect("a file").path());
+        let files = files.filter(|path| !path.ends_with("LOCK"));
+        std::collections::BTreeSet::from_iter(files.map(|path| (std::fs::read(&path).expect("no folder"), path)))
+    };
+    let before = files(&rollout);
+    rollout.launch(3, false);
+    rollout.cluster.wait_line(3, "its refusal", |line| line.contains("needs libraft the trial build").then_some(()));
+    assert!(!rollout.cluster.wait_exit(3).success() && files(&rollout) == before);
+    if is_named {
+        let (data, aside) = (rollout.cluster.data(3), rollout.cluster.folder().join("aside"));
+        std::fs::rename(&data, &aside).expect("a directory");
+        rollout.launch(3, false);
+        until("it says why it waits", || {
+            rollout.status(3).not_bootstrapped.is_some_and(|why| why.contains("needs format 2"))
+        });
+        rollout.cluster.kill(3);
+        std::fs::remove_dir_all(&data).and_then(|()| std::fs::rename(&aside, &data)).expect("a directory");
+    }
+    rollout.launch(3, true);
+
+    let record = workload.stop();
+    rollout.cluster.wait_equal();
+    record.assert_linearizable();
+    record.assert_ledger(&rollout.cluster.client_addresses());
+    assert!((1..=3).all(|id| !rollout.cluster.data(id).join("damaged").exists()));
+    rollout.cluster.terminate_all();
+}
+
+#[test]
+fn servers_with_fixed_ids_lose_nothing() {
+    roll_forward_back_and_forward(false);
+}
+
+#[test]
+fn named_servers_lose_nothing() {
+    roll_forward_back_and_forward(true);
+}

@@ -1,0 +1,57 @@
+//! What earlier releases wrote. `tests/releases/RELEASE` has a data directory and a backup of each, with the same commands.
+//! With `RAFT_WRITE_RELEASE=1`, the test first makes those of this release anew.
+
+use std::fs::{self, File};
+use std::path::Path;
+
+use raft_engine::backup::{RestoreOptions, restore};
+
+use crate::{BOUND, Cluster};
+
+const ITEMS: [&str; 2] = ["in the snapshot", "in the log"];
+
+/// A spare file and the lock hold nothing.
+fn copy_files(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    let files = fs::read_dir(from).unwrap().map(Result::unwrap);
+    for file in
+        files.filter(|file| !["spare-", "LOCK"].iter().any(|name| file.file_name().to_string_lossy().starts_with(name)))
+    {
+        fs::write(to.join(file.file_name()), fs::read(file.path()).unwrap()).unwrap();
+    }
+}
+
+fn write_release(folder: &Path) {
+    let _ = fs::remove_dir_all(folder);
+    let mut cluster = Cluster::stopped(1, &[]);
+    let mode = cluster.bootstrap();
+    cluster.open(0).start(mode);
+    cluster.propose(ITEMS[0]);
+    cluster.leader().group().snapshot(BOUND).unwrap();
+    cluster.propose(ITEMS[1]);
+    cluster.nodes[0].stop();
+    copy_files(&cluster.nodes[0].directory, &folder.join("data"));
+    cluster.restart(0).group().backup(&folder.join("backup"), BOUND).unwrap();
+}
+
+#[test]
+fn the_directories_and_backups_of_all_releases_open() {
+    let releases = raft_tests::in_tree("tests/releases");
+    let own = Path::new(&releases).join(env!("CARGO_PKG_VERSION"));
+    if std::env::var_os("RAFT_WRITE_RELEASE").is_some() {
+        write_release(&own);
+    }
+    assert!(own.exists(), "this release has none: run this test with RAFT_WRITE_RELEASE=1");
+    for release in fs::read_dir(releases).unwrap().map(|entry| entry.unwrap().path()) {
+        let [opened, restored] = [(); 2].map(|()| Cluster::stopped(1, &[]));
+        copy_files(&release.join("data"), &opened.nodes[0].directory);
+        let (mut backup, mut options) = (File::open(release.join("backup")).unwrap(), RestoreOptions::default());
+        options.id = Some(1);
+        restore(&mut backup, &restored.nodes[0].directory, &options, &mut |_| ()).unwrap();
+        for mut cluster in [opened, restored] {
+            cluster.restart(0);
+            cluster.propose("new");
+            cluster.agree_on(&[ITEMS[0], ITEMS[1], "new"].map(String::from));
+        }
+    }
+}
