@@ -1,5 +1,5 @@
-//! What the compiler does not guard: the order of the folders inside a crate, and the parts of `std` that reach the system
-//! (docs/architecture.md).
+//! What the compiler does not guard: the order of the folders inside a crate, the parts of `std` that reach the system
+//! (docs/architecture.md), and that public types can grow (docs/stability.md).
 
 use std::path::{Path, PathBuf};
 
@@ -76,4 +76,42 @@ fn only_the_codec_uses_bincode() {
     for (path, code) in sources(Path::new("raft-proto/src")) {
         assert_eq!(code.contains("bincode::"), path.starts_with("raft-proto/src/codec"), "{}", path.display());
     }
+}
+
+/// The public types that never get another field or variant.
+const COMPLETE: &str = "Deadline Format GroupId GroupTime HostDigest Identity Incarnation Lineage LogTime Position \
+    ServerId VersionRange WallTime";
+
+/// Whether a program could list all variants or fields of the type with this name. `None` if the code does not define it.
+fn is_exhaustive(code: &str, name: &str) -> Option<bool> {
+    let heads =
+        [" {", "<", "("].into_iter().flat_map(|end| ["enum", "struct"].map(|kind| format!("pub {kind} {name}{end}")));
+    let (before, definition) = code.split_at(heads.filter_map(|head| code.find(&head)).min()?);
+    let attributes = before.rsplit(['}', ';']).next().unwrap_or_default();
+    let (_, body) = definition.split(['}', ';']).next()?.split_once(['{', '('])?;
+    let is_open = definition.starts_with("pub enum")
+        || body.split("    ").all(|it| it.is_empty() || it.starts_with("pub ") || it.starts_with('#'));
+    Some(is_open && !attributes.contains("#[non_exhaustive]"))
+}
+
+#[test]
+fn every_public_type_can_grow_or_is_complete() {
+    let proto = sources(Path::new("raft-proto/src"));
+    let mut exhaustive = std::collections::BTreeSet::new();
+    for own in ["raft-engine/src", "raft-coordination/src"].map(|folder| sources(Path::new(folder))) {
+        let (_, root) = own.iter().find(|(path, _)| path.ends_with("lib.rs")).expect("a root");
+        for export in root.split("pub use ").skip(1).filter_map(|rest| rest.split(';').next()) {
+            // Two modules may have types with the same name.
+            let mut files: Vec<_> = if export.starts_with("raft_proto") { &proto } else { &own }.iter().collect();
+            files.sort_by_key(|(path, _)| {
+                !path.iter().nth(2).is_some_and(|module| export.contains(&format!("{}::", module.display())))
+            });
+            let names = export.split([',', '{', '}', ':']).filter_map(|item| item.split_whitespace().next());
+            let is_listed = |name: &&str| files.iter().find_map(|(_, code)| is_exhaustive(code, name)) == Some(true);
+            exhaustive.extend(names.filter(is_listed).map(str::to_owned));
+        }
+    }
+    // Only raft-coordination sees this one.
+    exhaustive.remove("CodecError");
+    assert_eq!(Vec::from_iter(exhaustive).join(" "), COMPLETE, "a public type needs #[non_exhaustive]");
 }

@@ -91,6 +91,14 @@ pub(super) enum Cost {
 impl EventLoop {
     /// Reads the credentials, and starts the client's thread, which dials.
     pub(super) fn start(config: &ClientConfig, options: Options) -> Result<Arc<Self>, OpenError> {
+        let this = Arc::new(Self::new(config, options)?);
+        let for_thread = this.clone();
+        let thread = sys::spawn("raft-client", move || for_thread.run_own_thread());
+        *lock(&this.thread) = Some(thread.map_err(OpenError::system("starting raft-client"))?);
+        Ok(this)
+    }
+
+    fn new(config: &ClientConfig, options: Options) -> Result<Self, OpenError> {
         let credentials = read_credentials(config)?;
         let poll = Poll::new().map_err(OpenError::system("making a poll"))?;
         let waker = Arc::new(Waker::new(poll.registry(), Token(0)).map_err(OpenError::system("making a waker"))?);
@@ -127,11 +135,7 @@ impl EventLoop {
         };
         let signal = Signal::new().map_err(OpenError::system("making a descriptor"))?;
         let (state, clock, (polling, own, thread)) = (Mutex::new(state), Clock::new(), Default::default());
-        let this = Arc::new(Self { state, clock, signal, waker, polling, own, thread });
-        let for_thread = this.clone();
-        let thread = sys::spawn("raft-client", move || for_thread.run_own_thread());
-        *lock(&this.thread) = Some(thread.map_err(OpenError::system("starting raft-client"))?);
-        Ok(this)
+        Ok(Self { state, clock, signal, waker, polling, own, thread })
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
@@ -443,6 +447,22 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
+
+    #[test]
+    fn a_refused_call_passes_the_loop_to_a_waiting_thread() {
+        let config = ClientConfig::new("test", ["127.0.0.1:1"]);
+        let event_loop = EventLoop::new(&config, config.options().unwrap()).unwrap();
+        // This thread plays one that began to wait while the refused call had the loop.
+        let (mut state, woken) = (event_loop.state(), Arc::new(Condvar::new()));
+        state.client.propose(Tag::Waiting(1), "x".into(), 0, Time::NEVER);
+        state.waiting.insert(1, woken.clone());
+        std::thread::scope(|scope| {
+            let call =
+                scope.spawn(|| event_loop.call(Cost::Commands(config.queue_bytes), (Time(0), Time(0)), |_, _| ()));
+            assert!(!woken.wait_timeout(state, Duration::from_secs(30)).unwrap().1.timed_out());
+            assert!(matches!(call.join().unwrap(), Err(Refused::Full { .. })));
+        });
+    }
 
     #[test]
     fn a_cancel_wakes_the_thread_that_sleeps_in_the_loop() {

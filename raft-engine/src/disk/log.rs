@@ -67,7 +67,7 @@ impl LogWrite {
         let result = match file.write_all_at(bytes, offset) {
             Err(error) => Failure::writing(error).end("write", &name, rest),
             Ok(()) if matches!(mode, WriteMode::Direct) => Ok(DiskDone::Done),
-            Ok(()) => match file.sync_data() {
+            Ok(()) => match crate::os::sync_data(&file) {
                 Ok(()) => Ok(DiskDone::Done),
                 Err(error) => Failure::syncing(error).end("sync", &name, rest),
             },

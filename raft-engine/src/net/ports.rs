@@ -87,10 +87,10 @@ impl Ports {
 
     /// When the certificates expire, in seconds since 1970.
     pub(crate) fn certificates(&self) -> Certificates<u64> {
-        Certificates {
-            servers: self.servers.certificate_end(),
-            clients: self.clients.as_deref().and_then(Sockets::certificate_end),
-        }
+        let mut ends = Certificates::default();
+        ends.servers = self.servers.certificate_end();
+        ends.clients = self.clients.as_deref().and_then(Sockets::certificate_end);
+        ends
     }
 
     pub(crate) fn take_host_events(&mut self) -> Vec<HostEvent> {

@@ -15,6 +15,15 @@ pub(crate) mod sys;
 #[cfg_attr(not(portable), path = "linux.rs")]
 pub(crate) mod system;
 
+/// The size of the buffers that servers read into. Entries stay in them, so a busy server needs new ones all the time. The
+/// allocator of musl maps each block of 128 KiB or more anew, and its page faults cost more than the bytes that fill it.
+pub(crate) const RECEIVE_BUFFER_BYTES: usize = if cfg!(target_env = "musl") { 120 << 10 } else { 256 << 10 };
+
+/// Makes the bytes of a file durable, with all that is needed to read them. `fdatasync` of FreeBSD does not promise the latter.
+pub(crate) fn sync_data(file: &std::fs::File) -> std::io::Result<()> {
+    if cfg!(target_os = "freebsd") { file.sync_all() } else { file.sync_data() }
+}
+
 /// What the system's cache should expect of a whole file.
 #[derive(Clone, Copy)]
 pub(crate) enum Advice {

@@ -18,7 +18,7 @@ pub(crate) const DIRECT: Option<OFlags> = None;
 /// `O_DSYNC` of macOS leaves the bytes in the cache of the drive. `File::sync_data` does not.
 pub(crate) const DIRECT_AND_DURABLE: Option<OFlags> = None;
 
-/// On macOS it counts while the machine sleeps. FreeBSD has no clock that does.
+/// On macOS it counts while the machine sleeps. On FreeBSD that depends on the release.
 pub(super) const BOOT_CLOCK: libc::clockid_t = libc::CLOCK_MONOTONIC;
 
 /// A long file is synced after so many bytes.
@@ -85,7 +85,7 @@ pub(super) fn prefer_large_page(_: &mut [u8]) {}
 
 /// macOS lacks `sigtimedwait`.
 pub(super) fn discard_pending(signal: libc::c_int) {
-    // A signal for the process is pending for all threads. The second of them would wait for ever.
+    // A signal for the process may be pending for all threads. The second of them would wait for ever.
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     let is_pending = || {
         let mut pending = super::sys::set_of(signal);

@@ -11,7 +11,7 @@ use libc::c_int;
 use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg, sockopt};
 
 /// How many bytes the system takes beyond what the link carries at the moment. Without this limit it takes megabytes, and
-/// a heartbeat behind them comes too late on a slow link.
+/// a heartbeat behind them comes too late on a slow link. macOS only reports a socket as writable later.
 pub(crate) const MOST_UNSENT_BYTES: c_int = 512 << 10;
 
 #[cfg(target_os = "linux")]

@@ -37,7 +37,7 @@ pub fn spawn(name: &'static str, body: impl FnOnce() + Send + 'static) -> io::Re
     }
 }
 
-/// The time since the machine started. Unlike `Instant`, it also counts while the machine is suspended, except on FreeBSD.
+/// The time since the machine started. Unlike `Instant`, it also counts while the machine is suspended, except perhaps on FreeBSD.
 pub fn boot_time() -> std::time::Duration {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: the call writes only to `time`. It goes through libc, so that valgrind and tools that fake clocks see it.

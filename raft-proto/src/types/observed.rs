@@ -28,6 +28,7 @@ pub struct ServerHealth {
 
 /// A value for the certificate of each port. `None`: the port has none that expires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Certificates<T> {
     /// At the port of the servers.
     pub servers: Option<T>,

@@ -110,7 +110,7 @@ impl Present<'_> {
     }
 
     fn of_certificates(&self) -> Option<Finding> {
-        let Certificates { servers, clients } = self.answer.health.certificates;
+        let Certificates { servers, clients, .. } = self.answer.health.certificates;
         let ports = [(servers, "the servers", "tls_certificate"), (clients, "clients", "client_tls_certificate")];
         let ends = ports.into_iter().filter_map(|(left, port, setting)| Some((left?, port, setting)));
         let (left, port, setting) = ends.min().filter(|(left, ..)| *left < EXPIRES_SOON_SECONDS)?;

@@ -47,7 +47,7 @@ impl Limits {
             accepted: 256 + 8,
             unknown_peers: 64,
             handshake_time: Duration::ZERO,
-            buffer_bytes: 256 << 10,
+            buffer_bytes: crate::os::RECEIVE_BUFFER_BYTES,
             share_bytes: 1 << 20,
             turns: usize::MAX,
             iteration_bytes: usize::MAX,
