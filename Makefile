@@ -33,13 +33,13 @@ KILLS ?= 200
 FAILOVERS ?= 50
 LOSSES ?= 1000
 ROUNDS ?= 10
-MINUTES ?= 10
+MINUTES ?= $(if $(filter soak,$(MAKECMDGOALS)),60,10)
 DECODERS ?= $(notdir $(wildcard fuzz/corpus/*))
 
 .DEFAULT_GOAL := help
 .PHONY: help test test-all test-unix check demo build sim exhaustive torture bench bench-python bench-languages kills witness backup locks losses kubernetes large-state fuzz hostile mutants fmt lint header library install uninstall abi \
     deny kv-c examples python wheel wheels mypy pytests gunicorn scheduler churn fragments patroni patroni-behaviours patroni-failovers bindings \
-    cross oldest-rust workflows lab wasm picture browser lab-budgets runtimes venv tools clean
+    soak release test-release stamp site monitoring bench-peers cross oldest-rust workflows lab wasm picture browser lab-budgets runtimes venv tools clean
 
 help: ## Lists the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1|\2/p' $(MAKEFILE_LIST) | awk -F'|' '{ printf "  make %-14s %s\n", $$1, $$2 }'
@@ -77,7 +77,7 @@ build: ## Builds all programs and tests with the profile that the tests use
 sim: ## Runs SEEDS=10000 seeds of the simulator; FLAGS go to raft-sim
 	$(CARGO) run --quiet --profile sim -p libraft-sim -- --seeds $(SEEDS) --threads $(PROCESSORS) $(FLAGS)
 
-exhaustive: ## Visits every state of some small worlds, or STATES=n of each (docs/exhaustive.md)
+exhaustive: ## Visits every state of some small worlds, or STATES=n of each (docs/design/exhaustive.md)
 	RAFT_EXHAUSTIVE=$(or $(STATES),all) $(CARGO) test --quiet $(CHECKED) --lib exhaustive -- \
 	    --test-threads=$(PROCESSORS) --nocapture
 
@@ -91,6 +91,10 @@ bench-python: python ## Measures hosts in Python beside the one in C, and PySync
 	@$(VENV_PYTHON) -m pip install --quiet --disable-pip-version-check pysyncobj==0.3.17
 	@PATH="$(VENV)/bin:$$PATH" $(MAKE) --no-print-directory -C bench run ARGS="--python $(ARGS)"
 
+bench-peers: ## Measures beside raft-rs, etcd's raft and etcd, and draws the chart of the README; needs Go
+	@$(MAKE) --no-print-directory -C bench all peers
+	$(PYTHON) bench/peers/run.py
+
 bench-languages: ## Measures proposals in Python, Go, Java and Node.js beside those in C
 	@$(MAKE) --no-print-directory PROFILE=release drivers
 	@PROFILE=release $(VENV_PYTHON) tests/bindings/throughput.py
@@ -98,6 +102,10 @@ bench-languages: ## Measures proposals in Python, Go, Java and Node.js beside th
 kills: examples ## Kills random servers under load KILLS=200 times, with each disk back end
 	RAFT_TEST_KILLS=$(KILLS) RAFT_TEST_PAUSES=50 RAFT_TEST_LEADER_KILLS=100 $(CARGO) test $(CHECKED) --test processes kills:: -- \
 	    --test-threads=1 --nocapture
+
+soak: kv-c $(VENV)/ready ## Mixed load and faults for MINUTES=60: nothing is lost, and memory, descriptors and disk do not grow
+	@tests/tools.sh redis-benchmark
+	MINUTES=$(MINUTES) BUILT="$(BUILT)" $(PYTEST) -s tests/soak
 
 witness: kv-c ## Two servers and a witness: FAULTS=1000 faults of real processes, then 10 GB and an outage of 1 GB (15 minutes)
 	RAFT_TEST_WITNESS_FAULTS=$(or $(FAULTS),1000) RAFT_TEST_WITNESS_MEGABYTES=10000 RAFT_RAFTCTL="$(BUILT)/raftctl" \
@@ -120,10 +128,31 @@ locks: examples ## Coordination: 100 failovers, FAULTS=1000 faults of real proce
 large-state: library ## Sends a database of SQLite with MEGABYTES=4096 twice, with kills; needs ten times that in TMPDIR
 	@$(MAKE) --no-print-directory -C examples large-state LIBRARY="$(BUILT)/libraft.a"
 
-cross: $(VENV)/ready ## Builds for four kinds of Linux and for s390x, runs mixed groups, and checks macOS and FreeBSD (docs/platforms.md)
-	@tests/cross/tools.sh
-	@$(PYTHON) tests/cross/build.py $(or $(CROSS_PROFILE),wheel) $(TARGETS)
+cross: $(VENV)/ready ## Builds for four kinds of Linux and for s390x, runs mixed groups, and checks macOS and FreeBSD (docs/reference/platforms.md)
+	@release/tools.sh
+	@PYTHONPATH=release $(PYTHON) tests/cross/build.py $(TARGETS)
 	$(if $(TARGETS),,$(PYTEST) -s tests/cross)
+
+release: ## Fills dist/ with the packages of all languages; PARTS="debian node" makes some again (release/README.md)
+	@release/tools.sh
+	@$(PYTHON) release/build.py $(PARTS)
+
+test-release: $(VENV)/ready ## Checks dist/ with each registry's tools, and follows the tutorials with it; needs root
+	@tests/tools.sh lintian debootstrap cmake pkg-config
+	$(PYTEST) -s release
+
+stamp: ## Copies the version and the address of the repository from Cargo.toml to the packages of other languages
+	@$(PYTHON) release/stamp.py
+
+site: wasm ## Builds the documentation, the references and the lab into build/site, as static files
+	@$(MAKE) --no-print-directory python PROFILE=checked
+	@tests/tools.sh doxygen
+	@$(VENV_PYTHON) -m pip install --quiet --disable-pip-version-check -r site/requirements.txt
+	@PYTHONPATH=tests $(VENV_PYTHON) site/build.py
+
+monitoring: ## Tests the alert rules for Prometheus
+	@tests/tools.sh promtool
+	promtool test rules examples/monitoring/alerts.test.yml
 
 oldest-rust: ## Checks the sources with the Rust that Cargo.toml names
 	@tests/tools.sh oldest-rust
@@ -222,7 +251,7 @@ scheduler: python ## Hands out 10,000 jobs of the example while its leader is ki
 churn: ## Makes and deletes 10,000 groups, ten times over, and measures what they leave
 	@RAFT_TEST_CHURN=10000 cargo test --release -p raft-tests --test groups -- --nocapture a_deleted_group_leaves
 
-fragments: library $(VENV)/ready ## Compiles or runs the code in the documents; `make bindings` does so for its languages
+fragments: library python ## Compiles or runs the code in the documents; `make bindings` does so for its languages
 	@$(CARGO) build --quiet $(if $(filter checked,$(PROFILE)),$(BUILD_CHECKED),--profile $(PROFILE) -p libraft-engine)
 	@BUILT="$(BUILT)" $(PYTEST) tests/fragments -k "not (test_go_ or test_java_ or test_js_)"
 
@@ -250,13 +279,13 @@ bindings: drivers ## Builds and tests the bindings for Go, Java and Node.js, as 
 	@$(MAKE) --no-print-directory -C bindings test BUILT="$(BUILT)"
 	PROFILE=$(notdir $(BUILT)) $(PYTEST) -s tests/bindings
 
-lab: wasm ## Serves the page in which the engine runs, at http://localhost:8000/ (docs/lab.md)
+lab: wasm ## Serves the page in which the engine runs, at http://localhost:8000/ (docs/design/lab.md)
 	@test -d lab/built && $(PYTHON) -m http.server --bind 127.0.0.1 --directory lab 8000
 
 wasm: ## Builds the engine for that page, if Rust has the target wasm32-unknown-unknown
 	@lab/build.sh
 
-picture: wasm ## Takes the picture of the README, docs/lab.png
+picture: wasm ## Takes the picture of the README, docs/pictures/lab.png
 	@lab/tests/run.sh lab/tests/picture.js
 
 browser: library wasm ## Tests the pages in headless Chromium; PICTURES=folder keeps pictures of them
@@ -294,5 +323,5 @@ tools: ## Installs the programs that only tests need, if they are missing
 	@tests/tools.sh wasm32 || echo "The tests that need it will say so."
 
 clean: ## Removes everything that was built, and .venv and .tools
-	rm -rf build lab/built $(VENV) .tools lab/tests/node_modules
+	rm -rf build dist lab/built $(VENV) .tools lab/tests/node_modules
 	$(CARGO) clean --quiet

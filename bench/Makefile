@@ -15,9 +15,14 @@ ENGINE := $(if $(filter checked,$(PROFILE)),--workspace --all-features --profile
 CFLAGS ?= -O2 -g
 WARNINGS := -std=c11 -Wall -Wextra -Werror
 
-.PHONY: all run clean library
+.PHONY: all peers run clean library
 
 all: $(BUILD)/floor $(BUILD)/bench-node $(BUILD)/bench-callers $(BUILD)/bench-scale $(BUILD)/bench-node-rust
+
+peers:
+	$(CARGO) build --quiet --locked --release --manifest-path $(ROOT)/bench/peers/raft-rs/Cargo.toml --target-dir $(TARGET)/peers
+	cp $(TARGET)/peers/release/raft-rs-node $(BUILD)
+	go build -C $(ROOT)/bench/peers/go -o $(BUILD)/ ./etcd ./etcd-raft
 
 run: all
 	$(PYTHON) $(ROOT)/bench/run.py --bin $(BUILD) $(ARGS)

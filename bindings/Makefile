@@ -23,8 +23,9 @@ NODE_HEADERS := $(patsubst %/node_api.h,%,$(firstword $(wildcard \
     /usr/include/node/node_api.h)))
 OS := $(shell uname -s | tr A-Z a-z)
 IS_X86 := $(filter x86_64 amd64,$(shell uname -m))
-JAVA_SYSTEM := $(OS)-$(if $(IS_X86),amd64,aarch64)
-NODE_SYSTEM := $(OS)-$(if $(IS_X86),x64,arm64)
+MUSL := $(if $(findstring musl,$(shell $(CC) -dumpmachine)),-musl)
+JAVA_SYSTEM := $(OS)-$(if $(IS_X86),amd64,aarch64)$(MUSL)
+NODE_SYSTEM := $(OS)-$(if $(IS_X86),x64,arm64)$(MUSL)
 # An addon gets the functions of Node.js from the program that loads it.
 OF_THE_HOST := $(if $(filter darwin,$(OS)),-undefined dynamic_lookup)
 

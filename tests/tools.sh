@@ -97,6 +97,11 @@ for program in "$@"; do
     elif [ "$program" = actionlint ]; then
         get_from_conda_forge actionlint actionlint
         continue
+    elif [ "$program" = promtool ]; then
+        # To install its package would start a service.
+        (cd "$tools" && { apt-get download -qq prometheus || { apt-get update -qq && apt-get download -qq prometheus; }; } &&
+            dpkg -x prometheus_*.deb prometheus && rm prometheus_*.deb && cp prometheus/usr/bin/promtool bin && rm -r prometheus)
+        continue
     elif [ "$program" = wasm32 ]; then
         get_wasm32
         continue

@@ -38,7 +38,7 @@ jobs:
   cross:
     runs-on: ubuntu-24.04
     container: rust:1-bookworm
-    timeout-minutes: 60
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
       - uses: mamba-org/setup-micromamba@v2

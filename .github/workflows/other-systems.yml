@@ -1,4 +1,4 @@
-# docs/platforms.md calls these systems "compiled, not yet run" until their jobs have passed.
+# docs/reference/platforms.md calls these systems "compiled, not yet run" until their jobs have passed.
 name: macOS and FreeBSD
 
 on:

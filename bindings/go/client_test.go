@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	raft "libraft"
+	raft "example.org/libraft/bindings/go"
 )
 
 // board is a journal for clients. A query waits for the command that it names.

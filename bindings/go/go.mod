@@ -1,3 +1,3 @@
-module libraft
+module example.org/libraft/bindings/go
 
 go 1.21

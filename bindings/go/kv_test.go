@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	raft "libraft"
+	raft "example.org/libraft/bindings/go"
 )
 
 var long = raft.LeaseOptions{TTL: 5 * time.Minute}

@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	raft "libraft"
+	raft "example.org/libraft/bindings/go"
 )
 
 // journal keeps the data of all commands. The result of a command is the number of commands so far.

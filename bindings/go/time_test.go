@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	raft "libraft"
+	raft "example.org/libraft/bindings/go"
 )
 
 // alarm has one timer, which any command sets.

@@ -6,7 +6,7 @@ import (
 	"io"
 	"testing"
 
-	raft "libraft"
+	raft "example.org/libraft/bindings/go"
 )
 
 // versioned answers each command with all the versions that it was told.

@@ -1,11 +1,12 @@
 <?xml version="1.0" encoding="UTF-8"?>
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
-  <groupId>io.libraft</groupId>
-  <artifactId>libraft</artifactId>
-  <version>0.1.0</version>
+  <groupId>org.example</groupId>
+  <artifactId>libraft-engine</artifactId>
+  <version>1.0.0-rc.1</version>
   <name>libraft</name>
   <description>A Raft consensus engine inside your Java program.</description>
+  <url>https://example.org/libraft</url>
   <licenses>
     <license><name>Apache-2.0</name></license>
     <license><name>MIT</name></license>

@@ -400,5 +400,5 @@ function changeRow({ add, remove, set, address, metadata, learner, priority }) {
 const generateSecret = () => call('secret');
 const version = native.version();
 
-// `import { Node } from 'libraft'` finds only names that are written like this.
-module.exports = { Client, Kv, Node, RaftError, Rejected, generateSecret, version };
+// `import { Node } from 'raft-engine'` finds only names that are written like this.
+module.exports = { Client, Kv, Node, RaftError, Rejected, Session, generateSecret, version };

@@ -1,10 +1,23 @@
 // The native part, and what all classes share: errors, bytes, and how a server opens.
 'use strict';
 
+const fs = require('fs');
 const path = require('path');
 const { ERR, OUTCOME, START, nameOf } = require('./types');
 
-const native = require(path.join(__dirname, 'prebuilds', `${process.platform}-${process.arch}`, 'libraft.node'));
+// A machine can have both C libraries, so the question is which one this process has loaded.
+function usesMusl() {
+  try {
+    return process.platform === 'linux' && !/\/libc(\.so\.6|-2\.)/.test(fs.readFileSync('/proc/self/maps', 'latin1'));
+  } catch {
+    return fs.existsSync('/etc/alpine-release');
+  }
+}
+
+const system = `${process.platform}-${process.arch}${usesMusl() ? '-musl' : ''}`;
+const file = path.join(__dirname, 'prebuilds', system, 'libraft.node');
+if (!fs.existsSync(file)) throw new Error(`raft-engine has no native code for ${system}: build it with \`make bindings\``);
+const native = require(file);
 
 const NOTHING = Buffer.alloc(0);
 

@@ -7,7 +7,7 @@ cmake_minimum_required(VERSION 3.13)
 project(kv-c C)
 
 set(LIBRAFT libraft::shared CACHE STRING "libraft::shared or libraft::static")
-find_package(libraft 0.1 REQUIRED)
+find_package(libraft 1.0 REQUIRED)
 
 file(GLOB SOURCES CONFIGURE_DEPENDS *.c)
 add_executable(kv-c ${SOURCES})

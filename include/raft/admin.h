@@ -4,7 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0 OR MIT
  * Made by `make header`. Do not edit.
  *
- * docs/operations.md has a guide. raftctl does most of this from a terminal.
+ * docs/guides/operations.md has a guide. raftctl does most of this from a terminal.
  *
  * REVISIONS AND INDEXES
  *
@@ -68,7 +68,7 @@
  *
  * With a secret or certificates, everything between servers is encrypted, and each side proves which server it is. If
  * several are set, the server shows the first one that was set, and trusts all. `plaintext` = "migrate" also accepts
- * servers without them, while you introduce them. docs/security.md has a guide.
+ * servers without them, while you introduce them. docs/guides/security.md has a guide.
  *
  * `digest` of raft_state_machine
  *
@@ -484,7 +484,7 @@ int32_t raft_group_metrics(raft_group *group, raft_metrics *metrics, raft_error 
  */
 int32_t raft_server_metrics(raft_server *server, raft_result **out, raft_error **error);
 
-/** The version of the library that runs, as text: "0.1.0". Static. Safe in a signal handler. */
+/** The version of the library that runs, as text: "1.0.0", or "1.0.0-rc.1". Static. Safe in a signal handler. */
 const char *raft_library_version_text(void);
 
 enum {
@@ -803,7 +803,7 @@ typedef struct raft_replica_digest {
  * The leader appends an entry. Each replica computes its `digest` when it has applied everything up to that entry, and
  * the leader compares the digests. If they differ, all members are notified (RAFT_EVENT_DIVERGED). If a majority of
  * the voters agrees, the group stops on every server whose state differs, and stops there again after a restart. A
- * leader whose own state differs transfers leadership first. docs/operations.md says what to do then.
+ * leader whose own state differs transfers leadership first. docs/guides/operations.md says what to do then.
  *
  * - `timeout_ms`: the leader waits for answers until shortly before it is over. It still compares answers that come
  *   later, as long as it leads.
@@ -916,8 +916,8 @@ enum {
  * The group gets a new lineage, so the other servers of the old group can never rejoin it; they can only return as
  * new servers, with an empty directory and a new id. Other groups in the directory are not changed.
  *
- * Read raft_directory_risk and docs/operations.md first. They say which server to choose, and what to do with the
- * others.
+ * Read raft_directory_risk and docs/guides/operations.md first. They say which server to choose, and what to do
+ * with the others.
  *
  * - `directory`: the data directory.
  * - `cluster`, `server`: the cluster and the id that the directory must belong to.

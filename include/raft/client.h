@@ -4,7 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0 OR MIT
  * Made by `make header`. Do not edit.
  *
- * docs/clients.md has a guide.
+ * docs/guides/clients.md has a guide.
  *
  * `check` of raft_state_machine
  *
@@ -44,7 +44,7 @@ extern "C" {
 typedef struct raft_client raft_client;
 
 /**
- * Makes a client, which begins to connect. docs/clients.md has a guide.
+ * Makes a client, which begins to connect. docs/guides/clients.md has a guide.
  *
  * - `cluster`: the name of the members' cluster.
  * - `addresses`: the `client_listen` of one member or more, as "host:port", separated by commas. The client learns the

@@ -448,7 +448,7 @@ private:
     std::unique_ptr<detail::open_server> opened_;
 };
 
-/// The version of the library that runs, such as "0.1.0".
+/// The version of the library that runs, such as "1.0.0".
 inline const char *library_version() { return raft_library_version_text(); }
 
 } // namespace throwing or returning

@@ -36,7 +36,7 @@ version_script $frozen_headers >"$work/versions"
 if [ "$1" = keep ]; then
     cp "$work/libraft.abi" "$kept"
 elif ! abidiff --no-architecture --no-added-syms "$kept" "$work/libraft.abi"; then
-    echo "The C ABI has changed. docs/abi.md says which changes are allowed, and when the soname must change. Then run: make abi" >&2
+    echo "The C ABI has changed. docs/reference/abi.md says which changes are allowed, and when the soname must change. Then run: make abi" >&2
     exit 1
 else
     echo "C ABI: nothing that was kept has changed, 1 passed, 0 failed"

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Installs the library and the program that `make library` has built in FOLDER, or removes them. `make install` and
-# `make uninstall` call this; docs/embedding.md describes the variables.
+# `make uninstall` call this; docs/guides/embedding.md describes the variables.
 #
 #     raft-ffi/install/install.sh install|uninstall FOLDER
 set -eu
@@ -14,6 +14,8 @@ LIBDIR=${LIBDIR:-$PREFIX/lib}
 INCLUDEDIR=${INCLUDEDIR:-$PREFIX/include}
 BINDIR=${BINDIR:-$PREFIX/bin}
 doc=$PREFIX/share/doc/lib$name
+# A build for another machine needs a raftctl that runs here.
+raftctl=${RAFTCTL:-$built/raftctl}
 
 fail() {
     echo "make $action: $1" >&2
@@ -39,7 +41,7 @@ place_link() {
 # Copies a template, with the names and paths of this installation. sed must not interpret a character of a path.
 fill_in() {
     quote() { printf '%s' "$1" | sed 's/[&|\\]/\\&/g'; }
-    sed -e "s|@NAME@|lib$name|g" -e "s|@LIBRARY@|$name|g" -e "s|@VERSION@|$version|g" -e "s|@PREFIX@|$(quote "$PREFIX")|g" \
+    sed -e "s|@LIBRARY@|$name|g" -e "s|@VERSION@|$version|g" -e "s|@PREFIX@|$(quote "$PREFIX")|g" \
         -e "s|@BINDIR@|$(quote "$BINDIR")|g" \
         -e "s|@LIBDIR@|$(quote "$LIBDIR")|g" -e "s|@INCLUDEDIR@|$(quote "$INCLUDEDIR")|g" "$root/raft-ffi/install/$1" >"$work/$1"
 }
@@ -64,9 +66,9 @@ prepare() {
         "$objcopy" --strip-unneeded "$built/lib$name.a" "$work/lib$name.a"
         "$objcopy" --strip-unneeded "$built/raftctl" "$work/raftctl"
     fi
-    "$built/raftctl" manual >"$work/raftctl.1"
+    "$raftctl" manual >"$work/raftctl.1"
     for shell in bash zsh fish; do
-        "$built/raftctl" completions $shell >"$work/raftctl.$shell"
+        "$raftctl" completions $shell >"$work/raftctl.$shell"
     done
     for template in pkgconfig.in pkgconfig-static.in config.cmake.in config-version.cmake.in raft-witness.service.in; do
         fill_in $template
@@ -83,7 +85,7 @@ done
 # The files that the linker reads may be those of the other libraft, which has no function of ours.
 for file in "$DESTDIR$LIBDIR/lib$name.so" "$DESTDIR$LIBDIR/lib$name.a"; do
     if [ -e "$file" ] && ! grep -qs raft_server_open "$file"; then
-        fail "$file belongs to another library. Choose another PREFIX or LIBNAME (docs/abi.md, The other libraft)"
+        fail "$file belongs to another library. Choose another PREFIX or LIBNAME (docs/reference/abi.md, The other libraft)"
     fi
 done
 work=$(mktemp -d)
@@ -91,7 +93,7 @@ trap 'rm -rf "$work"' EXIT
 [ "$action" = uninstall ] || prepare
 
 # The header names pages in docs/.
-for page in "$root"/*.md "$root"/LICENSE-* "$root"/docs/*.md; do
+for page in "$root"/*.md "$root"/LICENSE-* "$root"/docs/*.md "$root"/docs/*/* "$root"/examples/monitoring/*; do
     [ ! -f "$page" ] || place 644 "$page" "$doc/${page#"$root/"}"
 done
 for file in "$root"/include/raft/*.h* "$root"/include/raft/*/*.h*; do
@@ -108,10 +110,10 @@ for kind in "" -simulator; do
     fi
 done
 place 644 "$work/lib$name.a" "$LIBDIR/lib$name.a"
-place 644 "$work/pkgconfig.in" "$LIBDIR/pkgconfig/lib$name.pc"
-place 644 "$work/pkgconfig-static.in" "$LIBDIR/pkgconfig/lib$name-static.pc"
-place 644 "$work/config.cmake.in" "$LIBDIR/cmake/lib$name/lib$name-config.cmake"
-place 644 "$work/config-version.cmake.in" "$LIBDIR/cmake/lib$name/lib$name-config-version.cmake"
+place 644 "$work/pkgconfig.in" "$LIBDIR/pkgconfig/libraft.pc"
+place 644 "$work/pkgconfig-static.in" "$LIBDIR/pkgconfig/libraft-static.pc"
+place 644 "$work/config.cmake.in" "$LIBDIR/cmake/libraft/libraft-config.cmake"
+place 644 "$work/config-version.cmake.in" "$LIBDIR/cmake/libraft/libraft-config-version.cmake"
 place 755 "$work/raftctl" "$BINDIR/raftctl"
 place 644 "$work/raft-witness.service.in" "$PREFIX/lib/systemd/system/raft-witness.service"
 place 644 "$work/raftctl.1" "$PREFIX/share/man/man1/raftctl.1"
@@ -121,7 +123,8 @@ place 644 "$work/raftctl.fish" "$PREFIX/share/fish/vendor_completions.d/raftctl.
 
 if [ "$action" = uninstall ]; then
     # Other packages may have files there.
-    for folder in "$INCLUDEDIR/raft/detail" "$INCLUDEDIR/raft/unstable" "$INCLUDEDIR/raft" "$LIBDIR/cmake/lib$name" "$LIBDIR/.debug" "$doc/docs" "$doc"; do
+    for folder in "$INCLUDEDIR/raft/detail" "$INCLUDEDIR/raft/unstable" "$INCLUDEDIR/raft" "$LIBDIR/cmake/libraft" "$LIBDIR/.debug"; do
         rmdir "$DESTDIR$folder" 2>/dev/null || true
     done
+    [ ! -d "$DESTDIR$doc" ] || find "$DESTDIR$doc" -depth -type d -exec rmdir {} + 2>/dev/null || true
 fi

@@ -63,7 +63,7 @@ else
     }
     shared() {
         ${CC:-cc} -shared -o "$work/$2" "$work/raft.o" -Wl,--version-script="$work/$1.versions" -Wl,-soname,"$3" \
-            -Wl,--build-id,--gc-sections,--as-needed,-O1,-z,relro,-z,now,-z,noexecstack,-z,defs ${LDFLAGS-} -lpthread -lm -ldl
+            -Wl,--build-id,--gc-sections,--as-needed,-z,relro,-z,now,-z,noexecstack,-z,defs ${LDFLAGS-} -lpthread -lm -ldl
     }
 fi
 

@@ -1,8 +1,8 @@
 # The names and the version of the library. The other scripts here read this file, with `root` set to the repository.
 # shellcheck shell=sh disable=SC2034 # They use the variables.
 
-# The number in the soname, by which the dynamic linker finds a library with the same ABI: see docs/abi.md.
-abi=0
+# The number in the soname, by which the dynamic linker finds a library with the same ABI: see docs/reference/abi.md.
+abi=1
 
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' "$root/Cargo.toml" | head -n 1)
 # The headers for C, each behind those that it includes.

@@ -1,5 +1,5 @@
 # Reads headers, and writes the linker's version script: their functions, each with the version in which it came.
-# That is 0.1, unless a line of the function's comment begins with "Since 0.2." (or another version).
+# That is 1.0, unless a line of the function's comment begins with "Since 1.1." (or another version).
 # What is not frozen has the version of this very release, so that the loader refuses a program of another one.
 
 function number(version,    parts) {
@@ -7,8 +7,8 @@ function number(version,    parts) {
     return parts[1] * 1000 + parts[2]
 }
 
-BEGIN { since = "0.1" }
-/^$/ { since = "0.1" }
+BEGIN { since = "1.0" }
+/^$/ { since = "1.0" }
 
 /^(\/\*\*| \*) Since [0-9]+\.[0-9]+\./ {
     match($0, /[0-9]+\.[0-9]+/)

@@ -2,7 +2,7 @@
 //!
 //! `raft-header` makes the headers from these files, with their comments: so the comments
 //! of exported items are written for C programmers. This crate adds no behaviour to the engine. It checks the arguments,
-//! keeps panics inside, and translates types. docs/abi.md says what crosses the ABI and how it may change.
+//! keeps panics inside, and translates types. docs/reference/abi.md says what crosses the ABI and how it may change.
 
 // The comment of each exported function is its contract; a section "Safety" would repeat it.
 #![allow(clippy::missing_safety_doc)]

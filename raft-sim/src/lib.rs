@@ -15,7 +15,7 @@
 //! | `run` | the profile of a seed, its trace and its report |
 //! | `calls` | records what the state machines are called with, for the check of a program's own state machine |
 //! | `workload` | lets a program propose commands of its own |
-//! | `interactive` | shows a run to a person, who may also act in it (docs/lab.md) |
+//! | `interactive` | shows a run to a person, who may also act in it (docs/design/lab.md) |
 //!
 //! The simulator uses the endpoint and nothing below it, and takes no decision that a server should take. Programs use
 //! `libraft-engine`: this crate promises no stable interface.

@@ -127,7 +127,7 @@ pub(crate) enum Command {
     Keys(Keys),
     /// Write a backup with everything that was acknowledged before now, and verify it. Any full member can give it
     ///
-    /// A backup has the data of users. With certificates, it needs one for operator/backup. docs/backups.md has a guide.
+    /// A backup has the data of users. With certificates, it needs one for operator/backup. docs/guides/backups.md has a guide.
     Backup {
         /// A new file for it, which only you can read; - for the standard output
         file: PathBuf,
@@ -159,7 +159,7 @@ pub(crate) enum Command {
     ///
     /// Each file describes the witness of one cluster, in lines NAME=VALUE: cluster, id, listen, data_dir, secret_file, and any other
     /// setting of a server. The witness takes part in all groups that have it as a member. It runs until a signal ends it, which loses
-    /// nothing. docs/witness.md has a guide.
+    /// nothing. docs/guides/witness.md has a guide.
     Witness {
         /// One for each cluster
         #[arg(required = true, value_name = "FILE")]

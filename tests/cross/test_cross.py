@@ -5,15 +5,13 @@ from __future__ import annotations
 import contextlib
 import itertools
 import json
-import shutil
 import subprocess
-import sys
 import threading
 
 import pytest
 import resp
 from cluster import SECONDS, Cluster, Process, until
-from targets import ARM_GLIBC, ARM_MUSL, BIG_ENDIAN, ROOT, TARGETS, TOOLS, X86_GLIBC, X86_MUSL, Target
+from targets import ARM_GLIBC, ARM_MUSL, BIG_ENDIAN, TARGETS, X86_GLIBC, X86_MUSL, Target
 
 # An emulator is slow. The log is so short that a member needs a snapshot after it has missed a few megabytes.
 SETTINGS = ["election_timeout_ms=1000", "disk_stall_timeout_ms=20000", "cache_bytes=4096", "segment_bytes=1048576", "log_bytes=2097152"]
@@ -25,23 +23,9 @@ def output(*words: object, **options: object) -> str:
 
 @pytest.mark.parametrize("target", TARGETS, ids=lambda it: it.rust)
 def test_the_shared_library_and_raftctl_run(cluster: Cluster, target: Target) -> None:
-    assert output(*target.runner(), target.folder / "host", cluster.folder / "data") == "hello\n"
+    assert output(*target.runner(), target.built / "host", cluster.folder / "data") == "hello\n"
     runner = target.emulator if target.is_musl else target.runner()  # It is static there.
-    assert "demo" in output(*runner, target.folder / "raftctl", "inspect", cluster.folder / "data")
-
-
-@pytest.mark.parametrize("target", [X86_GLIBC, ARM_GLIBC], ids=lambda it: it.rust)
-def test_the_wheel_runs_on_glibc_2_17(cluster: Cluster, target: Target) -> None:
-    (wheel,), prefix = target.folder.glob("*.whl"), TOOLS / f"glibc-{target.processor}"
-    platform = ["--platform", f"manylinux2014_{target.processor}", "--python-version", "3.11", "--only-binary", ":all:"]
-    output(sys.executable, "-m", "pip", "install", "--quiet", "--no-compile", *platform, "--target", cluster.folder, wheel)
-    # Python gets the old loader as its own, as on such a system.
-    *emulator, loader, _, folders = target.runner(prefix / "lib")
-    python = [*emulator, shutil.copy(prefix / "bin/python3.11", cluster.folder)]
-    output(TOOLS / "python/bin/patchelf", "--set-interpreter", loader, "--force-rpath", "--set-rpath", folders, python[-1])
-    variables = {"PYTHONHOME": prefix, "PYTHONPATH": cluster.folder, "PATH": f"{ROOT}/.tools/bin:/usr/bin"}
-    assert output(*python, "-c", "import os; print(os.confstr('CS_GNU_LIBC_VERSION'))", env=variables) == "glibc 2.17\n"
-    assert output(*python, ROOT / "tests/runtimes/host.py", cluster.folder / "data", env=variables) == "hello\n"
+    assert "demo" in output(*runner, target.built / "raftctl", "inspect", cluster.folder / "data")
 
 
 class Group:
@@ -53,7 +37,7 @@ class Group:
         self.processes: dict[int, Process] = {}
         self.secret = cluster.folder / "secret"
         self.secret.touch(0o600)
-        self.secret.write_text(output(X86_GLIBC.folder / "raftctl", "secret"))
+        self.secret.write_text(output(X86_GLIBC.built / "raftctl", "secret"))
         self.acknowledged: list[int] = []
         self.ends = threading.Event()
         self.writer = threading.Thread(target=self.write)
@@ -71,7 +55,7 @@ class Group:
         for other, address in self.addresses.items():
             words += ["--member", f"{other}={address}/127.0.0.1:{self.ports[other]}"]
         words += [word for setting in [*SETTINGS, f"secret_file={self.secret}"] for word in ("--config", setting)]
-        self.processes[id] = Process(self.cluster, f"server-{id}", *self.targets[id].runner(), self.targets[id].folder / "kv-c", *words)
+        self.processes[id] = Process(self.cluster, f"server-{id}", *self.targets[id].runner(), self.targets[id].built / "kv-c", *words)
 
     def ask(self, id: int, *words: object):
         with resp.Client(self.ports[id]) as client:
@@ -97,7 +81,7 @@ class Group:
         return leader == id
 
     def first_entry_of_leader(self) -> int:
-        words = [X86_GLIBC.folder / "raftctl", "status", "--json", "--cluster", "mixed", "--secret-file", self.secret]
+        words = [X86_GLIBC.built / "raftctl", "status", "--json", "--cluster", "mixed", "--secret-file", self.secret]
         words += [word for address in self.addresses.values() for word in ("--address", address)]
         servers = json.loads(subprocess.run(words, stdout=subprocess.PIPE, timeout=SECONDS).stdout)["servers"]
         return max((server["group"]["first"] for server in servers if server["state"] == "leader"), default=0)

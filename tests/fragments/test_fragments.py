@@ -1,8 +1,8 @@
-"""Every fragment of code in the documents is compiled or run.
+"""Every fragment of code in the documents is compiled or run, and every link leads somewhere.
 
 The test whose name begins with `test_c_` checks all fenced blocks in C, on all pages, and so on for each language. So a new block
 needs no new test. If it uses a name that it does not define, add that name to the context of its language. `make fragments` runs the
-tests that need only Rust, C and Python, and `make bindings` runs Go, Java and JavaScript. BUILT is the folder with raftctl and the
+tests that need only Rust, C, C++ and Python, and `make bindings` runs Go, Java and JavaScript. BUILT is the folder with raftctl and the
 engine's rlib.
 """
 
@@ -21,17 +21,19 @@ from typing import NamedTuple
 from xml.etree import ElementTree
 
 import pytest
+from cluster import Process
+from stamp import GO_MODULE
+from tutorial import Tutorial, own_host
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 BUILT = Path(os.environ.get("BUILT", ROOT / "target" / "checked"))
-PAGES = ["*.md", "*/*.md", "bindings/*/*.md", "examples/*/*.md", "python/*/*.md", "python/*/tests/*.md", "tests/*/*.md"]
+PAGES = ["*.md", "*/*.md", "docs/*/*.md", "bindings/*/*.md", "examples/*/*.md", "python/*/*.md", "python/*/tests/*.md", "tests/*/*.md"]
 FENCE = re.compile(r"^( *)```(\w*).*\n((?s:.*?))^\1```$", re.M)
 
 # Blocks that another test runs: by page and language, the file of that test.
 ELSEWHERE = {
-    ("README.md", "rust"): "raft-engine/src/lib.rs",
-    ("docs/embedding.md", "cmake"): "raft-ffi/tests/library/install.rs",
+    ("docs/guides/embedding.md", "cmake"): "raft-ffi/tests/library/install.rs",
     ("python/patroni_libraft/README.md", "yaml"): "python/patroni_libraft/tests/test_dcs.py",
 }
 
@@ -44,7 +46,7 @@ class Block(NamedTuple):
 
 
 def pages() -> dict[str, str]:
-    paths = sorted(path for pattern in PAGES for path in ROOT.glob(pattern))
+    paths = sorted(path for pattern in PAGES for path in ROOT.glob(pattern) if path.parent.name != "dist")
     return {str(path.relative_to(ROOT)): path.read_text() for path in paths}
 
 
@@ -98,6 +100,20 @@ def test_every_block_has_a_test() -> None:
         assert Path(page).name in (ROOT / test).read_text()
 
 
+def test_links_lead_to_files_and_headings() -> None:
+    def anchors(page: Path) -> set[str]:
+        headings = re.findall(r"^#+ (.*)$", FENCE.sub("", page.read_text()), re.M)
+        return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+    dead = []
+    for page, text in pages().items():
+        for path, anchor in re.findall(r"\]\(([^)#: ]*)(?:#([^)]*))?\)", FENCE.sub("", text)):
+            target = (ROOT / page).parent / path if path else ROOT / page
+            if not target.exists() or (anchor and anchor not in anchors(target)):
+                dead.append(f"{page}: {path}#{anchor}")
+    assert dead == []
+
+
 def test_no_code_lacks_its_fence() -> None:
     code = re.compile(r"(\);|[({]|\):)$|^ *(import|let|const|await|#include) ", re.M)
     assert [block for block in indented() if code.search(block[1])] == []
@@ -128,6 +144,41 @@ def test_c_blocks_compile(scratch: Scratch) -> None:
     scratch.check(*shlex.split(os.environ.get("CC", "cc")), *flags, f"-I{ROOT}/include", *files)
 
 
+def test_c_tutorial_has_the_first_example() -> None:
+    assert Tutorial("c").program == (ROOT / "examples/counter.c").read_text()
+
+
+def test_cpp_tutorial_runs(scratch: Scratch, cluster) -> None:
+    assert len(blocks("cpp")) == 1, "nothing compiles the others"
+    (tutorial := Tutorial("cpp")).save(cluster)
+    library = [f"-I{ROOT}/include", BUILT / "libraft.a", "-lpthread", "-ldl"]
+    scratch.check(*shlex.split(os.environ.get("CXX", "c++")), "-std=c++17", tutorial.file, *library, "-o", "counter")
+    tutorial.count(cluster, "./counter")
+
+
+def test_rust_tutorial_runs(scratch: Scratch, cluster) -> None:
+    (tutorial := Tutorial("rust")).save(cluster)
+    scratch.check("rustc", "--edition=2024", *RUST_ENGINE, tutorial.file, "-o", "counter")
+    tutorial.count(cluster, "./counter")
+
+
+def test_python_tutorial_runs(cluster) -> None:
+    (tutorial := Tutorial("python")).save(cluster)
+    tutorial.count(cluster, sys.executable, tutorial.file)
+
+
+def test_python_and_c_of_the_front_page_run(scratch: Scratch, cluster) -> None:
+    text = pages()["README.md"]
+    assert text.count("\n") <= 120
+    python, c = (it.text.replace("127.0.0.1", own_host(cluster)) for it in blocks_of("", text) if it.language in ("python", "c"))
+    scratch.check("cc", f"-I{ROOT}/include", scratch.write("chat.c", c), BUILT / "libraft.a", "-lpthread", "-ldl", "-lm")
+    chats = [Process(cluster, f"chat-{id}", "stdbuf", "-oL", "./a.out", id, talks=True) for id in (1, 2, 3)]
+    chats[1].say("hello")
+    assert [it.line() for it in chats] == ["hello"] * 3
+    Tutorial.count(cluster, sys.executable, scratch.write("counter.py", python))
+
+
+RUST_ENGINE = ["--extern", f"raft_engine={BUILT}/libraft_engine.rlib", "-L", BUILT / "deps"]
 RUST_CONTEXT = """
     #![allow(unused)]
     use raft_engine::{*, operator::*};
@@ -146,8 +197,7 @@ def test_rust_blocks_compile(scratch: Scratch) -> None:
         body = block.text.replace("#[test]", "")  # The compiler would skip a test inside a function.
         source = f"fn fragment(timeout: std::time::Duration) -> Result<(), Box<dyn std::error::Error>> {{\n{body}Ok(()) }}"
         file = scratch.write_block(block, ".rs", RUST_CONTEXT + source)
-        engine = ["--extern", f"raft_engine={BUILT}/libraft_engine.rlib", "-L", BUILT / "deps"]
-        scratch.check("rustc", "--edition=2024", "--crate-type=lib", "--emit=metadata", *engine, file)
+        scratch.check("rustc", "--edition=2024", "--crate-type=lib", "--emit=metadata", *RUST_ENGINE, file)
 
 
 def test_python_blocks_and_names_have_the_right_types(scratch: Scratch) -> None:
@@ -191,23 +241,29 @@ def test_xml_dependencies_name_our_package() -> None:
 # In the languages of the bindings, the first block is a program, and the others are statements that may use its types.
 
 
-def test_go_blocks_compile(scratch: Scratch) -> None:
-    program, *others = blocks("go")
-    scratch.write("go.mod", f"module fragments\ngo 1.21\nrequire libraft v0.0.0\nreplace libraft => {ROOT}/bindings/go\n")
+def test_go_blocks_compile_and_the_program_runs(scratch: Scratch, cluster) -> None:
+    _, *others = blocks("go")
+    scratch.write("go.mod", f"module fragments\ngo 1.21\nrequire {GO_MODULE} v0.0.0\nreplace {GO_MODULE} => {ROOT}/bindings/go\n")
     head = "\nfunc _(ctx context.Context, config raft.Config, leader *raft.Node) {\n"
-    scratch.write_block(program, ".go", program.text + "".join(f"{head}{block.text}}}\n" for block in others))
+    (tutorial := Tutorial("go")).save(cluster, "".join(f"{head}{block.text}}}\n" for block in others))
     scratch.check("go", "vet", ".")
+    scratch.check("go", "build", "-o", "counter")
+    tutorial.count(cluster, "./counter")
 
 
-def test_java_blocks_compile(scratch: Scratch) -> None:
+def test_java_blocks_compile_and_the_program_runs(scratch: Scratch, cluster) -> None:
     program, *others = blocks("java")
     methods = "".join(f"void line{block.line}() throws Exception {{\n{block.text}}}\n" for block in others)
     source = f"import java.time.Duration;\nimport java.util.*;\n{program.text}class Fragments {{\nConfig config; Node leader;\n{methods}}}\n"
-    scratch.check("javac", "-cp", ROOT / "bindings/java/target/classes", scratch.write("Counter.java", source))
+    classes = ROOT / "bindings/java/target/classes"
+    scratch.check("javac", "-cp", classes, scratch.write("Counter.java", source))
+    (tutorial := Tutorial("java")).save(cluster)
+    scratch.check("javac", "-cp", classes, tutorial.file)
+    tutorial.count(cluster, "java", "-cp", f"{classes}:.", "Counter")
 
 
 JS_CONTEXT = """
-    const { Client, Kv } = require('libraft');
+    const { Client, Kv } = require('raft-engine');
     const config = { cluster: 'demo', id: 1, dataDir: 'coordination', members: { 1: '10.0.0.2:7110' } };
     const settings = { client_listen: '10.0.0.1:7210', client_secret_file: 'clients.secret' };
     const leader = await Node.open({ ...config, dataDir: 'leader', members: { 1: '10.0.0.1:7110' }, settings }, new Counter());
@@ -216,13 +272,16 @@ JS_CONTEXT = """
 """
 
 
-def test_js_blocks_run(scratch: Scratch) -> None:
+def test_js_blocks_run(scratch: Scratch, cluster) -> None:
     program, *others = blocks("js")
-    (scratch.folder / "libraft").symlink_to(ROOT / "bindings/node")
+    (scratch.folder / "node_modules").mkdir()
+    (scratch.folder / "node_modules/raft-engine").symlink_to(ROOT / "bindings/node")
+    (tutorial := Tutorial("node")).save(cluster)
+    tutorial.count(cluster, "node", tutorial.file)
     scratch.check(BUILT / "raftctl", "secret", "clients.secret")
     scratch.check(BUILT / "raftctl", "credentials", "--cluster=demo", "--client-secret-file=clients.secret", "shop", "shop.credentials")
     statements = "".join(f"{{\n{block.text}}}\n" for block in others)
-    rest = f"main().then(async () => {{{JS_CONTEXT}{statements}process.exit(0);\n}});\n"
+    rest = f"(async () => {{{JS_CONTEXT}{statements}console.log('done');\nprocess.exit(0);\n}})();\n"
     # Each process has loopback addresses of its own.
-    source = re.sub(r"\b(10|127)\.0\.0\.", f"127.98.{os.getpid() % 256}.", program.text.replace("main();\n", rest))
-    assert scratch.check("node", scratch.write_block(program, ".js", source), NODE_PATH=".") == "the total is 5\n"
+    source = re.sub(r"\b(10|127)\.0\.0\.", f"127.98.{os.getpid() % 256}.", program.text.split("async function main")[0] + rest)
+    assert scratch.check("node", scratch.write_block(program, ".js", source)) == "done\n"

@@ -1,4 +1,4 @@
-import io.libraft.*;
+import libraft.engine.*;
 import java.io.InputStream;
 import java.nio.file.Path;
 

@@ -23,7 +23,7 @@ static unsafe nint Apply(nint user, nint* commands, nint count, nint results) {
 }
 
 static unsafe class Raft {
-    const string Library = "libraft-engine.so.0";
+    const string Library = "libraft-engine.so.1";
     [DllImport(Library)] public static extern int raft_config_new(string cluster, long id, string directory, string listen, out nint config, nint error);
     [DllImport(Library)] public static extern int raft_server_open(nint config, out nint server, nint error);
     [DllImport(Library)] public static extern int raft_server_start_group(nint server, nint* start, nint* machine, out nint group, nint error);

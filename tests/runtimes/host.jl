@@ -1,5 +1,5 @@
 # `gc_safe` lets the garbage collector run while a call waits. Otherwise `apply` could wait for it for ever.
-const raft, Address = "libraft-engine.so.0", Ptr{Cvoid}
+const raft, Address = "libraft-engine.so.1", Ptr{Cvoid}
 
 function apply(_::Address, commands::Ptr{UInt64}, count::Csize_t, results::Address)::Csize_t
     for i in 0:Int(count)-1

@@ -1,7 +1,7 @@
 -- LuaJIT can take callbacks only on its own thread. So `dispatch` is host, and this thread calls raft_server_dispatch.
 local ffi = require "ffi"
 ffi.cdef(io.open("build/runtimes/raft.i"):read("*a"))
-local raft, answer = ffi.load("libraft-engine.so.0"), nil
+local raft, answer = ffi.load("libraft-engine.so.1"), nil
 local function out(type) return ffi.new(type .. " *[1]") end
 
 local machine = ffi.new("raft_state_machine", { size = ffi.sizeof("raft_state_machine") })

@@ -1,5 +1,5 @@
 <?php // PHP can take callbacks only on its own thread. So `dispatch` is host, and this thread calls raft_server_dispatch.
-$raft = FFI::cdef(file_get_contents('build/runtimes/raft.i'), 'libraft-engine-simulator.so.0');
+$raft = FFI::cdef(file_get_contents('build/runtimes/raft.i'), 'libraft-engine-simulator.so.1');
 function memory($text) {
     $memory = FFI::new('char[' . strlen($text) + 1 . ']', false);
     FFI::memcpy($memory, $text, strlen($text));

@@ -3,7 +3,7 @@ require 'ffi'
 
 module Raft
   extend FFI::Library
-  ffi_lib 'libraft-engine.so.0'
+  ffi_lib 'libraft-engine.so.1'
   last = %i[pointer pointer]
   attach_function :config, :raft_config_new, %i[string uint64 string string] + last, :int32
   attach_function :open, :raft_server_open, %i[pointer] + last, :int32, blocking: true

@@ -21,7 +21,7 @@ import (
 	"syscall"
 	"time"
 
-	raft "libraft"
+	raft "example.org/libraft/bindings/go"
 )
 
 // store is the replicated state. HTTP handlers read it while commands are applied, so it has a lock.

@@ -1,14 +1,14 @@
 import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
-import io.libraft.Command;
-import io.libraft.Config;
-import io.libraft.Consistency;
-import io.libraft.Group;
-import io.libraft.Node;
-import io.libraft.Outcome;
-import io.libraft.RaftException;
-import io.libraft.RejectedException;
-import io.libraft.StateMachine;
+import libraft.engine.Command;
+import libraft.engine.Config;
+import libraft.engine.Consistency;
+import libraft.engine.Group;
+import libraft.engine.Node;
+import libraft.engine.Outcome;
+import libraft.engine.RaftException;
+import libraft.engine.RejectedException;
+import libraft.engine.StateMachine;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.ObjectInputStream;
@@ -32,7 +32,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
  * A replicated map with HTTP in front.
  *
  * <pre>
- *   java -cp libraft-0.1.0.jar Store.java 1     # and 2, and 3, in terminals of their own
+ *   java -cp libraft-engine-*.jar Store.java 1     # and 2, and 3, in terminals of their own
  *   curl -X PUT -d blue localhost:8001/color
  *   curl localhost:8002/color
  * </pre>

@@ -7,7 +7,7 @@
 
 const http = require('node:http');
 const { text } = require('node:stream/consumers');
-const { Node, RaftError, Rejected } = require('..'); // In your program: require('libraft')
+const { Node, RaftError, Rejected } = require('..'); // In your program: require('raft-engine')
 
 class Store {
   values = new Map();

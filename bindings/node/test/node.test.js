@@ -455,3 +455,9 @@ test('a snapshot is not restored later', { timeout: SECONDS }, async (t) => {
   const next = await open(1, one, machine);
   await until(() => next.status().stoppedReason.includes('must not be async'));
 });
+
+test('every value that the types declare is exported', () => {
+  const types = ['index', 'kv'].map((name) => fs.readFileSync(`${__dirname}/../${name}.d.ts`, 'utf8')).join('');
+  const declared = [...types.matchAll(/^export (?:class|function|const) (\w+)/gm)].map((found) => found[1]);
+  assert.deepStrictEqual(Object.keys(require('..')).sort(), declared.sort());
+});

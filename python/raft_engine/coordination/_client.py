@@ -228,7 +228,7 @@ class Client(OfOneProcess):
 
     @property
     def listen_address(self) -> Optional[str]:
-        """Where this member listens for clients, as `host:port`. None without the setting `client_listen`."""
+        """The host and the port at which this member listens for clients. None without the setting `client_listen`."""
         return None if self._member is None else self._member.listen_address
 
     def close(self) -> None:

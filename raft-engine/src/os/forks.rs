@@ -40,7 +40,7 @@ pub(crate) fn watch() {
     static IS_WATCHING: AtomicBool = AtomicBool::new(false);
     if !IS_WATCHING.swap(true, Ordering::Relaxed) {
         // SAFETY: the handler does only what is allowed in a forked child. The system removes it when the library
-        // is unloaded, except macOS (docs/platforms.md). If it lacks memory for the handler, children keep the descriptors.
+        // is unloaded, except macOS (docs/reference/platforms.md). If it lacks memory for the handler, children keep the descriptors.
         unsafe { libc::pthread_atfork(None, None, Some(in_child)) };
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! `system` is the interface to what differs. It has two sides with the same items: `linux.rs` uses the calls of Linux, and
 //! `posix.rs` those that every Unix has. `build.rs` chooses one. `sockets.rs` has the options of TCP, which each system names in
-//! its own way. No other file of the engine asks which system it runs on. docs/platforms.md says what the differences cost.
+//! its own way. No other file of the engine asks which system it runs on. docs/reference/platforms.md says what the differences cost.
 //!
 //! All `unsafe` of this crate is here.
 

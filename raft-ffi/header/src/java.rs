@@ -5,7 +5,7 @@ use crate::description::{
     Description, ENUMS, FAMILIES, Family, IN_PLACE, Kind, RECORDS, Record, camel, pascal, translated,
 };
 
-const FOLDER: &str = "bindings/java/src/generated/java/io/libraft";
+const FOLDER: &str = "bindings/java/src/generated/java/libraft/engine";
 
 fn plain(text: &[String]) -> Vec<String> {
     let constant = |family: &str, name: &str| {
@@ -23,7 +23,7 @@ pub(crate) fn files(all: &Description) -> Vec<(String, String)> {
     files.push(("Constants".into(), constants(all)));
     files
         .into_iter()
-        .map(|(name, text)| (format!("{FOLDER}/{name}.java"), format!("// NOTE\npackage io.libraft;\n\n{text}")))
+        .map(|(name, text)| (format!("{FOLDER}/{name}.java"), format!("// NOTE\npackage libraft.engine;\n\n{text}")))
         .collect()
 }
 

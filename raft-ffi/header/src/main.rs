@@ -52,8 +52,7 @@ fn stale(root: &Path) -> Result<Vec<(String, String)>, String> {
     let all = Description::read(&declarations);
     let statuses = read(&root.join("raft-proto/src/types/status.rs"))?;
     let mut files = java::files(&all);
-    let readme = read(&root.join("README.md"))?;
-    files.extend(headers::files(&declarations, program(&readme).ok_or("README.md has no program in C")?)?);
+    files.extend(headers::files(&declarations, &read(&root.join("examples/counter.c"))?)?);
     let others = [
         ("include/raft/types.hpp", cpp::types(&all)),
         ("raft-ffi/src/edge/name_table.rs", c::names(&all)),
@@ -74,11 +73,6 @@ fn stale(root: &Path) -> Result<Vec<(String, String)>, String> {
 
 fn read(path: &Path) -> Result<String, String> {
     fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))
-}
-
-/// The first program in C of a page in Markdown.
-fn program(page: &str) -> Option<&str> {
-    Some(page.split_once("```c\n")?.1.split_once("```\n")?.0)
 }
 
 /// The files of Rust in a folder and below it, in order of their paths.

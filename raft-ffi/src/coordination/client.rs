@@ -76,7 +76,7 @@ impl raft_answer {
 }
 
 /// Starts a group for coordination on a server: keys, watches, leases, elections and locks, with the library's own state
-/// machine. docs/coordination.md has a guide.
+/// machine. docs/guides/coordination.md has a guide.
 ///
 /// - `start`: as for raft_server_start_group, with `applied` 0.
 /// - `settings`: from the table below. NULL if there are none.

@@ -1,4 +1,4 @@
-//! Checks the header and the libraries against docs/abi.md.
+//! Checks the header and the libraries against docs/reference/abi.md.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -40,7 +40,7 @@ fn the_generator_places_fields_as_the_compiler_does() {
 
 #[test]
 fn the_abi_page_has_every_struct() {
-    let (header, written) = (header(), read("docs/abi.md"));
+    let (header, written) = (header(), read("docs/reference/abi.md"));
     let structs = header.lines().filter_map(|line| line.strip_prefix("typedef struct ")?.strip_suffix(" {"));
     let (_, section) = written.split_once("## Structs").unwrap();
     let section = section.split_once("All other types").unwrap().0;
@@ -50,13 +50,16 @@ fn the_abi_page_has_every_struct() {
 
 #[test]
 fn the_abi_page_has_every_status() {
-    let (header, written) = (header(), read("docs/abi.md"));
+    let (header, written) = (header(), read("docs/reference/abi.md"));
     let mut next = -1;
     for line in header.lines().filter_map(|line| line.strip_prefix("    RAFT_ERR_")) {
         let (name, number) = line.split_once(" = ").unwrap();
         let number: i32 = number.trim_end_matches(',').parse().unwrap();
         assert_eq!(number, next, "numbers are given in order, and never again");
-        assert!(written.contains(&format!("| {number} | `RAFT_ERR_{name}` |")), "docs/abi.md lacks RAFT_ERR_{name}");
+        assert!(
+            written.contains(&format!("| {number} | `RAFT_ERR_{name}` |")),
+            "docs/reference/abi.md lacks RAFT_ERR_{name}"
+        );
         // These two belonged to sessions whose commands the host numbered.
         next -= if number == -33 { 3 } else { 1 };
     }
@@ -74,11 +77,11 @@ fn version_script(header: &str) -> String {
 
 #[test]
 fn a_function_has_the_version_in_which_it_came() {
-    let header = "/** Since 0.10. */\nint raft_c(void);\n\nvoid raft_a(int a,\n            int b);\n\n\
-                  /**\n * Since 0.2. More.\n */\nconst char *raft_b(void);\n";
-    let expected = "LIBRAFT_0.1 { global: raft_a; local: *; }; \
-                    LIBRAFT_0.2 { global: raft_b; } LIBRAFT_0.1; \
-                    LIBRAFT_0.10 { global: raft_c; } LIBRAFT_0.2;";
+    let header = "/** Since 1.10. */\nint raft_c(void);\n\nvoid raft_a(int a,\n            int b);\n\n\
+                  /**\n * Since 1.2. More.\n */\nconst char *raft_b(void);\n";
+    let expected = "LIBRAFT_1.0 { global: raft_a; local: *; }; \
+                    LIBRAFT_1.2 { global: raft_b; } LIBRAFT_1.0; \
+                    LIBRAFT_1.10 { global: raft_c; } LIBRAFT_1.2;";
     assert_eq!(version_script(header).split_whitespace().collect::<Vec<_>>().join(" "), expected);
 }
 
@@ -90,7 +93,7 @@ fn exported(library: &str) -> BTreeSet<String> {
         // A version is a symbol, too.
         if let Some((function, version)) = symbol.split_once("@@") {
             assert!(
-                if frozen.contains(function) { version.starts_with("LIBRAFT_0.") } else { version == unstable },
+                if frozen.contains(function) { version.starts_with("LIBRAFT_1.") } else { version == unstable },
                 "{symbol}"
             );
             exported.insert(function.to_owned());
@@ -121,7 +124,10 @@ fn the_shared_library_has_the_soname_of_the_abi_page() {
         |name: &str| text.lines().filter_map(|line| line.trim().strip_prefix(name)).map(str::trim).collect::<Vec<_>>();
     let sonames = of("SONAME");
     assert_eq!(sonames.len(), 1);
-    assert!(read("docs/abi.md").contains(&format!("The soname, `{}`,", sonames[0])), "docs/abi.md says otherwise");
+    assert!(
+        read("docs/reference/abi.md").contains(&format!("The soname, `{}`,", sonames[0])),
+        "docs/reference/abi.md says otherwise"
+    );
     // Every Linux system has these.
     let known = ["libc.so.6", "libgcc_s.so.1", "libm.so.6", "libpthread.so.0", "libdl.so.2"];
     let strange = of("NEEDED").into_iter().filter(|name| !known.contains(name) && !name.starts_with("ld-linux"));

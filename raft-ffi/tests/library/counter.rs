@@ -1,5 +1,4 @@
-//! The program that new users copy: from README.md, and from the opening of the header. Built as the README says, and
-//! run as three servers.
+//! The program that new users copy: examples/counter.c, which the opening of the header shows. It runs as three servers.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,39 +10,22 @@ use raft_tests::processes::Cluster;
 
 use crate::support;
 
-/// The blocks of a page in Markdown that are in this language.
-fn blocks(page: &str, language: &str) -> Vec<String> {
-    let begin = format!("```{language}\n");
-    page.split(&begin).skip(1).map(|rest| rest.split("```\n").next().unwrap_or(rest).to_owned()).collect()
-}
-
-fn readme() -> String {
-    fs::read_to_string(support::root().join("README.md")).unwrap()
-}
-
 #[test]
-fn the_header_shows_the_program_of_the_readme() {
+fn the_header_shows_the_first_example() {
     let header = fs::read_to_string(support::root().join("include/raft/raft.h")).unwrap();
     let (_, rest) = header.split_once("A COMPLETE PROGRAM").unwrap();
     let (program, _) = rest.split_once("\n */").unwrap();
     let lines = program.lines().skip(2).map(|line| line.strip_prefix(" *   ").unwrap_or("").to_owned() + "\n");
-    assert_eq!(lines.collect::<String>(), blocks(&readme(), "c")[0]);
+    assert_eq!(lines.collect::<String>(), support::read("examples/counter.c"));
 }
 
-/// Builds the program with the README's own command, and warnings as errors. It listens at `address`, which no other
-/// test has.
+/// Builds the program with warnings as errors. It listens at `address`, which no other test has.
 fn build(directory: &Path, address: &str) -> PathBuf {
-    let readme = readme();
-    fs::write(directory.join("counter.c"), blocks(&readme, "c")[0].replace("127.0.0.1", address)).unwrap();
-    let commands = blocks(&readme, "sh").concat();
-    let command = commands.lines().find(|line| line.starts_with("cc counter.c ")).expect("how to build the program");
-    let include = support::root().join("include").display().to_string();
-    let library = support::library_directory().display().to_string();
-    let words = command.split_whitespace().skip(1);
-    let words =
-        words.map(|word| word.replace("-Iinclude", &format!("-I{include}")).replace("target/release", &library));
+    fs::write(directory.join("counter.c"), support::read("examples/counter.c").replace("127.0.0.1", address)).unwrap();
     let mut compile = support::compiler("CC", "cc");
-    compile.args(["-Wall", "-Wextra", "-Werror"]).args(words).current_dir(directory);
+    compile.args(["-Wall", "-Wextra", "-Werror", "counter.c", "-I"]).arg(support::root().join("include"));
+    compile.arg(support::library_directory().join("libraft.a")).args(["-lpthread", "-lm", "-ldl", "-o", "counter"]);
+    compile.current_dir(directory);
     support::expect_success("counter.c", &compile.output().unwrap());
     directory.join("counter")
 }

@@ -1,5 +1,5 @@
 //! `make install`, `make uninstall`, and the examples, built against the installed library in every way that
-//! docs/embedding.md shows.
+//! docs/guides/embedding.md shows.
 
 #![allow(clippy::disallowed_methods, reason = "the examples live in real time")]
 
@@ -59,7 +59,7 @@ fn uninstall_removes_what_install_installed_and_no_more() {
     let real = format!("lib/libraft-engine.so.{version}");
     let (pages, others_and_own): (Vec<_>, Vec<_>) =
         names(files(&root)).into_iter().partition(|name| name.starts_with("share/doc/libraft/"));
-    assert!(pages.iter().any(|page| page.ends_with("docs/operations.md")), "the header names it: {pages:?}");
+    assert!(pages.iter().any(|page| page.ends_with("docs/guides/operations.md")), "the header names it: {pages:?}");
     assert_eq!(
         others_and_own,
         [
@@ -90,9 +90,9 @@ fn uninstall_removes_what_install_installed_and_no_more() {
             &format!("lib/.debug/libraft-engine.so.{version}.debug"),
             "lib/cmake/libraft/libraft-config-version.cmake",
             "lib/cmake/libraft/libraft-config.cmake",
-            "lib/libraft-engine-simulator.so.0",
+            "lib/libraft-engine-simulator.so.1",
             &format!("lib/libraft-engine-simulator.so.{version}"),
-            "lib/libraft-engine.so.0",
+            "lib/libraft-engine.so.1",
             &real,
             "lib/libraft-simulator.so",
             "lib/libraft.a",
@@ -183,12 +183,11 @@ fn has(program: &str) -> bool {
 struct Installed {
     directory: tempfile::TempDir,
     prefix: PathBuf,
-    name: &'static str,
 }
 
 impl Installed {
-    /// Also writes the program of the README. Its servers have addresses of `host`, which no other test uses.
-    fn new(name: &'static str, host: &str) -> Self {
+    /// Also writes the first example. Its servers have addresses of `host`, which no other test uses.
+    fn new(name: &str, host: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let prefix = directory.path().join("my prefix");
         let mut library = support::make("library");
@@ -196,11 +195,9 @@ impl Installed {
         support::expect_success("make library", &library.output().expect("make"));
         let variables = [("PREFIX", prefix.as_os_str()), ("LIBNAME", OsStr::new(name))];
         support::expect_success("make install", &make("install", &variables));
-        let readme = support::read("README.md");
-        let (_, program) = readme.split_once("```c\n").unwrap();
-        let (program, _) = program.split_once("```\n").unwrap();
+        let program = support::read("examples/counter.c");
         fs::write(directory.path().join("counter.c"), program.replace("127.0.0.1", host)).unwrap();
-        Self { directory, prefix, name }
+        Self { directory, prefix }
     }
 
     /// The two examples, built with `cc $(pkg-config --cflags --libs libraft)` and these options for both programs.
@@ -209,9 +206,8 @@ impl Installed {
         ["counter.c", &sources].map(|sources| {
             let program = self.directory.path().join(if sources == "counter.c" { "counter" } else { "kv-c" });
             let script = format!(
-                "flags=$(pkg-config {pkg_config_option} --cflags --libs lib{}) && \
+                "flags=$(pkg-config {pkg_config_option} --cflags --libs libraft) && \
                  eval \"${{CC:-cc}} {compiler_option} -std=c11 -D_DEFAULT_SOURCE -Wall -Wextra -Werror {sources} $flags -o '{}'\"",
-                self.name,
                 program.display()
             );
             let mut shell = Command::new("sh");
@@ -227,7 +223,7 @@ impl Installed {
         let counter = self.directory.path().join("counter for CMake");
         fs::create_dir_all(&counter).unwrap();
         fs::copy(self.directory.path().join("counter.c"), counter.join("counter.c")).unwrap();
-        let page = support::read("docs/embedding.md");
+        let page = support::read("docs/guides/embedding.md");
         let (_, lists) = page.split_once("```cmake\n").expect("the CMakeLists.txt of the page");
         let (lists, _) = lists.split_once("```\n").unwrap();
         assert!(lists.contains("libraft::shared"));
@@ -305,11 +301,10 @@ fn cmake_refuses_a_version_with_another_abi() {
     let directory = tempfile::tempdir().unwrap();
     let template = support::read("raft-ffi/install/config-version.cmake.in");
     for (version, wanted, expected) in [
-        ("0.3.1", "0.3", true),
-        ("0.3.1", "0.3.1", true),
-        ("0.3.1", "0.3.2", false),
-        ("0.3.1", "0.2", false),
-        ("0.3.1", "0.31", false),
+        ("1.0.0-rc.1", "1.0", true),
+        ("1.3.1", "1.3.1", true),
+        ("1.3.1", "1.3.2", false),
+        ("1.3.1", "1.31", false),
         ("2.1.0", "2.0.5", true),
         ("2.1.0", "1.9", false),
     ] {
@@ -378,9 +373,10 @@ fn the_examples_build_and_run_with_the_installed_library() {
 fn a_packager_may_choose_another_name() {
     let installed = Installed::new("raft-engine", "127.99.2.3");
     let names: Vec<_> = files(&installed.prefix.join("lib")).iter().map(|path| path.display().to_string()).collect();
-    // The unit belongs to raftctl, which keeps its name.
-    assert!(names.iter().all(|name| name.contains("libraft-engine") || name.contains("/systemd/")), "{names:?}");
-    assert!(names.iter().any(|name| name.ends_with("/libraft-engine.so.0")), "{names:?}");
+    // Only the linker reads another name.
+    let keeps_its_name = |name: &str| ["/systemd/", "/pkgconfig/", "/cmake/"].iter().any(|it| name.contains(it));
+    assert!(names.iter().all(|name| name.contains("libraft-engine") || keeps_its_name(name)), "{names:?}");
+    assert!(names.iter().any(|name| name.ends_with("/libraft-engine.so.1")), "{names:?}");
     if has("pkg-config") {
         let [counter, _] = installed.with_pkg_config("", "");
         run_counter(&counter, &installed.prefix.join("lib"));

@@ -1,5 +1,5 @@
 //! What an operator asks a running server for, and what it gets. An operator has no id, no data directory and no vote. Fields and
-//! variants are on the wire in this order (docs/client-protocol.md).
+//! variants are on the wire in this order (docs/reference/client-protocol.md).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! What a client or an operator and a server say to each other. Fields and variants are on the wire in this order
-//! (docs/client-protocol.md).
+//! (docs/reference/client-protocol.md).
 //!
 //! ```text
 //!     client                                 server

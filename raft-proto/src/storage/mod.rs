@@ -2,7 +2,7 @@
 //!
 //! [`Storage`] decides which bytes go where, and asks for them as [`DiskWork`]. It never touches a file itself, except
 //! that [`Storage::open`] reads through [`ReadFiles`](crate::types::ReadFiles). It knows records, entries and
-//! snapshots. It must never know elections, peers or hosts. The layouts and the rules are in docs/disk-format.md.
+//! snapshots. It must never know elections, peers or hosts. The layouts and the rules are in docs/reference/disk-format.md.
 //!
 //! How the endpoint uses it:
 //!

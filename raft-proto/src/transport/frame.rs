@@ -1,7 +1,7 @@
 //! Frames, the units of the wire. A frame has a fixed header, metadata, and a raw payload.
 //!
 //! One CRC32C guards the header and the metadata. The CRCs in the metadata guard the payload. This file knows the
-//! layout (docs/wire-format.md) and how to cut a stream of bytes into frames of limited length. It does not know what
+//! layout (docs/reference/wire-format.md) and how to cut a stream of bytes into frames of limited length. It does not know what
 //! the kinds of frames mean.
 
 use bytes::Bytes;

@@ -6,7 +6,7 @@
 //! clock, takes no decision of Raft, and does not know what is on the disk. What a handshake needs to know of the server, it
 //! asks of a [`Registry`].
 //!
-//! Layouts, byte by byte, are in docs/wire-format.md.
+//! Layouts, byte by byte, are in docs/reference/wire-format.md.
 
 mod backoff;
 mod connection;

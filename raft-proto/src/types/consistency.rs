@@ -1,4 +1,4 @@
-//! How fresh a read must be. The variants are on the wire in this order (docs/client-protocol.md).
+//! How fresh a read must be. The variants are on the wire in this order (docs/reference/client-protocol.md).
 
 use serde::{Deserialize, Serialize};
 

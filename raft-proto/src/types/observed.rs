@@ -1,5 +1,5 @@
 //! What only operators get of a server: its health, and its events as texts. The fields are on the wire in this order
-//! (docs/client-protocol.md).
+//! (docs/reference/client-protocol.md).
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! How the requests of hosts, clients and operators end. These types are also on the wire (docs/client-protocol.md).
+//! How the requests of hosts, clients and operators end. These types are also on the wire (docs/reference/client-protocol.md).
 
 use std::fmt;
 use std::sync::Arc;

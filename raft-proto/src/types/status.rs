@@ -1,5 +1,5 @@
 //! The status of a server and of its groups, as hosts and operators see it. On the wire, the fields are in this order:
-//! a new one changes the wire between operators and servers (docs/client-protocol.md).
+//! a new one changes the wire between operators and servers (docs/reference/client-protocol.md).
 
 use std::borrow::Cow;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! The two numbers of a group that an upgrade raises: the library's *format* and the host's *version* (docs/upgrades.md).
+//! The two numbers of a group that an upgrade raises: the library's *format* and the host's *version* (docs/guides/upgrades.md).
 
 use std::fmt;
 
@@ -28,7 +28,7 @@ impl Format {
 
     /// The first release that knows it, if this one does.
     pub fn first_release(self) -> &'static str {
-        if self == Self::FIRST { "0.1.0" } else { "the trial build" }
+        if self == Self::FIRST { "1.0.0" } else { "the trial build" }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Bad disks: bits flip and blocks are lost, in any file before a start, and in the log and the snapshots while a server runs.
 //!
 //! All damage stays. A server must still have everything that was durable (`invariants/copy.rs`), and must repair its files by
-//! itself. It may refuse to start only for the damage that docs/disk-format.md names. Then, and if no member has an intact
+//! itself. It may refuse to start only for the damage that docs/reference/disk-format.md names. Then, and if no member has an intact
 //! copy of an entry, the operator helps (`remedies.rs`).
 
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! Disks of the size that docs/operations.md plans. While faults last, and clients and the operator go on, these disks fill:
+//! Disks of the size that docs/guides/operations.md plans. While faults last, and clients and the operator go on, these disks fill:
 //! with the log, because hosts stand still, or with other files. Afterwards the hosts go on and the other files are removed.
 //! Then all servers must converge, without more capacity.
 //!

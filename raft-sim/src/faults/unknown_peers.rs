@@ -19,7 +19,7 @@ use crate::run::trace::Kind;
 const FRAMES: usize = 24;
 const CONNECTIONS: usize = 16;
 
-/// The kind of the frame that names the lineage of a group (docs/wire-format.md).
+/// The kind of the frame that names the lineage of a group (docs/reference/wire-format.md).
 const LINEAGE: u8 = 0x10;
 
 /// The confused member and the unknown peers of a run.

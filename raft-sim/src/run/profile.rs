@@ -48,7 +48,7 @@ impl Scale {
     }
 }
 
-/// With shorter segments, a full disk may need an operator (docs/operations.md).
+/// With shorter segments, a full disk may need an operator (docs/guides/operations.md).
 pub(crate) const SAFE_SEGMENT_BYTES: u64 = 512 << 10;
 
 /// Few snapshots are longer. The attempt after such a one draws another length.
@@ -370,7 +370,7 @@ impl Profile {
         self
     }
 
-    /// The size of a disk, as docs/operations.md plans it.
+    /// The size of a disk, as docs/guides/operations.md plans it.
     pub(crate) fn planned_disk_bytes(&self) -> u64 {
         let settings = self.server_settings();
         2 * (settings.log_bytes + settings.segment_bytes) + 4 * self.groups as u64 * USUAL_SNAPSHOT_BYTES

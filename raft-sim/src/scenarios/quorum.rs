@@ -1,5 +1,5 @@
 //! The permanent loss of a quorum, and its recovery. An operator makes one remaining server the only member, offline,
-//! and new servers join it (docs/operations.md).
+//! and new servers join it (docs/guides/operations.md).
 //!
 //! Servers of the old group that come back, with their disks or with empty ones, are refused for ever.
 

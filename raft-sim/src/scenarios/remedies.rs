@@ -1,4 +1,4 @@
-//! What the operator does about damage that servers cannot repair. It follows docs/operations.md, and uses only what `raftctl` has.
+//! What the operator does about damage that servers cannot repair. It follows docs/guides/operations.md, and uses only what `raftctl` has.
 //!
 //! A server that refuses its directory is replaced when the faults have ended. A group that can elect no leader, because servers
 //! or all copies of an entry are lost, is recovered on one server.

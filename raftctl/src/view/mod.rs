@@ -38,17 +38,17 @@ const STYLE: &str = "text/css; charset=utf-8";
 
 /// The files of the page: path, type and content.
 const FILES: &[(&str, &str, &str)] = &[
-    ("", "text/html; charset=utf-8", include_str!("../../../lab/view/index.html")),
-    ("view/icon.svg", "image/svg+xml", include_str!("../../../lab/view/icon.svg")),
-    ("view/view.css", STYLE, include_str!("../../../lab/view/view.css")),
-    ("view/view.js", SCRIPT, include_str!("../../../lab/view/view.js")),
-    ("view/history.js", SCRIPT, include_str!("../../../lab/view/history.js")),
-    ("view/members.js", SCRIPT, include_str!("../../../lab/view/members.js")),
-    ("view/words.js", SCRIPT, include_str!("../../../lab/view/words.js")),
-    ("draw/style.css", STYLE, include_str!("../../../lab/draw/style.css")),
-    ("draw/cluster.js", SCRIPT, include_str!("../../../lab/draw/cluster.js")),
-    ("draw/dom.js", SCRIPT, include_str!("../../../lab/draw/dom.js")),
-    ("draw/timeline.js", SCRIPT, include_str!("../../../lab/draw/timeline.js")),
+    ("", "text/html; charset=utf-8", include_str!("../../page/view/index.html")),
+    ("view/icon.svg", "image/svg+xml", include_str!("../../page/view/icon.svg")),
+    ("view/view.css", STYLE, include_str!("../../page/view/view.css")),
+    ("view/view.js", SCRIPT, include_str!("../../page/view/view.js")),
+    ("view/history.js", SCRIPT, include_str!("../../page/view/history.js")),
+    ("view/members.js", SCRIPT, include_str!("../../page/view/members.js")),
+    ("view/words.js", SCRIPT, include_str!("../../page/view/words.js")),
+    ("draw/style.css", STYLE, include_str!("../../page/draw/style.css")),
+    ("draw/cluster.js", SCRIPT, include_str!("../../page/draw/cluster.js")),
+    ("draw/dom.js", SCRIPT, include_str!("../../page/draw/dom.js")),
+    ("draw/timeline.js", SCRIPT, include_str!("../../page/draw/timeline.js")),
 ];
 
 /// Prints the address of the page, and serves it until the process ends.

@@ -2,6 +2,6 @@ module driver
 
 go 1.21
 
-require libraft v0.0.0
+require example.org/libraft/bindings/go v0.0.0
 
-replace libraft => ../../../bindings/go
+replace example.org/libraft/bindings/go => ../../../bindings/go

@@ -20,7 +20,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	raft "libraft"
+	raft "example.org/libraft/bindings/go"
 )
 
 // texts is the state machine: texts by key.

@@ -1,14 +1,14 @@
-import io.libraft.Applied;
-import io.libraft.Command;
-import io.libraft.Config;
-import io.libraft.Consistency;
-import io.libraft.Group;
-import io.libraft.Member;
-import io.libraft.MemberChange;
-import io.libraft.Node;
-import io.libraft.RaftException;
-import io.libraft.RejectedException;
-import io.libraft.StateMachine;
+import libraft.engine.Applied;
+import libraft.engine.Command;
+import libraft.engine.Config;
+import libraft.engine.Consistency;
+import libraft.engine.Group;
+import libraft.engine.Member;
+import libraft.engine.MemberChange;
+import libraft.engine.Node;
+import libraft.engine.RaftException;
+import libraft.engine.RejectedException;
+import libraft.engine.StateMachine;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStream;
@@ -47,7 +47,7 @@ public final class Driver {
         }
 
         @Override
-        public synchronized byte[] query(io.libraft.Query query) {
+        public synchronized byte[] query(libraft.engine.Query query) {
             byte[] request = query.data();
             String text = text(request);
             if (text.startsWith("get ")) {

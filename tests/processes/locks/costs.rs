@@ -1,4 +1,4 @@
-//! The example of the README, and what coordination costs: the time of a failover, an idle member, and writes.
+//! The example of the guide, and what coordination costs: the time of a failover, an idle member, and writes.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -42,10 +42,10 @@ fn leader_at(cluster: &Cluster, id: u64) -> u64 {
 }
 
 #[test]
-fn the_readme_shows_the_example_in_60_lines() {
-    let [example, readme] =
-        ["examples/standby.c", "README.md"].map(|path| std::fs::read_to_string(in_tree(path)).unwrap());
-    assert!(example.lines().count() <= 60 && readme.contains(&format!("```c\n{example}```")));
+fn the_guide_shows_the_example_in_60_lines() {
+    let [example, guide] = ["examples/standby.c", "docs/guides/coordination.md"]
+        .map(|path| std::fs::read_to_string(in_tree(path)).unwrap());
+    assert!(example.lines().count() <= 60 && guide.contains(&format!("```c\n{example}```")));
 }
 
 #[test]

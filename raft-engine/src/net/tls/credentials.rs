@@ -163,7 +163,7 @@ impl Credentials {
 /// much, and unknown peers could ask for them.
 #[expect(
     deprecated,
-    reason = "it has no key exchange against quantum computers (docs/dependencies.md says why it is used)"
+    reason = "it has no key exchange against quantum computers (docs/design/dependencies.md says why it is used)"
 )]
 fn provider() -> CryptoProvider {
     CryptoProvider { kx_groups: vec![X25519], ..rustls::crypto::ring::default_provider() }

@@ -4,7 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0 OR MIT
  * NOTE
  *
- * docs/clients.md has a guide.
+ * docs/guides/clients.md has a guide.
  *
  * `check` of raft_state_machine
  *

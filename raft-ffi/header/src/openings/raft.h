@@ -12,7 +12,7 @@
  *   address. A group is one log and the state machine that it drives. A server can have many groups.
  *
  *   This header is enough for a first program. Link with -lraft, and for libraft.a with -lpthread -lm -ldl. Names that
- *   it does not declare are in these headers, most of them in admin.h. docs/stability.md says what is frozen.
+ *   it does not declare are in these headers, most of them in admin.h. docs/reference/stability.md says what is frozen.
  *     submit.h         requests that do not wait, queries that wait for a change, timers, event loops
  *     snapshot.h       large snapshots, snapshots as files, backups
  *     admin.h          all settings, events, status, changes of members, consistency checks, recovery
@@ -58,7 +58,7 @@
  *   process may abort. After fork(2), the server stays with the parent: the child holds nothing of it, and cannot open
  *   another one. So fork first. The working directory may change at any time, and the user only before a server opens.
  *
- * A COMPLETE PROGRAM: a counter on three servers. Run it with 1, 2 and 3. docs/embedding.md says how to build it.
+ * A COMPLETE PROGRAM: a counter on three servers. Run it with 1, 2 and 3. docs/tutorials/c.md says how to build it.
  *
  *   PROGRAM
  */

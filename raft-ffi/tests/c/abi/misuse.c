@@ -5,7 +5,8 @@ static void versions(void) {
     CHECK(raft_library_version() == RAFT_VERSION_MAJOR * 1000000 + RAFT_VERSION_MINOR * 1000 + RAFT_VERSION_PATCH);
     char text[32];
     snprintf(text, sizeof text, "%d.%d.%d", RAFT_VERSION_MAJOR, RAFT_VERSION_MINOR, RAFT_VERSION_PATCH);
-    CHECK(strcmp(text, raft_library_version_text()) == 0);
+    const char *whole = raft_library_version_text();
+    CHECK(strcspn(whole, "-") == strlen(text) && strncmp(text, whole, strlen(text)) == 0);
 }
 
 static void errors(void) {

@@ -1,4 +1,4 @@
-//! The bytes of the sessions in a snapshot (docs/disk-format.md has every field).
+//! The bytes of the sessions in a snapshot (docs/reference/disk-format.md has every field).
 //!
 //! They are a sequence of records. Each has a length (u32) and a body that [`codec`] encodes. The first record has the numbers of
 //! sessions and of replies that follow.

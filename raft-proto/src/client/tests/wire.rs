@@ -1,4 +1,4 @@
-//! The bytes of clients, as docs/client-protocol.md defines them, and what a dialler accepts.
+//! The bytes of clients, as docs/reference/client-protocol.md defines them, and what a dialler accepts.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! How named servers bootstrap a group (docs/protocol.md, "Names and replacement").
+//! How named servers bootstrap a group (docs/design/protocol.md, "Names and replacement").
 //!
 //! They are started with the same *initial members*, and an empty one cannot know whether the group exists. So it always asks to
 //! join, and takes part in a bootstrap only until it hears of the group. Empty servers must never bootstrap a second group:

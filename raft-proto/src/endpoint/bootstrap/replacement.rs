@@ -1,5 +1,5 @@
 //! Replaces a named server whose volume is lost. There is one rule: a server that a committed configuration of its own lineage
-//! does not count asks for the place of its name (docs/protocol.md, "Names and replacement").
+//! does not count asks for the place of its name (docs/design/protocol.md, "Names and replacement").
 //!
 //! A server cannot know by itself whether it still counts. So it asks its peers, once in an election timeout, whenever it lacks
 //! the group or has no leader. It changes nothing for that: it keeps its id, its votes and its entries, in this group and in all

@@ -1,4 +1,4 @@
-//! How a group gets its bootstrap entry at this server (docs/architecture.md, "Bootstrap").
+//! How a group gets its bootstrap entry at this server (docs/design/architecture.md, "Bootstrap").
 //!
 //! *Bootstrapping:* every initial member is started with the same arguments. The member with the lowest id makes the bootstrap
 //! entry. It does so while all other members are connected to it at once, all were started with the same arguments, and none has

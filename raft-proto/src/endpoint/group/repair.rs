@@ -122,7 +122,7 @@ impl Repair {
             let text = waiting.describe(raft);
             cx.warn(format_args!(
                 "{text}. Start the members that do not answer. If no member has a copy, stop this server, and run `raftctl \
-                 verify` on its directory (docs/operations.md, A damaged log)"
+                 verify` on its directory (docs/guides/operations.md, A damaged log)"
             ));
         }
         for to in others {

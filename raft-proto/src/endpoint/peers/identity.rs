@@ -1,5 +1,5 @@
 //! Which server id belongs to which data directory, and which incarnations of a directory are known
-//! (docs/architecture.md, "Identity").
+//! (docs/design/architecture.md, "Identity").
 //!
 //! A directory that was wiped, copied or restored from a backup may have forgotten votes and acknowledged entries.
 //! These rules keep it from taking part under its old id.

@@ -1,6 +1,6 @@
 //! The exact bytes of the entries that the engine itself appends. They must never change: every later version reads
 //! them, and the hashes of the bootstrap entry and of a recovery are lineages. The expected bytes come from a script that was
-//! written after docs/wire-format.md and docs/disk-format.md.
+//! written after docs/reference/wire-format.md and docs/reference/disk-format.md.
 
 use crate::codec;
 use crate::endpoint::bootstrap::bootstrap_entry::BootstrapEntry;

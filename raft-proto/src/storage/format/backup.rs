@@ -1,7 +1,7 @@
 //! The bytes of a backup: a header, and for each group a short header and its snapshot file, unchanged.
 //!
 //! The first header says how many groups follow, and each further one has the length and the CRC32C of its file. So a backup that
-//! is cut or changed anywhere is noticed. docs/disk-format.md has every field.
+//! is cut or changed anywhere is noticed. docs/reference/disk-format.md has every field.
 
 use bytes::{Bytes, BytesMut};
 use serde::de::DeserializeOwned;

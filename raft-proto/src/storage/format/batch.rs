@@ -8,7 +8,7 @@
 //! them and has no displaced bytes. So a lost block leaves one of the two (`recovery/salvage.rs`).
 //!
 //! The header has a CRC of itself and one of the rows and the control area. A row has the CRC of its payload. On the
-//! disk, every sector ends in a stamp, which displaces the bytes there ([`super::stamps`]). docs/disk-format.md has every
+//! disk, every sector ends in a stamp, which displaces the bytes there ([`super::stamps`]). docs/reference/disk-format.md has every
 //! field.
 
 use bytes::{BufMut, Bytes, BytesMut};

@@ -1,4 +1,4 @@
-//! The names and the bytes of the files in a data directory. docs/disk-format.md has every field.
+//! The names and the bytes of the files in a data directory. docs/reference/disk-format.md has every field.
 //!
 //! The code here encodes and decodes. It must never know when a file is written, or what to do about a damaged one.
 

@@ -2,7 +2,7 @@
 //! state, the host's files if it has any (`listing.rs`), and a footer.
 //!
 //! Every part has its own CRC32C. So damage to a block is found before the host gets a byte of it.
-//! [`SnapshotMeta::file_crc`] covers the whole file. docs/disk-format.md has every field.
+//! [`SnapshotMeta::file_crc`] covers the whole file. docs/reference/disk-format.md has every field.
 
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};

@@ -2,7 +2,7 @@
 //! that a crash tore from one that the disk damaged (`recovery/torn_or_damaged.rs`).
 //!
 //! The stamp takes the place of the last 8 bytes of a sector. These *displaced bytes* are kept behind the batch's header
-//! (docs/disk-format.md, *Sector stamps*). NTFS does the same and calls it an update sequence array.
+//! (docs/reference/disk-format.md, *Sector stamps*). NTFS does the same and calls it an update sequence array.
 //!
 //! Every stamp ends in the same two bytes, the *tag*, and so does a blank sector. Every sector that a batch can overwrite is
 //! blank, or belongs to an older batch. So a sector without the tag is one that the disk has lost.

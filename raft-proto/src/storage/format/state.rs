@@ -17,7 +17,7 @@ use crate::types::{
 };
 
 /// How many incarnations of the directory are kept. If a peer returns an older one, its absence here proves nothing
-/// (docs/architecture.md, *Identity*).
+/// (docs/design/architecture.md, *Identity*).
 pub(crate) const KEPT_INCARNATIONS: usize = 1024;
 
 /// The state of the whole log.

@@ -10,7 +10,7 @@
 //!
 //! A failed checksum does not tell one from the other. The sectors do: a crash leaves what was there before, and that is
 //! never zeros or noise (`stamps.rs`). So **the log is cut only where a block shows that the write did not reach it.**
-//! docs/disk-format.md explains the bytes (*Sector stamps*, *The end of the log*).
+//! docs/reference/disk-format.md explains the bytes (*Sector stamps*, *The end of the log*).
 
 use crate::storage::format::segment::BLOCK_BYTES;
 use crate::storage::format::stamps::{SECTOR_BYTES, Sector, Stamp};

@@ -1,4 +1,4 @@
-//! The bytes of every kind of frame, as docs/wire-format.md defines them. A separate program that follows only that
+//! The bytes of every kind of frame, as docs/reference/wire-format.md defines them. A separate program that follows only that
 //! page made this table, so that the code and the page are checked against each other. A change here is a change of the
 //! wire, and belongs in the CHANGELOG.
 

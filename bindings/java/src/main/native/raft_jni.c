@@ -8,7 +8,7 @@
 
 #include <raft/unstable/bindings.h>
 
-#define NATIVE(type, name) JNIEXPORT type JNICALL Java_io_libraft_Native_##name
+#define NATIVE(type, name) JNIEXPORT type JNICALL Java_libraft_engine_Native_##name
 
 /* An array of Java, for as long as a call needs it. */
 typedef struct bytes {
@@ -76,9 +76,9 @@ static void store(JNIEnv *env, jobjectArray parts, size_t place, const void *dat
 
 /* Throws what an error object says, and releases it. */
 static void throw_error(JNIEnv *env, raft_error *error) {
-    jclass class = (*env)->FindClass(env, "io/libraft/RaftException");
+    jclass class = (*env)->FindClass(env, "libraft/engine/RaftException");
     if (class != NULL) {
-        jmethodID make = (*env)->GetStaticMethodID(env, class, "make", "(IIJI[B)Lio/libraft/RaftException;");
+        jmethodID make = (*env)->GetStaticMethodID(env, class, "make", "(IIJI[B)Llibraft/engine/RaftException;");
         const char *message = raft_error_message(error);
         jbyteArray copied = copy(env, message, strlen(message));
         jobject exception = (*env)->CallStaticObjectMethod(

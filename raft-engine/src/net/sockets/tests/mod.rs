@@ -278,7 +278,7 @@ fn a_peer_without_an_answer_is_not_heard_for_long() {
     }
 }
 
-/// All unknown peers together are read at 16 MiB a second, as docs/security.md says.
+/// All unknown peers together are read at 16 MiB a second, as docs/guides/security.md says.
 #[test]
 fn members_do_not_wait_for_unknown_peers() {
     const LENGTH: usize = 4 << 20;

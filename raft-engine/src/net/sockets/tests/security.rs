@@ -8,7 +8,7 @@ use super::super::super::tls::{Credentials, Loaded, Owner, Sources};
 use super::super::security::HANDSHAKES_PER_ITERATION;
 use super::*;
 
-/// The limit of unknown peers, as docs/security.md says it.
+/// The limit of unknown peers, as docs/guides/security.md says it.
 const MAX_UNKNOWN_PEERS: usize = 64;
 
 fn secret() -> String {

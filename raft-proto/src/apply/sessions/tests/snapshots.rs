@@ -73,7 +73,7 @@ fn damaged_bytes_are_refused_and_never_panic() {
     }
 }
 
-/// These bytes are documented in docs/disk-format.md.
+/// These bytes are documented in docs/reference/disk-format.md.
 #[test]
 fn sessions_have_the_documented_bytes() {
     let mut script = Script::default();

@@ -196,7 +196,7 @@ fn a_group_whose_log_time_was_used_up_goes_on() {
     assert_eq!(cluster.serves(&[1, 2, 3, 4]), Ok(()));
 }
 
-/// All servers but 3 are lost. It goes on alone, as docs/operations.md says, and gets a new member.
+/// All servers but 3 are lost. It goes on alone, as docs/guides/operations.md says, and gets a new member.
 fn recovers(mut cluster: Cluster) {
     cluster.recover(3);
     cluster.start(3);

@@ -1,4 +1,4 @@
-//! The invariants of all servers together, in every state (docs/exhaustive.md lists them).
+//! The invariants of all servers together, in every state (docs/design/exhaustive.md lists them).
 
 use super::state::{Committed, Facts, Known, State};
 

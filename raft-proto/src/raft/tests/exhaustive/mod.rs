@@ -8,7 +8,7 @@
 //! steps that leads there.
 //!
 //! `RAFT_EXHAUSTIVE` sets how many states of each world are visited: a number, or `all` (`make exhaustive`). Without it
-//! there are only a few, so that the unit tests stay fast. docs/exhaustive.md has the results.
+//! there are only a few, so that the unit tests stay fast. docs/design/exhaustive.md has the results.
 
 mod canonical;
 mod invariants;

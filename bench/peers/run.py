@@ -1,0 +1,70 @@
+"""Measures libraft and its peers in turns, writes bench/out/peers.json, and draws the chart of the README from it.
+
+    run.py [ROUNDS]     five by default; 0 only draws
+"""
+
+from __future__ import annotations
+
+import contextlib
+import datetime
+import json
+import os
+import re
+import statistics
+import sys
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+sys.path[:0] = [str(ROOT / "bench"), str(ROOT / "release")]
+from run import RUN_MS, USED_LOG_BYTES  # noqa: E402
+from servers import DATA, Servers  # noqa: E402
+from stamp import VERSION  # noqa: E402
+
+RECORD, CHART = ROOT / "bench/out/peers.json", ROOT / "docs/pictures/speed.svg"
+PROGRAMS = {"libraft": "bench-node", "raft-rs": "raft-rs-node", "etcd's raft": "etcd-raft", "etcd": "etcd"}
+# For each panel: how many commands are outstanding, their length, and the figure.
+LOADS = {
+    "128 B, 256 outstanding: commands a second": (256, 128, "commands_per_s"),
+    "128 B, 4,096 outstanding: commands a second": (4096, 128, "commands_per_s"),
+    "4 KiB, 256 outstanding: commands a second": (256, 4096, "commands_per_s"),
+    "One at a time: median µs, less is better": (1, 128, "p50_us"),
+}
+
+
+def measure(rounds: int) -> dict:
+    figures = {title: {name: [] for name in PROGRAMS} for title in LOADS}
+    DATA.mkdir(parents=True, exist_ok=True)
+    with contextlib.ExitStack() as stack:
+        engines = {name: stack.enter_context(Servers(ROOT / "build/bench" / program, {})) for name, program in PROGRAMS.items()}
+        # The two libraries write into files that were written before. After this, libraft does too.
+        engines["libraft"].settled()[0].ask(f"load {USED_LOG_BYTES // 4096} 4096 256", 120)
+        for number in range(rounds):
+            for title, (outstanding, size, key) in LOADS.items():
+                for name in list(engines)[:: -1 if number % 2 else 1]:
+                    figures[title][name].append(engines[name].settled()[0].ask(f"run {outstanding} {size} {RUN_MS}")[key])
+                    engines[name].check_replicas()  # It also waits until the followers are idle.
+                print(title, {name: round(it[-1]) for name, it in figures[title].items()}, flush=True)
+    model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
+    about = {"date": str(datetime.date.today()), "release": VERSION, "processors": os.cpu_count(), "model": model and model[1]}
+    return {"about": about, "figures": figures}
+
+
+def draw(figures: dict) -> str:
+    parts = []
+    for panel, (title, rounds) in enumerate(figures.items()):
+        left, top = 16 + panel % 2 * 380, 26 + panel // 2 * 130
+        medians = {name: statistics.median(values) for name, values in rounds.items()}
+        parts.append(f'<text x="{left}" y="{top}" font-weight="bold">{title}</text>')
+        for row, (name, median) in enumerate(medians.items()):
+            y, width = top + 12 + row * 23, max(1, round(200 * median / max(medians.values())))
+            parts.append(f'<text x="{left + 72}" y="{y + 13}" text-anchor="end">{name}</text>')
+            parts.append(f'<rect x="{left + 80}" y="{y}" width="{width}" height="17" fill="{"#9aa5b1" if row else "#1565c0"}"/>')
+            parts.append(f'<text x="{left + 86 + width}" y="{y + 13}">{float(f"{median:.3g}"):,.0f}</text>')
+    head = '<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 770 272" width="770" font-family="sans-serif" font-size="13" fill="#1f2933">'
+    return "\n".join([head, '<rect width="770" height="272" rx="6" fill="white"/>', *parts, "</svg>\n"])
+
+
+if __name__ == "__main__":
+    if count := int(sys.argv[1] if sys.argv[1:] else 5):
+        RECORD.write_text(json.dumps(measure(count), indent=1, ensure_ascii=False) + "\n")
+    CHART.write_text(draw(json.loads(RECORD.read_text())["figures"]))

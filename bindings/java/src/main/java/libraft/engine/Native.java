@@ -1,0 +1,195 @@
+package libraft.engine;
+
+import java.io.IOException;
+import java.io.InputStream;
+import java.nio.ByteBuffer;
+import java.nio.ByteOrder;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.function.Predicate;
+import java.util.stream.Stream;
+
+/** The functions of {@code raft_jni.c}, which translates them to the C library. Texts are UTF-8 and end with a zero. */
+final class Native {
+    static {
+        load();
+    }
+
+    /**
+     * Loads the native library from the jar. It must be a file, in a folder from which code may run: {@code /tmp} is not
+     * always one. The property {@code libraft.engine.library} names a file that is used instead.
+     */
+    private static void load() {
+        String given = System.getProperty("libraft.engine.library");
+        if (given != null) {
+            System.load(Path.of(given).toAbsolutePath().toString());
+            return;
+        }
+        String system = System.getProperty("os.name").toLowerCase(java.util.Locale.ROOT).replace("mac os x", "darwin");
+        String processor = System.getProperty("os.arch").replace("x86_64", "amd64");
+        String name = "/native/" + system + "-" + processor + (system.equals("linux") && usesMusl() ? "-musl" : "") + "/libraftjni.so";
+        List<String> failures = new ArrayList<>();
+        for (String property : List.of("java.io.tmpdir", "user.home", "user.dir")) {
+            String folder = System.getProperty(property);
+            Path file = null;
+            try (InputStream library = Native.class.getResourceAsStream(name)) {
+                if (library == null) {
+                    throw new UnsatisfiedLinkError("the jar has no " + name + ": build it for this machine");
+                }
+                file = Files.createTempFile(Path.of(folder), "libraftjni", ".so");
+                Files.write(file, library.readAllBytes());
+                System.load(file.toString());
+                return;
+            } catch (IOException | UnsatisfiedLinkError failure) {
+                failures.add(folder + ": " + failure.getMessage());
+            } finally {
+                if (file != null) {
+                    file.toFile().delete(); // The loaded library stays in memory.
+                }
+            }
+        }
+        throw new UnsatisfiedLinkError("no folder for the native library: " + String.join("; ", failures)
+                + ". Copy libraftjni.so out of the jar, and name it by -Dlibraft.engine.library=FILE");
+    }
+
+    /** A machine can have both C libraries, so the question is which one this process has loaded. */
+    private static boolean usesMusl() {
+        try {
+            String loaded = Files.readString(Path.of("/proc/self/maps"), StandardCharsets.ISO_8859_1);
+            return !loaded.contains("/libc.so.6") && !loaded.contains("/libc-2.");
+        } catch (IOException failure) {
+            return Files.exists(Path.of("/etc/alpine-release"));
+        }
+    }
+
+    static byte[] text(String text) {
+        return text == null ? null : (text.replace('\0', ' ') + "\0").getBytes(StandardCharsets.UTF_8);
+    }
+
+    /** Returns the chosen settings: each key, and then its value. */
+    static byte[][] words(Map<String, String> settings, Predicate<String> isChosen) {
+        return settings.entrySet().stream()
+                .filter(setting -> isChosen.test(setting.getKey()))
+                .flatMap(setting -> Stream.of(setting.getKey(), setting.getValue()))
+                .map(Native::text)
+                .toArray(byte[][]::new);
+    }
+
+    static String text(byte[] text) {
+        return text == null ? null : new String(text, StandardCharsets.UTF_8);
+    }
+
+    /** Reads a text in a struct, which ends with a zero. */
+    static String text(ByteBuffer struct, int at) {
+        int end = at;
+        while (struct.get(end) != 0) {
+            end++;
+        }
+        byte[] text = new byte[end - at];
+        struct.get(at, text);
+        return text(text);
+    }
+
+    /** A struct of the C library, to be read. */
+    static ByteBuffer struct(byte[] bytes) {
+        return ByteBuffer.wrap(bytes).order(ByteOrder.nativeOrder());
+    }
+
+    static native long open(byte[] cluster, long id, byte[] directory, byte[] listen, byte[][] settings);
+
+    static native long start(long server, long group, int mode, long[] ids, byte[][] addresses, byte[][] settings, byte[][] coordination,
+            long[] deadline, long applied, int oldestVersion, int version);
+
+    static native void close(long server);
+
+    static native void free(long server);
+
+    static native void reloadCredentials(long server);
+
+    static native void set(long server, byte[][] settings);
+
+    static native long[] time(long group);
+
+    static native byte[] metrics(long server);
+
+    static native byte[] secret();
+
+    static native byte[] version();
+
+    static native ByteBuffer[] next(long handle, boolean isClient, long[] fields);
+
+    static native byte[] clientOf(long work);
+
+    static native byte[][] event(long work);
+
+    static native void done(long work, byte[] results, int count, int keyCount, byte[] data, int length, byte[] failure,
+            long[] deadline);
+
+    static native int readSnapshot(long work, byte[] into, int offset, int length);
+
+    static native void writeSnapshot(long writer, byte[] data, int offset, int length);
+
+    static native void endSnapshot(long writer, byte[] failure);
+
+    static native long newSession(long group);
+
+    static native void freeSession(long session);
+
+    static native void propose(long handle, boolean isClient, long session, long tag, byte[] data, long[] ends, int leastVersion,
+            long timeoutMs);
+
+    static native void backup(long group, byte[] path, long timeoutMs);
+
+    static native void read(long handle, boolean isClient, long tag, int consistency, long revision, byte[] request, long timeoutMs);
+
+    static native void operate(long group, long tag, int what, long to, long timeoutMs);
+
+    static native void change(long group, long tag, long[] numbers, byte[][] addresses, byte[][] metadata, long timeoutMs);
+
+    static native byte[] status(long group);
+
+    static native byte[][] members(long group);
+
+    /** Returns the handle of a {@link Client}, or of a {@link Kv}. */
+    static long connect(String cluster, List<String> addresses, Map<String, String> settings, boolean isKv) {
+        return connect(text(cluster), text(String.join(",", addresses)), words(settings, key -> true), isKv);
+    }
+
+    private static native long connect(byte[] cluster, byte[] addresses, byte[][] settings, boolean isKv);
+
+    static native void cancel(long client, long tag);
+
+    static native long lineage(long client);
+
+    static native void closeClient(long client);
+
+    static native void freeClient(long client);
+
+    static native void freeKv(long client);
+
+    static native byte[][] txn(long client, long[] numbers, byte[][] arrays, long timeoutMs);
+
+    static native byte[][] watch(long client, byte[] prefix, long after, int flags, long timeoutMs);
+
+    static native byte[][] kvMetrics(long client, long timeoutMs);
+
+    static native byte[][] kvMembers(long client, long timeoutMs);
+
+    static native long acquire(long client, byte[] name, byte[] value, long ttlMs, int flags, long timeoutMs, long[] waiter);
+
+    static native void withdraw(long client, long waiter);
+
+    static native void renew(long client, long lease, long timeoutMs);
+
+    static native void release(long client, long lease, long timeoutMs);
+
+    static native long remainingMs(long client, long lease);
+
+    static native void waitLost(long client, long lease);
+
+    private Native() {}
+}

@@ -1,0 +1,224 @@
+package libraft.engine;
+
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.locks.ReadWriteLock;
+import java.util.concurrent.locks.ReentrantReadWriteLock;
+import java.util.function.Function;
+import java.util.function.LongConsumer;
+
+/** The open requests of a {@link Group} or of a {@link Client}, and the handle through which they go to the library. */
+final class Requests {
+    static final long NEVER_MS = -1;
+
+    /** The end of one request. */
+    record End(byte[] result, long revision, long term, long index, RaftException failure) {}
+
+    private final ReadWriteLock using = new ReentrantReadWriteLock();
+    private final ConcurrentHashMap<Long, CompletableFuture<End>> pending = new ConcurrentHashMap<>();
+    private final AtomicLong tags = new AtomicLong();
+    final boolean isClient;
+    private long handle;
+    private boolean isFreed;
+
+    Requests(boolean isClient) {
+        this.isClient = isClient;
+    }
+
+    void start(long given) {
+        handle = given;
+    }
+
+    /** Lets no request use the handle any more. */
+    void free(Runnable release) {
+        using.writeLock().lock();
+        try {
+            isFreed = true;
+            release.run();
+        } finally {
+            using.writeLock().unlock();
+        }
+    }
+
+    // ---- Proposals that are made together ----
+
+    /** Commands with consecutive tags, which go to the library in one call. */
+    private static final class Run {
+        private final long session;
+        private final long first;
+        private final long timeoutMs;
+        private final int leastVersion;
+        private byte[] data;
+        private long[] ends;
+        private int count = 1;
+
+        /** Takes the array of the first command, and does not copy it. */
+        private Run(long session, long first, long timeoutMs, int leastVersion, byte[] command) {
+            data = command;
+            ends = new long[] {command.length};
+            this.session = session;
+            this.first = first;
+            this.timeoutMs = timeoutMs;
+            this.leastVersion = leastVersion;
+        }
+
+        private void add(byte[] command) {
+            int from = (int) ends[count - 1];
+            if (data.length - from < command.length) {
+                data = Arrays.copyOf(data, Math.max(2 * data.length, from + command.length));
+            }
+            if (count == ends.length) {
+                ends = Arrays.copyOf(ends, 2 * count);
+            }
+            System.arraycopy(command, 0, data, from, command.length);
+            ends[count++] = from + command.length;
+        }
+    }
+
+    /** What listeners have proposed, in order. A proposal of any other thread goes to the library behind it. */
+    private final List<Run> gathered = new ArrayList<>();
+    private final ThreadLocal<Boolean> isCompleting = ThreadLocal.withInitial(() -> false);
+
+    /** Runs a task that completes requests, and then proposes what their listeners proposed meanwhile. */
+    void completing(Runnable task) {
+        isCompleting.set(true);
+        try {
+            task.run();
+        } finally {
+            isCompleting.set(false);
+            sendGathered();
+        }
+    }
+
+    private void sendGathered() {
+        Map<Long, RaftException> refused = new LinkedHashMap<>();
+        synchronized (gathered) {
+            gathered.forEach(run -> send(run, refused));
+            gathered.clear();
+        }
+        // Listeners may propose again.
+        refused.forEach((tag, failure) -> complete(tag, new End(null, 0, 0, 0, failure)));
+    }
+
+    private void send(Run run, Map<Long, RaftException> refused) {
+        try {
+            long[] ends = Arrays.copyOf(run.ends, run.count);
+            call(to -> Native.propose(to, isClient, run.session, run.first, run.data, ends, run.leastVersion, run.timeoutMs));
+        } catch (RaftException failure) {
+            boolean isLongOne = run.count > 1 && failure.status() == Status.TOO_LARGE;
+            for (int i = 0; i < run.count; i++) {
+                if (isLongOne) {
+                    // It was refused with all others: each is on its own then.
+                    byte[] command = Arrays.copyOfRange(run.data, i == 0 ? 0 : (int) run.ends[i - 1], (int) run.ends[i]);
+                    send(new Run(run.session, run.first + i, run.timeoutMs, run.leastVersion, command), refused);
+                } else {
+                    refused.put(run.first + i, failure);
+                }
+            }
+        }
+    }
+
+    private void gather(long session, long tag, byte[] command, long timeoutMs, int leastVersion) {
+        synchronized (gathered) {
+            Run last = gathered.isEmpty() ? null : gathered.get(gathered.size() - 1);
+            boolean isAlike = last != null && last.session == session && last.timeoutMs == timeoutMs && last.leastVersion == leastVersion;
+            if (isAlike && last.first + last.count == tag) {
+                last.add(command);
+            } else {
+                gathered.add(new Run(session, tag, timeoutMs, leastVersion, command));
+            }
+        }
+        if (!isCompleting.get()) {
+            sendGathered();
+        }
+    }
+
+    void complete(long tag, End end) {
+        CompletableFuture<End> waiting = pending.remove(tag);
+        if (waiting != null) {
+            waiting.complete(end);
+        }
+    }
+
+    /** Calls the library, unless the handle is released. */
+    <T> T use(Function<Long, T> call) {
+        using.readLock().lock();
+        try {
+            if (isFreed) {
+                throw new RaftException(Status.CLOSED, Outcome.NOT_APPLIED, 0, isClient ? "the client is closed" : "the server is closed");
+            }
+            return call.apply(handle);
+        } finally {
+            using.readLock().unlock();
+        }
+    }
+
+    /** As {@link #use}, for a call without a result. */
+    void call(LongConsumer call) {
+        use(to -> {
+            call.accept(to);
+            return null;
+        });
+    }
+
+    <T> CompletableFuture<T> ask(Function<End, T> convert, LongConsumer send) {
+        CompletableFuture<T> result = new CompletableFuture<>();
+        CompletableFuture<End> waiting = new CompletableFuture<>();
+        waiting.whenComplete((end, failure) -> {
+            RaftException refused = end == null ? (RaftException) failure : end.failure();
+            if (refused == null) {
+                result.complete(convert.apply(end));
+            } else {
+                result.completeExceptionally(refused);
+            }
+        });
+        long tag = tags.incrementAndGet();
+        pending.put(tag, waiting);
+        try {
+            send.accept(tag);
+        } catch (RaftException refused) {
+            pending.remove(tag);
+            waiting.completeExceptionally(refused);
+        }
+        return result;
+    }
+
+    /** A time that is over counts as 0: one attempt. */
+    static long milliseconds(Duration timeout) {
+        return Math.max(0, TimeUnit.MILLISECONDS.convert(timeout));
+    }
+
+    /** Proposes a command; in a session, unless that is 0. */
+    CompletableFuture<Applied> propose(long session, byte[] data, long timeoutMs, int leastVersion) {
+        if (leastVersion < 0) {
+            throw new IllegalArgumentException("a version is not negative");
+        }
+        byte[] copied = data.clone();
+        return ask(end -> new Applied(end.result(), end.revision(), end.term()), tag -> gather(session, tag, copied, timeoutMs, leastVersion));
+    }
+
+    /** Makes a query, or a read barrier if {@code request} is null. That of a client ends when its future does. */
+    <T> CompletableFuture<T> read(byte[] request, Consistency consistency, long timeoutMs, Function<End, T> convert) {
+        long[] sent = {0};
+        CompletableFuture<T> result = ask(convert, tag -> {
+            sent[0] = tag;
+            call(to -> Native.read(to, isClient, tag, consistency.kind, consistency.revision, request, timeoutMs));
+        });
+        if (isClient) {
+            result.whenComplete((value, failure) -> {
+                if (pending.containsKey(sent[0])) {
+                    Native.cancel(handle, sent[0]);
+                }
+            });
+        }
+        return result;
+    }
+}

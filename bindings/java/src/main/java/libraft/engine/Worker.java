@@ -1,0 +1,391 @@
+package libraft.engine;
+
+import static libraft.engine.Constants.*;
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.io.BufferedInputStream;
+import java.io.BufferedOutputStream;
+import java.io.IOException;
+import java.io.InputStream;
+import java.io.OutputStream;
+import java.nio.ByteBuffer;
+import java.nio.ByteOrder;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.function.Consumer;
+
+/**
+ * Polls the library for the work of a server or a client. One thread passes completions and events on, and another one calls
+ * the state machine, if there is one. The library itself calls no method of Java.
+ */
+final class Worker {
+    private static final int SNAPSHOT_BYTES = 256 << 10;
+    private static final System.Logger LOGGER = System.getLogger("libraft.engine");
+
+    /** A piece of work. An event has gone back to the library already. */
+    private record Work(long handle, int kind, int count, long writer, boolean mayWait, long waitedThrough, ByteBuffer items,
+            byte[] data, Event event) {}
+
+    private static final Work END = new Work(0, WORK_END, 0, 0, false, 0, null, null, null);
+
+    private final long handle;
+    private final Requests requests;
+    private final StateMachine machine;
+    private final BlockingQueue<Work> work = new LinkedBlockingQueue<>();
+    private final Thread polls = thread("raft-work", this::poll);
+    private final Thread calls = thread("raft-machine", this::call);
+
+    Worker(long handle, Requests requests, StateMachine machine) {
+        this.handle = handle;
+        this.requests = requests;
+        this.machine = machine;
+    }
+
+    /** A thread of this package. It may run listeners, or methods of the state machine. */
+    private static final class OwnThread extends Thread {
+        private OwnThread(String name, Runnable task) {
+            super(task, name);
+            setDaemon(true);
+        }
+    }
+
+    static Thread thread(String name, Runnable task) {
+        return new OwnThread(name, task);
+    }
+
+    /** Returns whether the caller runs on a thread of this package, of this server or of another one. */
+    static boolean isOnOwnThread() {
+        return Thread.currentThread() instanceof OwnThread;
+    }
+
+    void start() {
+        polls.start();
+        if (!requests.isClient) {
+            calls.start();
+        }
+    }
+
+    void join() {
+        boolean isInterrupted = false;
+        for (Thread thread : new Thread[] {polls, calls}) {
+            while (thread.isAlive()) {
+                try {
+                    thread.join();
+                } catch (InterruptedException interrupted) {
+                    isInterrupted = true;
+                }
+            }
+        }
+        if (isInterrupted) {
+            Thread.currentThread().interrupt();
+        }
+    }
+
+    private void poll() {
+        long[] fields = new long[6];
+        try {
+            for (ByteBuffer[] buffers; (buffers = Native.next(handle, requests.isClient, fields)) != null; ) {
+                take(buffers, fields);
+            }
+        } finally {
+            work.add(END);
+        }
+    }
+
+    /** Passes a piece of work to the state machine, or does it here and gives it back. */
+    private void take(ByteBuffer[] buffers, long[] fields) {
+        String failure = null;
+        try {
+            byte[] data = new byte[buffers[1] == null ? 0 : buffers[1].capacity()];
+            if (buffers[1] != null) {
+                buffers[1].get(data);
+            }
+            ByteBuffer items = buffers[0] == null ? null : buffers[0].order(ByteOrder.nativeOrder());
+            Work piece = new Work(fields[0], (int) fields[1], (int) fields[2], fields[3], fields[4] != 0, fields[5], items, data, null);
+            switch (piece.kind()) {
+                case WORK_COMPLETIONS -> requests.completing(() -> complete(piece));
+                case WORK_EVENT -> work.add(event(piece));
+                case WORK_END -> {}
+                default -> {
+                    work.add(piece);
+                    return;
+                }
+            }
+        } catch (Throwable thrown) {
+            failure = logged("a piece of work failed", thrown);
+        }
+        Native.done(fields[0], null, 0, 0, null, 0, Native.text(failure), null);
+    }
+
+    private void complete(Work piece) {
+        for (int at = 0; at < piece.count() * WORK_ITEM_BYTES; at += WORK_ITEM_BYTES) {
+            ByteBuffer items = piece.items();
+            int from = (int) items.getLong(at + WORK_ITEM_OFFSET);
+            int length = (int) items.getLong(at + WORK_ITEM_LENGTH);
+            byte[] result = Arrays.copyOfRange(piece.data(), from, from + length);
+            int status = items.getInt(at + WORK_ITEM_STATUS);
+            RaftException failure = status == 0
+                    ? null
+                    : RaftException.make(status, items.getInt(at + WORK_ITEM_OUTCOME),
+                            items.getLong(at + WORK_ITEM_LEADER), items.getInt(at + WORK_ITEM_REJECTION_CODE), result);
+            requests.complete(items.getLong(at + WORK_ITEM_TAG), new Requests.End(result, items.getLong(at + WORK_ITEM_REVISION),
+                    items.getLong(at + WORK_ITEM_TERM), items.getLong(at + WORK_ITEM_INDEX), failure));
+        }
+    }
+
+    /** Logs an event, and returns it as work for the thread of the state machine. */
+    private static Work event(Work piece) {
+        byte[][] given = Native.event(piece.handle());
+        Event event = Event.read(Native.struct(given[0]), Native.text(given[1]));
+        System.Logger.Level level = switch (event.kind()) {
+            case GROUP_STOPPED, SERVER_STOPPED, DIVERGED -> System.Logger.Level.ERROR;
+            case REFUSED, WARNING -> System.Logger.Level.WARNING;
+            default -> System.Logger.Level.DEBUG;
+        };
+        LOGGER.log(level, event.message());
+        return new Work(0, WORK_EVENT, 0, 0, false, 0, null, null, event);
+    }
+
+    // ---- The state machine ----
+
+    /** The answer to a piece of work, as the library reads it. */
+    private static final class Answer {
+        private ByteBuffer results = ByteBuffer.allocate(64 * WORK_RESULT_BYTES).order(ByteOrder.nativeOrder());
+        private byte[] data = new byte[4096];
+        private int count;
+        private int length;
+        private long[] deadline;
+        /** The ends of the commands that were proposed here, by their tags. */
+        private final Map<Long, Requests.End> ends = new LinkedHashMap<>();
+
+        /** What the state machine has woken, or what a query waits for. They follow the results. */
+        private final List<String> keys = new ArrayList<>();
+
+        private void clear() {
+            keys.clear();
+            results.clear();
+            ends.clear();
+            count = 0;
+            length = 0;
+            deadline = null;
+        }
+
+        private void add(byte[] result, RejectedException rejected) {
+            byte[] bytes = rejected != null ? rejected.getMessage().getBytes(UTF_8)
+                    : result != null ? result : new byte[0];
+            if (results.remaining() < WORK_RESULT_BYTES) {
+                results = ByteBuffer.allocate(2 * results.capacity()).order(ByteOrder.nativeOrder()).put(results.flip());
+            }
+            int at = results.position();
+            results.putLong(at + WORK_RESULT_OFFSET, length);
+            results.putLong(at + WORK_RESULT_LENGTH, bytes.length);
+            results.putInt(at + WORK_RESULT_REJECTION_CODE, rejected != null ? rejected.rejectionCode() : 0);
+            results.putInt(at + WORK_RESULT_IS_REJECTED, rejected != null ? 1 : 0);
+            results.position(at + WORK_RESULT_BYTES);
+            append(bytes);
+            count++;
+        }
+
+        private void append(byte[] bytes) {
+            if (data.length - length < bytes.length) {
+                data = Arrays.copyOf(data, Math.max(2 * data.length, length + bytes.length));
+            }
+            System.arraycopy(bytes, 0, data, length, bytes.length);
+            length += bytes.length;
+        }
+    }
+
+    private void call() {
+        Answer answer = new Answer();
+        for (Work piece = next(); piece != END; piece = next()) {
+            if (piece.event() != null) {
+                tell(piece.event());
+                continue;
+            }
+            answer.clear();
+            String failure = null;
+            try {
+                carryOut(piece, answer);
+            } catch (Throwable thrown) {
+                failure = logged("the state machine failed", thrown);
+            }
+            if (done(piece, answer, failure) && !answer.ends.isEmpty()) {
+                // The answer is the completion of these commands.
+                requests.completing(() -> answer.ends.forEach(requests::complete));
+            }
+        }
+    }
+
+    private Work next() {
+        while (true) {
+            try {
+                return work.take();
+            } catch (InterruptedException interrupted) {
+                // Code of the program has set the flag. Only the end of the server ends this thread.
+            }
+        }
+    }
+
+    /** Logs an exception of the program, and returns its text. That runs code of the program, too. */
+    private static String logged(String what, Throwable thrown) {
+        try {
+            LOGGER.log(System.Logger.Level.ERROR, what, thrown);
+            return thrown.toString();
+        } catch (Throwable again) {
+            return thrown.getClass().getName();
+        }
+    }
+
+    private void tell(Event event) {
+        try {
+            machine.event(event);
+        } catch (Throwable failure) {
+            logged("the method event failed", failure);
+        }
+    }
+
+    /** Gives a piece of work back, and returns whether the library took the answer. */
+    private boolean done(Work piece, Answer answer, String failure) {
+        int count = answer.count;
+        answer.keys.forEach(key -> answer.add(key.getBytes(UTF_8), null));
+        try {
+            Native.done(piece.handle(), answer.results.array(), count, answer.count - count, answer.data, answer.length,
+                    Native.text(failure), answer.deadline);
+            return failure == null;
+        } catch (RaftException wrong) {
+            logged("the state machine gave a wrong answer", wrong);
+            Native.done(piece.handle(), null, 0, 0, null, 0, Native.text(wrong.getMessage()), null);
+            return false;
+        }
+    }
+
+    /** Adds what {@code apply} or {@code check} says of each command. */
+    private void answerEach(Work piece, Answer answer) throws Exception {
+        ByteBuffer items = piece.items();
+        Consumer<String> woken = piece.mayWait() ? answer.keys::add : key -> {};
+        for (int at = 0; at < piece.count() * WORK_ITEM_BYTES; at += WORK_ITEM_BYTES) {
+            int from = (int) items.getLong(at + WORK_ITEM_OFFSET);
+            int length = (int) items.getLong(at + WORK_ITEM_LENGTH);
+            int named = items.getInt(at + WORK_ITEM_CLIENT_LENGTH);
+            Command command = new Command(items.getLong(at + WORK_ITEM_REVISION), items.getLong(at + WORK_ITEM_TERM),
+                    items.getLong(at + WORK_ITEM_LOG_TIME), items.getLong(at + WORK_ITEM_WALL_TIME),
+                    Arrays.copyOfRange(piece.data(), from, from + length),
+                    named == 0 ? "" : new String(piece.data(), from - named, named, UTF_8),
+                    (items.getInt(at + WORK_ITEM_FLAGS) & COMMAND_TICK) != 0, items.getInt(at + WORK_ITEM_VERSION), woken);
+            int begin = answer.length;
+            RejectedException failure = null;
+            try {
+                if (piece.kind() == WORK_CHECK) {
+                    machine.check(command.client(), command.data());
+                }
+                answer.add(piece.kind() == WORK_APPLY ? machine.apply(command) : null, null);
+            } catch (RejectedException rejected) {
+                answer.add(null, rejected);
+                failure = rejected;
+            }
+            if (items.getInt(at + WORK_ITEM_OUTCOME) == Outcome.APPLIED.number) {
+                // A copy: the state machine may change what it returned.
+                byte[] result = Arrays.copyOfRange(answer.data, begin, answer.length);
+                answer.ends.put(items.getLong(at + WORK_ITEM_TAG), new Requests.End(result, command.revision(), command.term(), 0, failure));
+            }
+        }
+    }
+
+    private void carryOut(Work piece, Answer answer) throws Exception {
+        switch (piece.kind()) {
+            case WORK_APPLY, WORK_CHECK -> answerEach(piece, answer);
+            case WORK_QUERY -> {
+                String client = Native.text(Native.clientOf(piece.handle()));
+                answer.append(machine.query(new Query(piece.data(), client, piece.mayWait(), piece.waitedThrough(), answer.keys::add)));
+            }
+            case WORK_DIGEST -> {
+                byte[] digest = machine.digest();
+                answer.append(digest == null ? new byte[0] : digest);
+            }
+            case WORK_RESTORE -> machine.restore(new BufferedInputStream(new Reader(piece.handle()), SNAPSHOT_BYTES),
+                    piece.items().getInt(WORK_ITEM_VERSION));
+            case WORK_UPGRADE -> machine.upgrade(piece.items().getInt(WORK_ITEM_VERSION), piece.items().getLong(WORK_ITEM_REVISION));
+            case WORK_SNAPSHOT -> snapshot(piece.writer());
+            default -> throw new IllegalStateException("this version does not know work of kind " + piece.kind());
+        }
+        if (piece.kind() == WORK_APPLY || piece.kind() == WORK_RESTORE || piece.kind() == WORK_UPGRADE) {
+            answer.deadline = machine.deadline().words();
+        }
+    }
+
+    private void snapshot(long writer) throws Exception {
+        try {
+            StateMachine.Snapshot snapshot = machine.snapshot();
+            thread("raft-snapshot", () -> write(snapshot, writer)).start();
+        } catch (Throwable thrown) {
+            Native.endSnapshot(writer, Native.text(logged("a snapshot did not begin", thrown)));
+            throw thrown;
+        }
+    }
+
+    private static void write(StateMachine.Snapshot snapshot, long writer) {
+        String failure = null;
+        try (OutputStream out = new BufferedOutputStream(new Writer(writer), SNAPSHOT_BYTES)) {
+            snapshot.write(out);
+        } catch (Throwable thrown) {
+            failure = logged("a snapshot was not written", thrown);
+        }
+        Native.endSnapshot(writer, Native.text(failure));
+    }
+
+    /** Reads the snapshot to restore. */
+    private static final class Reader extends InputStream {
+        private final long work;
+
+        private Reader(long work) {
+            this.work = work;
+        }
+
+        @Override
+        public int read() throws IOException {
+            byte[] one = new byte[1];
+            return read(one, 0, 1) < 0 ? -1 : one[0] & 0xff;
+        }
+
+        @Override
+        public int read(byte[] into, int offset, int length) throws IOException {
+            if (length == 0) {
+                return 0;
+            }
+            try {
+                int count = Native.readSnapshot(work, into, offset, length);
+                return count == 0 ? -1 : count;
+            } catch (RaftException failure) {
+                throw new IOException(failure);
+            }
+        }
+    }
+
+    /** Writes a snapshot. */
+    private static final class Writer extends OutputStream {
+        private final long writer;
+
+        private Writer(long writer) {
+            this.writer = writer;
+        }
+
+        @Override
+        public void write(int one) throws IOException {
+            write(new byte[] {(byte) one}, 0, 1);
+        }
+
+        @Override
+        public void write(byte[] data, int offset, int length) throws IOException {
+            try {
+                Native.writeSnapshot(writer, data, offset, length);
+            } catch (RaftException failure) {
+                throw new IOException(failure);
+            }
+        }
+    }
+}

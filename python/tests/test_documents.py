@@ -1,0 +1,46 @@
+"""The settings and metrics that documents name are those of a running server."""
+
+import json
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+import raft_engine
+from raft_engine import coordination
+
+ROOT = Path(__file__).resolve().parents[2]
+
+
+@pytest.fixture
+def member(cluster):
+    """A member of coordination with the default settings, and a function that asks it by raftctl."""
+    address = cluster.address()
+    (secret := cluster.folder / "secret").touch(0o600)
+    secret.write_text(raft_engine.generate_secret())
+    settings = {"secret_file": str(secret)}  # Without one, replace_after_ms is off.
+    config = raft_engine.Config(cluster="docs", id=1, data_dir=cluster.folder / "data", members={1: address}, settings=settings)
+    raftctl = [sys.executable, "-m", "raft_engine", "--cluster", "docs", "--address", address, "--secret-file", secret]
+    with coordination.Client.open(config) as client:
+        client.put("key", b"")
+        yield client, lambda *words: subprocess.check_output([*raftctl, *words], text=True)
+
+
+def test_the_reference_has_every_setting_with_its_default(member):
+    _, raftctl = member
+    (server,) = json.loads(raftctl("settings", "--json"))["servers"]
+    real = {name: value for name, value in server["settings"].items() if name not in ("version", "data_dir", "listen", "kind")}
+    page = (ROOT / "docs/reference/settings.md").read_text()
+    assert [name for name in real if f"`{name}`" not in page] == []
+    defaults = dict(re.findall(r"^\| `(\w+)` \| (\w+)", page, re.M))
+    assert len(defaults) > 20 and defaults == {name: real.get(name) for name in defaults}
+
+
+def test_alerts_and_dashboard_use_metrics_that_exist(member):
+    client, raftctl = member
+    real = set(re.findall(r"^# TYPE (\w+)", raftctl("metrics") + client.metrics(), re.M))
+    for name in ("alerts.yml", "dashboard.json"):
+        used = re.findall(r"\braft_\w+", (ROOT / "examples/monitoring" / name).read_text())
+        assert used and {it.removesuffix("_bucket") for it in used} <= real

@@ -1,0 +1,204 @@
+"""Fills dist/. README.md says what is in it.
+
+    build.py            everything, anew
+    build.py PART...    only these parts, into the folder as it is
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import re
+import shutil
+import sys
+import tempfile
+import zipfile
+from pathlib import Path
+
+import debian as debian_packages
+import notices
+import stamp
+import toolchain
+from stamp import GO_MODULE, PYTHON_VERSION, REPOSITORY, VERSION
+from targets import CARGO_FOLDER, DIST, RELEASED, ROOT, X86_GLIBC, Target
+from toolchain import binutils, compiler, run
+
+HERE = Path(__file__).resolve().parent
+CRATES = ["libraft-proto", "libraft-sim", "libraft-engine", "raft-coordination", "raftctl"]
+
+
+def copy_sources(folder: str, to: Path) -> Path:
+    """Copy the files of a folder that git knows."""
+    for name in run("git", "ls-files", folder=ROOT / folder).splitlines():
+        (to / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(ROOT / folder / name, to / name)
+    return to
+
+
+def copy_licences(to: Path, has_library: bool = True) -> Path:
+    to.mkdir(parents=True, exist_ok=True)
+    for file in [*ROOT.glob("LICENSE-*"), *[DIST / "LICENSE-THIRD-PARTY"] * has_library]:
+        shutil.copyfile(file, to / file.name)
+    return to
+
+
+def install(target: Target, root: Path, **variables: str) -> None:
+    """Do what `make install` does."""
+    variables = binutils(target) | {"DESTDIR": root, "RAFTCTL": X86_GLIBC.built / "raftctl"} | variables
+    toolchain.libraries(target, variables.get("LIBNAME", "raft"))
+    run("raft-ffi/install/install.sh", "install", target.built, variables=variables)
+
+
+def link(target: Target, file: Path, *words: object) -> None:
+    """Make the native part of a binding. It contains the library, and shows only its own functions."""
+    file.parent.mkdir(parents=True)
+    exports = file.with_suffix(".exports")
+    exports.write_text("{ global: Java_*; JNI_*; napi_register_*; node_api_module_*; local: *; };")
+    flags = ["-std=gnu11", "-O2", "-fPIC", "-shared", "-s", "-Iinclude", f"-Wl,--version-script={exports},--gc-sections,--undefined-version"]
+    run(compiler(target.zig), *flags, *words, target.built / "libraft.a", "-lunwind", "-o", file)
+    exports.unlink()
+
+
+def system_of(target: Target, x86: str, arm: str) -> str:
+    return f"linux-{x86 if target.processor == 'x86_64' else arm}{'-musl' if target.is_musl else ''}"
+
+
+def sha256(file: Path) -> str:
+    return hashlib.sha256(file.read_bytes()).hexdigest()
+
+
+def without_links(text: str) -> str:
+    """A page that leaves the repository has no neighbours."""
+    return re.sub(r"\[([^]\n]*)\]\([\w./#-]*(?:\.\w+|#[\w-]+)\)", r"\1", text)
+
+
+def tutorial_as_readme(language: str, folder: Path) -> None:
+    (folder / "README.md").write_text(without_links((ROOT / f"docs/tutorials/{language}.md").read_text()))
+
+
+def documents(_: Path) -> None:
+    (DIST / "LICENSE-THIRD-PARTY").write_text(notices.licences())
+    (DIST / f"libraft-{VERSION}.cdx.json").write_text(notices.sbom())
+    notes = re.search(rf"^## {re.escape(VERSION)}\b.*?(?=^## |\Z)", (ROOT / "CHANGELOG.md").read_text(), re.M | re.S)
+    assert notes, f"CHANGELOG.md has no section for {VERSION}"
+    (DIST / "RELEASE-NOTES.md").write_text(without_links(notes[0]))
+
+
+def archives(work: Path) -> None:
+    for target in RELEASED:
+        name = f"libraft-{VERSION}-{target.name}"
+        install(target, work / target.name, PREFIX="/usr/local")
+        folder = (work / target.name / "usr/local").rename(work / name)
+        copy_licences(folder / "share/doc/libraft")
+        for file in folder.glob("lib/pkgconfig/*.pc"):  # The archive works wherever it is unpacked.
+            file.write_text(file.read_text().replace("/usr/local", "${pcfiledir}/../.."))
+        same_always = ["--sort=name", "--owner=0", "--group=0", "--numeric-owner", f"--mtime=@{os.environ['SOURCE_DATE_EPOCH']}"]
+        run("tar", *same_always, "-czf", DIST / f"{name}.tar.gz", name, folder=work)
+
+
+def debian(work: Path) -> None:
+    for target in (it for it in RELEASED if not it.is_musl):
+        install(target, work / target.name, PREFIX="/usr", LIBDIR=f"/usr/lib/{target.name}", LIBNAME="raft-engine")
+        debian_packages.build(target, work / target.name / "usr")
+
+
+def recipes(_: Path) -> None:
+    """Conan and conda pack the archives, so their users need no Rust either."""
+    words = {"VERSION": VERSION, "CONDA_VERSION": PYTHON_VERSION, "REPOSITORY": REPOSITORY}
+    words |= {f"SHA256 {it.name}": sha256(DIST / f"libraft-{VERSION}-{it.name}.tar.gz") for it in RELEASED}
+    for name in ("conan/conanfile.py", "conda/recipe.yaml"):
+        (DIST / name).parent.mkdir(exist_ok=True)
+        (DIST / name).write_text(re.sub(r"@([\w -]+)@", lambda it: words[it[1]], (HERE / name).read_text()))
+
+
+def python(work: Path) -> None:
+    """maturin writes the metadata. Its own `build` would optimise each module a second time, one after the other."""
+    for target in RELEASED:
+        folder = copy_sources("python/raft_engine", work / target.name / "raft_engine")
+        run(binutils(target)["OBJCOPY"], "--strip-unneeded", target.built / "lib_native.so", folder / "_native.abi3.so")
+        if target.is_musl:  # The name that Alpine gives it. Every musl takes it for its own, and auditwheel knows no other.
+            run("patchelf", "--replace-needed", "libc.so", f"libc.musl-{target.processor}.so.1", folder / "_native.abi3.so")
+        run("maturin", "pep517", "write-dist-info", "--metadata-directory", folder.parent, folder=ROOT / "python")
+        (info,) = folder.parent.glob("*.dist-info")
+        copy_licences(info / "licenses")
+        tag = f"Tag: cp39-abi3-{target.wheel}_{target.processor}\n"
+        (info / "WHEEL").write_text(re.sub("^Tag: .*\n", "", (info / "WHEEL").read_text(), flags=re.M) + tag)
+        run("wheel", "pack", "--dest-dir", DIST, folder.parent)
+    run("maturin", "sdist", "--out", DIST, folder=ROOT / "python")
+    run("pyproject-build", "--quiet", "--outdir", DIST, copy_licences(copy_sources("python/patroni_libraft", work / "patroni"), has_library=False))
+
+
+def node(work: Path) -> None:
+    headers = Path(run("node", "-p", "process.execPath").strip()).parents[1] / "include/node"
+    sources = sorted(ROOT.glob("bindings/node/src/*.c"))
+    tutorial_as_readme("node", copy_licences(copy_sources("bindings/node", work)))
+    for target in RELEASED:
+        link(target, work / "prebuilds" / system_of(target, "x64", "arm64") / "libraft.node", f"-I{headers}", *sources)
+    run("npm", "pack", "--silent", "--pack-destination", DIST, folder=work)
+
+
+def java(work: Path) -> None:
+    headers, resources = Path(shutil.which("javac")).resolve().parents[1] / "include", work / "target/native"
+    copy_sources("bindings/java", work)
+    copy_licences(resources / "META-INF")
+    for target in RELEASED:
+        file = resources / "native" / system_of(target, "amd64", "aarch64") / "libraftjni.so"
+        link(target, file, f"-I{headers}", f"-I{headers}/linux", "bindings/java/src/main/native/raft_jni.c")
+    time = f"-Dproject.build.outputTimestamp={os.environ['SOURCE_DATE_EPOCH']}"
+    run("mvn", "--batch-mode", "--quiet", "package", "-Dmaven.test.skip", time, folder=work)
+    shutil.copy(work / f"target/libraft-engine-{VERSION}.jar", DIST)
+    shutil.copy(work / "pom.xml", DIST / f"libraft-engine-{VERSION}.pom")
+
+
+def go(work: Path) -> None:
+    """A folder that GOPROXY can name."""
+    module = copy_sources("bindings/go", work / f"{GO_MODULE}@v{VERSION}")
+    served = DIST / "go" / re.sub("[A-Z]", lambda it: f"!{it[0].lower()}", GO_MODULE) / "@v"
+    served.mkdir(parents=True, exist_ok=True)
+    (served / "list").write_text(f"v{VERSION}\n")
+    (served / f"v{VERSION}.info").write_text(f'{{"Version": "v{VERSION}"}}\n')
+    shutil.copy(module / "go.mod", served / f"v{VERSION}.mod")
+    tutorial_as_readme("go", copy_licences(module, has_library=False))
+    with zipfile.ZipFile(served / f"v{VERSION}.zip", "w") as packed:
+        for file in sorted(it for it in module.rglob("*") if it.is_file()):
+            packed.writestr(zipfile.ZipInfo(str(file.relative_to(work))), file.read_bytes(), zipfile.ZIP_DEFLATED)
+
+
+def crates(_: Path) -> None:
+    """cargo also builds each crate from its package."""
+    folder = CARGO_FOLDER / "crates"
+    run("cargo", "package", "--quiet", "--locked", "--allow-dirty", "--target-dir", folder, *(f"--package={it}" for it in CRATES))
+    for name in CRATES:
+        shutil.copy(folder / f"package/{name}-{VERSION}.crate", DIST)
+
+
+PARTS = {part.__name__: part for part in (documents, archives, debian, recipes, python, node, java, go, crates)}
+
+
+def main(*chosen: str) -> None:
+    if unknown := set(chosen) - set(PARTS):
+        sys.exit(f"there is no part {unknown.pop()}. Choose from: {' '.join(PARTS)}")
+    if missing := [it for it in ("node", "npm", "javac", "mvn", "dpkg-deb") if not shutil.which(it)]:
+        sys.exit(f"a release needs these programs, too: {' '.join(missing)}")
+    if stamp.main(only_check=True):
+        sys.exit(1)
+    if run("git", "status", "--porcelain"):
+        print("The tree has changes that are not committed. Do not publish this build.")
+    os.environ.setdefault("SOURCE_DATE_EPOCH", run("git", "log", "-1", "--format=%ct").strip())
+    os.umask(0o022)
+    print("--- the libraries for four targets; the first build takes about 20 minutes", flush=True)
+    toolchain.build(RELEASED)
+    if not chosen:
+        shutil.rmtree(DIST, ignore_errors=True)
+    DIST.mkdir(exist_ok=True)
+    for name in chosen or PARTS:
+        print("---", name, flush=True)
+        with tempfile.TemporaryDirectory() as work:
+            PARTS[name](Path(work))
+    files = sorted(it for it in DIST.rglob("*") if it.is_file() and it.name != "SHA256SUMS")
+    (DIST / "SHA256SUMS").write_text("".join(f"{sha256(it)}  {it.relative_to(DIST)}\n" for it in files))
+    print(f"{len(files)} files are in {DIST}")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,69 @@
+"""What a release says about the code of others in it: their licences, and a software bill of materials (SBOM)."""
+
+from __future__ import annotations
+
+import html
+import json
+import re
+import tomllib
+from pathlib import Path
+
+from stamp import REPOSITORY, VERSION
+from targets import RELEASED, ROOT, TOOLS
+from toolchain import run
+
+ZIG = "python/lib/*/site-packages/ziglang/lib"
+# What the compilers add: a name, its licence, and the file in the tools with its text.
+RUNTIMES = [
+    ("Rust's standard library", "MIT OR Apache-2.0", "rust/share/doc/rust/COPYRIGHT-library.html"),
+    ("LLVM's libunwind", "Apache-2.0 WITH LLVM-exception", f"{ZIG}/libunwind/LICENSE.TXT"),
+    ("musl, in raftctl for musl", "MIT", f"{ZIG}/libc/musl/COPYRIGHT"),
+]
+
+
+def linked_crates() -> list[dict]:
+    """Return what cargo knows of the crates of others that are in a library, in raftctl or in the module for Python."""
+    targets = [f"--target={target.rust}" for target in RELEASED]
+    packages = ["-p", "raft-ffi", "-p", "raftctl", "-p", "raft-python"]
+    tree = run("cargo", "tree", "--locked", *packages, *targets, "--edges", "normal,no-proc-macro", "--prefix", "none")
+    linked = set(re.findall(r"^(\S+) v(\S+)", tree, re.M))
+    crates = json.loads(run("cargo", "metadata", "--locked", "--format-version", 1))["packages"]
+    return sorted((it for it in crates if it["source"] and (it["name"], it["version"]) in linked), key=lambda it: it["id"])
+
+
+def licences() -> str:
+    """Return every text once, under the names of all that have it."""
+    owners: dict[str, list[str]] = {}
+    for crate in linked_crates():
+        folder = Path(crate["manifest_path"]).parent
+        files = sorted(it for it in folder.rglob("*") if it.is_file() and re.match("LICEN[CS]E|COPYING|NOTICE", it.name.upper()))
+        # Some crates name their licence, and leave its text out.
+        assert files or "Apache-2.0" in crate["license"], f"{crate['name']} has no text of its licence"
+        for file in files or [ROOT / "LICENSE-APACHE"]:
+            owners.setdefault(file.read_text().strip(), []).append(f"{crate['name']} {crate['version']} ({crate['license']})")
+    for name, licence, pattern in RUNTIMES:
+        (file,) = TOOLS.glob(pattern)
+        text = file.read_text()
+        if file.suffix == ".html":
+            text = re.sub(r"\s*\n\s*\n", "\n\n", html.unescape(re.sub(r"<[^>]+>", "", text)))
+        owners[text.strip()] = [f"{name} ({licence})"]
+    parts = ("\n".join(["=" * 100, *dict.fromkeys(names), "", text, ""]) for text, names in owners.items())
+    return "libraft contains code of these projects, under these licences.\n\n" + "\n".join(parts)
+
+
+def sbom() -> str:
+    """Return it in the format CycloneDX 1.6."""
+    checksums = {(it["name"], it["version"]): it.get("checksum") for it in tomllib.loads((ROOT / "Cargo.lock").read_text())["package"]}
+
+    def component(name: str, licence: str, **more: object) -> dict:
+        return {"type": "library", "name": name, "licenses": [{"expression": licence.replace("/", " OR ")}], **more}
+
+    components = [component(name, licence) for name, licence, _ in RUNTIMES]
+    components[0]["version"] = run("rustc", "--version").split()[1]
+    for crate in linked_crates():
+        name, version = crate["name"], crate["version"]
+        hashes = [{"alg": "SHA-256", "content": checksums[name, version]}]
+        components.append(component(name, crate["license"], version=version, purl=f"pkg:cargo/{name}@{version}", hashes=hashes))
+    own = component("libraft", "Apache-2.0 OR MIT", version=VERSION, externalReferences=[{"type": "vcs", "url": REPOSITORY}])
+    document = {"bomFormat": "CycloneDX", "specVersion": "1.6", "version": 1, "metadata": {"component": own}, "components": components}
+    return json.dumps(document, indent=1) + "\n"

@@ -1,0 +1,61 @@
+"""Copies the version and the address of the repository from Cargo.toml to the files that must repeat them.
+
+    stamp.py            changes these files (`make stamp`)
+    stamp.py --check    only names those that differ
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[1]
+
+
+def _field(name: str) -> str:
+    return re.search(rf'^{name} = "(.*)"', (ROOT / "Cargo.toml").read_text(), re.M)[1]
+
+
+VERSION, REPOSITORY = _field("version"), _field("repository")
+PYTHON_VERSION = VERSION.replace("-rc.", "rc")
+GO_MODULE = REPOSITORY.removeprefix("https://") + "/bindings/go"
+HOST, *_OWNER, _ = REPOSITORY.removeprefix("https://").split("/")
+MAVEN_GROUP = ".".join([*reversed(HOST.replace("github.com", "github.io").split(".")), *_OWNER]).lower()
+"""Maven Central gives a group to the owner of the domain, or of the account at GitHub."""
+
+_NUMBERS = zip(["MAJOR", "MINOR", "PATCH"], re.split(r"[.-]", VERSION))
+_MAVEN = ["bindings/java/pom.xml", "docs/tutorials/java.md"]
+_GO = ["bindings/go/**/*.go", "bindings/go/go.mod", "tests/bindings/go/*", "docs/tutorials/go.md"]
+# Files, the text before a copy, the copy, and what it should be.
+COPIES = [
+    (["Cargo.toml"], r'version = "=(?=.*" \}$)', r'[^"]+', VERSION),
+    *((["raft-ffi/src/version.rs"], f"RAFT_VERSION_{name}: u32 = ", r"\d+", number) for name, number in _NUMBERS),
+    (["python/patroni_libraft/pyproject.toml"], r'^version = "|raft-engine==', r'[^"]+', PYTHON_VERSION),
+    (["bindings/node/package.json"], '"version": "', r'[^"]+', VERSION),
+    (["bindings/node/package.json"], r'"git\+', r'[^"]+', f"{REPOSITORY}.git"),
+    (_MAVEN, "^  <version>", "[^<]+", VERSION),
+    (_MAVEN, "^  <groupId>", "[^<]+", MAVEN_GROUP),
+    (["bindings/java/pom.xml"], "^  <url>", "[^<]+", REPOSITORY),
+    (_GO, r'[ "]', r"\w+\.[\w./-]+/bindings/go", GO_MODULE),
+]
+
+
+def main(only_check: bool) -> int:
+    stale = set()
+    for patterns, before, copy, value in COPIES:
+        found = 0
+        for path in (path for pattern in patterns for path in ROOT.glob(pattern)):
+            text, count = re.subn(f"({before}){copy}", lambda it: it[1] + value, old := path.read_text(), flags=re.M)
+            found += count
+            if text != old:
+                stale.add(str(path.relative_to(ROOT)))
+                only_check or path.write_text(text)
+        assert found, f"{patterns} have no {before}"
+    for name in sorted(stale):
+        print(f"{name} differs from Cargo.toml: run `make stamp`" if only_check else name)
+    return int(only_check and bool(stale))
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:] == ["--check"]))

@@ -1,0 +1,185 @@
+"""Checks dist/ with the tools of each registry, and uses it as its readers would. `make test-release` runs this, as root."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+from cluster import Cluster
+from stamp import GO_MODULE, VERSION
+from targets import ARM_GLIBC, DIST, RELEASED, ROOT, TOOLS, X86_GLIBC, Target
+from toolchain import compiler, run
+from tutorial import Tutorial
+
+BARE = ROOT / "build/bare"
+"""A Debian 12 with Python, but without Rust and without a C compiler."""
+EACH_TARGET = pytest.mark.parametrize("target", RELEASED, ids=lambda it: it.name)
+HOST = ROOT / "tests/runtimes/host.c"
+
+
+def one(pattern: str) -> Path:
+    (file,) = DIST.glob(pattern)
+    return file
+
+
+def wheel_of(target: Target) -> Path:
+    return one(f"raft_engine-*{target.wheel}_{target.processor}.whl")
+
+
+def shell(script: str, folder: Path, *before: object) -> None:
+    subprocess.run([*map(str, before), "bash", "-ec", script], cwd=folder, check=True, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
+
+
+def test_the_checksums_cover_every_file() -> None:
+    assert run("sha256sum", "--check", "SHA256SUMS", folder=DIST).count(": OK") == sum(it.is_file() for it in DIST.rglob("*")) - 1
+
+
+def test_the_sbom_is_valid_and_each_crate_has_a_licence() -> None:
+    check = "import sys; from cyclonedx.schema import SchemaVersion as V; from cyclonedx.validation.json import JsonStrictValidator as J;"
+    run("python", "-c", f"{check} sys.exit(J(V.V1_6).validate_str(open(sys.argv[1]).read()))", one("*.cdx.json"))
+    crates = [it for it in json.loads(one("*.cdx.json").read_text())["components"] if "purl" in it]
+    assert {"rustls", "pyo3", "clap"} <= {it["name"] for it in crates}
+    assert all(f"\n{it['name']} {it['version']} (" in (DIST / "LICENSE-THIRD-PARTY").read_text() for it in crates)
+
+
+@EACH_TARGET
+def test_the_archive_runs_with_the_oldest_c_library(cluster: Cluster, target: Target) -> None:
+    folder = cluster.folder
+    run("tar", "-xf", one(f"*{target.name}.tar.gz"), "--strip-components=1", folder=folder)
+    run(compiler(target.zig), f"-I{folder}/include", HOST, f"-L{folder}/lib", "-lraft", "-o", folder / "host")
+    *words, libraries = target.runner()
+    runner = [*words, f"{folder}/lib:{libraries}"]
+    assert run(*runner, folder / "host", folder / "data") == "hello\n"
+    assert VERSION in run(*(target.emulator if target.is_musl else runner), folder / "bin/raftctl", "--version")
+    files = [it for it in folder.glob("*/**/*") if it.is_file()]
+    assert [it for it in files if os.fsencode(ROOT) in it.read_bytes()] == [], "they have a path of this machine"
+    assert "raft_proto" in run("readelf", "--symbols", "--wide", folder / f"lib/.debug/libraft-engine.so.{VERSION}.debug")
+
+
+@EACH_TARGET
+def test_the_native_parts_load(cluster: Cluster, target: Target) -> None:
+    """No interpreter is needed for this, so it also covers those that this machine lacks."""
+    folder, is_x86, musl = cluster.folder, target.processor == "x86_64", "-musl" * target.is_musl
+    for package, kind in [(wheel_of(target), "zip"), (one("*.jar"), "zip"), (one("*.tgz"), "gztar")]:
+        shutil.unpack_archive(package, folder, kind)
+    run(compiler(target.zig), ROOT / "release/load.c", "-dynamic", "-ldl", "-o", folder / "load")
+    for file, function in [
+        ("raft_engine/_native.abi3.so", "PyInit__native"),
+        (f"native/linux-{'amd64' if is_x86 else 'aarch64'}{musl}/libraftjni.so", "Java_libraft_engine_Native_open"),
+        (f"package/prebuilds/linux-{'x64' if is_x86 else 'arm64'}{musl}/libraft.node", "napi_register_module_v1"),
+    ]:
+        # An interpreter would have these.
+        needed = re.findall(r"UND (_?Py\w+|napi_\w+|node_api_\w+)", run("readelf", "--dyn-syms", "--wide", folder / file))
+        (folder / "interpreter.c").write_text("".join(f"char {name}[64];\n" for name in {"unused", *needed}))
+        run(compiler(target.zig), "-shared", folder / "interpreter.c", "-o", folder / "interpreter.so")
+        run(*target.runner(), folder / "load", folder / "interpreter.so", folder / file, function)
+
+
+@EACH_TARGET
+def test_the_wheel_keeps_its_promises(target: Target) -> None:
+    run("abi3audit", "--strict", wheel_of(target))
+    tag = target.wheel.replace("manylinux2014", "manylinux_2_17")
+    assert f'"{tag}_{target.processor}"' in run("auditwheel", "show", wheel_of(target))
+
+
+def test_pypi_would_take_the_packages() -> None:
+    run("twine", "check", "--strict", *DIST.glob("*.whl"), one("raft_engine-*.tar.gz"), one("patroni_libraft-*.tar.gz"))
+
+
+@pytest.mark.parametrize("target", [X86_GLIBC, ARM_GLIBC], ids=lambda it: it.name)
+def test_the_wheel_runs_on_glibc_2_17(cluster: Cluster, target: Target) -> None:
+    prefix = TOOLS / f"glibc-{target.processor}"
+    platform = ["--platform", f"manylinux2014_{target.processor}", "--python-version", "3.11", "--only-binary", ":all:"]
+    run(sys.executable, "-m", "pip", "install", "--quiet", "--no-compile", *platform, "--target", cluster.folder, wheel_of(target))
+    # Python gets the old loader as its own, as on such a system.
+    *emulator, loader, _, folders = target.runner(prefix / "lib")
+    python = [*emulator, shutil.copy(prefix / "bin/python3.11", cluster.folder)]
+    run("patchelf", "--set-interpreter", loader, "--force-rpath", "--set-rpath", folders, python[-1])
+    variables = {"PYTHONHOME": prefix, "PYTHONPATH": cluster.folder}
+    assert run(*python, "-c", "import os; print(os.confstr('CS_GNU_LIBC_VERSION'))", variables=variables) == "glibc 2.17\n"
+    assert run(*python, HOST.with_suffix(".py"), cluster.folder / "data", variables=variables) == "hello\n"
+
+
+def test_the_source_package_builds(cluster: Cluster) -> None:
+    options = ["--quiet", "--config-settings=build-args=--profile=demo", "--target", cluster.folder]
+    subprocess.run([sys.executable, "-m", "pip", "install", *options, one("raft_engine-*.tar.gz")], check=True)
+    assert run("python", HOST.with_suffix(".py"), cluster.folder / "data", variables={"PYTHONPATH": cluster.folder}) == "hello\n"
+
+
+def test_lintian_finds_nothing() -> None:
+    # The first lasts until the repository has an address. The second is about Debian's own list of new packages.
+    run("lintian", "--fail-on", "error,warning", "--suppress-tags", "bogus-mail-host,bogus-mail-host-in-debian-changelog,initial-upload-closes-no-bugs", *DIST.glob("*.deb"))
+
+
+def test_publint_finds_nothing(cluster: Cluster) -> None:
+    run("npx", "--yes", "publint@0.3", "--strict", one("*.tgz"), folder=cluster.folder)
+
+
+def build_host(folder: Path, packages: Path) -> None:
+    script = f"cc {HOST} $(PKG_CONFIG_PATH={packages} pkg-config --cflags --libs libraft) -Wl,-rpath,{packages}/.. -o host"
+    shell(f'{script} && test "$(./host data)" = hello', folder)
+
+
+def test_conan_packs_the_archive(cluster: Cluster) -> None:
+    for words in (["profile", "detect"], ["create", DIST / "conan"], ["install", f"--requires=libraft-engine/{VERSION}", "-g", "PkgConfigDeps"]):
+        run("conan", *words, "-vwarning", variables={"CONAN_HOME": cluster.folder / "conan"}, folder=cluster.folder)
+    build_host(cluster.folder, cluster.folder)
+
+
+def test_conda_packs_the_archive(cluster: Cluster) -> None:
+    channel, prefix = cluster.folder / "channel", cluster.folder / "prefix"
+    run("rattler-build", "build", "--quiet", "--recipe", DIST / "conda", "--output-dir", channel, "--channel", "conda-forge")
+    run("micromamba", "create", "--quiet", "--yes", "--prefix", prefix, "--override-channels", "--channel", channel, "libraft-engine")
+    build_host(cluster.folder, prefix / "lib/pkgconfig")
+
+
+def follow(language: str, cluster: Cluster, folder: Path, *before: object) -> float:
+    """Do what a tutorial says, and return the seconds until all three servers had a first result."""
+    tutorial = Tutorial(language)
+    shutil.copytree(DIST, folder / "dist")
+    began = time.monotonic()
+    (folder / "install").write_text(tutorial.install.replace("sudo ", "").replace("apt-get install", "apt-get install --yes"))
+    tutorial.save(cluster, folder=folder)
+    (folder / tutorial.file).rename(folder / "program")
+    shell(f". ./install; mv program {tutorial.file}\n{tutorial.build}", folder, *before)
+    seconds = tutorial.count(cluster, *before, "stdbuf", "-oL", *tutorial.run.split()) - began
+    print(f" {language}: {seconds:.0f} s from the install command to the first commit")
+    return seconds
+
+
+@pytest.mark.parametrize("language", ["cpp", "go", "java", "node", "rust"])
+def test_the_tutorial_works(cluster: Cluster, language: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("GOCACHE", str(cluster.folder / ".cache"))  # Go remembers what pkg-config has said.
+    seconds = follow(language, cluster, cluster.folder)
+    assert seconds < 60 or language == "rust"
+    if language == "java":
+        (command,) = re.findall("`(mvn install:.*?)`", (ROOT / "docs/tutorials/java.md").read_text())
+        shell(f"{command} --quiet", cluster.folder)
+    if language == "go":
+        shell("go mod vendor && rm counter && PKG_CONFIG_PATH=$PWD/libraft/lib/pkgconfig go build -mod=vendor", cluster.folder)
+        assert (cluster.folder / "vendor" / GO_MODULE / "raft.go").exists()
+
+
+@pytest.mark.parametrize("language", ["python", "c"])
+def test_the_tutorial_works_on_a_bare_debian(cluster: Cluster, language: str) -> None:
+    if not (BARE / "ready").exists():
+        shutil.rmtree(BARE, ignore_errors=True)
+        run("debootstrap", "--variant=minbase", "--include=ca-certificates,python3-venv", "bookworm", BARE)
+        (BARE / "ready").touch()
+    root = cluster.folder / "root"
+    run("cp", "--archive", BARE, root)
+    # It reaches the network as this machine does.
+    for path in (it for name in ("ssl/certs", "hosts", "resolv.conf", "pip.conf", "apt/apt.conf.d/99*") for it in Path("/etc").glob(name)):
+        run("cp", "--recursive", "--parents", "--dereference", "--remove-destination", path, root)
+    inside = ["chroot", root, "env", "--chdir=/root", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "DEBIAN_FRONTEND=noninteractive"]
+    shell("! command -v cargo && ! command -v cc", root, *inside)
+    if language == "c":  # libraft-dev is the other libraft.
+        shell("apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev pkg-config libraft-dev", root, *inside)
+    assert follow(language, cluster, root / "root", *inside) < 60

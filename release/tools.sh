@@ -1,0 +1,45 @@
+#!/bin/sh
+# Gets what `make release` and `make cross` need, into .tools/cross. It runs on Debian for x86-64, with micromamba.
+set -eu
+
+root=$(cd "$(dirname "$0")/.." && pwd)
+tools=$root/.tools/cross
+"$root/tests/tools.sh" qemu-aarch64
+mkdir -p "$tools"
+cd "$tools"
+
+# conda FOLDER PLATFORM PACKAGE...
+conda() {
+    folder=$1 platform=$2
+    shift 2
+    [ -d "$folder/conda-meta" ] ||
+        micromamba create --quiet --yes --prefix "$tools/$folder" --platform "$platform" --override-channels --channel conda-forge "$@"
+}
+
+# debian FOLDER ARCHITECTURE PACKAGE: unpacks a package. The system does not learn of the architecture.
+debian() {
+    [ ! -d "$1" ] || return 0
+    mkdir -p "apt-$2/partial"
+    set -- "$1" "$3:$2" -qq -o "APT::Architectures=$2" -o "APT::Architecture=$2" -o "Dir::State::Lists=$tools/apt-$2" \
+        -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache= -o APT::Sandbox::User="$(id -un)"
+    folder=$1 package=$2
+    shift 2
+    apt-get "$@" update
+    apt-get "$@" download "$package"
+    dpkg -x ./*.deb "$folder"
+    rm ./*.deb
+}
+
+# The standard library is built from its sources, because conda-forge has it for few targets.
+conda rust linux-64 --no-deps rust=1.96.0 rust-src=1.96.0 rust-std-x86_64-unknown-linux-gnu=1.96.0
+conda glibc-x86_64 linux-64 sysroot_linux-64=2.17 python=3.11
+conda glibc-aarch64 linux-aarch64 --no-pyc sysroot_linux-aarch64=2.17 python=3.11
+debian musl-x86_64 amd64 musl
+debian musl-aarch64 arm64 musl
+debian glibc-s390x amd64 libc6-s390x-cross
+conda programs linux-64 --no-deps rattler-build=0.63
+if ! cmp -s "$root/release/requirements.txt" python/requirements.txt; then
+    python3 -m venv python
+    python/bin/python -m pip install --quiet --disable-pip-version-check -r "$root/release/requirements.txt"
+    cp "$root/release/requirements.txt" python
+fi

@@ -1,0 +1,166 @@
+"""Builds the site into build/site, and fails if a link in it is dead. `make site` runs this.
+
+The pages are those of the repository, at the same paths, so their links work in both places. A source file that a page names
+becomes a page, too. The references come from the headers, the docstrings, raftctl and a running server.
+"""
+
+from __future__ import annotations
+
+import functools
+import html
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from urllib.parse import unquote, urlsplit
+
+import raft_engine
+from cluster import Cluster
+from raft_engine import coordination
+
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parent
+PAGES, SITE = ROOT / "build/site-pages", ROOT / "build/site"
+TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
+LINK = re.compile(r"^```.*?^```$|\]\(([^)#: ]+)(?=[)#])", re.M | re.S)
+LEXERS = {".h": "c", ".c": "c", ".hpp": "cpp", ".cpp": "cpp", ".rs": "rust", ".py": "python", ".go": "go", ".java": "java", ".js": "js"}
+
+
+def run(*words: object, **options: object) -> str:
+    return subprocess.check_output(list(map(str, words)), cwd=ROOT, text=True, **options)
+
+
+def raftctl(*words: object) -> str:
+    return run(sys.executable, "-m", "raft_engine", *words)
+
+
+def write(page: Path, text: str) -> None:
+    (PAGES / page).parent.mkdir(parents=True, exist_ok=True)
+    (PAGES / page).write_text(text)
+
+
+def page_of(path: Path) -> Path:
+    """Return the page that shows a file or a folder of the repository."""
+    if path == Path("README.md"):
+        return Path("index.md")
+    if (ROOT / path).is_dir():
+        return path / "README.md"
+    return path if path.suffix == ".md" else path.with_name(f"{path.name}.md")
+
+
+def text_of(path: Path) -> str:
+    if (ROOT / path).is_dir():
+        files = sorted({Path(name).parts[0] for name in run("git", "-C", path, "ls-files").splitlines()})
+        return f"# {path}\n\n" + "".join(f"- [{it}]({it})\n" if Path(it).suffix in LEXERS else f"- `{it}`\n" for it in files)
+    text = (ROOT / path).read_text()
+    return text if path.suffix == ".md" else f"# {path}\n\n`````{LEXERS.get(path.suffix, 'text')}\n{text}\n`````\n"
+
+
+def add(path: Path, listed: set[str], contents: str = "") -> None:
+    """Write the page of a path, and those that it names."""
+    if (ROOT / path / "README.md").exists():
+        path /= "README.md"
+    page = page_of(path)
+    if (PAGES / page).exists():
+        return
+    write(page, "")
+
+    def follow(link: re.Match) -> str:
+        if link[1] is None or (path.suffix != ".md" and (ROOT / path).is_file()):
+            return link[0]
+        target = Path(os.path.normpath(page.parent / link[1]))
+        if target.suffix in (".png", ".svg"):
+            write(target, "")
+            shutil.copy(ROOT / target, PAGES / target)
+            return link[0]
+        add(target, listed)
+        return link[0].removesuffix(link[1]) + os.path.relpath(page_of(target), page.parent)
+
+    head = "" if contents or str(page.with_suffix("")) in listed else "---\norphan: true\n---\n"
+    write(page, head + LINK.sub(follow, text_of(path)) + contents)
+
+
+def pages() -> None:
+    parts = re.findall(r"^(\w+)\n((?:    .*\n)+)", (HERE / "contents.txt").read_text(), re.M)
+    listed = set(re.findall(r"([\w/-]+)>?$", "".join(entries for _, entries in parts), re.M))
+    forgotten = {str(it.relative_to(ROOT).with_suffix("")) for it in ROOT.glob("docs/*/*.md")} - listed
+    assert not forgotten, f"site/contents.txt lacks {forgotten}"
+    contents = "".join(f"\n```{{toctree}}\n:hidden:\n:caption: {name}\n\n{entries.replace('    ', '')}```\n" for name, entries in parts)
+    add(Path("README.md"), listed, contents)
+    for name in (it for it in listed if not it.startswith("api/")):
+        add(Path(f"{name}.md"), listed)
+    for header in ROOT.glob("include/raft/*.h*"):  # So the search finds every function.
+        add(header.relative_to(ROOT), listed)
+    lab = PAGES / "docs/design/lab.md"
+    lab.write_text(lab.read_text().replace("\n", '\n\n**<a href="../../lab/index.html">Open the lab</a>**\n', 1))
+
+
+def metrics() -> str:
+    with Cluster() as cluster:
+        config = raft_engine.Config(cluster="site", id=1, data_dir=cluster.folder / "data", members={1: (address := cluster.address())})
+        with coordination.Client.open(config) as client:
+            text = client.metrics()
+            text = raftctl("metrics", "--cluster", "site", "--address", address) + text
+    rows = "".join(f"| `{name}` | {kind} | {meaning} |\n" for name, meaning, kind in re.findall(r"# HELP (\S+) (.*)\n# TYPE \S+ (.*)", text))
+    return f"# Metrics\n\n[Monitoring](../examples/monitoring/README.md) says how to get them.\n\n| name | type | meaning |\n|---|---|---|\n{rows}"
+
+
+def references() -> None:
+    headers = "".join(f"- [{it.name}](../include/raft/{it.name}.md)\n" for it in sorted(ROOT.glob("include/raft/*.h*")))
+    links = '<a href="c/files.html">files</a>, <a href="c/annotated.html">structs and classes</a>, or <a href="c/globals_func.html">functions</a>'
+    write(Path("api/c.md"), f"# C and C++\n\nLook a name up by {links}. Or read the headers from the top: they are the manual.\n\n{headers}")
+    crates = '- <a href="rust/raft_engine/index.html">raft_engine</a>\n- <a href="rust/raft_coordination/index.html">raft_coordination</a>\n'
+    write(Path("api/rust.md"), f"# Rust\n\n{crates}")
+    modules = ["raft_engine", *(f"raft_engine.{it}" for it in ("coordination", "testing", "operator", "recover"))]
+    listed = (f"{it}\n{'-' * len(it)}\n\n.. automodule:: {it}\n   :imported-members:\n\n" for it in modules)
+    write(Path("api/python.rst"), "Python\n======\n\n.. autofunction:: raft_engine.open\n\n" + "".join(listed))
+    write(Path("api/metrics.md"), metrics())
+    overview = raftctl("--help")
+    commands = re.findall(r"^  (?!help)([a-z-]+)  ", overview.split("\nOptions")[0], re.M)
+    helps = "".join(f"## {it}\n\n```\n{raftctl(it, '--help').split('Options for running servers')[0]}```\n\n" for it in commands)
+    write(Path("api/raftctl.md"), f"# raftctl\n\n```\n{overview}```\n\n{helps}")
+
+
+def others() -> None:
+    """Add what other generators make, and the lab."""
+    run("doxygen", "-", input=f"{(HERE / 'Doxyfile').read_text()}HTML_OUTPUT = {SITE}/api/c\n")
+    run("cargo", "doc", "--quiet", "--no-deps", "--lib", "-p", "libraft-engine", "-p", "raft-coordination")
+    shutil.copytree(TARGET / "doc", SITE / "api/rust")
+    (SITE / "api/rust/index.html").write_text('<meta http-equiv="refresh" content="0; url=../rust.html">')
+    if not (ROOT / "lab/built").exists():
+        sys.exit("the lab needs Rust's target wasm32-unknown-unknown: run `make tools`")
+    shutil.copytree(ROOT / "lab", SITE / "lab", ignore=shutil.ignore_patterns("tests", "wasm", "view", "*.sh"), dirs_exist_ok=True)
+
+
+def dead_links() -> list[str]:
+    @functools.cache
+    def anchors(file: Path) -> set[str]:
+        return {unquote(html.unescape(it)) for it in re.findall(r'\b(?:id|name)="([^"]+)"', file.read_text())}
+
+    dead = []
+    for file in SITE.rglob("*.html"):
+        for link in set(re.findall(r'<[a-z][^<>]* (?:href|src)="([^"$]+)"', file.read_text())):
+            url = urlsplit(html.unescape(link))
+            target = Path(os.path.normpath(file.parent / unquote(url.path))) if url.path else file
+            if "/trait.impl/" in link:  # rustdoc names this script also if no other crate needs it.
+                continue
+            # The scripts of rustdoc make some anchors.
+            has_anchor = not url.fragment or url.fragment == "top" or "api/rust/" in str(target)
+            if not url.scheme and not (target.is_file() and (has_anchor or unquote(url.fragment) in anchors(target))):
+                dead.append(f"{file.relative_to(SITE)}: {link}")
+    return dead
+
+
+if __name__ == "__main__":
+    for folder in (PAGES, SITE):
+        shutil.rmtree(folder, ignore_errors=True)
+    pages()
+    references()
+    options = ["--quiet", "--fail-on-warning", "--jobs=auto", f"--doctree-dir={PAGES}/.trees", f"--define=html_title=libraft {raft_engine.__version__}"]
+    run(sys.executable, "-m", "sphinx", *options, "--conf-dir", HERE, PAGES, SITE)
+    others()
+    if dead := dead_links():
+        sys.exit("dead links:\n" + "\n".join(sorted(dead)))
+    print(f"The site is in {SITE}. To look at it: python3 -m http.server --bind 127.0.0.1 --directory build/site")

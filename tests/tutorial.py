@@ -1,0 +1,56 @@
+"""The pages in docs/tutorials, for the tests that follow them. Each has a counter that runs as three servers."""
+
+from __future__ import annotations
+
+import os
+import re
+import time
+from pathlib import Path
+
+from cluster import Cluster, Process
+
+PAGES = Path(__file__).resolve().parents[1] / "docs/tutorials"
+
+
+def own_host(cluster: Cluster) -> str:
+    """Reserve an address of loopback, on which all ports are free."""
+    return "127.97.{}.{}".format(*divmod(cluster.port(), 256))
+
+
+class Tutorial:
+    """The commands that install, the program and the name of its file, and the commands that build and run it."""
+
+    def __init__(self, language: str) -> None:
+        text = (PAGES / f"{language}.md").read_text()
+        self.install, commands, *_ = re.findall(r"^```sh\n(.*?)^```", text, re.M | re.S)
+        self.file, self.program = re.search(r"^Save this as `(.*?)`:\n\n```\w+\n(.*?)^```", text, re.M | re.S).groups()
+        self.build, _, first_server = commands.rstrip().rpartition("\n")
+        self.run = first_server.removesuffix(" 1")
+
+    def save(self, cluster: Cluster, more: str = "", folder: Path | None = None) -> None:
+        """Write the program."""
+        file = (folder or cluster.folder) / self.file
+        file.parent.mkdir(exist_ok=True)
+        file.write_text(self.program.replace("127.0.0.1", own_host(cluster)) + more)
+
+    @staticmethod
+    def count(cluster: Cluster, *command: object) -> float:
+        """Run three servers, kill one, and start it again. Return the monotonic time at which all had a first result."""
+        seen: list[int] = []
+
+        def start(id: int) -> Process:
+            return Process(cluster, f"counter-{id}", "stdbuf", "-oL", *command, id, talks=True, env=os.environ | {"PYTHONUNBUFFERED": "1"})
+
+        def next_of(server: Process) -> int:
+            assert (line := server.line()) is not None, f"{server.name} has ended"
+            assert int(line) not in seen, "two commands had the same result"
+            seen.append(int(line))
+            return seen[-1]
+
+        first, *others = servers = [start(id) for id in (1, 2, 3)]
+        highest = max(map(next_of, servers))
+        began = time.monotonic()
+        first.kill()
+        assert min(next_of(server) for server in others * 2) > 1
+        assert next_of(start(1)) > highest, "the counter was lost"
+        return began
