@@ -72,6 +72,10 @@ def without_links(text: str) -> str:
     return re.sub(r"\[([^]\n]*)\]\([\w./#-]*(?:\.\w+|#[\w-]+)\)", r"\1", text)
 
 
+def remove_links(page: Path) -> None:
+    page.write_text(without_links(page.read_text()))
+
+
 def tutorial_as_readme(language: str, folder: Path) -> None:
     (folder / "README.md").write_text(without_links((ROOT / f"docs/tutorials/{language}.md").read_text()))
 
@@ -121,11 +125,14 @@ def python(work: Path) -> None:
         run("maturin", "pep517", "write-dist-info", "--metadata-directory", folder.parent, folder=ROOT / "python")
         (info,) = folder.parent.glob("*.dist-info")
         copy_licences(info / "licenses")
+        remove_links(info / "METADATA")
         tag = f"Tag: cp39-abi3-{target.wheel}_{target.processor}\n"
         (info / "WHEEL").write_text(re.sub("^Tag: .*\n", "", (info / "WHEEL").read_text(), flags=re.M) + tag)
         run("wheel", "pack", "--dest-dir", DIST, folder.parent)
     run("maturin", "sdist", "--out", DIST, folder=ROOT / "python")
-    run("pyproject-build", "--quiet", "--outdir", DIST, copy_licences(copy_sources("python/patroni_libraft", work / "patroni"), has_library=False))
+    patroni = copy_licences(copy_sources("python/patroni_libraft", work / "patroni"), has_library=False)
+    remove_links(patroni / "README.md")
+    run("pyproject-build", "--quiet", "--outdir", DIST, patroni)
 
 
 def node(work: Path) -> None:

@@ -9,6 +9,7 @@ import shutil
 import subprocess
 import sys
 import time
+import zipfile
 from pathlib import Path
 
 import pytest
@@ -91,6 +92,9 @@ def test_the_wheel_keeps_its_promises(target: Target) -> None:
 
 def test_pypi_would_take_the_packages() -> None:
     run("twine", "check", "--strict", *DIST.glob("*.whl"), one("raft_engine-*.tar.gz"), one("patroni_libraft-*.tar.gz"))
+    for wheel in DIST.glob("*.whl"):
+        (info,) = (it for it in zipfile.Path(wheel).iterdir() if it.name.endswith(".dist-info"))
+        assert re.findall(r"\]\((?!https:)[\w./#-]+\)", (info / "METADATA").read_text()) == [], "on PyPI, these links lead nowhere"
 
 
 @pytest.mark.parametrize("target", [X86_GLIBC, ARM_GLIBC], ids=lambda it: it.name)

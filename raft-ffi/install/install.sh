@@ -92,9 +92,15 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 [ "$action" = uninstall ] || prepare
 
-# The header names pages in docs/.
+# The header names pages in docs/. A link to another part of the sources becomes plain text.
+sources='.github|bench|bindings|deny.toml|examples|findings|fuzz|include|lab|python|raft-[a-z]+|raftctl|release|site|tests'
 for page in "$root"/*.md "$root"/LICENSE-* "$root"/docs/*.md "$root"/docs/*/* "$root"/examples/monitoring/*; do
-    [ ! -f "$page" ] || place 644 "$page" "$doc/${page#"$root/"}"
+    [ -f "$page" ] || continue
+    case $page in
+        *.md) sed -E "s#\[([^]]*)\]\((\.\./)*($sources)(/[^)]*)?\)#\1#g" "$page" ;;
+        *) cat "$page" ;;
+    esac >"$work/page"
+    place 644 "$work/page" "$doc/${page#"$root/"}"
 done
 for file in "$root"/include/raft/*.h* "$root"/include/raft/*/*.h*; do
     place 644 "$file" "$INCLUDEDIR/${file#"$root/include/"}"

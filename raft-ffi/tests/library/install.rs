@@ -60,6 +60,14 @@ fn uninstall_removes_what_install_installed_and_no_more() {
     let (pages, others_and_own): (Vec<_>, Vec<_>) =
         names(files(&root)).into_iter().partition(|name| name.starts_with("share/doc/libraft/"));
     assert!(pages.iter().any(|page| page.ends_with("docs/guides/operations.md")), "the header names it: {pages:?}");
+    for page in pages.iter().filter(|page| page.ends_with(".md")).map(|page| root.join("usr").join(page)) {
+        let text = fs::read_to_string(&page).unwrap();
+        let prose = String::from_iter(text.split("```").step_by(2));
+        for target in prose.split("](").skip(1).filter_map(|link| link.split([')', '#']).next()) {
+            let exists = target.contains(':') || page.parent().unwrap().join(target).exists();
+            assert!(exists, "{} links to {target}, which is not installed", page.display());
+        }
+    }
     assert_eq!(
         others_and_own,
         [
