@@ -71,7 +71,7 @@ def build(file):
     command = [CARGO, "test", *program, "--no-run", "--quiet", "--message-format=json-render-diagnostics"]
     done = subprocess.run(command, cwd=TREE / crate, env=environment, stdout=subprocess.PIPE, text=True)
     if done.returncode != 0:
-        sys.exit("a mutant does not build")
+        raise table.Unfit("it does not build")
     messages = map(json.loads, done.stdout.splitlines())
     return next(message["executable"] for message in messages if message.get("executable") and message["profile"]["test"])
 
@@ -122,13 +122,16 @@ def check(mutants):
 
 
 def run(mutants):
-    """Runs the mutants, and returns how many survive."""
+    """Runs the mutants, and returns how many survive or do not build."""
     survivors = 0
     for mutant in mutants:
         began = time.monotonic()
-        failed = catcher(mutant)
-        survivors += failed is None
-        print(f"{mutant.name:40} {'caught by ' + failed if failed else 'NOT CAUGHT'} ({time.monotonic() - began:.0f} s)", flush=True)
+        try:
+            ending = f"caught by {test}" if (test := catcher(mutant)) else "NOT CAUGHT"
+        except table.Unfit as error:
+            ending = f"NOT RUN: {error}"
+        survivors += not ending.startswith("caught")
+        print(f"{mutant.name:40} {ending} ({time.monotonic() - began:.0f} s)", flush=True)
     return survivors
 
 
