@@ -5,6 +5,8 @@ ROOT := $(abspath ..)
 TARGET := $(or $(CARGO_TARGET_DIR),$(ROOT)/target)
 BUILD := $(ROOT)/build/examples
 LIBRARY ?= $(TARGET)/release/libraft.a
+.DEFAULT_GOAL := all
+include $(ROOT)/examples/library.mk
 PYTEST := $(ROOT)/.venv/bin/python -m pytest
 
 CFLAGS ?= -O2 -g
@@ -20,12 +22,12 @@ all: $(PROGRAMS:%=$(BUILD)/%)
 
 $(BUILD)/sqlite $(BUILD)/test-sqlite $(BUILD)/test-sqlite_files: LIBRARIES := -lsqlite3
 
-$(BUILD)/%: %.c $(wildcard $(ROOT)/include/raft/*.h) $(LIBRARY)
+$(BUILD)/%: %.c $(wildcard $(ROOT)/include/raft/*.h) $(LINKED)
 	@mkdir -p $(BUILD)
 	$(CC) $(STRICT) $(CFLAGS) $< $(LIBRARY) $(LIBRARIES) -o $@ -lpthread -ldl -lm
 
 # Test programs include the source of their example.
-$(BUILD)/test-%: tests/%.c $(PROGRAMS:%=%.c) $(wildcard $(ROOT)/include/raft/*.h) $(LIBRARY)
+$(BUILD)/test-%: tests/%.c $(PROGRAMS:%=%.c) $(wildcard $(ROOT)/include/raft/*.h) $(LINKED)
 	@mkdir -p $(BUILD)
 	$(CC) $(STRICT) $(CFLAGS) $< $(LIBRARY) $(LIBRARIES) -o $@ -lpthread -ldl -lm
 

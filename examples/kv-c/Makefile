@@ -5,6 +5,8 @@ ROOT := $(abspath ../..)
 TARGET := $(or $(CARGO_TARGET_DIR),$(ROOT)/target)
 BUILD := $(ROOT)/build
 LIBRARY ?= $(TARGET)/release/libraft.a
+.DEFAULT_GOAL := all
+include $(ROOT)/examples/library.mk
 
 CFLAGS ?= -O2 -g
 STRICT := -std=c11 -D_POSIX_C_SOURCE=200809L -Wall -Wextra -Werror -I$(ROOT)/include
@@ -15,7 +17,7 @@ SYSTEM := -lpthread -ldl -lm
 
 all: $(BUILD)/kv-c
 
-$(BUILD)/kv-c: $(wildcard *.[ch]) $(wildcard $(ROOT)/include/raft/*.h) $(LIBRARY)
+$(BUILD)/kv-c: $(wildcard *.[ch]) $(wildcard $(ROOT)/include/raft/*.h) $(LINKED)
 	@mkdir -p $(BUILD)
 	$(CC) $(STRICT) $(CFLAGS) *.c $(LIBRARY) -o $@ $(SYSTEM)
 

@@ -5,6 +5,8 @@ ROOT := $(abspath ../..)
 TARGET := $(or $(CARGO_TARGET_DIR),$(ROOT)/target)
 BUILD := $(ROOT)/build/valkey
 LIBRARY ?= $(TARGET)/release/libraft.a
+.DEFAULT_GOAL := all
+include $(ROOT)/examples/library.mk
 PYTHON ?= python3
 PYTEST := $(ROOT)/.venv/bin/python -m pytest
 export PATH := $(PATH):$(ROOT)/.tools/bin
@@ -13,7 +15,7 @@ CFLAGS ?= -O2 -g
 STRICT := -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wno-unused-parameter -Wpedantic -Werror -I$(ROOT)/include
 # Valkey unloads its modules when it ends. The threads of the library still run then, so the code must stay: nodelete.
 LINK = $(CC) $(STRICT) $(CFLAGS) -fPIC -shared -Wl,--exclude-libs,ALL,--gc-sections,-z,nodelete -o $@ $(filter %.c %.a,$^) -lpthread -ldl -lm
-SOURCES := raft.c api.h $(wildcard $(ROOT)/include/raft/*.h) $(LIBRARY)
+SOURCES := raft.c api.h $(wildcard $(ROOT)/include/raft/*.h) $(LINKED)
 TIMED := raft_server_dispatch raft_server_start_group raft_group_propose_submit raft_group_read_barrier_submit
 
 .PHONY: all test measure
