@@ -3,12 +3,13 @@
 //! blocks or raises SIGPIPE.
 
 mod connection;
+mod deadlines;
 mod dials;
 mod limits;
 mod rate_limit;
 mod security;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io;
 use std::time::Duration;
@@ -21,6 +22,7 @@ use raft_proto::types::Time;
 use rustix::net::RecvFlags;
 
 use self::connection::{Connection, Layer, Progress, State};
+use self::deadlines::Deadlines;
 use self::dials::Unresolved;
 pub(crate) use self::limits::{Limits, user_timeout};
 use self::rate_limit::RateLimit;
@@ -52,8 +54,7 @@ pub(crate) struct Sockets {
     free: Vec<usize>,
     /// The places of the connections that the endpoint knows.
     places: BTreeMap<ConnectionId, usize>,
-    /// The places of all that are not open: those have deadlines. It may hold others, too.
-    unsettled: BTreeSet<usize>,
+    deadlines: Deadlines,
     /// The last connection that failed for a reason of which this side knows more: whether that lasts, and what to do.
     failure: Option<(ConnectionId, bool, String)>,
     resolver: Resolver,
@@ -99,7 +100,7 @@ impl Sockets {
             connections: Vec::new(),
             free: Vec::new(),
             places: BTreeMap::new(),
-            unsettled: BTreeSet::new(),
+            deadlines: Deadlines::default(),
             failure: None,
             resolver,
             resolving: BTreeMap::new(),
@@ -140,9 +141,7 @@ impl Sockets {
         if connection.is_known_to_endpoint() {
             self.places.insert(connection.id, place);
         }
-        if !matches!(connection.state, State::Open) {
-            self.unsettled.insert(place);
-        }
+        self.deadlines.insert(place, &connection);
         self.connections[place] = Some(connection);
         Ok(place)
     }
@@ -151,7 +150,7 @@ impl Sockets {
         let mut connection = self.connections[place].take()?;
         let _ = self.registry.deregister(&mut *connection.stream);
         self.places.remove(&connection.id);
-        self.unsettled.remove(&place);
+        self.deadlines.remove(place, &connection);
         self.rate_limit.forget(place);
         self.free.push(place);
         Some(connection)
@@ -193,8 +192,7 @@ impl Sockets {
     /// Closes a connection after its queue is sent. The endpoint hears no more of it.
     fn drain(&mut self, place: usize) {
         let Some(connection) = &mut self.connections[place] else { return };
-        connection.state = State::Draining { until: self.now + DRAIN };
-        self.unsettled.insert(place);
+        self.deadlines.set_state(place, connection, State::Draining { until: self.now + DRAIN });
         self.places.remove(&connection.id);
         if !std::mem::replace(&mut connection.is_to_write, true) {
             self.to_write.push(place);
@@ -213,8 +211,9 @@ impl Sockets {
                 Ok(false) => return,
                 Ok(true) => {
                     configure(&*connection.stream, self.limits.user_timeout);
-                    if let Err(reason) = self.security.dialled(connection, events) {
-                        return self.failed(place, &reason, events);
+                    match self.security.dialled(connection, events) {
+                        Ok(state) => self.deadlines.set_state(place, connection, state),
+                        Err(reason) => return self.failed(place, &reason, events),
                     }
                 }
                 Err(error) => return self.try_next_address(place, is_refusal(&error), events),
@@ -451,12 +450,15 @@ impl Sockets {
                 if matches!(connection.state, State::Draining { .. }) && connection.is_all_written() {
                     // A close with unread bytes would reset the connection, and the peer might lose what was sent last.
                     let _ = connection.stream.shutdown(std::net::Shutdown::Write);
-                    connection.state = State::Lingering { until: now + LINGER, left_bytes: connection.linger_bytes() };
+                    let state = State::Lingering { until: now + LINGER, left_bytes: connection.linger_bytes() };
+                    self.deadlines.set_state(place, connection, state);
                     if !std::mem::replace(&mut connection.is_to_read, true) {
                         self.to_read.push(place);
                     }
                 }
-                self.limit_closed();
+                if let Some(place) = self.deadlines.closed_beyond(MAX_CLOSED) {
+                    self.remove(place);
+                }
             }
         }
         keep_memory(&mut self.to_write, places);
@@ -469,24 +471,20 @@ impl Sockets {
 
     /// The latest time for the next call of [`Sockets::tick`].
     pub(crate) fn deadline(&self) -> Time {
-        let limited = self.limited().map(|(_, until)| until);
         let resolving = self.resolving.values().map(|dial| dial.until);
-        limited.chain(resolving).chain(self.accept_at).min().unwrap_or(Time::NEVER).min(self.rate_limit.deadline())
+        resolving.chain(self.accept_at).fold(self.deadlines.first().min(self.rate_limit.deadline()), Time::min)
     }
 
     /// Accepts again after a pause, and drops connections whose peers took too long: for their handshake, or to close
     /// what this server has closed. Dials go on without a name server or an address that takes too long.
     pub(crate) fn tick(&mut self, now: Time, events: &mut Vec<Event>) {
         self.now = now;
-        let is_open = |place: usize| self.connections[place].as_ref().is_none_or(|it| matches!(it.state, State::Open));
-        self.unsettled.retain(|place| !is_open(*place));
         if self.accept_at.is_some_and(|at| at <= now) {
             self.accept(now, events);
         }
         if self.deadline() <= now {
             self.stop_resolving(events);
-            let over: Vec<usize> = self.limited().filter(|(_, until)| *until <= now).map(|(at, _)| at).collect();
-            for place in over {
+            for place in self.deadlines.over(now) {
                 let connection = self.connections[place].as_ref();
                 if connection.is_some_and(|connection| matches!(connection.state, State::Connecting { .. })) {
                     self.try_next_address(place, false, events);
@@ -494,28 +492,6 @@ impl Sockets {
                     self.remove(place);
                 }
             }
-        }
-    }
-
-    /// The connections that have a deadline.
-    fn limited(&self) -> impl Iterator<Item = (usize, Time)> + '_ {
-        self.unsettled.iter().filter_map(|&place| match self.connections[place].as_ref()?.state {
-            State::Connecting { until, .. }
-            | State::Securing { until }
-            | State::Draining { until }
-            | State::Lingering { until, .. } => Some((place, until)),
-            State::Open => None,
-        })
-    }
-
-    /// Drops the closed connection whose time is over first, if there are too many.
-    fn limit_closed(&mut self) {
-        let is_closed = |place: usize| self.connections[place].as_ref().is_some_and(Connection::is_closed);
-        let closed = || self.limited().filter(|(place, _)| is_closed(*place));
-        if closed().count() > MAX_CLOSED
-            && let Some((place, _)) = closed().min_by_key(|(_, until)| *until)
-        {
-            self.remove(place);
         }
     }
 }

@@ -44,17 +44,16 @@ impl Security {
         self.plaintext == Plaintext::Migrate
     }
 
-    /// A connection that was dialled can carry bytes: begins its handshake.
-    pub(super) fn dialled(&self, connection: &mut Connection, events: &mut Vec<Event>) -> Result<(), String> {
+    /// A connection that was dialled can carry bytes: begins its handshake. Returns its next state.
+    pub(super) fn dialled(&self, connection: &mut Connection, events: &mut Vec<Event>) -> Result<State, String> {
         if let Some(credentials) = self.credentials.as_ref().filter(|_| !connection.falls_back) {
             connection.layer = Layer::Tls(Box::new(Session::dial(credentials)?));
             // The endpoint has a deadline for what it dials.
-            connection.state = State::Securing { until: Time::NEVER };
+            Ok(State::Securing { until: Time::NEVER })
         } else {
-            connection.state = State::Open;
             events.push(Event::Dialled { connection: connection.id, authenticated: None });
+            Ok(State::Open)
         }
-        Ok(())
     }
 }
 
@@ -89,27 +88,18 @@ impl Sockets {
         let may_be_plain = self.security.is_migrating();
         connection.layer = Layer::Awaited { credentials: credentials.clone(), may_be_plain };
         connection.state = State::Securing { until: now + HANDSHAKE_TIME };
-        let mut unknown_peers: Vec<_> = self.unknown_peers().collect();
-        if unknown_peers.len() >= self.limits.unknown_peers {
-            unknown_peers.retain(|(_, since)| *since + self.limits.handshake_time <= now);
-            self.security.random.choice(unknown_peers).map(|(place, _)| self.remove(place));
+        if self.handshakes_have_no_place_until().is_some() {
+            let have_had_time = self.deadlines.unknown_peers_until(now + (HANDSHAKE_TIME - self.limits.handshake_time));
+            self.security.random.choice(have_had_time).map(|place| self.remove(place));
         }
         let _ = self.insert(connection);
     }
 
-    /// The places of the unknown peers, and when each was accepted.
-    fn unknown_peers(&self) -> impl Iterator<Item = (usize, Time)> + '_ {
-        let unknown = self
-            .limited()
-            .filter(|(place, _)| self.connections[*place].as_ref().is_some_and(Connection::is_unknown_peer));
-        unknown.map(|(place, until)| (place, Time(until.0 - HANDSHAKE_TIME.as_nanos() as u64)))
-    }
-
     /// If all places for handshakes are taken: when the first of them may be taken away.
     pub(super) fn handshakes_have_no_place_until(&self) -> Option<Time> {
-        let is_full = self.unsettled.len() >= self.limits.unknown_peers
-            && self.unknown_peers().count() >= self.limits.unknown_peers;
-        self.unknown_peers().take_while(|_| is_full).map(|(_, since)| since + self.limits.handshake_time).min()
+        let until = self.deadlines.first_of_unknown_peers(self.limits.unknown_peers)?;
+        let accepted_at = Time(until.0 - HANDSHAKE_TIME.as_nanos() as u64);
+        Some(accepted_at + self.limits.handshake_time)
     }
 
     /// Uses these credentials for the next connections that are dialled.
@@ -143,7 +133,7 @@ impl Sockets {
         };
         let (id, address) = (connection.id, connection.address);
         if connection.is_dialled() {
-            connection.state = State::Open;
+            self.deadlines.set_state(place, connection, State::Open);
             events.push(Event::Dialled { connection: id, authenticated });
             return Ok(());
         }
@@ -160,7 +150,7 @@ impl Sockets {
             self.warn_about(About::UnknownPeer, Topic::Plaintext, text);
         }
         if let Some(connection) = &mut self.connections[place] {
-            connection.state = State::Open;
+            self.deadlines.set_state(place, connection, State::Open);
         }
         self.places.insert(id, place);
         events.push(Event::Accepted { connection: id, authenticated });

@@ -249,6 +249,40 @@ fn a_flood_of_unknown_peers_does_not_keep_members_out() {
 }
 
 #[test]
+fn a_handshake_keeps_its_place_for_its_time() {
+    let mut one = secure(&secret(), 1);
+    let (places, handshake_time) = (16, Duration::from_millis(250));
+    one.sockets.set_limits(Limits { unknown_peers: places, handshake_time, ..LIMITS });
+    let mut peers = Vec::new();
+    let mut arrive = |one: &mut Side, now: Time| {
+        peers.push(std::net::TcpStream::connect(one.address).unwrap());
+        wait_until(&mut [], |_| {
+            one.sockets.accept(now, &mut one.events);
+            one.sockets.next_accepted > 2 * peers.len() as u64
+        });
+    };
+    let has_first = |one: &Side| one.connections().any(|connection| connection.id == ACCEPTED);
+    arrive(&mut one, Time(0));
+    (1..places).for_each(|_| arrive(&mut one, Time(1)));
+    assert_eq!(one.sockets.handshakes_have_no_place_until(), Some(Time(0) + handshake_time));
+    assert!(has_first(&one));
+
+    // Only the first one has had its time.
+    arrive(&mut one, Time(0) + handshake_time);
+    assert_eq!((one.connections().count(), has_first(&one)), (places, false));
+}
+
+#[test]
+fn an_open_connection_has_no_deadline() {
+    let secret = secret();
+    let (mut one, mut two) = (secure(&secret, 1), secure(&secret, 2));
+    connect(&mut two, &mut one);
+    for side in [one, two] {
+        assert_eq!(side.sockets.deadlines.over(Time::NEVER), [0; 0]);
+    }
+}
+
+#[test]
 fn an_iteration_reads_from_few_unknown_peers() {
     let mut one = secure(&secret(), 1);
     let mut unknown_peers = Vec::new();
