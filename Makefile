@@ -166,8 +166,9 @@ fuzz: ## Fuzzes every decoder for MINUTES=10; DECODERS="message batch" takes som
 	@tests/tools.sh c++
 	@MINUTES=$(MINUTES) fuzz/run.sh $(DECODERS)
 
+# It compares throughputs. So the servers are optimised as hosts get them, and keep every assertion.
 hostile: ## Attacks real servers under load, each attack ROUNDS=10 times
-	@$(MAKE) --no-print-directory examples PROFILE=checked
+	@$(MAKE) --no-print-directory kv-c PROFILE=sim
 	RAFT_TEST_HOSTILE_ROUNDS=$(ROUNDS) $(CARGO) test $(CHECKED) --test processes hostile:: -- --test-threads=1 --nocapture
 
 mutants: ## Breaks one rule at a time, and checks that a test notices; SHARD=i/n takes a part
