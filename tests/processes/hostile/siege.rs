@@ -27,6 +27,10 @@ const MOST_EVENTS: usize = 60;
 /// The least throughput during an attack, as a part of the normal one. Attackers and servers share this machine. So if an
 /// attack keeps the attackers busy, the normal one is measured while they are busy, too, but not with the servers.
 const LEAST_THROUGHPUT: f64 = 0.8;
+/// The speed of a disk changes from second to second, so the result of one round is uncertain by this much. An attack whose result
+/// is closer to [`LEAST_THROUGHPUT`], above or below, gets up to [`ROUNDS_WHEN_CLOSE`] times as many rounds.
+const NOISE: f64 = 0.1;
+const ROUNDS_WHEN_CLOSE: usize = 4;
 /// An attack goes on until the servers have acknowledged so many requests meanwhile.
 const LEAST_REQUESTS: u64 = 50;
 
@@ -206,17 +210,18 @@ impl Siege {
     pub(crate) fn endure(&self, story: &Story, plan: Plan) -> Result<String, String> {
         let Story { attack, otherwise, may_disconnect, may_slow_down, .. } = *story;
         let (before, resident, events) = (self.links()?, self.resident()?, self.events());
-        let (mut normal, mut attacked) = (Vec::new(), Vec::new());
-        let (mut most_bytes, mut made) = (0, 0);
-        for _ in 0..plan.rounds {
-            if plan.is_measured {
-                normal.push(self.rate_during(otherwise, plan.round, || Ok(()))?);
+        let (mut ratios, mut most_bytes, mut made) = (Vec::new(), 0, 0);
+        for round in 0..plan.rounds * ROUNDS_WHEN_CLOSE {
+            if round >= plan.rounds && median(&mut ratios).is_none_or(|it| (it - LEAST_THROUGHPUT).abs() > NOISE) {
+                break;
             }
+            let normal = plan.is_measured.then(|| self.rate_during(otherwise, plan.round, || Ok(()))).transpose()?;
             let made_before = CONNECTIONS.load(Ordering::Relaxed);
-            attacked.push(self.rate_during(attack, plan.round, || {
+            let attacked = self.rate_during(attack, plan.round, || {
                 most_bytes = most_bytes.max(self.check_processes(&resident)?);
                 Ok(())
-            })?);
+            })?;
+            ratios.extend(normal.map(|normal| attacked / normal));
             made += CONNECTIONS.load(Ordering::Relaxed) - made_before;
         }
         self.check_leader()?;
@@ -231,13 +236,10 @@ impl Siege {
         if let Some((from, to)) = before.keys().find(|link| now[link].is_disjoint(&before[link]) && !may_disconnect) {
             return Err(format!("server {from} has lost its connection to server {to}"));
         }
-        let ratio = median(&mut attacked) / median(&mut normal);
-        if plan.is_measured && ratio < LEAST_THROUGHPUT && !may_slow_down {
-            return Err(format!("the throughput is {ratio:.2} of the normal one"));
-        }
-        let throughput =
-            if plan.is_measured { format!(", throughput {ratio:.2} of the normal one") } else { String::new() };
-        Ok(format!("{made} connections, {} MiB more memory, {more} events{throughput}", most_bytes >> 20))
+        let report = format!("{made} connections, {} MiB more memory, {more} events", most_bytes >> 20);
+        let Some(ratio) = median(&mut ratios) else { return Ok(report) };
+        let report = format!("{report}, throughput {ratio:.2} of the normal one in {} rounds", ratios.len());
+        if ratio < LEAST_THROUGHPUT && !may_slow_down { Err(report) } else { Ok(report) }
     }
 
     /// How many requests a second are acknowledged while attackers do this. Calls `check` again and again.
@@ -331,7 +333,8 @@ impl Siege {
     }
 }
 
-fn median(rates: &mut [f64]) -> f64 {
-    rates.sort_by(f64::total_cmp);
-    rates.get(rates.len() / 2).copied().unwrap_or(f64::NAN)
+/// Of an even number of ratios, the lower of the two in the middle.
+fn median(ratios: &mut [f64]) -> Option<f64> {
+    ratios.sort_by(f64::total_cmp);
+    ratios.get(ratios.len().checked_sub(1)? / 2).copied()
 }
