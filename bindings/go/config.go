@@ -29,7 +29,7 @@ type Config struct {
 	// leader adds it, by [Group.ChangeMembers].
 	Join []string
 	// Settings by name, such as "election_timeout_ms" or "secret_file", whose path begins at the working directory. The page
-	// docs/guides/operations.md of the library lists all. "lease_ms", "session_expiry_ms", "max_sessions" and
+	// docs/reference/settings.md of the library lists all. "lease_ms", "session_expiry_ms", "max_sessions" and
 	// "session_reply_bytes" are those of the group: they count when it is bootstrapped, and must be the same on all its members.
 	Settings map[string]string
 	// Group is the group's id; by default 1.

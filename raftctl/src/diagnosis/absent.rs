@@ -58,7 +58,8 @@ pub(super) fn finding(survey: &Survey, asked: &Asked, absence: &Absence) -> Find
         ConnectFailure::Untrusted => untrusted(survey, asked, &place).seen([message.clone()]),
         ConnectFailure::Closed => Finding::degraded("connection-closed", format!("{place} closes every connection"))
             .step(format!(
-                "If this lasts, only one side uses encryption. Give {name} and this command the same secret."
+                "A server does so while it starts. If this lasts, only one side uses encryption. Give {name} and this \
+                 command the same secret."
             ))
             .step(OTHER_PROGRAM),
         ConnectFailure::Foreign => Finding::degraded("other-program", format!("another program answers for {place}"))
