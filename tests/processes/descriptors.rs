@@ -1,11 +1,17 @@
 //! Clients leave a server the file descriptors that it needs. A server that lacks descriptors all the same waits, and
 //! continues when it gets one.
 
-use std::net::TcpStream;
+use std::collections::BTreeSet;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
 
+use raft_proto::client::Link;
+use raft_proto::client::wire::{Greeting, Party, read_frame};
+use raft_proto::types::{ClusterId, GroupId};
 use raft_tests::kv::{KvCluster, Setup};
+use raft_tests::linux::connections;
 use raft_tests::resp::Connection;
-use raft_tests::wait::poll;
+use raft_tests::wait::{BOUND, poll};
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
 /// Limits each server to a number of descriptors that is enough for the server and some clients.
@@ -58,6 +64,57 @@ fn idle_clients_leave_descriptors_for_the_log() {
     cluster.finish();
 }
 
+/// One server with 400 descriptors, and the address of its port for the library's clients.
+fn server_with_client_port() -> (KvCluster, SocketAddr) {
+    let wrapper = ["sh", "-c", "ulimit -n 400 && exec \"$@\"", "sh"].map(str::to_owned).to_vec();
+    let mut cluster = KvCluster::prepare(Setup { wrapper, ..Setup::new(1) });
+    let port = cluster.address(11);
+    cluster.configure(1, "client_listen", port);
+    cluster.start_all();
+    cluster.leader();
+    (cluster, port)
+}
+
+fn connections_at(cluster: &KvCluster, port: SocketAddr) -> usize {
+    // The system may list a connection twice while others come and go.
+    connections(cluster.process(1)).into_iter().filter(|(own, _)| *own == port).collect::<BTreeSet<_>>().len()
+}
+
+/// A client of the library that only reads, if the server welcomes it.
+fn welcomed_reader(port: SocketAddr) -> Option<TcpStream> {
+    let party = Party::Client { group: GroupId(1), name: None, writes: false };
+    let hello = Link::new(&ClusterId::new("test").expect("a name"), party, None).take_output().expect("a hello");
+    let (mut stream, mut length) = (TcpStream::connect(port).expect("it listens"), [0; 4]);
+    stream.set_read_timeout(Some(BOUND)).expect("a socket");
+    stream.write_all(&hello).and_then(|()| stream.read_exact(&mut length)).ok()?;
+    let mut frame = vec![0; u32::from_le_bytes(length) as usize];
+    stream.read_exact(&mut frame).expect("a whole greeting");
+    matches!(read_frame(&frame), Ok(Greeting::Welcome { .. })).then_some(stream)
+}
+
+#[test]
+fn idle_clients_give_way_at_half_of_the_descriptors() {
+    let (cluster, port) = server_with_client_port();
+    let _clients: Vec<_> = (0..400).map(|_| welcomed_reader(port).expect("a welcome")).collect();
+    poll("200 clients", || (connections_at(&cluster, port) == 200).then_some(()));
+}
+
+#[test]
+fn the_port_of_clients_leaves_the_last_descriptors() {
+    let (cluster, port) = server_with_client_port();
+    let mut unknown_clients = Vec::new();
+    for _ in 0..400 {
+        let mut stream = TcpStream::connect(port).expect("it listens");
+        stream.write_all(b"R").expect("it is connected");
+        unknown_clients.push(stream);
+    }
+    poll("a warning", || cluster.output(1).contains("few file descriptors left").then_some(()));
+    let count = connections_at(&cluster, port);
+    assert!(count < 300, "{count} connections");
+    drop(unknown_clients);
+    poll("a welcome", || welcomed_reader(port));
+}
+
 #[test]
 fn servers_recover_from_a_lack_of_descriptors() {
     let mut cluster = KvCluster::start(setup());
@@ -70,6 +127,8 @@ fn servers_recover_from_a_lack_of_descriptors() {
         let _ = write(&mut servers);
         cluster.ids().into_iter().find(|&id| cluster.output(id).contains("RLIMIT_NOFILE"))
     });
+    let _unknown_peer = TcpStream::connect(cluster.address(1)).expect("it listens");
+    poll("a warning of the listener", || cluster.output(1).contains("no connection can be accepted").then_some(()));
     limit_descriptors(&cluster, usual);
     for _ in 0..WRITES {
         poll("a write after the lack", || write(&mut servers));

@@ -54,6 +54,8 @@ pub enum Topic {
     Plaintext,
     /// The setting `initial_members` lacks a voter.
     InitialMembers,
+    /// The process lacks file descriptors for a connection.
+    Descriptors,
 }
 
 impl Topic {
@@ -66,7 +68,7 @@ impl Topic {
             | Self::Outdated(group)
             | Self::Snapshot(group)
             | Self::Digest(group) => Some(group),
-            Self::Refusal | Self::Violation | Self::Plaintext | Self::InitialMembers => None,
+            Self::Refusal | Self::Violation | Self::Plaintext | Self::InitialMembers | Self::Descriptors => None,
         }
     }
 }

@@ -29,6 +29,7 @@ use self::rate_limit::RateLimit;
 use self::security::HANDSHAKES_PER_ITERATION;
 pub(crate) use self::security::Security;
 use super::resolve::Resolver;
+use crate::os::descriptors;
 use crate::os::forks::Unshared;
 use crate::os::sockets::{configure, configure_accepted};
 
@@ -253,6 +254,12 @@ impl Sockets {
                     if has_ended(&stream) {
                         continue;
                     }
+                    if self.limits.spares_descriptors && descriptors::is_reserved(&stream) {
+                        let text = "closed a new connection: the process has few file descriptors left, and the log and the \
+                                    members need them. Raise the limit of open files (RLIMIT_NOFILE)";
+                        self.warn_about(About::UnknownPeer, Topic::Descriptors, text);
+                        continue;
+                    }
                     configure_accepted(&stream, self.limits.user_timeout);
                     let id = ConnectionId(self.next_accepted);
                     self.next_accepted += 2;
@@ -264,6 +271,11 @@ impl Sockets {
                 }
                 Err(error) => {
                     // The system lacks descriptors or memory.
+                    let text = format!(
+                        "no connection can be accepted: {error}. Raise the limit of open files (RLIMIT_NOFILE), or free \
+                         descriptors or memory"
+                    );
+                    self.warn_about(About::UnknownPeer, Topic::Descriptors, text);
                     self.accept_error = Some(error.to_string());
                     return self.pause(now + ACCEPT_PAUSE);
                 }

@@ -144,7 +144,7 @@ impl Watch {
         let failure = result.err();
         let is_lasting = failure.is_some() && failure == state.failure;
         if let Some(reason) = failure.as_ref().filter(|_| is_lasting) {
-            let warning = format!("the changed credentials cannot be used, and the earlier ones stay: {reason}");
+            let warning = format!("the files with credentials cannot be used, and the earlier ones stay: {reason}");
             self.warn(state, warning);
         }
         if failure.is_none() && state.failure.is_some() {

@@ -207,7 +207,11 @@ impl Endpoint {
         let (limit, writes) = (self.shared.settings.client_connections, writes && !is_read_only);
         if self.clients.counts.connections >= limit as u64 {
             let full = || {
-                refusal(false, format!("the member has no place for another client (client_connections is {limit})"))
+                let text = format!(
+                    "the member has no place for another client: it takes {limit}, by client_connections or half of its \
+                     limit of open files"
+                );
+                refusal(false, text)
             };
             let displaced = self.clients.displaced_by(now, name, writes).ok_or_else(full)?;
             self.clients.close(now, displaced, &mut self.shared.effects);
