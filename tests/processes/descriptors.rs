@@ -1,15 +1,14 @@
 //! Clients leave a server the file descriptors that it needs. A server that lacks descriptors all the same waits, and
 //! continues when it gets one.
 
-use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
+use raft_engine::generate_secret;
 use raft_proto::client::Link;
 use raft_proto::client::wire::{Greeting, Party, read_frame};
 use raft_proto::types::{ClusterId, GroupId};
 use raft_tests::kv::{KvCluster, Setup};
-use raft_tests::linux::connections;
 use raft_tests::resp::Connection;
 use raft_tests::wait::{BOUND, poll};
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
@@ -64,20 +63,26 @@ fn idle_clients_leave_descriptors_for_the_log() {
     cluster.finish();
 }
 
-/// One server with 400 descriptors, and the address of its port for the library's clients.
-fn server_with_client_port() -> (KvCluster, SocketAddr) {
-    let wrapper = ["sh", "-c", "ulimit -n 400 && exec \"$@\"", "sh"].map(str::to_owned).to_vec();
+/// One server with these settings that may have 400 descriptors, and the address of its port for the library's clients. Its host
+/// holds the 100 with the highest numbers.
+fn server_with_client_port(settings: &[(&str, String)]) -> (KvCluster, SocketAddr) {
+    let script = r#"ulimit -n 400 && for n in {300..399}; do eval "exec $n</dev/null"; done && exec "$@""#;
+    let wrapper = ["bash", "-c", script, "bash"].map(str::to_owned).to_vec();
     let mut cluster = KvCluster::prepare(Setup { wrapper, ..Setup::new(1) });
     let port = cluster.address(11);
     cluster.configure(1, "client_listen", port);
+    settings.iter().for_each(|(key, value)| cluster.configure(1, key, value));
     cluster.start_all();
     cluster.leader();
     (cluster, port)
 }
 
-fn connections_at(cluster: &KvCluster, port: SocketAddr) -> usize {
-    // The system may list a connection twice while others come and go.
-    connections(cluster.process(1)).into_iter().filter(|(own, _)| *own == port).collect::<BTreeSet<_>>().len()
+/// The server has warned its host, and has kept descriptors free: the reserve is 100, and it counts after 25 connections.
+fn assert_reserve(cluster: &KvCluster) {
+    let output = poll("a warning", || Some(cluster.output(1)).filter(|it| it.contains("few file descriptors left")));
+    assert!(!output.contains("no connection can be accepted"), "{output}");
+    let open = std::fs::read_dir(format!("/proc/{}/fd", cluster.process(1))).expect("it runs").count();
+    assert!(open <= 380, "{open} descriptors");
 }
 
 /// A client of the library that only reads, if the server welcomes it.
@@ -93,26 +98,26 @@ fn welcomed_reader(port: SocketAddr) -> Option<TcpStream> {
 }
 
 #[test]
-fn idle_clients_give_way_at_half_of_the_descriptors() {
-    let (cluster, port) = server_with_client_port();
+fn idle_clients_give_way_before_descriptors_run_out() {
+    let (cluster, port) = server_with_client_port(&[]);
     let _clients: Vec<_> = (0..400).map(|_| welcomed_reader(port).expect("a welcome")).collect();
-    poll("200 clients", || (connections_at(&cluster, port) == 200).then_some(()));
+    assert_reserve(&cluster);
 }
 
 #[test]
-fn the_port_of_clients_leaves_the_last_descriptors() {
-    let (cluster, port) = server_with_client_port();
-    let mut unknown_clients = Vec::new();
-    for _ in 0..400 {
-        let mut stream = TcpStream::connect(port).expect("it listens");
-        stream.write_all(b"R").expect("it is connected");
-        unknown_clients.push(stream);
+fn unknown_peers_give_way_before_descriptors_run_out() {
+    let secret = || generate_secret().expect("random numbers");
+    for settings in [&[][..], &[("secret", secret()), ("client_secret", secret())]] {
+        let (cluster, port) = server_with_client_port(settings);
+        let first_byte: &[u8] = if settings.is_empty() { b"R" } else { b"\x16" };
+        let mut unknown_peers = Vec::new();
+        for address in [[cluster.address(1); 70].as_slice(), &[port; 330]].concat() {
+            unknown_peers.push(TcpStream::connect(address).expect("it listens"));
+            // The server may have closed it already.
+            let _ = unknown_peers.last().expect("it was added").write_all(first_byte);
+        }
+        assert_reserve(&cluster);
     }
-    poll("a warning", || cluster.output(1).contains("few file descriptors left").then_some(()));
-    let count = connections_at(&cluster, port);
-    assert!(count < 300, "{count} connections");
-    drop(unknown_clients);
-    poll("a welcome", || welcomed_reader(port));
 }
 
 #[test]

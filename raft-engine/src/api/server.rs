@@ -92,7 +92,6 @@ impl Server {
         if !config.proves_names() {
             config.settings.replace_after = None;
         }
-        config.fit_clients_to_descriptors();
         let of_clients = load_credentials(&config.client_sources, &config.owner()).map_err(at_client_port)?;
         let directory_lock = Arc::new(DirectoryLock::acquire(Directory::make(&config.data_dir)?)?);
         let directory = directory_lock.directory();

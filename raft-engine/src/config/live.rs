@@ -1,7 +1,6 @@
 //! Which settings change while the server runs: timeouts, limits, and the level of the log.
 
 use super::{CLIENT_PORT, Config, ConfigError, ENCRYPTION, Plaintext};
-use crate::os::descriptors;
 
 impl Config {
     /// The configuration of a running server, after these settings have changed.
@@ -18,13 +17,7 @@ impl Config {
         }
         changed.check()?;
         changed.settings.check().map_err(|message| ConfigError::Conflict { message })?;
-        changed.fit_clients_to_descriptors();
         Ok(changed)
-    }
-
-    /// Lowers `client_connections`, so that idle clients give way before the process runs out of file descriptors.
-    pub(crate) fn fit_clients_to_descriptors(&mut self) {
-        self.settings.client_connections = self.settings.client_connections.min(descriptors::most_clients());
     }
 
     /// Whether every peer must prove its name. Otherwise any program could claim that of a member, and replace it.

@@ -160,7 +160,7 @@ impl Config {
     /// | `plaintext` | `loopback`, `anywhere`, `migrate` |
     /// | `client_listen` | `HOST:PORT`: opens the port for [clients](crate::Client), for all groups of the server |
     /// | `client_address` | `HOST:PORT` that clients are told, if they cannot dial `client_listen` as it is |
-    /// | `client_connections`, `client_bytes` | the most connections of clients (at most half of `RLIMIT_NOFILE`), and what their calls and answers may hold |
+    /// | `client_connections`, `client_bytes` | the most connections of clients, and what their calls and answers may hold |
     /// | `client_secret`, `client_secret_file`, `client_tls_ca`, `client_tls_certificate`, `client_tls_key`, `client_tls_identity`, `client_plaintext` | as without `client_`, for that port. Clients get [credentials](crate::issue_credentials), and never the secret |
     /// | `peer.ID` | `HOST:PORT`: connect to server ID here; for the own id, the address to tell the peers |
     ///

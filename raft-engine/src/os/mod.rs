@@ -7,7 +7,6 @@
 //! All `unsafe` of this crate is here.
 
 pub(crate) mod clock;
-pub(crate) mod descriptors;
 pub(crate) mod forks;
 pub(crate) mod sockets;
 pub(crate) mod sync;

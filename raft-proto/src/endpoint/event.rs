@@ -178,6 +178,8 @@ pub enum Event {
     /// The server has these settings from now on. They are [checked](Settings::check), and differ from the old ones only in timeouts
     /// and limits.
     Configure(Box<Settings>),
+    /// Whether the process has few file descriptors left. While it has, a new client can only take the place of another one.
+    Descriptors { are_scarce: bool },
     /// The host closes the server. Every open request ends, and nothing more is sent.
     Close,
 }

@@ -60,6 +60,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use self::clients::PLACES_WHILE_SCARCE;
 pub use self::context::Me;
 pub use self::counts::{ForwardCounts, RareCounts};
 pub use self::event::{ConnectionId, Consistency, Effect, Event, HostEvent, MemberSpec, Question, Request, StartMode};
@@ -321,6 +322,7 @@ impl Endpoint {
             Event::Report { group, report } => self.with_group(now, group, |group, cx| group.report(cx, report)),
             Event::Answered { request_id, answer } => self.clients.answered(request_id, *answer),
             Event::Configure(settings) => self.configure(now, *settings),
+            Event::Descriptors { are_scarce } => self.clients.are_descriptors_scarce = are_scarce,
             Event::Close => self.on_close(now),
         }
     }

@@ -18,8 +18,6 @@ pub(crate) struct Limits {
     pub(super) first_accepted: ConnectionId,
     /// The most accepted connections at once. Further ones are closed immediately.
     pub(super) accepted: usize,
-    /// Whether a connection is closed immediately if it has one of the last file descriptors of the process.
-    pub(super) spares_descriptors: bool,
     /// The most connections in their TLS handshake. When another one comes, a random one goes: so a flood keeps no peer out.
     pub(super) unknown_peers: usize,
     /// Before that, the listener waits until the oldest of them has had this time. Thousands of clients may dial at once, and
@@ -47,7 +45,6 @@ impl Limits {
             first_token: 1,
             first_accepted: ConnectionId(1),
             accepted: 256 + 8,
-            spares_descriptors: false,
             unknown_peers: 64,
             handshake_time: Duration::ZERO,
             buffer_bytes: crate::os::RECEIVE_BUFFER_BYTES,
@@ -64,7 +61,6 @@ impl Limits {
             first_token: 1 << 30,
             first_accepted: ConnectionId::FIRST_OF_CLIENTS,
             accepted: connections + 512,
-            spares_descriptors: true,
             unknown_peers: 256,
             handshake_time: Duration::from_millis(250),
             share_bytes: 64 << 10,

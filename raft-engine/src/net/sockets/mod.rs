@@ -4,6 +4,7 @@
 
 mod connection;
 mod deadlines;
+mod descriptors;
 mod dials;
 mod limits;
 mod rate_limit;
@@ -17,19 +18,19 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use mio::net::{TcpListener, TcpStream};
 use mio::{Interest, Registry, Token};
-use raft_proto::endpoint::{About, ConnectionId, Event, EventLimit, Frame, HostEvent, Topic};
+use raft_proto::endpoint::{About, ConnectionId, Event, EventLimit, Frame, HostEvent, PLACES_WHILE_SCARCE, Topic};
 use raft_proto::types::Time;
 use rustix::net::RecvFlags;
 
 use self::connection::{Connection, Layer, Progress, State};
 use self::deadlines::Deadlines;
+use self::descriptors::Descriptors;
 use self::dials::Unresolved;
 pub(crate) use self::limits::{Limits, user_timeout};
 use self::rate_limit::RateLimit;
 use self::security::HANDSHAKES_PER_ITERATION;
 pub(crate) use self::security::Security;
 use super::resolve::Resolver;
-use crate::os::descriptors;
 use crate::os::forks::Unshared;
 use crate::os::sockets::{configure, configure_accepted};
 
@@ -75,6 +76,7 @@ pub(crate) struct Sockets {
     /// The listener pauses until then, and the poll does not report it.
     accept_at: Option<Time>,
     accept_error: Option<String>,
+    descriptors: Descriptors,
     security: Security,
     /// Events for the host.
     host_events: Vec<HostEvent>,
@@ -114,6 +116,7 @@ impl Sockets {
             next_accepted: limits.first_accepted.0,
             accept_at: None,
             accept_error: None,
+            descriptors: Descriptors::default(),
             security,
             host_events: Vec::new(),
             event_limit: EventLimit::default(),
@@ -254,12 +257,7 @@ impl Sockets {
                     if has_ended(&stream) {
                         continue;
                     }
-                    if self.limits.spares_descriptors && descriptors::is_reserved(&stream) {
-                        let text = "closed a new connection: the process has few file descriptors left, and the log and the \
-                                    members need them. Raise the limit of open files (RLIMIT_NOFILE)";
-                        self.warn_about(About::UnknownPeer, Topic::Descriptors, text);
-                        continue;
-                    }
+                    self.count_descriptors(now, events);
                     configure_accepted(&stream, self.limits.user_timeout);
                     let id = ConnectionId(self.next_accepted);
                     self.next_accepted += 2;
@@ -290,6 +288,25 @@ impl Sockets {
                 Err(_) => self.accept_at = Some(now + ACCEPT_PAUSE),
             }
         }
+    }
+
+    /// Finds out, now and then, whether descriptors are scarce. The endpoint limits clients by that.
+    fn count_descriptors(&mut self, now: Time, events: &mut Vec<Event>) {
+        if !self.descriptors.take(now, &self.registry) {
+            return;
+        }
+        let are_scarce = self.descriptors.are_scarce;
+        events.push(Event::Descriptors { are_scarce });
+        if are_scarce {
+            let text = "the process has few file descriptors left, so a new client can only take the place of another one. \
+                        Raise the limit of open files (RLIMIT_NOFILE)";
+            self.warn_about(About::UnknownPeer, Topic::Descriptors, text);
+        }
+    }
+
+    /// How many connections of a kind there may be now, if there are `usual` places for it.
+    fn places_for(&self, usual: usize) -> usize {
+        if self.descriptors.are_scarce { usual.min(PLACES_WHILE_SCARCE) } else { usual }
     }
 
     /// Pauses the listener until then. New connections wait in the system.
@@ -468,7 +485,7 @@ impl Sockets {
                         self.to_read.push(place);
                     }
                 }
-                if let Some(place) = self.deadlines.closed_beyond(MAX_CLOSED) {
+                while let Some(place) = self.deadlines.closed_beyond(self.places_for(MAX_CLOSED)) {
                     self.remove(place);
                 }
             }

@@ -88,16 +88,17 @@ impl Sockets {
         let may_be_plain = self.security.is_migrating();
         connection.layer = Layer::Awaited { credentials: credentials.clone(), may_be_plain };
         connection.state = State::Securing { until: now + HANDSHAKE_TIME };
-        if self.handshakes_have_no_place_until().is_some() {
+        while self.handshakes_have_no_place_until().is_some() {
             let have_had_time = self.deadlines.unknown_peers_until(now + (HANDSHAKE_TIME - self.limits.handshake_time));
-            self.security.random.choice(have_had_time).map(|place| self.remove(place));
+            let Some(place) = self.security.random.choice(have_had_time) else { break };
+            self.remove(place);
         }
         let _ = self.insert(connection);
     }
 
     /// If all places for handshakes are taken: when the first of them may be taken away.
     pub(super) fn handshakes_have_no_place_until(&self) -> Option<Time> {
-        let until = self.deadlines.first_of_unknown_peers(self.limits.unknown_peers)?;
+        let until = self.deadlines.first_of_unknown_peers(self.places_for(self.limits.unknown_peers))?;
         let accepted_at = Time(until.0 - HANDSHAKE_TIME.as_nanos() as u64);
         Some(accepted_at + self.limits.handshake_time)
     }

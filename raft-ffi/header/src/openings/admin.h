@@ -57,7 +57,7 @@
  * | peer.ID                   |            | "host:port": connect to server ID here, not at its own address          |
  * | client_listen             |            | "host:port": opens the port for clients that are no members             |
  * | client_address            |            | the address that clients are told, if it is another one                 |
- * | client_connections        | 16384      | the most clients; at most half of RLIMIT_NOFILE                         |
+ * | client_connections        | 16384      | the most connections of clients                                         |
  * | client_bytes              | 67108864   | what the calls and answers of all clients may hold                      |
  * | client_secret[_file]      |            | as secret and secret_file, for that port. Never the same secret         |
  * | client_tls_...            |            | as tls_ca, tls_certificate, tls_key and tls_identity, for that port     |

@@ -20,6 +20,8 @@ use crate::types::{ClientName, ClusterId, ConnectionId, GroupId, ServerId, Subje
 const MAX_OPERATORS: usize = 8;
 /// The most connections at the port of clients whose hello is not complete.
 const MAX_UNKNOWN_CLIENTS: usize = 256;
+/// While file descriptors are scarce, each kind of connection that can give way is still sure of so many places.
+pub const PLACES_WHILE_SCARCE: usize = 8;
 /// A recovery that takes longer may never end. Until then, an operator connects again, and so gets a server that is ready.
 const LONG_RECOVERY: Duration = Duration::from_secs(1);
 
@@ -42,6 +44,7 @@ impl Clients {
         effects: &mut Vec<Effect>,
     ) {
         let (unknown, most) = match id.is_of_client() {
+            true if self.are_descriptors_scarce => (&mut self.unknown[1], PLACES_WHILE_SCARCE),
             true => (&mut self.unknown[1], MAX_UNKNOWN_CLIENTS),
             false => (&mut self.unknown[0], MAX_OPERATORS),
         };
@@ -205,13 +208,14 @@ impl Endpoint {
         }
         let (view, versions) = self.view_for_welcome(group).map_err(|text| refusal(false, text))?;
         let (limit, writes) = (self.shared.settings.client_connections, writes && !is_read_only);
-        if self.clients.counts.connections >= limit as u64 {
+        let count = self.clients.counts.connections as usize;
+        if count >= limit || self.clients.are_descriptors_scarce && count >= PLACES_WHILE_SCARCE {
             let full = || {
-                let text = format!(
-                    "the member has no place for another client: it takes {limit}, by client_connections or half of its \
-                     limit of open files"
-                );
-                refusal(false, text)
+                let reason = match count >= limit {
+                    true => format!("client_connections is {limit}"),
+                    false => "it has few file descriptors left: raise its RLIMIT_NOFILE".into(),
+                };
+                refusal(false, format!("the member has no place for another client ({reason})"))
             };
             let displaced = self.clients.displaced_by(now, name, writes).ok_or_else(full)?;
             self.clients.close(now, displaced, &mut self.shared.effects);

@@ -27,6 +27,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+pub use self::admission::PLACES_WHILE_SCARCE;
 use self::calls::{Gathered, Pending};
 use self::connection::{Caller, Connection, Party};
 use self::views::Served;
@@ -66,6 +67,8 @@ pub(super) struct Clients {
     sweep_at: Option<Time>,
     /// When the server began to make its recovered log durable.
     first_iteration_at: Option<Time>,
+    /// What the last `Event::Descriptors` said.
+    pub(super) are_descriptors_scarce: bool,
     pub(super) counts: ClientCounts,
 }
 

@@ -335,7 +335,8 @@ fn the_listener_pauses_after_it_has_accepted() {
     drop(std::net::TcpStream::connect(listening.address).unwrap());
     let _first = std::net::TcpStream::connect(listening.address).unwrap();
     listening.sockets.accept(Time(0), &mut listening.events);
-    assert_eq!((listening.connections().count(), listening.events.len()), (1, 1));
+    let accepted = listening.events.iter().filter(|event| matches!(event, Event::Accepted { .. }));
+    assert_eq!((listening.connections().count(), accepted.count()), (1, 1));
     let _second = std::net::TcpStream::connect(listening.address).unwrap();
     let mut polled = Events::with_capacity(8);
     listening.poll.poll(&mut polled, Some(Duration::ZERO)).unwrap();

@@ -272,3 +272,23 @@ fn a_client_that_writes_takes_the_place_of_one_that_waits() {
     cluster.writer(1, 2, "shop");
     assert_eq!(cluster.replies(&mut watcher).last(), Some(&None));
 }
+
+#[test]
+fn clients_do_not_grow_while_descriptors_are_scarce() {
+    let mut cluster = Cluster::with_settings(1, |_, _| ());
+    let subject = Subject::Client(name("shop"));
+    cluster.handle(1, Event::Descriptors { are_scarce: true });
+    let mut watchers = Vec::new();
+    for number in 0..8 {
+        watchers.push(cluster.client(1, number, subject, false));
+        cluster.call(&watchers[number as usize], [query(1, 60_000, "wait")]);
+    }
+    let mut late = cluster.client(1, 8, subject, false);
+    let replies = cluster.replies(&mut late);
+    assert!(matches!(&replies[..], [Some(Heard::Refused { is_final: false, text }), None] if text.contains("NOFILE")));
+    cluster.writer(1, 9, "shop");
+    cluster.handle(1, Event::Descriptors { are_scarce: false });
+    cluster.writer(1, 10, "shop");
+    let ends = watchers.iter_mut().map(|watcher| cluster.replies(watcher).pop());
+    assert_eq!(ends.filter(|last| *last == Some(None)).count(), 1);
+}
