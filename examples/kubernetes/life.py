@@ -7,6 +7,7 @@ A client writes all the time. No step needs a person, and no acknowledged write 
 """
 
 import argparse
+import os
 import random
 import statistics
 import subprocess
@@ -21,6 +22,8 @@ from pods import MANIFEST, PORT, Client, Error, StatefulSet, isolate, until
 # other work, times say little. So a sample only prints them.
 BACK_WITHIN_SECONDS = 2
 PAUSE_SECONDS = 0.05
+# The disk stalls if it takes longer for one block.
+STALL_SECONDS = 0.02
 
 
 class Writer(threading.Thread):
@@ -63,10 +66,31 @@ class Writer(threading.Thread):
         return ends()[0] - now
 
 
+class DiskProbe(threading.Thread):
+    """Writes to the disk of the pods without any server. While that stalls, no server can acknowledge a write either."""
+
+    def __init__(self, folder):
+        super().__init__(daemon=True)
+        self.file = os.open(folder / "probe", os.O_WRONLY | os.O_CREAT | os.O_DSYNC)
+        self.stalls = []  # when each began and ended
+
+    def run(self):
+        while True:
+            began = time.monotonic()
+            os.pwrite(self.file, bytes(4096), 0)
+            if time.monotonic() - began > STALL_SECONDS:
+                self.stalls.append((began, time.monotonic()))
+            time.sleep(0.005)
+
+    def stalled(self, start, end):
+        """For how many seconds the disk stalled between two times."""
+        return sum(max(0, min(end, ended) - max(start, began)) for began, ended in self.stalls)
+
+
 class Life:
     def __init__(self, cluster, seed):
         self.cluster, self.pods, self.random = cluster, cluster.pods, random.Random(seed)
-        self.writer = Writer(cluster)
+        self.writer, self.disk = Writer(cluster), DiskProbe(cluster.folder)
         self.marks, self.back, self.pauses = [], [], []
 
     def bootstrap(self):
@@ -76,6 +100,7 @@ class Life:
             until(pod.is_alive, f"{pod.name} is alive")
             assert not pod.is_ready()
         self.writer.start()
+        self.disk.start()
         self.cluster.publish()
         self.settle()
 
@@ -118,7 +143,7 @@ class Life:
             time.sleep(self.cluster.min_ready_seconds)
         self.writer.wait()
         ends = [ended for _, ended in self.writer.acknowledged[first:]]
-        self.pauses.append(max(later - earlier for earlier, later in zip(ends, ends[1:])))
+        self.pauses.append([(later - earlier, self.disk.stalled(earlier, later)) for earlier, later in zip(ends, ends[1:])])
         self.writer.endpoints, self.writer.interval = list(self.pods), 0.02
         self.settle()
 
@@ -181,8 +206,12 @@ def report(life):
     late = [it for it in life.back if it[0] > BACK_WITHIN_SECONDS]
     for seconds, how, count, volume in late:
         print(f"  late: {seconds:.2f} s after {count} lost their {how}{', and one its volume' if volume else ''}")
-    print("longest pause of writes in each rolling restart:", ", ".join(f"{1000 * it:.0f} ms" for it in life.pauses) or "none")
-    return not late and all(pause < PAUSE_SECONDS for pause in life.pauses)
+    longest = [f"{1000 * max(pauses)[0]:.0f} ms" for pauses in life.pauses]
+    print("longest pause of writes in each rolling restart:", ", ".join(longest) or "none")
+    long = [it for pauses in life.pauses for it in pauses if it[0] >= PAUSE_SECONDS]
+    for pause, stalled in long:
+        print(f"  a pause of {1000 * pause:.0f} ms, in which the disk stalled for {1000 * stalled:.0f} ms")
+    return not late and all(pause - stalled < PAUSE_SECONDS for pause, stalled in long)
 
 
 def main():
