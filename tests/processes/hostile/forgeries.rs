@@ -90,11 +90,20 @@ pub(crate) fn strange_leaders(targets: &Targets) {
 
 /// Says impossible things of every kind, as an unknown peer and as each of the members.
 pub(crate) fn impossible_messages(targets: &Targets) {
+    say_impossible(targets, &targets.servers);
+}
+
+/// The same, but as one follower only. The leader and the other follower stay connected, and are a quorum.
+pub(crate) fn impossible_follower(targets: &Targets) {
+    say_impossible(targets, &targets.followers[..1]);
+}
+
+fn say_impossible(targets: &Targets, posed_as: &[(u64, SocketAddr)]) {
     let lineage = learn_lineage(targets.any());
-    let members: Vec<Mask> = (targets.servers.iter())
+    let members: Vec<Mask> = (posed_as.iter())
         .filter_map(|(_, address)| Some(Mask::like(Forger::dial(*address, Mask::invented())?.peer())))
         .collect();
-    assert_eq!(members.len(), targets.servers.len(), "every server says which one it is");
+    assert_eq!(members.len(), posed_as.len(), "every server says which one it is");
     let messages = impossible(targets.term);
     while !targets.is_over() {
         let message = messages[fastrand::usize(..messages.len())].clone();

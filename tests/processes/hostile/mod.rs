@@ -28,11 +28,15 @@ const BY_UNKNOWN_PEERS: [Story; 7] = [
 ];
 
 /// Attacks by programs that speak the wire format. TLS keeps them out.
-const BY_FORGERS: [Story; 9] = [
+const BY_FORGERS: [Story; 10] = [
     Story::new("questions for the cluster's name", forgeries::questions),
     Story::new("directories that are said to be copies", forgeries::false_copies),
     Story::new("an unknown peer that claims to lead", forgeries::strange_leaders),
-    Story::new("impossible messages of every kind", forgeries::impossible_messages).is_slow().may_disconnect(),
+    Story::new("impossible messages of a follower", forgeries::impossible_follower).is_slow().may_disconnect(),
+    Story::new("impossible messages of every member", forgeries::impossible_messages)
+        .is_slow()
+        .may_disconnect()
+        .may_slow_down(),
     Story::new("the greatest values of every field", forgeries::greatest_values)
         .is_slow()
         .may_disconnect()
