@@ -211,7 +211,7 @@ def report(life):
     long = [it for pauses in life.pauses for it in pauses if it[0] >= PAUSE_SECONDS]
     for pause, stalled in long:
         print(f"  a pause of {1000 * pause:.0f} ms, in which the disk stalled for {1000 * stalled:.0f} ms")
-    return not late and all(pause - stalled < PAUSE_SECONDS for pause, stalled in long)
+    return not late and not long
 
 
 def main():

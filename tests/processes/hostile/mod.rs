@@ -33,10 +33,7 @@ const BY_FORGERS: [Story; 10] = [
     Story::new("directories that are said to be copies", forgeries::false_copies),
     Story::new("an unknown peer that claims to lead", forgeries::strange_leaders),
     Story::new("impossible messages of a follower", forgeries::impossible_follower).is_slow().may_disconnect(),
-    Story::new("impossible messages of every member", forgeries::impossible_messages)
-        .is_slow()
-        .may_disconnect()
-        .may_slow_down(),
+    Story::new("impossible messages of every member", forgeries::impossible_messages).is_slow().may_disconnect(),
     Story::new("the greatest values of every field", forgeries::greatest_values)
         .is_slow()
         .may_disconnect()
