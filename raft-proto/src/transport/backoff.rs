@@ -38,12 +38,12 @@ impl Backoff {
         self.failures
     }
 
-    /// A dial failed, or its connection ended before the handshake was done. The next wait is between half and all of a
-    /// time that doubles with each failure.
-    pub fn failed(&mut self, now: Time) {
+    /// A dial failed, or its connection ended. The next wait begins at `since`, and is between half and all of a time that
+    /// doubles with each failure.
+    pub fn failed(&mut self, since: Time) {
         let doubled = self.shortest.saturating_mul(1 << self.failures.min(20));
         self.failures = self.failures.saturating_add(1);
-        self.wait(doubled.min(self.longest), now);
+        self.wait(doubled.min(self.longest), since);
     }
 
     /// The peer refused us for a reason that a quick retry does not change. The next wait is the longest.
@@ -52,16 +52,16 @@ impl Backoff {
         self.wait(self.longest, now);
     }
 
-    /// A handshake succeeded. When that connection breaks, the next dial can start at once.
+    /// The peer can be reached: earlier failures no longer count.
     pub fn succeeded(&mut self) {
         self.failures = 0;
         self.deadline = Time(0);
     }
 
     /// Never shortens a wait: after a refusal, the end of the same connection must not count as another failure.
-    fn wait(&mut self, most: Duration, now: Time) {
+    fn wait(&mut self, most: Duration, since: Time) {
         let nanos = u64::try_from(most.as_nanos()).unwrap_or(u64::MAX);
-        let deadline = now + Duration::from_nanos(self.random.u64(nanos / 2..=nanos));
+        let deadline = since + Duration::from_nanos(self.random.u64(nanos / 2..=nanos));
         self.deadline = self.deadline.max(deadline);
     }
 }

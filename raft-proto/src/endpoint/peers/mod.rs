@@ -597,7 +597,8 @@ impl Peers {
         {
             if link.dialled == Some(id) {
                 link.dialled = None;
-                link.backoff.failed(now);
+                // The wait only limits how often a peer is dialled. A connection that has served for a while is replaced at once.
+                link.backoff.failed(peer.and(stream.dialled_at).unwrap_or(now));
             }
             link.is_refusing = refused && peer.is_none();
             let was_check = link.check.take_if(|(check, _)| *check == id).is_some();

@@ -2,6 +2,7 @@
 
 mod capacity;
 mod clients;
+mod dials;
 mod greatest;
 mod host_events;
 mod operators;
