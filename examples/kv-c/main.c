@@ -17,7 +17,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { GROUP = 1, DESCRIPTORS_FOR_LIBRARY = 64, END_SECONDS = 2, DISPATCH_MS = 10 };
+enum { GROUP = 1, RESERVE_MAX = 64, END_SECONDS = 2, DISPATCH_MS = 10, ACCEPT_PAUSE_MS = 50 };
 
 static const char USAGE[] =
     "usage: kv --cluster NAME --id N --data DIR --raft HOST:PORT --resp HOST:PORT\n"
@@ -238,35 +238,48 @@ static int catch_signals(void) {
     return signal_pipe[0];
 }
 
-/* Raises the limit of descriptors as far as the system allows. */
-static size_t clients_allowed(void) {
+/* Raises the limit of descriptors as far as the system allows, and returns how many must stay free. That is less than the
+ * library keeps from its own clients, so those cannot keep Redis clients out. */
+static int raise_descriptor_limit(void) {
     struct rlimit limit;
     getrlimit(RLIMIT_NOFILE, &limit);
     /* macOS refuses more than 10,240, even if there is no hard limit. */
     limit.rlim_cur = limit.rlim_max == RLIM_INFINITY ? 10240 : limit.rlim_max;
     setrlimit(RLIMIT_NOFILE, &limit);
     getrlimit(RLIMIT_NOFILE, &limit);
-    return limit.rlim_cur > CLIENTS_MAX + DESCRIPTORS_FOR_LIBRARY ? CLIENTS_MAX
-           : limit.rlim_cur > DESCRIPTORS_FOR_LIBRARY            ? (size_t)limit.rlim_cur - DESCRIPTORS_FOR_LIBRARY
-                                                                 : 1;
+    return limit.rlim_cur / 8 < RESERVE_MAX ? (int)(limit.rlim_cur / 8) : RESERVE_MAX;
 }
 
 /* ---- The loop ---- */
 
-static void accept_client(struct server *server) {
+/* The library takes descriptors for its own clients, so the free ones must be counted. A copy gets the next free number. */
+static bool is_reserve_free(const struct server *server) {
+    for (int found = 0, copy = -1; found < server->reserve; found++) {
+        copy = fcntl(server->listener, F_DUPFD_CLOEXEC, copy + 1);
+        if (copy < 0) {
+            return false;
+        }
+        close(copy);
+    }
+    return true;
+}
+
+/* False if no descriptor is free: the client still waits. */
+static bool accept_client(struct server *server) {
     int socket = accept(server->listener, NULL, NULL), yes = 1;
     if (socket < 0) {
-        return;
+        return errno != EMFILE && errno != ENFILE;
     }
     fcntl(socket, F_SETFL, O_NONBLOCK);
-    if (server->client_count == server->clients_max) {
+    if (server->client_count == CLIENTS_MAX || !is_reserve_free(server)) {
         static const char FULL[] = "-ERR max number of clients reached\r\n";
         send(socket, FULL, sizeof FULL - 1, 0);
         close(socket);
-        return;
+        return true;
     }
     setsockopt(socket, IPPROTO_TCP, TCP_NODELAY, &yes, sizeof yes);
     server->clients[server->client_count++] = client_new(server, socket);
+    return true;
 }
 
 /* Serves all clients, and forgets those that are gone. True if requests are open. */
@@ -301,7 +314,7 @@ static void run(struct server *server) {
             const struct client *client = server->clients[at];
             polled[FIRST_CLIENT + at] = (struct pollfd){.fd = client->socket, .events = client_events(client)};
         }
-        if (poll(polled, FIRST_CLIENT + count, -1) < 0) {
+        if (poll(polled, FIRST_CLIENT + count, polled[LISTENER].fd < 0 ? ACCEPT_PAUSE_MS : -1) < 0) {
             if (errno != EINTR) {
                 fail(1, "poll: %s", strerror(errno));
             }
@@ -320,9 +333,9 @@ static void run(struct server *server) {
         for (size_t at = 0; at < count; at++) {
             client_receive(server->clients[at], polled[FIRST_CLIENT + at].revents);
         }
-        if (polled[LISTENER].revents != 0) {
-            accept_client(server);
-        }
+        /* A client that cannot be accepted would end the next poll at once. poll ignores a negative descriptor. */
+        bool must_pause = polled[LISTENER].revents != 0 && !accept_client(server);
+        polled[LISTENER].fd = must_pause ? -1 : server->listener;
     }
 }
 
@@ -333,7 +346,7 @@ int main(int count, char **words) {
     if (!store_draw_seed()) {
         fail(1, "/dev/urandom: %s", strerror(errno));
     }
-    server.clients_max = clients_allowed();
+    server.reserve = raise_descriptor_limit();
     server.signals = catch_signals();
     server.listener = listen_at(options.resp);
     raft_error *error;

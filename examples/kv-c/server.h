@@ -26,7 +26,7 @@ struct server {
     struct batch batch;
     struct client *clients[CLIENTS_MAX];
     size_t client_count;
-    size_t clients_max; /* as the limit of descriptors allows */
+    int reserve; /* so many descriptors stay free for the library */
     bool is_ending;     /* it takes no more requests, and ends when the present ones are answered */
     int exit_code;
 };

@@ -81,8 +81,12 @@ fn server_with_client_port(settings: &[(&str, String)]) -> (KvCluster, SocketAdd
 fn assert_reserve(cluster: &KvCluster) {
     let output = poll("a warning", || Some(cluster.output(1)).filter(|it| it.contains("few file descriptors left")));
     assert!(!output.contains("no connection can be accepted"), "{output}");
-    let open = std::fs::read_dir(format!("/proc/{}/fd", cluster.process(1))).expect("it runs").count();
+    let open = open_descriptors(cluster);
     assert!(open <= 380, "{open} descriptors");
+}
+
+fn open_descriptors(cluster: &KvCluster) -> usize {
+    std::fs::read_dir(format!("/proc/{}/fd", cluster.process(1))).expect("it runs").count()
 }
 
 /// A client of the library that only reads, if the server welcomes it.
@@ -102,6 +106,36 @@ fn idle_clients_give_way_before_descriptors_run_out() {
     let (cluster, port) = server_with_client_port(&[]);
     let _clients: Vec<_> = (0..400).map(|_| welcomed_reader(port).expect("a welcome")).collect();
     assert_reserve(&cluster);
+}
+
+#[test]
+fn the_example_counts_the_clients_of_both_its_ports() {
+    let (cluster, port) = server_with_client_port(&[]);
+    let _readers: Vec<_> = (0..100).map(|_| welcomed_reader(port).expect("a welcome")).collect();
+    let is_served = |client: &mut Connection| client.call(&["PING"]).is_ok_and(|it| it.text() == Some("PONG"));
+    let clients: Vec<_> =
+        (0..400).map(|_| cluster.connect(1)).map_while(|mut it| is_served(&mut it).then_some(it)).collect();
+    assert!(clients.len() >= 100, "{} clients", clients.len());
+    let open = open_descriptors(&cluster);
+    assert!(open <= 360, "{open} descriptors");
+}
+
+#[test]
+fn the_example_sleeps_while_it_cannot_accept() {
+    let cluster = KvCluster::start(Setup::new(1));
+    cluster.leader();
+    let usual = getrlimit(Resource::Nofile);
+    limit_descriptors(&cluster, Rlimit { current: Some(6), ..usual });
+    let mut client = cluster.connect(1);
+    let sleeps = || {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", cluster.process(1))).expect("it runs");
+        let count = status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"));
+        count.expect("a line").trim().parse::<u64>().expect("a number")
+    };
+    let before = sleeps();
+    poll("a main thread that sleeps", || (sleeps() >= before + 20).then_some(()));
+    limit_descriptors(&cluster, usual);
+    assert_eq!(client.call(&["PING"]).expect("an answer").text(), Some("PONG"));
 }
 
 #[test]
