@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use mio::net::TcpStream;
+use mio::{Interest, Registry, Token};
 use raft_proto::endpoint::{About, ConnectionId, Frame};
 use raft_proto::types::Time;
 
@@ -92,6 +93,8 @@ pub(super) struct Connection {
     pub(super) has_end: bool,
     /// This server has sent something.
     pub(super) has_sent: bool,
+    has_received: bool,
+    is_registered: bool,
     queue: VecDeque<Bytes>,
     /// The end of the queue: small pieces, copied into one.
     small: BytesMut,
@@ -116,10 +119,27 @@ impl Connection {
             falls_back: false,
             has_end: false,
             has_sent: false,
+            has_received: false,
+            is_registered: false,
             queue: VecDeque::new(),
             small: BytesMut::new(),
             is_broken: false,
             was_reset: false,
+        }
+    }
+
+    /// Makes the poll report it, unless it does already.
+    pub(super) fn register(&mut self, registry: &Registry, token: Token) -> io::Result<()> {
+        if !self.is_registered {
+            registry.register(&mut *self.stream, token, Interest::READABLE | Interest::WRITABLE)?;
+            self.is_registered = true;
+        }
+        Ok(())
+    }
+
+    pub(super) fn deregister(&mut self, registry: &Registry) {
+        if std::mem::take(&mut self.is_registered) {
+            let _ = registry.deregister(&mut *self.stream);
         }
     }
 
@@ -152,12 +172,16 @@ impl Connection {
         matches!(self.state, State::Securing { .. }) && !self.is_dialled()
     }
 
+    /// Whether the peer has spoken without TLS, and gets no answer: its first bytes were no frame. A close can lose nothing then.
+    pub(super) fn is_unanswered(&self) -> bool {
+        matches!(self.layer, Layer::Plain) && self.has_received && !self.has_sent && self.is_all_written()
+    }
+
     /// How many bytes the connection still takes when it lingers.
     pub(super) fn linger_bytes(&self) -> usize {
         match &self.layer {
             Layer::Tls(session) if session.is_handshaking() => UNKNOWN_PEERS_LINGER_BYTES,
             Layer::Awaited { .. } => UNKNOWN_PEERS_LINGER_BYTES,
-            // Its first bytes were no frame, and it need not read why.
             Layer::Plain if !self.has_sent => UNKNOWN_PEERS_LINGER_BYTES,
             Layer::Tls(_) | Layer::Plain => LINGER_BYTES,
         }
@@ -270,7 +294,9 @@ impl Connection {
     fn receive(&mut self, buffer: &mut BytesMut) -> Progress {
         let capacity = buffer.capacity() - buffer.len();
         loop {
-            match sys::receive(self.stream.as_fd(), buffer) {
+            let received = sys::receive(self.stream.as_fd(), buffer);
+            self.has_received |= received.is_ok();
+            match received {
                 Ok(0) => return Progress::Ended { refused: self.was_reset },
                 // The poll reports the connection again when more arrives (epoll(7), edge-triggered).
                 Ok(bytes) if bytes < capacity && !self.is_broken && !self.has_end => return Progress::MovedAll,

@@ -10,27 +10,33 @@ use rustix::process::{Resource, getrlimit};
 
 /// So many descriptors should be free, or a quarter of the limit if that is less.
 const RESERVE: u64 = 256;
-/// The host takes and frees descriptors, too. So a count holds only for this time.
-const COUNT_TIME: Duration = Duration::from_millis(100);
+/// The host takes and frees descriptors, too. So a count holds only for this time: it costs hundreds of system calls.
+const COUNT_TIME: Duration = Duration::from_secs(1);
+/// The same while they are scarce, so that clients soon get those that become free.
+const COUNT_TIME_WHILE_SCARCE: Duration = Duration::from_millis(100);
 
 /// What the last count of the free descriptors found.
 #[derive(Default)]
 pub(super) struct Descriptors {
     pub(super) are_scarce: bool,
-    /// The count holds until then, and for so many more connections.
+    /// The count holds until then, and until the connections have grown by `growth` from the fewest since.
     until: Time,
-    connections: u64,
+    growth: usize,
+    fewest: usize,
 }
 
 impl Descriptors {
-    /// A connection was accepted. Counts again if that is due, and returns whether it did. `any` is an open descriptor.
-    pub(super) fn take(&mut self, now: Time, any: impl AsFd) -> bool {
-        let is_due = now >= self.until || self.connections == 0;
+    /// A connection was accepted beside `open` others. Counts again if that is due, and returns whether it did. `any` is an open
+    /// descriptor.
+    pub(super) fn take(&mut self, now: Time, open: usize, any: impl AsFd) -> bool {
+        self.fewest = self.fewest.min(open);
+        let is_due = now >= self.until || open >= self.fewest + self.growth;
         if is_due {
             let reserve = getrlimit(Resource::Nofile).current.map_or(RESERVE, |limit| RESERVE.min(limit / 4));
-            *self = Self { are_scarce: !are_free(reserve, any), until: now + COUNT_TIME, connections: reserve / 4 };
+            let are_scarce = !are_free(reserve, any);
+            let until = now + if are_scarce { COUNT_TIME_WHILE_SCARCE } else { COUNT_TIME };
+            *self = Self { are_scarce, until, growth: reserve as usize / 4, fewest: open };
         }
-        self.connections = self.connections.saturating_sub(1);
         is_due
     }
 }
@@ -39,4 +45,19 @@ impl Descriptors {
 /// gaps. But a copy gets the next free number. It is closed at once, so that the count takes only one.
 fn are_free(count: u64, any: impl AsFd) -> bool {
     (0..count).try_fold(0, |from, _| fcntl_dupfd_cloexec(&any, from).map(|copy| copy.as_raw_fd() + 1)).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_growth_or_time_makes_a_new_count_due() {
+        let (mut descriptors, any) = (Descriptors::default(), std::io::stderr());
+        assert!(descriptors.take(Time(0), 500, &any));
+        let growth = descriptors.growth;
+        assert!((0..1_000).all(|number| !descriptors.take(Time(0), 100 + number % growth, &any)));
+        assert!(descriptors.take(Time(0), 100 + growth, &any), "the host may have taken those that became free");
+        assert!(descriptors.take(Time(0) + COUNT_TIME, 0, &any));
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mio::Token;
 use raft_proto::endpoint::ConnectionId;
 
 /// A connection between servers breaks if the peer acknowledges nothing for ten election timeouts, but not before 5 s.
@@ -68,5 +69,10 @@ impl Limits {
             iteration_bytes: 2 << 20,
             ..Self::of_servers(Duration::from_secs(60))
         }
+    }
+
+    /// The token of the connection at a place.
+    pub(super) fn token(&self, place: usize) -> Token {
+        Token(self.first_token + 1 + place)
     }
 }

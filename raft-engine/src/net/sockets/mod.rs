@@ -131,14 +131,18 @@ impl Sockets {
         }
     }
 
+    /// Gives a connection its place. One that was accepted is read first, and joins the poll only when it writes: in a flood,
+    /// most have ended by then.
     fn insert(&mut self, mut connection: Connection) -> io::Result<usize> {
         let place = self.free.pop().unwrap_or_else(|| {
             self.connections.push(None);
             self.connections.len() - 1
         });
-        let token = Token(self.limits.first_token + 1 + place);
-        let interest = Interest::READABLE | Interest::WRITABLE;
-        if let Err(error) = self.registry.register(&mut *connection.stream, token, interest) {
+        if !connection.is_dialled() {
+            (connection.is_to_read, connection.is_to_write) = (true, true);
+            self.to_read.push(place);
+            self.to_write.push(place);
+        } else if let Err(error) = connection.register(&self.registry, self.limits.token(place)) {
             self.free.push(place);
             return Err(error);
         }
@@ -152,7 +156,7 @@ impl Sockets {
 
     fn remove(&mut self, place: usize) -> Option<Connection> {
         let mut connection = self.connections[place].take()?;
-        let _ = self.registry.deregister(&mut *connection.stream);
+        connection.deregister(&self.registry);
         self.places.remove(&connection.id);
         self.deadlines.remove(place, &connection);
         self.rate_limit.forget(place);
@@ -186,7 +190,7 @@ impl Sockets {
         }
         let Some(&place) = self.places.get(&id) else { return };
         let Some(connection) = &self.connections[place] else { return };
-        if matches!(connection.state, State::Connecting { .. } | State::Securing { .. }) {
+        if matches!(connection.state, State::Connecting { .. } | State::Securing { .. }) || connection.is_unanswered() {
             self.remove(place);
         } else {
             self.drain(place);
@@ -292,7 +296,7 @@ impl Sockets {
 
     /// Finds out, now and then, whether descriptors are scarce. The endpoint limits clients by that.
     fn count_descriptors(&mut self, now: Time, events: &mut Vec<Event>) {
-        if !self.descriptors.take(now, &self.registry) {
+        if !self.descriptors.take(now, self.connections.len() - self.free.len(), &self.registry) {
             return;
         }
         let are_scarce = self.descriptors.are_scarce;
@@ -462,6 +466,10 @@ impl Sockets {
             let Some(connection) = &mut self.connections[place] else { continue };
             connection.is_to_write = false;
             if matches!(connection.state, State::Connecting { .. }) {
+                continue;
+            }
+            if connection.register(&self.registry, self.limits.token(place)).is_err() {
+                self.fail(place, false, events);
                 continue;
             }
             let (bytes, result) = connection.write();

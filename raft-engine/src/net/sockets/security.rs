@@ -92,6 +92,8 @@ impl Sockets {
             let have_had_time = self.deadlines.unknown_peers_until(now + (HANDSHAKE_TIME - self.limits.handshake_time));
             let Some(place) = self.security.random.choice(have_had_time) else { break };
             self.remove(place);
+            // A flood may come faster than handshakes get their turns.
+            self.to_read.retain(|waiting| *waiting != place);
         }
         let _ = self.insert(connection);
     }

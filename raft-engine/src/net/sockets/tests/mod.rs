@@ -226,6 +226,17 @@ fn a_closed_connection_is_dropped_at_its_deadline() {
 }
 
 #[test]
+fn a_connection_without_an_answer_closes_at_once() {
+    let mut listening = Side::new();
+    let mut peer = std::net::TcpStream::connect(listening.address).unwrap();
+    peer.write_all(b"no frame").unwrap();
+    wait_until(&mut [&mut listening], |sides| sides[0].received(ACCEPTED).len() == 8);
+    listening.sockets.close(ACCEPTED);
+    assert_eq!(listening.connections().count(), 0);
+    assert_eq!(std::io::Read::read(&mut peer, &mut [0]).unwrap(), 0, "a reset would say that the process has ended");
+}
+
+#[test]
 fn a_closed_connection_does_not_take_bytes_for_ever() {
     let mut listening = Side::new();
     let mut peer = std::net::TcpStream::connect(listening.address).unwrap();

@@ -249,6 +249,18 @@ fn a_flood_of_unknown_peers_does_not_keep_members_out() {
 }
 
 #[test]
+fn handshakes_that_lost_their_place_take_no_turn() {
+    let mut one = secure(&secret(), 1);
+    let mut peers = Vec::new();
+    // They come faster than they are read.
+    for _ in 0..3 * MAX_UNKNOWN_PEERS {
+        peers.push(std::net::TcpStream::connect(one.address).unwrap());
+        one.sockets.accept(Time(0), &mut one.events);
+    }
+    assert_eq!(one.sockets.to_read.len(), MAX_UNKNOWN_PEERS);
+}
+
+#[test]
 fn a_handshake_keeps_its_place_for_its_time() {
     let mut one = secure(&secret(), 1);
     let (places, handshake_time) = (16, Duration::from_millis(250));
