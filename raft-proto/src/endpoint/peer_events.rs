@@ -212,15 +212,25 @@ impl Endpoint {
                 Some(&group) => self.with_group(now, group, |group, cx| group.snapshots.on_connected(cx, id)),
                 None => shared.peers.close(id, &mut shared.effects),
             },
-            Established::Accepted if peer.purpose == Purpose::Messages => {
-                let senders = self.groups.ids_where(|slot| slot.group.snapshots.is_sent_to(peer.id));
-                self.for_each(now, &senders, |group, cx| group.snapshots.on_receiver_redialled(cx, peer.id));
-            }
+            Established::Accepted if peer.purpose == Purpose::Messages => self.on_redialled(now, peer),
             Established::Accepted | Established::Redundant => {}
         }
         if peer.purpose == Purpose::Messages {
             self.ask_about_deletions(peer);
         }
+    }
+
+    /// A peer sends on a new connection. What it has answered before may be lost.
+    fn on_redialled(&mut self, now: Time, peer: &Peer) {
+        let senders = self.groups.ids_where(|slot| slot.group.snapshots.is_sent_to(peer.id));
+        self.for_each(now, &senders, |group, cx| group.snapshots.on_receiver_redialled(cx, peer.id));
+        let own = self.shared.server.me.id;
+        let leads = |slot: &Slot| {
+            let is_member = slot.common.identity_of(peer.id) == Some(peer.identity);
+            is_member && slot.common.leader() == Some(own) && !slot.is_quiescent()
+        };
+        let led = self.groups.ids_where(leads);
+        self.for_each(now, &led, |_, cx| _ = cx.common.run(|raft| raft.peer_redialled(now, peer.id)));
     }
 
     /// A later incarnation of a connected member was refused. While one of its groups has no leader, the members ask each other for

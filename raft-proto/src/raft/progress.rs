@@ -378,6 +378,17 @@ impl Progress {
         matches!(self.state, ProgressState::Replicate { .. })
     }
 
+    /// Whether a request waits for its answer. A snapshot does not count: it has connections of its own.
+    pub(super) fn awaits_answer(&self) -> bool {
+        match &self.state {
+            ProgressState::Probe { outstanding, .. } | ProgressState::Standby { outstanding, .. } => {
+                outstanding.is_some()
+            }
+            ProgressState::Replicate { in_flight, .. } => !in_flight.is_empty(),
+            ProgressState::Snapshot { .. } | ProgressState::LostData => false,
+        }
+    }
+
     /// Whether another request may be sent now, with at most `window_bytes` in flight.
     pub(super) fn has_window(&self, window_bytes: usize) -> bool {
         match &self.state {

@@ -249,4 +249,12 @@ impl Raft {
             None => self.ask_again(peer),
         }
     }
+
+    /// A peer answers on a new connection. Its earlier answers may be lost, so a request that waits for one times out now.
+    pub fn peer_redialled(&mut self, now: Time, peer: ServerId) {
+        let Some((leader, _)) = self.leading() else { return };
+        if let Some(progress) = leader.peers.get_mut(&peer).filter(|progress| progress.awaits_answer()) {
+            progress.retry(now, leader.last_request);
+        }
+    }
 }

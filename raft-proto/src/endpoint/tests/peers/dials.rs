@@ -1,4 +1,4 @@
-//! When a server dials a peer again.
+//! When a server dials a peer again, and what follows.
 
 use crate::endpoint::tests::*;
 use crate::transport::Backoff;
@@ -30,4 +30,30 @@ fn a_connection_that_breaks_early_is_replaced_later() {
     assert!(!is_connected(&mut cluster, from, to));
     cluster.pass(Backoff::SHORTEST.as_millis() as u64);
     assert!(is_connected(&mut cluster, from, to));
+}
+
+#[test]
+fn a_lost_acknowledgement_costs_no_timeout() {
+    // With the second kind, the lost acknowledgement is that of a probe.
+    for is_probed in [false, true] {
+        let mut cluster = Cluster::new(3);
+        let (leader, follower, other) = cluster.roles();
+        cluster.kill(other);
+        cluster.pass(100);
+        cluster.held.insert((follower, leader));
+        if is_probed {
+            cluster.break_dialled(leader, follower);
+            // The follower's side of the handshake passes, and its answer to the probe does not.
+            while !is_connected(&mut cluster, leader, follower) {
+                assert!(cluster.deliver(follower, leader));
+            }
+        }
+        let tag = cluster.propose_one(leader, b"a");
+        cluster.pass(25);
+        assert_eq!(cluster.end_of(leader, tag), None);
+        cluster.break_dialled(follower, leader);
+        cluster.held.clear();
+        cluster.pass(25);
+        assert!(matches!(cluster.end_of(leader, tag), Some(End::Applied(..))), "probed: {is_probed}");
+    }
 }
