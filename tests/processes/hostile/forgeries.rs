@@ -132,8 +132,7 @@ fn say_impossible(targets: &Targets, posed_as: &[(u64, SocketAddr)]) {
 pub(crate) fn greatest_values(targets: &Targets) {
     let lineage = (GROUP, PeerMessage::Lineage(learn_lineage(targets.any())));
     let mask_of = |address| Some(Mask::like(Forger::dial(address, Mask::invented())?.peer()));
-    let is_leader = |(id, _): &&(u64, SocketAddr)| !targets.followers.iter().any(|(follower, _)| follower == id);
-    let (_, leader) = *targets.servers.iter().find(is_leader).expect("a leader");
+    let leader = targets.leader();
     let (term, last, clock) = (targets.term, MAX_INDEX - 1, WallTime(u64::MAX));
     let heartbeat = |round| Message::Heartbeat { term, round, commit: 0, log_time: LogTime::LAST };
     let request = ForwardId { incarnation: u64::MAX, number: u64::MAX };
@@ -288,12 +287,12 @@ pub(crate) fn unread_answers(targets: &Targets) {
     });
 }
 
-/// Opens as many connections to one server as it allows, and keeps what `open` returns.
+/// Opens as many connections to the leader as it allows, and keeps what `open` returns.
 fn hoard<T>(targets: &Targets, open: impl Fn(SocketAddr) -> Option<T>) {
     let mut kept = Vec::new();
     while !targets.is_over() {
         if kept.len() < 60 {
-            kept.extend(open(targets.servers[0].1));
+            kept.extend(open(targets.leader()));
         } else {
             pause();
         }

@@ -61,6 +61,11 @@ impl Targets {
         }
     }
 
+    /// The address of the leader.
+    pub(crate) fn leader(&self) -> SocketAddr {
+        self.servers.iter().find(|server| !self.followers.contains(server)).expect("a leader").1
+    }
+
     /// The address of a random server.
     pub(crate) fn any(&self) -> SocketAddr {
         self.servers[fastrand::usize(..self.servers.len())].1

@@ -435,7 +435,11 @@ impl Sockets {
             let progress = connection.read(&mut self.buffer, &mut self.encrypted);
             let bytes = if self.buffer.is_empty() { Bytes::new() } else { self.buffer.split().freeze() };
             *total_bytes += bytes.len();
-            paced.into_iter().for_each(|now| self.rate_limit.spend(now, bytes.len()));
+            match paced {
+                Some(now) if connection.is_closed() => self.rate_limit.spend_dropped(now, bytes.len()),
+                Some(now) => self.rate_limit.spend(now, bytes.len()),
+                None => {}
+            }
             if matches!(connection.state, State::Securing { .. })
                 && let Err(reason) = self.secured(place, events)
             {

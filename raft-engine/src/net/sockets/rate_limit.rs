@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use raft_proto::types::Time;
 
-/// How many such bytes are read in a second.
-const BYTES_A_SECOND: u64 = 16 << 20;
+/// How many such bytes are read in a second. They may be a hundred thousand questions, each with an answer.
+const BYTES_A_SECOND: u64 = 4 << 20;
+/// Those of a closed connection are only dropped. So many of them count as one.
+const DROPPED_FOR_ONE: usize = 4;
 /// After a pause, so much is read at once. So an iteration can hear many peers that say little.
-const CREDIT: Duration = Duration::from_millis(1);
+const CREDIT: Duration = Duration::from_millis(4);
 
 /// Decides when bytes that can wait are read.
 #[derive(Default)]
@@ -33,6 +35,11 @@ impl RateLimit {
     pub(super) fn spend(&mut self, now: Time, bytes: usize) {
         let worth = Duration::from_nanos(bytes as u64 * 1_000_000_000 / BYTES_A_SECOND);
         self.paid_until = self.paid_until.max(now) + worth;
+    }
+
+    /// This many bytes were read and dropped.
+    pub(super) fn spend_dropped(&mut self, now: Time, bytes: usize) {
+        self.spend(now, bytes.div_ceil(DROPPED_FOR_ONE));
     }
 
     /// When connections that wait can be read; [`Time::NEVER`] if none waits.

@@ -289,7 +289,7 @@ fn a_peer_without_an_answer_is_not_heard_for_long() {
     }
 }
 
-/// All unknown peers together are read at 16 MiB a second, as docs/guides/security.md says.
+/// All unknown peers together are read at 4 MiB a second, as docs/guides/security.md says.
 #[test]
 fn members_do_not_wait_for_unknown_peers() {
     const LENGTH: usize = 4 << 20;
@@ -313,17 +313,17 @@ fn members_do_not_wait_for_unknown_peers() {
     );
     assert!(!listening.sockets.is_busy(), "the loop does not spin while unknown peers wait");
     assert!(listening.sockets.deadline() > listening.now, "and the loop wakes up for them");
-    assert!(listening.sockets.deadline() < listening.now + Duration::from_millis(20));
+    assert!(listening.sockets.deadline() < listening.now + Duration::from_millis(80), "the time of one buffer");
     let begun = listening.now;
-    listening.iteration_time = Duration::from_millis(1);
+    listening.iteration_time = Duration::from_millis(4);
     wait_until(&mut [&mut listening, one, two, three], |sides| read(sides[0]) == 2 * LENGTH);
-    assert!(listening.now.since(begun) > Duration::from_millis(450), "half a second for 8 MiB");
+    assert!(listening.now.since(begun) > Duration::from_millis(1_800), "two seconds for 8 MiB");
 }
 
 #[test]
 fn unknown_peers_are_heard_in_turn() {
     let mut rate_limit = RateLimit::default();
-    rate_limit.spend(Time(0), 1 << 20);
+    rate_limit.spend(Time(0), 256 << 10);
     let now = |milliseconds: u64| Time(0) + Duration::from_millis(milliseconds);
     assert!(!rate_limit.admits(now(1), 7) && !rate_limit.admits(now(1), 8), "they wait");
     let mut to_read = vec![9];
