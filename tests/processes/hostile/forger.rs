@@ -127,8 +127,12 @@ impl Forger {
 
     /// Sends these messages, whatever they say. Returns whether the connection took them.
     pub(crate) fn tell(&mut self, messages: &[(GroupId, PeerMessage)]) -> bool {
-        let frames = messages.iter().map(|(group, message)| frame_of(*group, message).to_bytes());
-        self.stream.write_all(&frames.collect::<Vec<_>>().concat()).is_ok()
+        self.send(&encode(messages))
+    }
+
+    /// The same for messages that are [encoded](encode) already.
+    pub(crate) fn send(&mut self, frames: &[u8]) -> bool {
+        self.stream.write_all(frames).is_ok()
     }
 
     /// Sends these messages and the end of the connection. Waits until the server has closed it, too: then it has read
@@ -150,6 +154,11 @@ impl Forger {
         frames.pop();
         frames.iter().all(|bytes| self.stream.write_all(bytes).is_ok())
     }
+}
+
+/// The frames of these messages. For thousands of them, this keeps an attacker busier than the server that reads them.
+pub(crate) fn encode(messages: &[(GroupId, PeerMessage)]) -> Vec<u8> {
+    messages.iter().map(|(group, message)| frame_of(*group, message).to_bytes()).collect::<Vec<_>>().concat()
 }
 
 /// What a server answers to the first message of a handshake.

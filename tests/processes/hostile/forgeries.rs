@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use raft_engine::{Bytes, ClusterId, Configuration, GroupId, Lineage, ServerId};
@@ -14,7 +15,7 @@ use raft_proto::types::{
 };
 use raft_tests::wait::pause;
 
-use super::forger::{CLUSTER, Forger, GROUP, Mask, converse, learn_lineage, refusal_of};
+use super::forger::{CLUSTER, Forger, GROUP, Mask, converse, encode, learn_lineage, refusal_of};
 use super::siege::Targets;
 
 fn at(term: u64, index: u64) -> Position {
@@ -280,10 +281,11 @@ pub(crate) fn endless_groups(targets: &Targets) {
 
 /// Unknown peers that ask thousands of questions, and do not read the answers.
 pub(crate) fn unread_answers(targets: &Targets) {
-    let questions = vec![(GROUP, PeerMessage::BootstrapEntryRequest { digest: None }); 50_000];
+    static QUESTIONS: LazyLock<Vec<u8>> =
+        LazyLock::new(|| encode(&vec![(GROUP, PeerMessage::BootstrapEntryRequest { digest: None }); 50_000]));
     hoard(targets, |to| {
         let (mut there, back) = converse(to, Mask::invented())?;
-        there.tell(&questions).then_some((there, back))
+        there.send(&QUESTIONS).then_some((there, back))
     });
 }
 
