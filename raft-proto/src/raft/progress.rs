@@ -8,7 +8,7 @@
 //! | from | event | to |
 //! |---|---|---|
 //! | probe | the peer acknowledges the request | replicate |
-//! | replicate | a conflict, a timeout, or a new connection | probe |
+//! | replicate | a conflict, a timeout, or a new connection to the peer or from it | probe |
 //! | probe, replicate | the leader no longer has the entries that the peer needs | snapshot |
 //! | snapshot | the peer acknowledges the snapshot | replicate |
 //! | snapshot | a timeout | probe |

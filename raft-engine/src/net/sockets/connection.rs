@@ -93,7 +93,9 @@ pub(super) struct Connection {
     pub(super) has_end: bool,
     /// This server has sent something.
     pub(super) has_sent: bool,
+    /// This server has read bytes, or their end.
     has_received: bool,
+    /// The poll reports it.
     is_registered: bool,
     queue: VecDeque<Bytes>,
     /// The end of the queue: small pieces, copied into one.

@@ -131,8 +131,8 @@ impl Sockets {
         }
     }
 
-    /// Gives a connection its place. One that was accepted is read first, and joins the poll only when it writes: in a flood,
-    /// most have ended by then.
+    /// Gives a connection its place. One that was accepted is read first. [`Sockets::write`] then registers it with the
+    /// poll, unless it has ended: in a flood, many have.
     fn insert(&mut self, mut connection: Connection) -> io::Result<usize> {
         let place = self.free.pop().unwrap_or_else(|| {
             self.connections.push(None);

@@ -7,7 +7,7 @@ use raft_proto::types::Time;
 
 /// How many such bytes are read in a second. They may be a hundred thousand questions, each with an answer.
 const BYTES_A_SECOND: u64 = 4 << 20;
-/// Those of a closed connection are only dropped. So many of them count as one.
+/// The bytes of a closed connection are only dropped, which costs less: this many count as one byte.
 const DROPPED_FOR_ONE: usize = 4;
 /// After a pause, so much is read at once. So an iteration can hear many peers that say little.
 const CREDIT: Duration = Duration::from_millis(4);

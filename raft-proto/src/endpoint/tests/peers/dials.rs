@@ -34,7 +34,7 @@ fn a_connection_that_breaks_early_is_replaced_later() {
 
 #[test]
 fn a_lost_acknowledgement_costs_no_timeout() {
-    // With the second kind, the lost acknowledgement is that of a probe.
+    // The lost acknowledgement answers an ordinary request, or a probe.
     for is_probed in [false, true] {
         let mut cluster = Cluster::new(3);
         let (leader, follower, other) = cluster.roles();
