@@ -88,11 +88,12 @@ pub(super) fn set_of(number: libc::c_int) -> libc::sigset_t {
     }
 }
 
-/// Receives into the unused capacity of `buffer`, and appends what arrived. Returns the number of bytes: 0 at the end
-/// of the stream, or if there is no unused capacity.
-pub(crate) fn receive(stream: BorrowedFd<'_>, buffer: &mut BytesMut) -> io::Result<usize> {
+/// Receives at most `most_bytes`, which must fit into the unused capacity of `buffer`, and appends them. Returns their
+/// number: 0 at the end of the stream, or if `most_bytes` is 0.
+pub(crate) fn receive(stream: BorrowedFd<'_>, buffer: &mut BytesMut, most_bytes: usize) -> io::Result<usize> {
     let count = {
-        let (filled, _) = rustix::net::recv(stream, buffer.spare_capacity_mut(), RecvFlags::empty())?.0;
+        let unused = &mut buffer.spare_capacity_mut()[..most_bytes];
+        let (filled, _) = rustix::net::recv(stream, unused, RecvFlags::empty())?.0;
         filled.len()
     };
     let length = buffer.len() + count;

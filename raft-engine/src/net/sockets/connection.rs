@@ -256,13 +256,13 @@ impl Connection {
         (total, result)
     }
 
-    /// Receives once, and appends the bytes of frames to `frames`, which must have unused capacity. `encrypted` is empty
-    /// before and after.
-    pub(super) fn read(&mut self, frames: &mut BytesMut, encrypted: &mut BytesMut) -> Progress {
+    /// Receives once, at most `most_bytes`, and appends the bytes of frames to `frames`, which must have unused capacity.
+    /// `encrypted` is empty before and after.
+    pub(super) fn read(&mut self, frames: &mut BytesMut, encrypted: &mut BytesMut, most_bytes: usize) -> Progress {
         if matches!(self.layer, Layer::Plain) || self.is_closed() {
-            return self.receive(frames);
+            return self.receive(frames, most_bytes);
         }
-        let progress = self.receive(encrypted);
+        let progress = self.receive(encrypted, most_bytes);
         let result = self.decrypt(encrypted, frames);
         encrypted.clear();
         match result {
@@ -292,16 +292,16 @@ impl Connection {
         }
     }
 
-    /// Receives once into the unused capacity of `buffer`, which must have some.
-    fn receive(&mut self, buffer: &mut BytesMut) -> Progress {
-        let capacity = buffer.capacity() - buffer.len();
+    /// Receives once, at most `most_bytes`, into the unused capacity of `buffer`, which must have some.
+    fn receive(&mut self, buffer: &mut BytesMut, most_bytes: usize) -> Progress {
+        let most_bytes = most_bytes.min(buffer.capacity() - buffer.len());
         loop {
-            let received = sys::receive(self.stream.as_fd(), buffer);
+            let received = sys::receive(self.stream.as_fd(), buffer, most_bytes);
             self.has_received |= received.is_ok();
             match received {
                 Ok(0) => return Progress::Ended { refused: self.was_reset },
                 // The poll reports the connection again when more arrives (epoll(7), edge-triggered).
-                Ok(bytes) if bytes < capacity && !self.is_broken && !self.has_end => return Progress::MovedAll,
+                Ok(bytes) if bytes < most_bytes && !self.is_broken && !self.has_end => return Progress::MovedAll,
                 Ok(bytes) => return Progress::Moved(bytes),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => (),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock && !self.is_broken => {

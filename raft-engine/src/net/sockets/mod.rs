@@ -432,7 +432,8 @@ impl Sockets {
             if !matches!(connection.layer, Layer::Plain) {
                 self.encrypted.reserve(least_bytes);
             }
-            let progress = connection.read(&mut self.buffer, &mut self.encrypted);
+            let most_bytes = if paced.is_some() { RateLimit::most_bytes(connection.is_closed()) } else { usize::MAX };
+            let progress = connection.read(&mut self.buffer, &mut self.encrypted, most_bytes);
             let bytes = if self.buffer.is_empty() { Bytes::new() } else { self.buffer.split().freeze() };
             *total_bytes += bytes.len();
             match paced {

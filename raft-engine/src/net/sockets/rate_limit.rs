@@ -7,6 +7,8 @@ use raft_proto::types::Time;
 
 /// How many such bytes are read in a second. They may be a hundred thousand questions, each with an answer.
 const BYTES_A_SECOND: u64 = 4 << 20;
+/// How many of them are read at once. Members wait while the loop answers these: a few hundred questions.
+const BYTES_AT_ONCE: usize = 16 << 10;
 /// The bytes of a closed connection are only dropped, which costs less: this many count as one byte.
 const DROPPED_FOR_ONE: usize = 4;
 /// After a pause, so much is read at once. So an iteration can hear many peers that say little.
@@ -29,6 +31,11 @@ impl RateLimit {
             self.waiting.push(place);
         }
         is_time
+    }
+
+    /// The most bytes for one read of a connection that was admitted.
+    pub(super) fn most_bytes(is_closed: bool) -> usize {
+        if is_closed { BYTES_AT_ONCE * DROPPED_FOR_ONE } else { BYTES_AT_ONCE }
     }
 
     /// This many bytes were read.

@@ -307,13 +307,10 @@ fn members_do_not_wait_for_unknown_peers() {
     wait_until(&mut [&mut listening, one, two, three], |sides| sides[0].received(member).len() == LENGTH);
     let read = |side: &Side| unknown_peers.map(|id| side.received(id).len()).iter().sum::<usize>();
     let before = read(&listening);
-    assert!(
-        before <= LIMITS.buffer_bytes + (16 << 10),
-        "{before} bytes of unknown peers were read, and no time has passed"
-    );
+    assert!(before <= 32 << 10, "{before} bytes of unknown peers were read, and no time has passed");
     assert!(!listening.sockets.is_busy(), "the loop does not spin while unknown peers wait");
     assert!(listening.sockets.deadline() > listening.now, "and the loop wakes up for them");
-    assert!(listening.sockets.deadline() < listening.now + Duration::from_millis(80), "the time of one buffer");
+    assert!(listening.sockets.deadline() < listening.now + Duration::from_millis(20));
     let begun = listening.now;
     listening.iteration_time = Duration::from_millis(4);
     wait_until(&mut [&mut listening, one, two, three], |sides| read(sides[0]) == 2 * LENGTH);
