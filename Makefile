@@ -38,7 +38,7 @@ DECODERS ?= $(notdir $(wildcard fuzz/corpus/*))
 
 .DEFAULT_GOAL := help
 .PHONY: help test test-all test-unix check demo build sim exhaustive torture bench bench-python bench-languages kills witness backup locks losses kubernetes large-state fuzz hostile mutants fmt lint header library install uninstall abi \
-    deny kv-c examples python wheel wheels mypy pytests gunicorn scheduler churn fragments patroni patroni-behaviours patroni-failovers bindings \
+    deny kv-c examples python wheel wheels mypy pytests gunicorn scheduler event-loops churn fragments patroni patroni-behaviours patroni-failovers bindings \
     soak release test-release stamp site monitoring bench-peers cross oldest-rust workflows lab wasm picture browser lab-budgets runtimes venv tools clean
 
 help: ## Lists the targets
@@ -248,6 +248,10 @@ gunicorn: python ## Kills workers, members and machines of a web application, 50
 
 scheduler: python ## Hands out 10,000 jobs of the example while its leader is killed, and measures how late jobs are
 	@$(PYTEST) -s examples/test_scheduler.py
+
+event-loops: library $(VENV)/ready ## Runs the examples with libuv and Asio
+	@tests/tools.sh c++ uv.h asio.hpp
+	@LIBRARY="$(BUILT)/libraft.a" $(PYTEST) examples/test_event_loops.py
 
 churn: ## Makes and deletes 10,000 groups, ten times over, and measures what they leave
 	@RAFT_TEST_CHURN=10000 cargo test --release -p raft-tests --test groups -- --nocapture a_deleted_group_leaves

@@ -8,6 +8,7 @@
 #include <asio.hpp>
 #include <raft/raft.hpp>
 
+#include <chrono>
 #include <deque>
 #include <iostream>
 
@@ -84,9 +85,13 @@ private:
 
 static void accept(tcp::acceptor &acceptor, raft::session &session) {
     acceptor.async_accept([&](std::error_code error, tcp::socket socket) {
-        if (error) return;
-        std::make_shared<client>(std::move(socket), session)->read();
-        accept(acceptor, session);
+        if (!error) {
+            std::make_shared<client>(std::move(socket), session)->read();
+            return accept(acceptor, session);
+        }
+        // For example, the process has no file descriptor left. Without a pause, the loop would spin.
+        auto pause = std::make_shared<asio::steady_timer>(acceptor.get_executor(), std::chrono::milliseconds(100));
+        pause->async_wait([&, pause](std::error_code) { accept(acceptor, session); });
     });
 }
 

@@ -115,6 +115,7 @@ STEPS = [
     Step("doc", "the examples in the Rust documentation run", cargo("test", *CHECKED, "--doc"), ("build",), queue=SIDE),
     Step("mypy", "the types of the Python package are right", make("mypy"), ("venv",), queue=SIDE, extra=True),
     Step("scheduler", "a scheduler hands out each job once when its leader is killed", make("scheduler", "PROFILE=checked"), ("pytests",), extra=True),
+    Step("event-loops", "the examples with libuv and Asio serve", make("event-loops", "PROFILE=checked"), ("examples", "pytests"), extra=True),
     Step("gunicorn", "a web application loses no order when it is killed", make("gunicorn", "PROFILE=checked"), ("pytests",), extra=True),
     Step("patroni", "Patroni and PostgreSQL run on the library", make("patroni", "PROFILE=checked"), ("pytests",), extra=True),
     Step("bindings", "the bindings for Go, Java and Node.js, and the same program in seven languages", make("bindings", "PROFILE=checked"), ("tools", "examples", "pytests"), extra=True),

@@ -19,6 +19,8 @@ package_of() {
         qemu-*) echo qemu-user ;;
         abidiff | abidw) echo abigail-tools ;;
         sqlite3.h) echo libsqlite3-dev ;;
+        uv.h) echo libuv1-dev ;;
+        asio.hpp) echo libasio-dev ;;
         *) echo "$1" ;;
     esac
 }
@@ -28,6 +30,7 @@ is_there() {
         wasm32) [ -d "$(rustc --print target-libdir --target wasm32-unknown-unknown)" ] || [ -x "$tools/wasm32/bin/rustc" ] ;;
         oldest-rust) [ -x "$tools/rust-$oldest_rust/bin/rustc" ] ;;
         *.h) ${CC:-cc} -E -include "$1" -x c /dev/null >/dev/null 2>&1 ;;
+        *.hpp) ${CXX:-c++} -E -include "$1" -x c++ /dev/null >/dev/null 2>&1 ;;
         postgresql) command -v initdb >/dev/null 2>&1 || ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 ;;
         *) command -v "$1" >/dev/null 2>&1 || [ -x "$tools/bin/$1" ] ;;
     esac
@@ -116,7 +119,7 @@ for program in "$@"; do
         install "$package" 2>/dev/null || { apt-get update -qq && install "$package"; }
     else
         case $program in
-            c++ | chromium | postgresql | *.h) echo "tests/tools.sh: only root can install $program (Debian: $package)" >&2; exit 1 ;;
+            c++ | chromium | postgresql | *.h | *.hpp) echo "tests/tools.sh: only root can install $program (Debian: $package)" >&2; exit 1 ;;
         esac
         [ -n "$(find "$tools/root" -path "*bin/$program" 2>/dev/null)" ] || unpack "$package"
         libraries=$(find "$tools/root" -type d -path '*lib/*-linux-gnu*' | tr '\n' ':')

@@ -1,0 +1,57 @@
+"""The examples uv.c and asio.cpp, on three servers each. `make event-loops` runs this."""
+
+import os
+import re
+import resource
+import socket
+import subprocess
+from contextlib import ExitStack
+from pathlib import Path
+
+from cluster import SECONDS, Process, until
+
+EXAMPLES = Path(__file__).resolve().parent
+DESCRIPTORS = 64
+
+
+def build(cluster, name, source, compiler, *libraries):
+    """Build the source of an example, with reserved addresses in place of its fixed ones."""
+    file, program = cluster.folder / name, cluster.folder / "program"
+    file.write_text(re.sub(r'"127\.0\.0\.1:\d+"', lambda _: f'"{cluster.address()}"', source))
+    libraries = [os.environ["LIBRARY"], *libraries, "-lpthread", "-ldl", "-lm"]
+    subprocess.run([*compiler, "-Wall", "-Werror", f"-I{EXAMPLES.parent}/include", file, *libraries, "-o", program], check=True)
+    return program
+
+
+def test_with_libuv_every_server_counts(cluster):
+    program = build(cluster, "uv.c", (EXAMPLES / "uv.c").read_text(), ["cc"], "-luv")
+    servers = [Process(cluster, f"uv-{id}", "stdbuf", "-oL", program, id) for id in (1, 2, 3)]
+
+    def has_seen_the_others(server):
+        totals = re.findall(r"the total is (\d+)\n", server.log())
+        return totals and int(totals[-1]) > len(totals)
+
+    until(lambda: all(map(has_seen_the_others, servers)), "totals that include the commands of other servers")
+
+
+def test_with_asio_clients_return_after_a_lack_of_descriptors(cluster):
+    ports = [cluster.port() for _ in range(3)]
+    source = (EXAMPLES / "asio.cpp").read_text().replace("7310 + self.id", "std::array{%d, %d, %d}[self.id - 1]" % tuple(ports))
+    program = build(cluster, "asio.cpp", source, ["c++", "-std=c++17"])
+    first, *_ = [Process(cluster, f"asio-{id}", program, id) for id in (1, 2, 3)]
+
+    def connect(port):
+        return until(lambda: socket.create_connection(("127.0.0.1", port), SECONDS), "a listener", despite=ConnectionRefusedError)
+
+    def ask(port, line):
+        with connect(port) as client, client.makefile() as answers:
+            client.sendall(f"{line}\n".encode())
+            return answers.readline()
+
+    assert [ask(port, "abc") for port in ports] == ["3\n", "6\n", "9\n"]
+    resource.prlimit(first.pid, resource.RLIMIT_NOFILE, (DESCRIPTORS, DESCRIPTORS))
+    with ExitStack() as clients:
+        for _ in range(2 * DESCRIPTORS):
+            clients.enter_context(connect(ports[0]))
+        until(lambda: len(os.listdir(f"/proc/{first.pid}/fd")) == DESCRIPTORS, "the last descriptor to be taken")
+    assert ask(ports[0], "abc") == "12\n"
