@@ -152,6 +152,10 @@ impl Endpoint {
                 ConnectionEvent::Message { group, message } => {
                     // An earlier event may have closed the connection.
                     let sender = sender.as_ref().filter(|_| self.shared.peers.is_open(id));
+                    if let Some(peer) = sender.filter(|_| self.shared.peers.take_first_message(id)) {
+                        self.on_redialled(now, peer);
+                        is_settled = false;
+                    }
                     is_settled &= sender.is_some_and(|peer| self.on_message(now, id, peer, group, message));
                     continue;
                 }
@@ -212,7 +216,6 @@ impl Endpoint {
                 Some(&group) => self.with_group(now, group, |group, cx| group.snapshots.on_connected(cx, id)),
                 None => shared.peers.close(id, &mut shared.effects),
             },
-            Established::Accepted if peer.purpose == Purpose::Messages => self.on_redialled(now, peer),
             Established::Accepted | Established::Redundant => {}
         }
         if peer.purpose == Purpose::Messages {
@@ -220,7 +223,8 @@ impl Endpoint {
         }
     }
 
-    /// A peer sends on a new connection. What it has answered before may be lost.
+    /// A peer has sent its first message on a new connection. What it has answered before may be lost. The end of the handshake
+    /// is too early for this: it comes later at the peer, which drops its answers until then.
     fn on_redialled(&mut self, now: Time, peer: &Peer) {
         let senders = self.groups.ids_where(|slot| slot.group.snapshots.is_sent_to(peer.id));
         self.for_each(now, &senders, |group, cx| group.snapshots.on_receiver_redialled(cx, peer.id));

@@ -36,6 +36,7 @@ impl Peers {
         let Some(stream) = self.streams.get_mut(&id) else { return Established::Redundant };
         stream.useful_at = now;
         let dialled = stream.dialled;
+        stream.awaits_first_message = dialled.is_none() && peer.purpose == Purpose::Messages;
         if let Some(handshake) = stream.dialled_at.map(|at| now.since(at)) {
             let shortest = self.shortest_handshake.map_or(handshake, |before| before.min(handshake));
             self.shortest_handshake = Some(shortest);
@@ -67,6 +68,11 @@ impl Peers {
                 Established::Accepted
             }
         }
+    }
+
+    /// A message has come on a connection. Returns whether it is the first one on a connection that the peer dialled for messages.
+    pub(crate) fn take_first_message(&mut self, id: ConnectionId) -> bool {
+        self.streams.get_mut(&id).is_some_and(|stream| std::mem::take(&mut stream.awaits_first_message))
     }
 
     /// Learns which peer a contact is, or the address of a peer that no configuration names. False if the peer was

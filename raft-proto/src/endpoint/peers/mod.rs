@@ -112,6 +112,8 @@ struct Stream {
     forwards: VecDeque<GroupId>,
     /// When the handshake was done, or the last message of the peer reached a group.
     useful_at: Time,
+    /// The peer dialled it for messages, the handshake is done, and no message has come yet.
+    awaits_first_message: bool,
     /// A message of the peer has reached a group.
     is_heard: bool,
     /// When a part of a long message last counted as a sign of life.

@@ -57,3 +57,25 @@ fn a_lost_acknowledgement_costs_no_timeout() {
         assert!(matches!(cluster.end_of(leader, tag), Some(End::Applied(..))), "probed: {is_probed}");
     }
 }
+
+/// The leader's side of a handshake ends first. What it asks then may overtake the last frame of the handshake.
+#[test]
+fn the_leader_asks_again_when_the_peer_can_answer() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, other) = cluster.roles();
+    cluster.kill(other);
+    cluster.pass(100);
+    cluster.held.insert((follower, leader));
+    let tag = cluster.propose_one(leader, b"a");
+    cluster.pass(25);
+    cluster.break_dialled(follower, leader);
+    cluster.held = [(leader, follower)].into();
+    while !is_connected(&mut cluster, follower, leader) {
+        // The follower has dialled the connections with even ids. Their frames come last.
+        cluster.wire.make_contiguous().sort_by_key(|(.., connection, _)| connection.0 % 2 == 0);
+        assert!(cluster.deliver(leader, follower));
+    }
+    cluster.held.clear();
+    cluster.pass(25);
+    assert!(matches!(cluster.end_of(leader, tag), Some(End::Applied(..))));
+}
