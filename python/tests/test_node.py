@@ -231,6 +231,8 @@ def test_a_forgotten_server_is_closed_with_a_warning(cluster):
     members = {1: "127.0.0.1:1"}
     config = raft_engine.Config("test", 1, cluster.folder / "1", members, listen="127.0.0.1:0")
     node = raft_engine.Node(Journal(), config)
+    node.propose(b"a")
     with pytest.warns(ResourceWarning):
         del node
-    open_node(cluster).close()
+    with raft_engine.Node(Journal(), config) as again:
+        assert again.propose(b"b").result == b"2"
