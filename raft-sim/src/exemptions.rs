@@ -105,6 +105,9 @@ exemptions! {
     /// A removed server does not learn of its removal, and its requests stay open.
     RemovedUnawares: "guides/operations.md",
         "Nor does it learn that if all voters that it knows were removed, too. Its requests may then wait until you stop it.";
+    /// A new member that has nothing of a group yet does not learn of its deletion, because none of its contacts is a member.
+    DeletedUnawares: "guides/operations.md",
+        "A new member that has received nothing yet knows only its contacts. If none of them is a member any more, it waits until you stop it.";
     /// A replica that differs from the majority stays stopped.
     DivergedReplica: "guides/operations.md",
         "The group has stopped on that server, and tolerates one failure less until you replace it.";

@@ -68,6 +68,8 @@ pub(crate) struct Host {
     pub(crate) executor: Executor,
     /// What the host's own durable state held at the start.
     pub(crate) held: Reached,
+    /// The servers through which it was told to join the group.
+    pub(crate) contacts: Vec<usize>,
     /// What waits for the apply thread.
     pub(crate) work: VecDeque<Work>,
     pub(crate) source: Option<Source>,
@@ -96,6 +98,7 @@ impl Host {
             state,
             executor,
             held,
+            contacts: Vec::new(),
             work: VecDeque::new(),
             source: None,
             session_object: None,

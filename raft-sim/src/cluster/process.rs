@@ -116,6 +116,7 @@ impl World {
             }
         }
         let has_entry = self.invariants[group].has_bootstrap_entry(server);
+        let mut contacts = Vec::new();
         let mode = if mode_number == 0 && has_entry && self.rng.u8(..4) == 0 {
             mode_number = 1;
             StartMode::Restart
@@ -123,15 +124,15 @@ impl World {
             StartMode::Bootstrap { members: Vec::new(), settings: self.profile.group_settings.clone() }
         } else if server >= self.profile.initial {
             mode_number = 3;
-            let contacts = (0..2).map(|_| format!("s{}:1", self.rng.usize(..self.profile.initial))).collect();
-            StartMode::Join { contacts }
+            contacts.extend((0..2).map(|_| self.rng.usize(..self.profile.initial)));
+            StartMode::Join { contacts: contacts.iter().map(|contact| format!("s{contact}:1")).collect() }
         } else {
             StartMode::Bootstrap { members, settings: self.profile.group_settings.clone() }
         };
         self.note(server, Kind::StartGroup, [group as u64, mode_number, applied]);
         self.invariants[group].started(server, held.index);
         let process = self.servers[server].process.as_mut().expect("the process runs");
-        process.hosts[group] = Host::new(state);
+        process.hosts[group] = Host { contacts, ..Host::new(state) };
         process.started[group] = true;
         self.comparing[group].started(server, held.index > 0);
         if let Some(calls) = &mut self.calls {

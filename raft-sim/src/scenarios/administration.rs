@@ -16,6 +16,7 @@ use crate::checkers::invariants::at as server_at;
 use crate::checkers::violation::Violation;
 use crate::cluster::scheduled::{Due, Scheduled};
 use crate::cluster::{Checked, World, group_id};
+use crate::exemptions::Exemption;
 use crate::run::trace::Kind;
 
 impl World {
@@ -143,9 +144,15 @@ impl World {
             let lacks_it = self.endpoint(server).is_some_and(|it| !it.is_started(id));
             self.is_witness(server) && lacks_it && !invariants.has_bootstrap_entry(server)
         };
-        let behind = members
-            .into_iter()
-            .find(|&server| !knows(server) && !has_nothing(server) || self.is_up(server, group) || has_files(server));
+        // A new member that has nothing of the group yet dials only its contacts.
+        let cannot_learn = |server: usize| {
+            let contacts = self.servers[server].process.as_ref().map_or(&[][..], |it| &it.hosts[group].contacts);
+            let has_no_source = !contacts.iter().any(|&contact| members.contains(&contact) || knows(contact));
+            !contacts.is_empty() && has_no_source && !knows(server) && !invariants.has_bootstrap_entry(server)
+        };
+        let behind = (members.iter().copied())
+            .filter(|&server| !knows(server) && !has_nothing(server) || self.is_up(server, group) || has_files(server))
+            .find(|&server| !self.exemptions.grant(Exemption::DeletedUnawares, cannot_learn(server)));
         Some(behind.map_or(Ok(()), |server| Err(format!("group {group} is deleted, and server {server} still has it"))))
     }
 }
