@@ -143,6 +143,9 @@ exemptions! {
     /// The wall time may be far behind while one clock is.
     ClockBehind: "guides/operations.md",
         "if one of them is behind, and the right ones that answer are no quorum, the wall time cannot catch up";
+    /// The first commands after quiescence may be far behind if one clock was behind before it.
+    ClockBehindBeforeQuiescence: "guides/operations.md",
+        "A quiescent group reads no clocks: it jumps only after the first commands that wake it.";
     /// The wall time may be behind by the time that a frame has just taken.
     SlowClockReport: "guides/operations.md",
         "If the network delays the report of a clock, the wall time can be behind by that delay until the next report.";

@@ -502,3 +502,11 @@ fn a_new_member_without_contacts_misses_a_deletion() {
     assert!(report.failure.is_none(), "{}", report.failure.unwrap());
     assert!(report.exemptions.contains(&Exemption::DeletedUnawares));
 }
+
+/// One server is wiped, and another one's clock is behind while new groups quiesce. It is right again when a command wakes them.
+#[test]
+fn the_wall_time_catches_up_only_after_quiescence() {
+    let report = run(Options { seed: 254, scale: Scale::ManyGroups, ..Options::default() });
+    assert!(report.failure.is_none(), "{}", report.failure.unwrap());
+    assert!(report.exemptions.contains(&Exemption::ClockBehindBeforeQuiescence));
+}

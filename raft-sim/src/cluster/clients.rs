@@ -149,7 +149,7 @@ impl World {
 
     /// Begins a request for each command of an entry. Returns the tag of the first one; the others follow it.
     pub(crate) fn begin_entry(&mut self, server: usize, group: usize, payload_crc: u32, count: usize) -> u64 {
-        self.wall_clocks.proposed.insert(payload_crc, self.queue.now());
+        self.note_proposal_time(group, payload_crc);
         let first = self.begin_request(server, group, Request::Propose { payload_crc });
         for _ in 1..count {
             self.begin_request(server, group, Request::Joins);

@@ -42,6 +42,12 @@ enum Wrong {
     All,
 }
 
+struct Proposed {
+    at: Time,
+    /// The group was quiescent then, or so shortly before that no clock may have been reported since.
+    follows_quiescence: bool,
+}
+
 pub(crate) struct WallClocks {
     seed: u64,
     /// The true time of day when the world begins.
@@ -52,7 +58,9 @@ pub(crate) struct WallClocks {
     /// The wall times that commands had, by group, term and revision.
     seen: BTreeMap<(usize, Term, Revision), WallTime>,
     /// When entries with commands were proposed, by the CRC of their payload, until a server applies them.
-    pub(crate) proposed: BTreeMap<u32, Time>,
+    proposed: BTreeMap<u32, Proposed>,
+    /// When a proposal last found the leader of each group quiescent.
+    woken_at: BTreeMap<usize, Time>,
     /// The groups in which the server with the wrong clock was the only voter.
     misled: BTreeSet<usize>,
 }
@@ -77,6 +85,7 @@ impl WallClocks {
             faults_end,
             seen: BTreeMap::new(),
             proposed: BTreeMap::new(),
+            woken_at: BTreeMap::new(),
             misled: BTreeSet::new(),
         }
     }
@@ -124,6 +133,16 @@ impl WallClocks {
 }
 
 impl World {
+    /// An entry with commands is proposed now.
+    pub(crate) fn note_proposal_time(&mut self, group: usize, payload_crc: u32) {
+        let (at, leader) = (self.queue.now(), self.leaders[group].and_then(|leader| self.endpoint(leader)));
+        if leader.is_some_and(|it| it.observe_quiescence(group_id(group))) {
+            self.wall_clocks.woken_at.insert(group, at);
+        }
+        let follows_quiescence = self.wall_clocks.woken_at.get(&group).is_some_and(|&it| at <= it + REPORT_INTERVAL);
+        self.wall_clocks.proposed.insert(payload_crc, Proposed { at, follows_quiescence });
+    }
+
     /// Checks the wall times of a batch. `before` is that of the last command in the server's state.
     pub(crate) fn check_wall_times(
         &mut self,
@@ -179,7 +198,8 @@ impl World {
 
     /// An entry was appended after it was proposed, and before a server first applies it. Its wall time is one between the two.
     fn check_accuracy(&mut self, entry: &Entry, time: WallTime) -> Checked {
-        let Some(proposed_at) = self.wall_clocks.proposed.remove(&entry.payload_crc) else { return Ok(()) };
+        let Some(proposed) = self.wall_clocks.proposed.remove(&entry.payload_crc) else { return Ok(()) };
+        let Proposed { at: proposed_at, follows_quiescence } = proposed;
         let (clocks, now) = (&self.wall_clocks, self.queue.now());
         let (behind, ahead) =
             (clocks.right(proposed_at).saturating_sub(time.0), time.0.saturating_sub(clocks.right(now)));
@@ -190,8 +210,10 @@ impl World {
         let explains = |&(at, delay): &(Time, Duration)| {
             proposed_at <= at + REPORT_INTERVAL && (1..=delay.as_nanos() as u64 + SKEW).contains(&behind)
         };
+        let has_not_caught_up = follows_quiescence && behind > 0 && clocks.was_one_behind(Time(0), proposed_at);
         if error <= ACCURACY
             || self.exemptions.grant(Exemption::ClockBehind, behind > 0 && clocks.was_one_behind(proposed_at, now))
+            || self.exemptions.grant(Exemption::ClockBehindBeforeQuiescence, has_not_caught_up)
             || self.exemptions.grant(Exemption::WallTimeDrifts, may_drift && is_unchecked)
             || self.exemptions.grant(Exemption::SlowClockReport, self.network.slow_frames.iter().any(explains))
         {
