@@ -497,7 +497,7 @@ fn the_operator_helps_as_the_docs_say() {
 
 /// A learner restarts before it has got anything, and a recovery has removed both of its contacts. Then the group is deleted.
 #[test]
-fn a_new_member_without_contacts_misses_a_deletion() {
+fn a_new_member_whose_contacts_are_gone_misses_a_deletion() {
     let report = run(Options { seed: 7398, ..Options::default() });
     assert!(report.failure.is_none(), "{}", report.failure.unwrap());
     assert!(report.exemptions.contains(&Exemption::DeletedUnawares));

@@ -61,6 +61,8 @@ pub(crate) struct WallClocks {
     proposed: BTreeMap<u32, Proposed>,
     /// When a proposal last found the leader of each group quiescent.
     woken_at: BTreeMap<usize, Time>,
+    /// When the latest entry of each group that had an accurate wall time was proposed.
+    accurate_at: BTreeMap<usize, Time>,
     /// The groups in which the server with the wrong clock was the only voter.
     misled: BTreeSet<usize>,
 }
@@ -86,6 +88,7 @@ impl WallClocks {
             seen: BTreeMap::new(),
             proposed: BTreeMap::new(),
             woken_at: BTreeMap::new(),
+            accurate_at: BTreeMap::new(),
             misled: BTreeSet::new(),
         }
     }
@@ -193,11 +196,11 @@ impl World {
         let mut of_entries = commands.filter_map(|command| {
             Some((entries.get(entries.partition_point(|it| it.last_revision < command.revision))?, command.wall_time))
         });
-        of_entries.try_for_each(|(entry, time)| self.check_accuracy(entry, time))
+        of_entries.try_for_each(|(entry, time)| self.check_accuracy(group, entry, time))
     }
 
     /// An entry was appended after it was proposed, and before a server first applies it. Its wall time is one between the two.
-    fn check_accuracy(&mut self, entry: &Entry, time: WallTime) -> Checked {
+    fn check_accuracy(&mut self, group: usize, entry: &Entry, time: WallTime) -> Checked {
         let Some(proposed) = self.wall_clocks.proposed.remove(&entry.payload_crc) else { return Ok(()) };
         let Proposed { at: proposed_at, follows_quiescence } = proposed;
         let (clocks, now) = (&self.wall_clocks, self.queue.now());
@@ -210,9 +213,13 @@ impl World {
         let explains = |&(at, delay): &(Time, Duration)| {
             proposed_at <= at + REPORT_INTERVAL && (1..=delay.as_nanos() as u64 + SKEW).contains(&behind)
         };
-        let has_not_caught_up = follows_quiescence && behind > 0 && clocks.was_one_behind(Time(0), proposed_at);
-        if error <= ACCURACY
-            || self.exemptions.grant(Exemption::ClockBehind, behind > 0 && clocks.was_one_behind(proposed_at, now))
+        let accurate_at = clocks.accurate_at.get(&group).copied().unwrap_or(Time(0));
+        if error <= ACCURACY {
+            self.wall_clocks.accurate_at.insert(group, accurate_at.max(proposed_at));
+            return Ok(());
+        }
+        let has_not_caught_up = follows_quiescence && behind > 0 && clocks.was_one_behind(accurate_at, proposed_at);
+        if self.exemptions.grant(Exemption::ClockBehind, behind > 0 && clocks.was_one_behind(proposed_at, now))
             || self.exemptions.grant(Exemption::ClockBehindBeforeQuiescence, has_not_caught_up)
             || self.exemptions.grant(Exemption::WallTimeDrifts, may_drift && is_unchecked)
             || self.exemptions.grant(Exemption::SlowClockReport, self.network.slow_frames.iter().any(explains))
