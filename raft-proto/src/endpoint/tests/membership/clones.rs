@@ -44,9 +44,12 @@ fn a_clone_stops_although_the_address_leads_to_it() {
 fn a_member_that_only_hears_the_original_waits_for_others() {
     let mut cluster = Cluster::of_named(3);
     cluster.files.insert(13, cluster.files[&3].clone());
-    cluster.names.insert("shop-3:1".into(), 13);
-    cluster.break_dialled(2, 3);
     cluster.start_at(3, 13);
+    // The clone dials no member, so nothing stops it before server 2 has dialled it.
+    cluster.names.extend([("shop-1:1".into(), 0), ("shop-2:1".into(), 0)]);
+    cluster.break_dialled(2, 3);
+    cluster.pass(500);
+    cluster.names.extend([("shop-1:1".into(), 1), ("shop-2:1".into(), 2)]);
     cluster.pass(3 * SOON_MS);
     assert!(cluster.endpoint(13).shared.log.storage.is_directory_refused());
     assert_eq!(cluster.endpoint(3).server_status().stopped, None);
