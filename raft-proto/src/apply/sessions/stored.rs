@@ -164,6 +164,8 @@ pub struct SessionsReader {
     last: SessionId,
     /// The revisions of its applied commands whose replies may still follow.
     unanswered: BTreeSet<Revision>,
+    /// How many bytes its replies have so far.
+    reply_bytes: usize,
 }
 
 impl SessionsReader {
@@ -206,15 +208,19 @@ impl SessionsReader {
                 if !is_new || !are_applied(&applied, lowest) || !are_abandoned(&abandoned, known_from, lowest) {
                     return damaged("a session is invalid");
                 }
-                self.last = id;
+                (self.last, self.reply_bytes) = (id, 0);
                 self.unanswered = applied.iter().map(|&(_, revision)| revision).collect();
                 let (applied, abandoned, new) = (applied.into(), abandoned.into(), Session::new((used_by, used_at)));
                 table.insert(id, Session { client, lowest, applied, abandoned, known_from, ..new });
             }
             (Record::Reply(Reply { revision, term, rejected, bytes }), Some((_, missing @ 1..))) => {
                 *missing -= 1;
-                if revision == 0 || !self.unanswered.remove(&revision) || bytes.len() > replies.bound as usize {
+                if revision == 0 || !self.unanswered.remove(&revision) {
                     return damaged("a reply belongs to no command");
+                }
+                self.reply_bytes += bytes.len();
+                if bytes.len() > MAX_REPLY_BYTES || self.reply_bytes > replies.bound as usize {
+                    return damaged("the replies of a session exceed their limit");
                 }
                 // Replies are in order, so that no earlier one may follow.
                 self.unanswered = self.unanswered.split_off(&revision);

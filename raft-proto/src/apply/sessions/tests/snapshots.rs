@@ -73,6 +73,32 @@ fn damaged_bytes_are_refused_and_never_panic() {
     }
 }
 
+/// No server writes such bytes. To keep some of the replies would give other sessions than the bytes say.
+#[test]
+fn replies_beyond_their_limit_are_refused() {
+    let mut script = Script::default();
+    script.settings(1000, 3, 12);
+    for session in [script.open(), script.open()] {
+        (1..=3).for_each(|sequence| _ = script.command(session, sequence, 1, "four"));
+    }
+    script.settings(1000, 3, 8);
+    let (mut replica, _) = script.run();
+    let mut bytes = replica.sessions.freeze().next_piece(usize::MAX).0.to_vec();
+    assert!(read(&bytes).is_ok(), "each session has two replies left, which fill the limit");
+    let refused = Some(StoredError::Damaged { what: "the replies of a session exceed their limit" });
+    let limit = 28..32;
+    bytes[limit.clone()].copy_from_slice(&7_u32.to_le_bytes());
+    assert_eq!(read(&bytes).err(), refused);
+
+    // The last record is a reply. It becomes longer than any that is kept, whatever the limit.
+    bytes[limit].copy_from_slice(&u32::MAX.to_le_bytes());
+    let (end, long) = (bytes.len(), MAX_REPLY_BYTES + 1);
+    bytes[end - 37..end - 33].copy_from_slice(&(29 + long as u32).to_le_bytes());
+    bytes[end - 12..end - 4].copy_from_slice(&(long as u64).to_le_bytes());
+    bytes.resize(end - 4 + long, 0);
+    assert_eq!(read(&bytes).err(), refused);
+}
+
 /// These bytes are documented in docs/reference/disk-format.md.
 #[test]
 fn sessions_have_the_documented_bytes() {
