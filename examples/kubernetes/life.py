@@ -7,6 +7,7 @@ A client writes all the time. No step needs a person, and no acknowledged write 
 """
 
 import argparse
+import gc
 import os
 import random
 import statistics
@@ -228,6 +229,8 @@ def main():
     if obstacle:
         print(f"not run: the life of the example for Kubernetes, because {obstacle}")
         return 0
+    # A full collection stops the writer for tens of milliseconds, which would look like a pause of the servers.
+    gc.disable()
     with StatefulSet(arguments.program.resolve(), arguments.built / "raftctl") as cluster:
         life = Life(cluster, arguments.seed)
         play(life, arguments.losses, arguments.restarts)
