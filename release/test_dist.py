@@ -42,6 +42,12 @@ def test_the_checksums_cover_every_file() -> None:
     assert run("sha256sum", "--check", "SHA256SUMS", folder=DIST).count(": OK") == sum(it.is_file() for it in DIST.rglob("*")) - 1
 
 
+def test_the_jar_does_not_tell_when_or_by_whom_it_was_built() -> None:
+    with zipfile.ZipFile(one("*.jar")) as jar:
+        assert len({it.date_time for it in jar.infolist()}) == 1
+        assert b"Built-By" not in jar.read("META-INF/MANIFEST.MF")
+
+
 def test_the_sbom_is_valid_and_each_crate_has_a_licence() -> None:
     check = "import sys; from cyclonedx.schema import SchemaVersion as V; from cyclonedx.validation.json import JsonStrictValidator as J;"
     run("python", "-c", f"{check} sys.exit(J(V.V1_6).validate_str(open(sys.argv[1]).read()))", one("*.cdx.json"))

@@ -47,6 +47,12 @@
         <executions><execution><goals><goal>add-source</goal></goals></execution></executions>
       </plugin>
       <plugin>
+        <!-- The one that Maven 3.8 would choose ignores project.build.outputTimestamp, so two builds would differ. -->
+        <groupId>org.apache.maven.plugins</groupId>
+        <artifactId>maven-jar-plugin</artifactId>
+        <version>3.4.2</version>
+      </plugin>
+      <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-surefire-plugin</artifactId>
         <version>3.5.3</version>
