@@ -28,6 +28,11 @@ static const char COUNT[] = "INSERT INTO words VALUES (?, 1) "
                             "ON CONFLICT DO UPDATE SET count = count + 1 RETURNING count";
 static const char APPLIED[] = "SELECT revision FROM applied";
 
+// Opens a connection that waits for locks. Even a reader meets one, for a moment, when another connection closes.
+static bool open_connection(const char *path, sqlite3 **database) {
+    return sqlite3_open(path, database) == SQLITE_OK && sqlite3_busy_timeout(*database, TIMEOUT_MS) == SQLITE_OK;
+}
+
 static bool run(sqlite3 *database, const char *sql) {
     return sqlite3_exec(database, sql, NULL, NULL, NULL) == SQLITE_OK;
 }
@@ -81,7 +86,7 @@ static size_t apply(void *user, const raft_command *commands, size_t count, raft
 
 // Returns the revision of the last command that the database has; -1 after a failure.
 static int64_t open_database(struct words *words) {
-    bool succeeds = sqlite3_open(words->path, &words->database) == SQLITE_OK && run(words->database, SCHEMA);
+    bool succeeds = open_connection(words->path, &words->database) && run(words->database, SCHEMA);
     return succeeds ? number_of(words->database, APPLIED, NULL, 0) : -1;
 }
 
@@ -90,8 +95,7 @@ static int64_t open_database(struct words *words) {
 static int32_t snapshot_begin(void *user, void **snapshot) {
     struct words *words = user;
     sqlite3 *source;
-    if (sqlite3_open(words->path, &source) == SQLITE_OK && run(source, "BEGIN") &&
-        number_of(source, APPLIED, NULL, 0) >= 0) {
+    if (open_connection(words->path, &source) && run(source, "BEGIN") && number_of(source, APPLIED, NULL, 0) >= 0) {
         *snapshot = source;
         return 0;
     }
@@ -148,8 +152,9 @@ static int32_t list(raft_group *group, const struct words *words) {
     int32_t status = raft_group_read_barrier(group, RAFT_READ_LINEARIZABLE, 0, TIMEOUT_MS, NULL, &error);
     if (status != RAFT_OK) return status;
     sqlite3 *database;
-    if (sqlite3_open(words->path, &database) == SQLITE_OK) {
-        sqlite3_exec(database, "SELECT word, count FROM words ORDER BY word", print_word, NULL, NULL);
+    if (!open_connection(words->path, &database) ||
+        sqlite3_exec(database, "SELECT word, count FROM words ORDER BY word", print_word, NULL, NULL) != SQLITE_OK) {
+        printf("%s cannot be read: %s\n", words->path, sqlite3_errmsg(database));
     }
     sqlite3_close(database);
     printf("\n");

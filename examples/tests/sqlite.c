@@ -1,15 +1,27 @@
 // sqlite.c, which kills itself before a statement of SQL: the one whose number is in the environment variable DIE_AT.
+// From the first list on, a thread reads the database that ALSO_READ names, each time with a new connection.
 #define _GNU_SOURCE
+#include <pthread.h>
 #include <signal.h>
 #include <sqlite3.h>
 #include <stdlib.h>
 
 typedef int each_row(void *user, int count, char **values, char **names);
 
+static void *read_forever(void *path) {
+    for (sqlite3 *database; sqlite3_open(path, &database) == SQLITE_OK; sqlite3_close(database)) {
+        sqlite3_exec(database, "SELECT 1 FROM applied", NULL, NULL, NULL);
+    }
+    abort();
+}
+
 static int execute_or_die(sqlite3 *database, const char *sql, each_row *each, void *user, char **message) {
     static int number;
     const char *die_at = getenv("DIE_AT");
     if (die_at != NULL && ++number == atoi(die_at)) raise(SIGKILL);
+    static pthread_t reader;
+    char *path = getenv("ALSO_READ");
+    if (each != NULL && path != NULL && !reader && pthread_create(&reader, NULL, read_forever, path) != 0) abort();
     return sqlite3_exec(database, sql, each, user, message);
 }
 

@@ -100,7 +100,7 @@ static void print_event(void *user, const raft_event *event) {
 // Prints the last revision, the number of words and a hash of all pages.
 static void print_state(const struct words *words) {
     sqlite3 *database;
-    if (sqlite3_open(words->path, &database) != SQLITE_OK || !add_functions(database) || !run(database, "BEGIN")) exit(1);
+    if (!open_connection(words->path, &database) || !add_functions(database) || !run(database, "BEGIN")) exit(1);
     printf("%" PRId64 " %" PRId64 " %" PRId64 "\n", number_of(database, APPLIED, NULL, 0),
            number_of(database, "SELECT count(*) FROM words", NULL, 0),
            number_of(database, "SELECT sum(hash(id, data)) FROM pages", NULL, 0));

@@ -217,6 +217,17 @@ def test_a_word_is_counted_once_wherever_the_server_dies(cluster):
 
 
 @NEEDS_SQLITE
+def test_a_list_is_complete_while_other_connections_close(cluster):
+    # SQLite locks the database for a moment when a connection closes, such as that of a snapshot.
+    server = Words(cluster, 1, cluster.addresses(1), "test-sqlite", ALSO_READ="words-1.db")
+    word = WORDS[0]
+    for count in range(1, 501):
+        assert server.ask(word) == f"{word} {count}"
+        assert server.counts() == {word: count}
+    assert list(cluster.folder.glob("words-1/snapshot-*"))
+
+
+@NEEDS_SQLITE
 def test_replicas_agree_after_kills(cluster):
     addresses = cluster.addresses(3)
     servers = [Words(cluster, number, addresses) for number in (1, 2, 3)]
