@@ -14,7 +14,7 @@ use super::replay::recorded_links;
 use super::unknown_peers::{CONNECTIONS, elsewhere};
 use crate::check_with_restart;
 
-/// Clients of the cluster. Their work is fixed by the disk, so that the processors have some time left.
+/// Clients of the cluster. They wait for the disk, so that fast processors have some time left. Two slow ones have none.
 const CLIENTS: u32 = 4;
 /// Threads that attack at once.
 const ATTACKERS: u64 = 2;
@@ -27,10 +27,10 @@ const MOST_EVENTS: usize = 60;
 /// The least throughput during an attack, as a part of the normal one. Attackers and servers share this machine. So if an
 /// attack keeps the attackers busy, the normal one is measured while they are busy, too, but not with the servers.
 const LEAST_THROUGHPUT: f64 = 0.8;
-/// The speed of a disk changes from second to second, so the result of one round is uncertain by this much. An attack whose result
-/// is closer to [`LEAST_THROUGHPUT`], above or below, gets up to [`ROUNDS_WHEN_CLOSE`] times as many rounds.
-const NOISE: f64 = 0.1;
-const ROUNDS_WHEN_CLOSE: usize = 4;
+/// The speed of a disk changes from second to second. This is the standard deviation of one round's result, as it was measured.
+const NOISE: f64 = 0.12;
+/// An attack gets up to so many times its rounds, while its result [`is_close`].
+const ROUNDS_WHEN_CLOSE: usize = 16;
 /// An attack goes on until the servers have acknowledged so many requests meanwhile.
 const LEAST_REQUESTS: u64 = 50;
 
@@ -217,7 +217,7 @@ impl Siege {
         let (before, resident, events) = (self.links()?, self.resident()?, self.events());
         let (mut ratios, mut most_bytes, mut made) = (Vec::new(), 0, 0);
         for round in 0..plan.rounds * ROUNDS_WHEN_CLOSE {
-            if round >= plan.rounds && median(&mut ratios).is_none_or(|it| (it - LEAST_THROUGHPUT).abs() > NOISE) {
+            if round >= plan.rounds && !is_close(&mut ratios) {
                 break;
             }
             let normal = plan.is_measured.then(|| self.rate_during(otherwise, plan.round, || Ok(()))).transpose()?;
@@ -336,6 +336,12 @@ impl Siege {
         self.workload.wait_progress(100);
         check_with_restart(&mut self.cluster, self.workload);
     }
+}
+
+/// Whether the median is within three standard errors of [`LEAST_THROUGHPUT`], above or below. Noise could then decide the test.
+fn is_close(ratios: &mut [f64]) -> bool {
+    let standard_error = 1.25 * NOISE / (ratios.len() as f64).sqrt();
+    median(ratios).is_some_and(|median| (median - LEAST_THROUGHPUT).abs() <= 3.0 * standard_error)
 }
 
 /// Of an even number of ratios, the lower of the two in the middle.
