@@ -20,6 +20,8 @@ use crate::os::sockets::wait_for_first_bytes;
 
 /// How many clients may wait in the system to be accepted. All clients of a member that has died come at once.
 const CLIENT_BACKLOG: i32 = 4096;
+/// The same at the port of servers. It holds what the fastest flood that a server can accept brings during its longest pause.
+const SERVER_BACKLOG: i32 = 1024;
 
 /// A port that is bound, and its credentials.
 pub(super) struct Listener {
@@ -49,9 +51,8 @@ impl Listener {
                 Ok((address, listener)) => {
                     // The side that dials speaks first, with and without encryption.
                     wait_for_first_bytes(listener.as_fd());
-                    if port == Port::Clients {
-                        let _ = rustix::net::listen(&listener, CLIENT_BACKLOG);
-                    }
+                    let backlog = if port == Port::Clients { CLIENT_BACKLOG } else { SERVER_BACKLOG };
+                    let _ = rustix::net::listen(&listener, backlog);
                     let named_address =
                         format!("{}:{}", named.rsplit_once(':').map_or(named, |(host, _)| host), address.port());
                     let (listener, credentials) = (Unshared::new(listener), loaded.map(Loaded::credentials));

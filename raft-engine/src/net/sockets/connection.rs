@@ -95,8 +95,8 @@ pub(super) struct Connection {
     pub(super) has_sent: bool,
     /// This server has read bytes, or their end.
     has_received: bool,
-    /// The poll reports it.
-    is_registered: bool,
+    /// What the poll reports of it.
+    registered: Option<Interest>,
     queue: VecDeque<Bytes>,
     /// The end of the queue: small pieces, copied into one.
     small: BytesMut,
@@ -122,7 +122,7 @@ impl Connection {
             has_end: false,
             has_sent: false,
             has_received: false,
-            is_registered: false,
+            registered: None,
             queue: VecDeque::new(),
             small: BytesMut::new(),
             is_broken: false,
@@ -130,17 +130,24 @@ impl Connection {
         }
     }
 
-    /// Makes the poll report it, unless it does already.
+    /// Makes the poll report it, unless it does already. A new connection is writable at once, which would wake the loop
+    /// for nothing. So that is reported only once a dial or bytes may have to wait for it.
     pub(super) fn register(&mut self, registry: &Registry, token: Token) -> io::Result<()> {
-        if !self.is_registered {
-            registry.register(&mut *self.stream, token, Interest::READABLE | Interest::WRITABLE)?;
-            self.is_registered = true;
+        let writes = self.is_dialled() || !self.is_all_written();
+        let interest = if writes { Interest::READABLE | Interest::WRITABLE } else { Interest::READABLE };
+        match self.registered {
+            None => registry.register(&mut *self.stream, token, interest)?,
+            Some(before) if writes && !before.is_writable() => {
+                registry.reregister(&mut *self.stream, token, interest)?
+            }
+            Some(_) => return Ok(()),
         }
+        self.registered = Some(interest);
         Ok(())
     }
 
     pub(super) fn deregister(&mut self, registry: &Registry) {
-        if std::mem::take(&mut self.is_registered) {
+        if self.registered.take().is_some() {
             let _ = registry.deregister(&mut *self.stream);
         }
     }
@@ -172,6 +179,15 @@ impl Connection {
     /// Whether a peer dialled, and has not shown yet which server it is.
     pub(super) fn is_unknown_peer(&self) -> bool {
         matches!(self.state, State::Securing { .. }) && !self.is_dialled()
+    }
+
+    /// Whether its handshake has cost next to nothing so far.
+    pub(super) fn awaits_hello(&self) -> bool {
+        match &self.layer {
+            Layer::Awaited { .. } => true,
+            Layer::Tls(session) => session.awaits_hello() && !session.wants_write(),
+            Layer::Plain => false,
+        }
     }
 
     /// Whether the peer has spoken without TLS, and gets no answer: its first bytes were no frame. A close can lose nothing then.

@@ -24,6 +24,8 @@ pub(crate) struct Limits {
     /// Before that, the listener waits until the oldest of them has had this time. Thousands of clients may dial at once, and
     /// would end each other's handshakes.
     pub(super) handshake_time: Duration,
+    /// A flood of connections is accepted in batches. Honest clients may be as many as a flood, and would wait for nothing.
+    pub(super) batches_floods: bool,
     /// The size of the buffer that all connections read into.
     pub(super) buffer_bytes: usize,
     /// A connection that has read this much in an iteration waits for the next one.
@@ -48,6 +50,7 @@ impl Limits {
             accepted: 256 + 8,
             unknown_peers: 64,
             handshake_time: Duration::ZERO,
+            batches_floods: true,
             buffer_bytes: crate::os::RECEIVE_BUFFER_BYTES,
             share_bytes: 1 << 20,
             turns: usize::MAX,
@@ -64,6 +67,7 @@ impl Limits {
             accepted: connections + 512,
             unknown_peers: 256,
             handshake_time: Duration::from_millis(250),
+            batches_floods: false,
             share_bytes: 64 << 10,
             turns: 256,
             iteration_bytes: 2 << 20,

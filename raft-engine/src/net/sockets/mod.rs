@@ -2,6 +2,7 @@
 //! the endpoint unchanged, both through TLS if the server has credentials. Nothing here knows what is in a frame. No call
 //! blocks or raises SIGPIPE.
 
+mod accept_interval;
 mod connection;
 mod deadlines;
 mod descriptors;
@@ -22,6 +23,7 @@ use raft_proto::endpoint::{About, ConnectionId, Event, EventLimit, Frame, HostEv
 use raft_proto::types::Time;
 use rustix::net::RecvFlags;
 
+use self::accept_interval::AcceptInterval;
 use self::connection::{Connection, Layer, Progress, State};
 use self::deadlines::Deadlines;
 use self::descriptors::Descriptors;
@@ -36,8 +38,6 @@ use crate::os::sockets::{configure, configure_accepted};
 
 /// The most connections that are accepted at once.
 const MOST_ACCEPTS: usize = 32;
-/// How long the listener pauses after it has accepted connections. A flood of them wakes the loop only once in this time.
-const ACCEPT_INTERVAL: Duration = Duration::from_millis(1);
 /// How long the listener pauses when the system lacks descriptors or memory for another connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How long a closed connection may take to send what was queued.
@@ -75,6 +75,7 @@ pub(crate) struct Sockets {
     next_accepted: u64,
     /// The listener pauses until then, and the poll does not report it.
     accept_at: Option<Time>,
+    accept_interval: AcceptInterval,
     accept_error: Option<String>,
     descriptors: Descriptors,
     security: Security,
@@ -115,6 +116,7 @@ impl Sockets {
             encrypted: BytesMut::new(),
             next_accepted: limits.first_accepted.0,
             accept_at: None,
+            accept_interval: AcceptInterval::default(),
             accept_error: None,
             descriptors: Descriptors::default(),
             security,
@@ -248,15 +250,16 @@ impl Sockets {
 
     /// Accepts the connections that wait at the listener.
     fn accept(&mut self, now: Time, events: &mut Vec<Event>) {
-        let mut has_accepted = false;
+        let (mut has_accepted, mut interval) = (false, accept_interval::SHORTEST);
         for _ in 0..MOST_ACCEPTS {
             if let Some(until) = self.handshakes_have_no_place_until().filter(|until| now < *until) {
-                return self.pause(until.min(now + ACCEPT_INTERVAL));
+                return self.pause(until.min(now + accept_interval::SHORTEST));
             }
             let Some(listener) = &self.listener else { return };
             match listener.accept() {
                 Ok((stream, address)) => {
                     self.accept_error = None;
+                    self.accept_interval.count(now);
                     has_accepted = true;
                     if has_ended(&stream) {
                         continue;
@@ -268,7 +271,12 @@ impl Sockets {
                     let connection = Connection::new(id, stream, address, State::Open, Layer::Plain);
                     self.admit_unknown_peer(connection, now, events);
                 }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    if self.batches_floods() {
+                        interval = self.accept_interval.get();
+                    }
+                    break;
+                }
                 Err(error) if matches!(error.kind(), io::ErrorKind::Interrupted | io::ErrorKind::ConnectionAborted) => {
                 }
                 Err(error) => {
@@ -284,7 +292,7 @@ impl Sockets {
             }
         }
         if has_accepted {
-            self.pause(now + ACCEPT_INTERVAL);
+            self.pause(now + interval);
         } else if let Some(listener) = self.listener.as_mut().filter(|_| self.accept_at.is_some()) {
             // The poll reports connections that have come meanwhile.
             match self.registry.register(&mut **listener, Token(self.limits.first_token), Interest::READABLE) {
@@ -306,6 +314,11 @@ impl Sockets {
                         Raise the limit of open files (RLIMIT_NOFILE)";
             self.warn_about(About::UnknownPeer, Topic::Descriptors, text);
         }
+    }
+
+    /// Whether a flood is accepted in batches now. While descriptors are scarce, a batch would take all places for handshakes.
+    fn batches_floods(&self) -> bool {
+        self.limits.batches_floods && !self.descriptors.are_scarce
     }
 
     /// How many connections of a kind there may be now, if there are `usual` places for it.
@@ -375,12 +388,10 @@ impl Sockets {
                 self.to_read.push(place);
                 continue;
             }
-            if connection.is_unknown_peer() {
-                handshakes += 1;
-                if handshakes > HANDSHAKES_PER_ITERATION {
-                    self.to_read.push(place);
-                    continue;
-                }
+            let is_handshake = connection.is_unknown_peer();
+            if is_handshake && handshakes >= HANDSHAKES_PER_ITERATION {
+                self.to_read.push(place);
+                continue;
             }
             let can_wait = connection.is_closed() || can_wait(connection.id);
             if can_wait && !self.rate_limit.admits(now, place) {
@@ -391,8 +402,13 @@ impl Sockets {
                 // It has the place of one that has ended.
                 continue;
             }
-            turns += 1;
-            match self.read_one(place, can_wait.then_some(now), &mut bytes, events) {
+            let progress = self.read_one(place, can_wait.then_some(now), &mut bytes, events);
+            let awaits_hello = is_handshake && self.connections[place].as_ref().is_some_and(Connection::awaits_hello);
+            if !awaits_hello || matches!(progress, Progress::Failed(_)) {
+                turns += 1;
+                handshakes += usize::from(is_handshake);
+            }
+            match progress {
                 Progress::Moved(_) => {
                     if let Some(connection) = &mut self.connections[place] {
                         connection.is_to_read = true;

@@ -20,6 +20,7 @@ use crate::net::plaintext::Plaintext;
 /// How long a handshake may take.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(2);
 /// From how many unknown peers an iteration reads. Each may cost a millisecond, if the server's key is an RSA key.
+/// Those that have not finished their hello do not count: an iteration for each would cost more than the read.
 pub(super) const HANDSHAKES_PER_ITERATION: usize = 1;
 
 /// Which connections are encrypted, and with what.
@@ -89,8 +90,14 @@ impl Sockets {
         connection.layer = Layer::Awaited { credentials: credentials.clone(), may_be_plain };
         connection.state = State::Securing { until: now + HANDSHAKE_TIME };
         while self.handshakes_have_no_place_until().is_some() {
-            let have_had_time = self.deadlines.unknown_peers_until(now + (HANDSHAKE_TIME - self.limits.handshake_time));
-            let Some(place) = self.security.random.choice(have_had_time) else { break };
+            let have_had = |time| self.deadlines.unknown_peers_until(now + (HANDSHAKE_TIME - time));
+            // Those of this batch have not been read yet.
+            let earlier = self
+                .batches_floods()
+                .then(|| have_had(self.limits.handshake_time.max(Duration::from_nanos(1))))
+                .filter(|it| !it.is_empty());
+            let may_go = earlier.unwrap_or_else(|| have_had(self.limits.handshake_time));
+            let Some(place) = self.security.random.choice(may_go) else { break };
             self.remove(place);
             // A flood may come faster than handshakes get their turns.
             self.to_read.retain(|waiting| *waiting != place);

@@ -17,6 +17,8 @@ use super::verify::Side;
 pub(crate) const TLS_RECORDS: [u8; 2] = [21, 22];
 /// The most pieces that are encrypted in one call.
 const PIECES: usize = 64;
+/// The hello of a dialler is shorter than this.
+const HELLO_BYTES: usize = 2 << 10;
 
 /// A TLS session.
 pub(crate) struct Session {
@@ -27,6 +29,7 @@ pub(crate) struct Session {
     shown_at: UnixTime,
     /// Bytes of frames that are encrypted, and not all written.
     unwritten: usize,
+    received_bytes: usize,
     /// The peer has ended the session.
     has_ended: bool,
 }
@@ -47,12 +50,17 @@ impl Session {
     }
 
     fn new(tls: Connection, peer_side: Side) -> Self {
-        Self { tls, peer_side, shown_at: UnixTime::now(), unwritten: 0, has_ended: false }
+        Self { tls, peer_side, shown_at: UnixTime::now(), unwritten: 0, received_bytes: 0, has_ended: false }
     }
 
     /// Whether the handshake is not done.
     pub(crate) fn is_handshaking(&self) -> bool {
         self.tls.is_handshaking()
+    }
+
+    /// Whether no more has come than a part of a hello of the usual length. So the session has cost no cryptography yet.
+    pub(crate) fn awaits_hello(&self) -> bool {
+        self.received_bytes < HELLO_BYTES && self.tls.protocol_version().is_none()
     }
 
     /// Whether the peer has ended the session: nothing more can be received.
@@ -70,6 +78,7 @@ impl Session {
     /// Takes received bytes, and appends the bytes of frames in them to `plaintext`. After an error, [`Session::write`]
     /// sends the reason to the peer, and nothing more can be received.
     pub(crate) fn receive(&mut self, mut received: &[u8], plaintext: &mut BytesMut) -> Result<(), String> {
+        self.received_bytes = self.received_bytes.saturating_add(received.len());
         // What comes after the end does not count (RFC 8446, section 6.1), and rustls does not take it.
         while !received.is_empty() && !self.has_ended {
             self.tls.read_tls(&mut received).map_err(|error| error.to_string())?;

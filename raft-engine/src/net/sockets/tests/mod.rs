@@ -349,11 +349,11 @@ fn the_listener_pauses_after_it_has_accepted() {
     let mut polled = Events::with_capacity(8);
     listening.poll.poll(&mut polled, Some(Duration::ZERO)).unwrap();
     assert!(polled.iter().all(|event| event.token() != LISTENER), "the poll does not report a paused listener");
-    assert_eq!(listening.sockets.deadline(), Time(0) + ACCEPT_INTERVAL);
-    listening.sockets.tick(Time(0) + ACCEPT_INTERVAL, &mut listening.events);
+    assert_eq!(listening.sockets.deadline(), Time(0) + accept_interval::SHORTEST);
+    listening.sockets.tick(Time(0) + accept_interval::SHORTEST, &mut listening.events);
     assert_eq!(listening.connections().count(), 2);
     // No connection waits at the listener now, so the poll reports the next one again.
-    listening.sockets.tick(Time(0) + 2 * ACCEPT_INTERVAL, &mut listening.events);
+    listening.sockets.tick(Time(0) + 2 * accept_interval::SHORTEST, &mut listening.events);
     assert_eq!(listening.sockets.deadline(), Time::NEVER);
     let _third = std::net::TcpStream::connect(listening.address).unwrap();
     listening.poll.poll(&mut polled, Some(BOUND)).unwrap();
@@ -535,5 +535,25 @@ fn a_reset_counts_as_a_refusal_for_reads_and_for_writes() {
         }
         wait_until(&mut [&mut dialling], |sides| sides[0].refused(DIALLED).is_some());
         assert_eq!(dialling.refused(DIALLED), Some(true), "noticed by a write: {is_noticed_by_write}");
+    }
+}
+
+#[test]
+fn a_flood_makes_the_listener_pause_longer_but_not_for_clients_nor_with_few_descriptors() {
+    for (limits, are_scarce, millis) in [(LIMITS, false, 20), (LIMITS, true, 1), (Limits::of_clients(8), false, 1)] {
+        let (mut side, mut now) = (Side::new(), Time(0));
+        side.sockets.set_limits(Limits { first_token: LIMITS.first_token, ..limits });
+        for _ in 0..200 {
+            now = now + Duration::from_millis(1);
+            side.sockets.accept_interval.count(now);
+        }
+        side.sockets.count_descriptors(now, &mut side.events);
+        side.sockets.descriptors.are_scarce = are_scarce;
+        let _peer = std::net::TcpStream::connect(side.address).unwrap();
+        wait_until(&mut [], |_| {
+            side.sockets.accept(now, &mut side.events);
+            side.sockets.accept_at.is_some()
+        });
+        assert_eq!(side.sockets.accept_at, Some(now + Duration::from_millis(millis)));
     }
 }

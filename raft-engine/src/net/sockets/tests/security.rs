@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 
 use raft_proto::types::{ServerId, Subject};
 
-use super::super::super::tls::{Credentials, Loaded, Owner, Sources};
+use super::super::super::tls::{Credentials, Loaded, Owner, Session, Sources};
 use super::super::security::HANDSHAKES_PER_ITERATION;
 use super::*;
 
@@ -309,5 +309,60 @@ fn an_iteration_reads_from_few_unknown_peers() {
         let before = left(&one);
         one.iteration();
         assert!(before - left(&one) <= HANDSHAKES_PER_ITERATION);
+    }
+}
+
+/// So many peers connect, and are accepted at this time.
+fn arrive(one: &mut Side, now: Time, count: u64) -> Vec<std::net::TcpStream> {
+    let peers = (0..count).map(|_| std::net::TcpStream::connect(one.address).unwrap()).collect();
+    let next = one.sockets.next_accepted + 2 * count;
+    wait_until(&mut [], |_| {
+        one.sockets.accept(now, &mut one.events);
+        one.sockets.next_accepted == next
+    });
+    peers
+}
+
+#[test]
+fn the_connections_of_a_batch_do_not_take_the_places_of_each_other() {
+    let mut one = secure(&secret(), 1);
+    let _earlier = arrive(&mut one, Time(0), MAX_UNKNOWN_PEERS as u64);
+    let first = one.sockets.next_accepted;
+    let batch = arrive(&mut one, Time(1), 32);
+    assert_eq!(one.connections().count(), MAX_UNKNOWN_PEERS);
+    assert_eq!(one.connections().filter(|connection| connection.id.0 >= first).count(), batch.len());
+}
+
+/// A server that has accepted 8 connections, and not read them yet. Each has sent these bytes.
+fn with_unread(bytes: &[u8]) -> (Side, Vec<std::net::TcpStream>) {
+    let mut one = secure(&secret(), 1);
+    let mut peers = arrive(&mut one, Time(0), 8);
+    peers.iter_mut().for_each(|peer| peer.write_all(bytes).unwrap());
+    wait_until(&mut [], |_| one.connections().all(|it| it.stream.peek(&mut [0; 4096]).ok() == Some(bytes.len())));
+    (one, peers)
+}
+
+#[test]
+fn unfinished_hellos_cost_one_iteration_together() {
+    let (mut one, _peers) = with_unread(&[22, 3, 1, 0, 200, 1]);
+    one.iteration();
+    assert!(one.connections().all(|connection| connection.speaks_tls));
+    assert!(!one.sockets.is_busy());
+    let mut polled = Events::with_capacity(64);
+    one.poll.poll(&mut polled, Some(Duration::ZERO)).unwrap();
+    assert!(polled.is_empty(), "{polled:?}");
+}
+
+#[test]
+fn a_hello_takes_a_turn_if_it_is_finished_or_long() {
+    let mut finished = Vec::new();
+    let mut session = Session::dial(&credentials(&secret(), 2)).unwrap();
+    session.write(&mut Default::default(), &mut finished).1.unwrap();
+    let long = [&[22, 3, 1, 16, 0, 1][..], &[0; 3_000]].concat();
+    for hello in [finished, long] {
+        let (mut one, _peers) = with_unread(&hello);
+        one.iteration();
+        assert_eq!(one.connections().filter(|connection| connection.speaks_tls).count(), HANDSHAKES_PER_ITERATION);
+        assert!(one.connections().all(|it| it.speaks_tls != it.awaits_hello()), "its next read takes a turn, too");
     }
 }
