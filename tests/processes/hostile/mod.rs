@@ -12,7 +12,13 @@ mod siege;
 mod tls;
 mod unknown_peers;
 
+use std::io::Write;
+use std::net::TcpStream;
+
 use raft_engine::generate_secret;
+use raft_tests::kv::{KvCluster, Setup};
+use raft_tests::wait::BOUND;
+use rustix::process::Signal;
 
 use self::siege::{Plan, Siege, Story};
 
@@ -84,6 +90,17 @@ fn encrypted_servers_withstand_unknown_peers() {
 #[test]
 fn plaintext_servers_withstand_unknown_peers_and_forgers() {
     withstand(&[&BY_UNKNOWN_PEERS[..], &BY_FORGERS[..]].concat(), &[], false);
+}
+
+/// With a full queue, the system would drop the dial of a member, and repeat it only after a second.
+#[test]
+fn the_system_keeps_what_a_flood_brings_while_the_listener_pauses() {
+    let cluster = KvCluster::start(Setup::new(1));
+    cluster.signal(1, Signal::STOP);
+    for count in 0..1_000 {
+        let dialled = TcpStream::connect_timeout(&cluster.address(1), BOUND).and_then(|mut it| it.write_all(&[22]));
+        dialled.unwrap_or_else(|error| panic!("only {count} connections can wait: {error}"));
+    }
 }
 
 #[test]
