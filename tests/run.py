@@ -7,10 +7,10 @@
     python3 tests/run.py --quick     the steps for a change of the engine (`make check`)
     python3 tests/run.py --list      the names of all steps
 
-A step is a command. There are three queues, and the steps of each run one after the other. Those of the *front* build things or
+A step is a command. There are four queues, and the steps of each run one after the other. Those of the *front* build things or
 wait for real clocks, and print what they do. Those at the *side* mostly wait, so they run meanwhile. Those at the *back* only
-compute, and take only the time of the processors that the others leave idle. Everything that a step prints is in
-build/test/STEP.log.
+compute, and take only the time of the processors that the others leave idle. So does the *long* one, which keeps all processors
+busy while the back has work for only one. Everything that a step prints is in build/test/STEP.log.
 
 The tests of a step are counted from what its test runner prints. A step that prints no count, or that fails without one, counts as
 one test. If a step fails, the others still run, unless they need it. A line "not run: WHAT, because WHY" names a check that a step had to
@@ -36,7 +36,7 @@ QUICK_SEEDS = 300
 ALL_SEEDS = 5000
 STATES = 100_000
 ALL_STATES = 1_500_000
-FRONT, SIDE, BACK = "front", "side", "back"
+FRONT, SIDE, BACK, LONG = "front", "side", "back", "long"
 # The same words for every build: with others, cargo would build the engine again.
 CHECKED = ["--workspace", "--all-features", "--profile", "checked"]
 
@@ -71,8 +71,6 @@ STEPS = [
     Step("tools", "programs that tests call are installed", make("tools"), extra=True),
     FORMAT,
     Step("deny", "origin, licences and known vulnerabilities of the dependencies", make("deny"), extra=True),
-    LINT,
-    Step("oldest-rust", "the oldest Rust that is promised builds everything", make("oldest-rust"), ("tools",), queue=BACK, extra=True),
     Step("workflows", "the workflows for GitHub Actions are valid", make("workflows"), ("tools",), extra=True),
     Step("stamp", "all packages have the version of Cargo.toml", [sys.executable, "release/stamp.py", "--check"]),
     Step("monitoring", "the alerts fire when they should", make("monitoring"), ("tools",), extra=True),
@@ -105,8 +103,11 @@ STEPS = [
     Step("kubernetes", "servers that lose pods and volumes come back by themselves", make("kubernetes", "PROFILE=checked"), ("tools", "examples"), extra=True),
     Step("wheel", "the Python package installs from a wheel", make("wheel"), ("build", "venv"), queue=BACK, extra=True),
     # The last ones at the back, because they can use all processors when the others have ended.
+    LINT,
+    Step("oldest-rust", "the oldest Rust that is promised builds everything", make("oldest-rust"), ("tools",), queue=BACK, extra=True),
     Step("sim", f"{SEEDS} seeds of the simulator", [PROGRAMS / "raft-sim", "--seeds", SEEDS, "--threads", CORES], ("build",), queue=BACK),
-    Step("more-seeds", f"the seeds up to {ALL_SEEDS}", make("sim", f"SEEDS={ALL_SEEDS - SEEDS}", f"FLAGS=--from {SEEDS}"), ("build",), queue=BACK, extra=True),
+    # The front waits for `wasm`, so nothing competes with that.
+    Step("more-seeds", f"the seeds up to {ALL_SEEDS}", make("sim", f"SEEDS={ALL_SEEDS - SEEDS}", f"FLAGS=--from {SEEDS}"), ("build", "wasm"), queue=LONG, extra=True),
     Step("venv", "the programs for the tests in Python are installed", make("venv"), ("deny",), queue=SIDE),
     Step("pytests", "the Python package builds, and its tests and those of its example pass", make("pytests", "PROFILE=checked"), ("build",), queue=SIDE),
     Step("small-examples", "the smaller examples in C lose nothing when they are killed", make("-C", "examples", "test", f"LIBRARY={PROGRAMS}/libraft.a"), ("examples", "venv"), queue=SIDE),
@@ -129,7 +130,7 @@ STEPS = [
         extra=True,
     ),
     # It measures processor time, which grows while the back computes on the same core.
-    Step("lab-budgets", "the lab is small and fast", make("lab-budgets", "PROFILE=checked"), ("tools", "wasm", "more-seeds"), extra=True),
+    Step("lab-budgets", "the lab is small and fast", make("lab-budgets", "PROFILE=checked"), ("tools", "wasm", "more-seeds", "oldest-rust", "sim"), extra=True),
 ]
 QUICK = [
     FORMAT,
@@ -204,7 +205,7 @@ class Run:
         with log.open("w") as kept:
             process = subprocess.Popen(
                 command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace",
-                preexec_fn=only_idle_time if step.queue == BACK else None,
+                preexec_fn=only_idle_time if step.queue in (BACK, LONG) else None,
             )
             for line in process.stdout:
                 kept.write(line)
@@ -249,7 +250,7 @@ def main():
         sys.exit(f"tests/run.py: there is no step {', '.join(unknown)}. The steps are {', '.join(names)}")
     LOGS.mkdir(parents=True, exist_ok=True)
     run = Run(steps, chosen)
-    others = [threading.Thread(target=run.run_queue, args=(queue,)) for queue in (SIDE, BACK)]
+    others = [threading.Thread(target=run.run_queue, args=(queue,)) for queue in (SIDE, BACK, LONG)]
     for thread in others:
         thread.start()
     run.run_queue(FRONT)
