@@ -19,7 +19,7 @@ pub(crate) struct Limits {
     pub(super) first_accepted: ConnectionId,
     /// The most accepted connections at once. Further ones are closed immediately.
     pub(super) accepted: usize,
-    /// The most connections in their TLS handshake. When another one comes, a random one goes: so a flood keeps no peer out.
+    /// The most connections in their TLS handshake. When another one comes, a random one of the busiest source goes.
     pub(super) unknown_peers: usize,
     /// Before that, the listener waits until the oldest of them has had this time. Thousands of clients may dial at once, and
     /// would end each other's handshakes.

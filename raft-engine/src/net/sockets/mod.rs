@@ -7,6 +7,7 @@ mod connection;
 mod deadlines;
 mod descriptors;
 mod dials;
+mod eviction;
 mod limits;
 mod rate_limit;
 mod security;

@@ -14,7 +14,7 @@ use raft_proto::types::Time;
 
 use super::super::tls::{Credentials, Session};
 use super::connection::{Connection, Layer, State, Untried};
-use super::{Sockets, is_refusal};
+use super::{Sockets, eviction, is_refusal};
 use crate::net::plaintext::Plaintext;
 
 /// How long a handshake may take.
@@ -97,6 +97,8 @@ impl Sockets {
                 .then(|| have_had(self.limits.handshake_time.max(Duration::from_nanos(1))))
                 .filter(|it| !it.is_empty());
             let may_go = earlier.unwrap_or_else(|| have_had(self.limits.handshake_time));
+            let with_address = |place: usize| Some((self.connections[place].as_ref()?.address.ip(), place));
+            let may_go = eviction::of_busiest_sources(may_go.into_iter().filter_map(with_address));
             let Some(place) = self.security.random.choice(may_go) else { break };
             self.remove(place);
             // A flood may come faster than handshakes get their turns.
@@ -179,7 +181,7 @@ impl Sockets {
         {
             let text = format!(
                 "{address} closed the connection instead of answering in TLS: if it is a server of this cluster, give it the \
-                 same secret or certificates"
+                 same secret or certificates; if it has them, it was stopping, or has too many connections"
             );
             self.failure = Some((connection.id, false, "it closed the connection instead of answering in TLS".into()));
             self.warn_about(connection.about(), Topic::Plaintext, text);

@@ -200,6 +200,13 @@ fn frames_of_any_size_arrive_whole_and_in_order() {
 }
 
 #[test]
+fn the_side_that_accepted_goes_on_writing_when_its_peer_has_read() {
+    let (mut listening, mut dialling) = pair();
+    listening.send(ACCEPTED, vec![5; 16 << 20]);
+    wait_until(&mut [&mut listening, &mut dialling], |sides| sides[0].sent(ACCEPTED) == 16 << 20);
+}
+
+#[test]
 fn a_close_sends_the_queued_frames_first() {
     let (mut listening, mut dialling) = pair();
     // The peer has sent something that is not read. The close must not become a reset.

@@ -366,3 +366,34 @@ fn a_hello_takes_a_turn_if_it_is_finished_or_long() {
         assert!(one.connections().all(|it| it.speaks_tls != it.awaits_hello()), "its next read takes a turn, too");
     }
 }
+
+#[test]
+fn a_hello_that_is_refused_takes_a_turn() {
+    let (mut one, _peers) = with_unread(&[22, 3, 1, 0, 4, 1, 0, 0, 0]);
+    one.iteration();
+    assert_eq!(one.connections().filter(|connection| connection.is_closed()).count(), HANDSHAKES_PER_ITERATION);
+}
+
+#[test]
+fn accepted_connections_make_a_flood() {
+    let mut one = secure(&secret(), 1);
+    arrive(&mut one, Time(0), 60);
+    arrive(&mut one, Time(0) + Duration::from_millis(100), 1);
+    assert_eq!(one.sockets.accept_interval.get(), Duration::from_millis(20));
+}
+
+/// If any handshake could go, one of a million would outlast these 1,000 connections.
+#[test]
+fn a_slow_handshake_outlasts_a_flood_from_another_address() {
+    for are_scarce in [false, true] {
+        let mut one = secure(&secret(), 1);
+        let _member = arrive(&mut one, Time(0), 1);
+        // Not every system has a second address on loopback.
+        one.sockets.connections.iter_mut().flatten().for_each(|it| it.address.set_ip([192, 0, 2, 1].into()));
+        one.sockets.count_descriptors(Time(0), &mut one.events);
+        one.sockets.descriptors.are_scarce = are_scarce;
+        (1..=50).for_each(|batch| drop(arrive(&mut one, Time(batch), 20)));
+        assert_eq!(one.connections().count(), if are_scarce { PLACES_WHILE_SCARCE } else { MAX_UNKNOWN_PEERS });
+        assert!(one.connections().any(|connection| connection.id == ACCEPTED));
+    }
+}

@@ -1,0 +1,42 @@
+//! Which handshake gives way when all places are taken: one from the source that has the most. A handshake takes a round trip.
+//! If any could go, a flood would end nearly all of those on a slow link, and keep members out. A peer cannot make up its
+//! address, because it has answered TCP's own handshake there.
+
+use std::net::{IpAddr, Ipv6Addr};
+
+/// The address in IPv4. In IPv6 its first 64 bits, because a machine can choose the rest (RFC 4291, section 2.5.1).
+fn source(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+        address => address,
+    }
+}
+
+/// Takes the address and the place of each handshake. Returns the places of those from the sources that have the most.
+pub(super) fn of_busiest_sources(handshakes: impl Iterator<Item = (IpAddr, usize)>) -> Vec<usize> {
+    let mut handshakes: Vec<_> = handshakes.map(|(address, place)| (source(address), place)).collect();
+    handshakes.sort_unstable_by_key(|(source, _)| *source);
+    let sources = || handshakes.chunk_by(|one, other| one.0 == other.0);
+    let most = sources().map(<[_]>::len).max();
+    sources().filter(|it| Some(it.len()) == most).flatten().map(|(_, place)| *place).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_source_is_an_address_in_ipv4_and_a_network_in_ipv6() {
+        for (addresses, expected) in [
+            ("", &[][..]),
+            ("192.0.2.1 192.0.2.2 192.0.2.1", &[0, 2]),
+            ("192.0.2.1 192.0.2.2 2001:db8::1", &[0, 1, 2]),
+            ("2001:db8::1 2001:db8:0:1::1 2001:db8:0:0:ffff::2", &[0, 2]),
+            ("::ffff:192.0.2.1 ::ffff:192.0.2.2 192.0.2.2", &[1, 2]),
+        ] {
+            let mut places = of_busiest_sources(addresses.split_whitespace().map(|it| it.parse().unwrap()).zip(0..));
+            places.sort_unstable();
+            assert_eq!(places, expected, "{addresses}");
+        }
+    }
+}
