@@ -179,6 +179,47 @@ func (v Role) String() string {
 	return C.GoString(C.raft_enum_name(C.RAFT_ENUM_ROLE, C.int64_t(v)))
 }
 
+// The health of one member of a group.
+type MemberHealth uint32
+
+const (
+	// The member serves requests at normal speed.
+	Healthy MemberHealth = C.RAFT_HEALTH_HEALTHY
+	// The member serves requests, but its state machine is much slower than a peer's, has been busy for seconds, or has
+	// a large backlog.
+	SlowStateMachine MemberHealth = C.RAFT_HEALTH_SLOW_STATE_MACHINE
+	// The member serves requests, but its log writes are much slower than a peer's.
+	SlowDisk MemberHealth = C.RAFT_HEALTH_SLOW_DISK
+	// The state machine has not yet applied the entries that were committed before it was started or restored.
+	CatchingUp MemberHealth = C.RAFT_HEALTH_CATCHING_UP
+	// The member does not know of a leader.
+	NoLeader MemberHealth = C.RAFT_HEALTH_NO_LEADER
+	// The state machine has stopped making progress.
+	StateMachineStalled MemberHealth = C.RAFT_HEALTH_STATE_MACHINE_STALLED
+	// The state machine is being restored from a snapshot.
+	Restoring MemberHealth = C.RAFT_HEALTH_RESTORING
+	// The log has made no progress for `disk_stall_timeout_ms`.
+	DiskStalled MemberHealth = C.RAFT_HEALTH_DISK_STALLED
+	// The log cannot grow.
+	DiskFull MemberHealth = C.RAFT_HEALTH_DISK_FULL
+	// The next entry to apply is corrupt, and has not been repaired yet.
+	Corrupt MemberHealth = C.RAFT_HEALTH_CORRUPT
+	// The member's software does not support the group's format or version.
+	Outdated MemberHealth = C.RAFT_HEALTH_OUTDATED
+	// The state has diverged, and is waiting to be replaced by a snapshot.
+	Diverged MemberHealth = C.RAFT_HEALTH_DIVERGED
+	// The server has been removed from the group.
+	Removed MemberHealth = C.RAFT_HEALTH_REMOVED
+	// The log has not been recovered yet, or the group is not bootstrapped or has not added this server yet.
+	Starting MemberHealth = C.RAFT_HEALTH_STARTING
+	// The group or the server has stopped, or the server is closed.
+	Stopped MemberHealth = C.RAFT_HEALTH_STOPPED
+)
+
+func (v MemberHealth) String() string {
+	return C.GoString(C.raft_enum_name(C.RAFT_ENUM_HEALTH, C.int64_t(v)))
+}
+
 // Whether a member is a voter or a learner.
 type MemberRole uint32
 
@@ -376,6 +417,8 @@ type GroupStatus struct {
 	HighestID uint64
 	// The phase of the current membership change; Members reports each member's target role.
 	ChangePhase Phase
+	// The health of this member.
+	Health MemberHealth
 	// The LogTime at which the membership change is aborted if it is still in [PhaseLearning]; 0 if no change is in
 	// progress.
 	ChangeDeadline uint64
@@ -386,6 +429,8 @@ type GroupStatus struct {
 	DigestIndex uint64
 	// The result of the last consistency check; 0 before the first.
 	CheckResult CheckResult
+	// Whether this member can serve requests, even if it is slow. Use this for readiness probes.
+	Ready bool
 	// The index of the first entry still in the log. Earlier entries are covered only by the snapshot.
 	FirstIndex uint64
 	// The group's revision as applied on this server. It can be higher than the revision of the last command passed to
@@ -424,10 +469,12 @@ func newGroupStatus(from *C.raft_group_info) (to GroupStatus) {
 	to.TransferringTo = uint64(from.transferring_to)
 	to.HighestID = uint64(from.highest_id)
 	to.ChangePhase = Phase(from.change_phase)
+	to.Health = MemberHealth(from.health)
 	to.ChangeDeadline = uint64(from.change_deadline)
 	to.DivergedIndex = uint64(from.diverged_index)
 	to.DigestIndex = uint64(from.digest_index)
 	to.CheckResult = CheckResult(from.check_result)
+	to.Ready = from.ready != 0
 	to.FirstIndex = uint64(from.first_index)
 	to.AppliedRevision = uint64(from.applied_revision)
 	to.NotBootstrappedReason = C.GoString(&from.not_bootstrapped_reason[0])

@@ -185,6 +185,42 @@ export type Role =
    */
   | 'leader';
 
+/** The health of one member of a group. */
+export type MemberHealth =
+  /** The member serves requests at normal speed. */
+  | 'healthy'
+  /**
+   * The member serves requests, but its state machine is much slower than a peer's, has been busy for seconds, or has a
+   * large backlog.
+   */
+  | 'slow-state-machine'
+  /** The member serves requests, but its log writes are much slower than a peer's. */
+  | 'slow-disk'
+  /** The state machine has not yet applied the entries that were committed before it was started or restored. */
+  | 'catching-up'
+  /** The member does not know of a leader. */
+  | 'no-leader'
+  /** The state machine has stopped making progress. */
+  | 'state-machine-stalled'
+  /** The state machine is being restored from a snapshot. */
+  | 'restoring'
+  /** The log has made no progress for `disk_stall_timeout_ms`. */
+  | 'disk-stalled'
+  /** The log cannot grow. */
+  | 'disk-full'
+  /** The next entry to apply is corrupt, and has not been repaired yet. */
+  | 'corrupt'
+  /** The member's software does not support the group's format or version. */
+  | 'outdated'
+  /** The state has diverged, and is waiting to be replaced by a snapshot. */
+  | 'diverged'
+  /** The server has been removed from the group. */
+  | 'removed'
+  /** The log has not been recovered yet, or the group is not bootstrapped or has not added this server yet. */
+  | 'starting'
+  /** The group or the server has stopped, or the server is closed. */
+  | 'stopped';
+
 /** Whether a member is a voter or a learner. */
 export type MemberRole =
   /** The member votes and counts toward the majority needed to commit an entry. */
@@ -351,6 +387,8 @@ export interface GroupStatus {
   highestId: number;
   /** The phase of the current membership change; `members` reports each member's target role. */
   changePhase: Phase;
+  /** The health of this member. */
+  health: MemberHealth;
   /**
    * The `logTime` at which the membership change is aborted if it is still in `learning`; 0 if no change is in
    * progress.
@@ -365,6 +403,8 @@ export interface GroupStatus {
   digestIndex: number;
   /** The result of the last consistency check; undefined before the first. */
   checkResult: CheckResult | undefined;
+  /** Whether this member can serve requests, even if it is slow. Use this for readiness probes. */
+  ready: boolean;
   /** The index of the first entry still in the log. Earlier entries are covered only by the snapshot. */
   firstIndex: number;
   /**

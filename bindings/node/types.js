@@ -82,6 +82,25 @@ const ROLE = Object.freeze({
 });
 exports.ROLE = ROLE;
 
+const HEALTH = Object.freeze({
+  HEALTHY: 1,
+  SLOW_STATE_MACHINE: 2,
+  SLOW_DISK: 3,
+  CATCHING_UP: 4,
+  NO_LEADER: 5,
+  STATE_MACHINE_STALLED: 6,
+  RESTORING: 7,
+  DISK_STALLED: 8,
+  DISK_FULL: 9,
+  CORRUPT: 10,
+  OUTDATED: 11,
+  DIVERGED: 12,
+  REMOVED: 13,
+  STARTING: 14,
+  STOPPED: 15,
+});
+exports.HEALTH = HEALTH;
+
 const MEMBER = Object.freeze({
   VOTER: 1,
   LEARNER: 2,
@@ -262,10 +281,12 @@ exports.readGroupStatus = (from) => ({
   transferringTo: read64(from, 344),
   highestId: read64(from, 352),
   changePhase: nameOf(PHASE, from.readUInt32LE(360)),
+  health: nameOf(HEALTH, from.readUInt32LE(364)),
   changeDeadline: from.readBigUInt64LE(368),
   divergedIndex: read64(from, 376),
   digestIndex: read64(from, 384),
   checkResult: nameOf(CHECK, from.readUInt32LE(392)),
+  ready: from.readUInt32LE(396) !== 0,
   firstIndex: read64(from, 400),
   appliedRevision: read64(from, 408),
   notBootstrappedReason: readText(from, 416),

@@ -8,6 +8,10 @@ tests:
       - {series: 'raft_leader{job="ill",server="1",group="1"}', values: 0x30}
       - {series: 'raft_stopped{job="well",server="1"}', values: 0x30}
       - {series: 'raft_stopped{job="ill",server="1"}', values: 1x30}
+      - {series: 'raft_ready{job="well",server="1",group="1"}', values: 1x17 0 0 0 1x9}
+      - {series: 'raft_ready{job="ill",server="1",group="1"}', values: 0x30}
+      - {series: 'raft_health{job="well",server="1",group="1",state="healthy"}', values: 1x30}
+      - {series: 'raft_health{job="ill",server="2",group="1",state="slow-disk"}', values: 1x30}
       - {series: 'up{job="well",instance="restarts"}', values: 1x17 0 0 0 1x9}
       - {series: 'up{job="without libraft",instance="a"}', values: 0x30}
       - {series: 'up{job="ill",instance="a"}', values: 0x30}
@@ -48,6 +52,8 @@ tests:
         exp_samples:
           - {labels: '{alertname="RaftNoLeader"}', value: 1}
           - {labels: '{alertname="RaftServerStopped"}', value: 1}
+          - {labels: '{alertname="RaftMemberNotReady"}', value: 1}
+          - {labels: '{alertname="RaftMemberSlow"}', value: 1}
           - {labels: '{alertname="RaftServerDown"}', value: 1}
           - {labels: '{alertname="RaftFollowerBehind"}', value: 1}
           - {labels: '{alertname="RaftElectionsRepeat"}', value: 1}

@@ -13,6 +13,19 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Server {{ $labels.server }} has stopped after a failure. Run `raftctl status` for the cause.
+      - alert: RaftMemberNotReady
+        # The state changes while a member starts, so only the readiness has to persist.
+        expr: raft_ready == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Server {{ $labels.server }} cannot serve group {{ $labels.group }}. Run `raftctl status` for the cause.
+      - alert: RaftMemberSlow
+        expr: raft_health{state=~"slow-.*"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Server {{ $labels.server }} reports {{ $labels.state }} in group {{ $labels.group }}. Run `raftctl status` for advice.
       - alert: RaftServerDown
         # `up` is not specific to libraft, so only consider jobs that have reported libraft metrics.
         expr: up == 0 and on (job) max_over_time(raft_stopped[1d])

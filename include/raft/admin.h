@@ -26,6 +26,7 @@
  * | election_timeout_ms        | 300        | an election starts after 1 to 2 times this long without a leader        |
  * | heartbeat_ms               | 100        | heartbeat interval; at most a third of election_timeout_ms              |
  * | disk_stall_timeout_ms      | 1000       | the server rejects requests once its disk has stalled for this long     |
+ * | slow_threshold_ms          | 100        | a log write or apply call that takes this long counts as slow           |
  * | scrub_interval_ms          | 604800000  | interval between background scans for log corruption, or "off"          |
  * | revision_floor             | 0          | a new group issues only revisions above this, regardless of the clock   |
  * | max_entry_bytes            | 8388608    | maximum proposal size; must not exceed 64 MiB, uncommitted_bytes, or    |
@@ -277,6 +278,42 @@ enum {
 };
 
 enum {
+    /** The member serves requests at normal speed. */
+    RAFT_HEALTH_HEALTHY = 1,
+    /**
+     * The member serves requests, but its state machine is much slower than a peer's, has been busy for seconds, or has
+     * a large backlog.
+     */
+    RAFT_HEALTH_SLOW_STATE_MACHINE = 2,
+    /** The member serves requests, but its log writes are much slower than a peer's. */
+    RAFT_HEALTH_SLOW_DISK = 3,
+    /** The state machine has not yet applied the entries that were committed before it was started or restored. */
+    RAFT_HEALTH_CATCHING_UP = 4,
+    /** The member does not know of a leader. */
+    RAFT_HEALTH_NO_LEADER = 5,
+    /** The state machine has stopped making progress. */
+    RAFT_HEALTH_STATE_MACHINE_STALLED = 6,
+    /** The state machine is being restored from a snapshot. */
+    RAFT_HEALTH_RESTORING = 7,
+    /** The log has made no progress for `disk_stall_timeout_ms`. */
+    RAFT_HEALTH_DISK_STALLED = 8,
+    /** The log cannot grow. */
+    RAFT_HEALTH_DISK_FULL = 9,
+    /** The next entry to apply is corrupt, and has not been repaired yet. */
+    RAFT_HEALTH_CORRUPT = 10,
+    /** The member's software does not support the group's format or version. */
+    RAFT_HEALTH_OUTDATED = 11,
+    /** The state has diverged, and is waiting to be replaced by a snapshot. */
+    RAFT_HEALTH_DIVERGED = 12,
+    /** The server has been removed from the group. */
+    RAFT_HEALTH_REMOVED = 13,
+    /** The log has not been recovered yet, or the group is not bootstrapped or has not added this server yet. */
+    RAFT_HEALTH_STARTING = 14,
+    /** The group or the server has stopped, or the server is closed. */
+    RAFT_HEALTH_STOPPED = 15,
+};
+
+enum {
     /** There is no membership change in progress. */
     RAFT_PHASE_NONE = 0,
     /** New voters are catching up. The change can still be canceled, and is aborted if it reaches its deadline. */
@@ -362,8 +399,8 @@ typedef struct raft_group_info {
      * role.
      */
     uint32_t change_phase;
-    /** Reserved; always 0. */
-    uint32_t reserved0;
+    /** The health of this member: RAFT_HEALTH_... */
+    uint32_t health;
     /**
      * The raft_command.log_time at which the membership change is aborted if it is still in RAFT_PHASE_LEARNING; 0 if
      * no change is in progress.
@@ -378,8 +415,8 @@ typedef struct raft_group_info {
     uint64_t digest_index;
     /** The result of the last consistency check, RAFT_CHECK_...; 0 before the first. */
     uint32_t check_result;
-    /** Reserved; always 0. */
-    uint32_t reserved1;
+    /** 1 if this member can serve requests, even if it is slow; otherwise 0. Use this for readiness probes. */
+    uint32_t ready;
     /** The index of the first entry still in the log. Earlier entries are covered only by the snapshot. */
     uint64_t first_index;
     /**
@@ -535,6 +572,8 @@ enum {
     RAFT_ENUM_DISK = 9,
     /** RAFT_DIFFERENCE_... */
     RAFT_ENUM_DIFFERENCE = 10,
+    /** RAFT_HEALTH_... */
+    RAFT_ENUM_HEALTH = 11,
 };
 
 /**

@@ -166,6 +166,42 @@ enum class role : std::uint32_t {
     leader = RAFT_ROLE_LEADER,
 };
 
+/// The health of one member of a group.
+enum class member_health : std::uint32_t {
+    none = 0,
+    /// The member serves requests at normal speed.
+    healthy = RAFT_HEALTH_HEALTHY,
+    /// The member serves requests, but its state machine is much slower than a peer's, has been busy for seconds, or
+    /// has a large backlog.
+    slow_state_machine = RAFT_HEALTH_SLOW_STATE_MACHINE,
+    /// The member serves requests, but its log writes are much slower than a peer's.
+    slow_disk = RAFT_HEALTH_SLOW_DISK,
+    /// The state machine has not yet applied the entries that were committed before it was started or restored.
+    catching_up = RAFT_HEALTH_CATCHING_UP,
+    /// The member does not know of a leader.
+    no_leader = RAFT_HEALTH_NO_LEADER,
+    /// The state machine has stopped making progress.
+    state_machine_stalled = RAFT_HEALTH_STATE_MACHINE_STALLED,
+    /// The state machine is being restored from a snapshot.
+    restoring = RAFT_HEALTH_RESTORING,
+    /// The log has made no progress for `disk_stall_timeout_ms`.
+    disk_stalled = RAFT_HEALTH_DISK_STALLED,
+    /// The log cannot grow.
+    disk_full = RAFT_HEALTH_DISK_FULL,
+    /// The next entry to apply is corrupt, and has not been repaired yet.
+    corrupt = RAFT_HEALTH_CORRUPT,
+    /// The member's software does not support the group's format or version.
+    outdated = RAFT_HEALTH_OUTDATED,
+    /// The state has diverged, and is waiting to be replaced by a snapshot.
+    diverged = RAFT_HEALTH_DIVERGED,
+    /// The server has been removed from the group.
+    removed = RAFT_HEALTH_REMOVED,
+    /// The log has not been recovered yet, or the group is not bootstrapped or has not added this server yet.
+    starting = RAFT_HEALTH_STARTING,
+    /// The group or the server has stopped, or the server is closed.
+    stopped = RAFT_HEALTH_STOPPED,
+};
+
 /// Whether a member is a voter or a learner.
 enum class member_role : std::uint32_t {
     none = 0,
@@ -260,6 +296,7 @@ enum class disk : std::uint32_t {
 inline const char *name(errc value) { return raft_enum_name(RAFT_ENUM_STATUS, static_cast<std::int32_t>(value)); }
 inline const char *name(outcome value) { return raft_enum_name(RAFT_ENUM_OUTCOME, static_cast<std::uint32_t>(value)); }
 inline const char *name(role value) { return raft_enum_name(RAFT_ENUM_ROLE, static_cast<std::uint32_t>(value)); }
+inline const char *name(member_health value) { return raft_enum_name(RAFT_ENUM_HEALTH, static_cast<std::uint32_t>(value)); }
 inline const char *name(member_role value) { return raft_enum_name(RAFT_ENUM_MEMBER, static_cast<std::uint32_t>(value)); }
 inline const char *name(phase value) { return raft_enum_name(RAFT_ENUM_PHASE, static_cast<std::uint32_t>(value)); }
 inline const char *name(event_kind value) { return raft_enum_name(RAFT_ENUM_EVENT, static_cast<std::uint32_t>(value)); }
@@ -427,6 +464,8 @@ struct group_status {
     std::uint64_t highest_id = 0;
     /// The phase of the current membership change; `members` reports each member's target role.
     raft::phase change_phase{};
+    /// The health of this member.
+    raft::member_health health{};
     /// The `log_time` at which the membership change is aborted if it is still in phase::learning; 0 if no change is in
     /// progress.
     std::chrono::nanoseconds change_deadline{};
@@ -437,6 +476,8 @@ struct group_status {
     std::uint64_t digest_index = 0;
     /// The result of the last consistency check; 0 before the first.
     raft::check_result check_result{};
+    /// Whether this member can serve requests, even if it is slow. Use this for readiness probes.
+    bool ready = false;
     /// The index of the first entry still in the log. Earlier entries are covered only by the snapshot.
     std::uint64_t first_index = 0;
     /// The group's revision as applied on this server. It can be higher than the revision of the last command passed to
@@ -476,10 +517,12 @@ inline group_status from_c(const raft_group_info &from) {
     to.transferring_to = from.transferring_to;
     to.highest_id = from.highest_id;
     to.change_phase = static_cast<raft::phase>(from.change_phase);
+    to.health = static_cast<raft::member_health>(from.health);
     to.change_deadline = std::chrono::nanoseconds(from.change_deadline);
     to.diverged_index = from.diverged_index;
     to.digest_index = from.digest_index;
     to.check_result = static_cast<raft::check_result>(from.check_result);
+    to.ready = from.ready != 0;
     to.first_index = from.first_index;
     to.applied_revision = from.applied_revision;
     to.not_bootstrapped_reason = from.not_bootstrapped_reason;

@@ -27,6 +27,47 @@ class Role(enum.Enum):
     LEADER = "leader"
 
 
+class MemberHealth(enum.Enum):
+    """The health of one member of a group.
+
+    Attributes:
+        HEALTHY: The member serves requests at normal speed.
+        SLOW_STATE_MACHINE: The member serves requests, but its state machine is much slower than a peer's, has been
+            busy for seconds, or has a large backlog.
+        SLOW_DISK: The member serves requests, but its log writes are much slower than a peer's.
+        CATCHING_UP: The state machine has not yet applied the entries that were committed before it was started or
+            restored.
+        NO_LEADER: The member does not know of a leader.
+        STATE_MACHINE_STALLED: The state machine has stopped making progress.
+        RESTORING: The state machine is being restored from a snapshot.
+        DISK_STALLED: The log has made no progress for `disk_stall_timeout_ms`.
+        DISK_FULL: The log cannot grow.
+        CORRUPT: The next entry to apply is corrupt, and has not been repaired yet.
+        OUTDATED: The member's software does not support the group's format or version.
+        DIVERGED: The state has diverged, and is waiting to be replaced by a snapshot.
+        REMOVED: The server has been removed from the group.
+        STARTING: The log has not been recovered yet, or the group is not bootstrapped or has not added this server
+            yet.
+        STOPPED: The group or the server has stopped, or the server is closed.
+    """
+
+    HEALTHY = "healthy"
+    SLOW_STATE_MACHINE = "slow-state-machine"
+    SLOW_DISK = "slow-disk"
+    CATCHING_UP = "catching-up"
+    NO_LEADER = "no-leader"
+    STATE_MACHINE_STALLED = "state-machine-stalled"
+    RESTORING = "restoring"
+    DISK_STALLED = "disk-stalled"
+    DISK_FULL = "disk-full"
+    CORRUPT = "corrupt"
+    OUTDATED = "outdated"
+    DIVERGED = "diverged"
+    REMOVED = "removed"
+    STARTING = "starting"
+    STOPPED = "stopped"
+
+
 class MemberRole(enum.Enum):
     """Whether a member is a voter or a learner.
 
@@ -117,7 +158,8 @@ class GroupState:
     """The status of a group on this server.
 
     Attributes:
-        role: The role of this server in the group.
+        role: The role of this server in the group. A group that has stopped is never the leader.
+        health: The health of this member, which also says whether it is ready to serve requests.
         term: The current term.
         leader: The current leader, if this server knows it.
         commit_index: The highest index that this server knows to be committed.
@@ -144,6 +186,7 @@ class GroupState:
     """
 
     role: Role
+    health: MemberHealth
     term: int
     leader: Optional[int]
     commit_index: int
@@ -200,7 +243,7 @@ class GroupSummary:
         leader: See `GroupStatus.leader`.
         commit_index: See `GroupStatus.commit_index`.
         applied_index: See `GroupStatus.applied_index`.
-        is_stopped: Whether the group has stopped on this server. See `GroupStatus.stopped` for the reason.
+        health: See `GroupStatus.health`.
         unheard_voter: The first voter that the leader has not heard from for three election timeouts. Set only on
             the leader.
     """
@@ -211,5 +254,5 @@ class GroupSummary:
     leader: Optional[int]
     commit_index: int
     applied_index: int
-    is_stopped: bool
+    health: MemberHealth
     unheard_voter: Optional[int]

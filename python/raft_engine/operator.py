@@ -18,7 +18,7 @@ from ._described import EngineStatus, GroupSummary
 from ._edge.bridge import refuse_in_callback
 from ._edge.rows import change_row, check_of, status_of
 from .config import Settings
-from .types import ConsistencyCheck, GroupStatus, MemberChange, Role
+from .types import ConsistencyCheck, GroupStatus, MemberChange, MemberHealth, Role
 
 __all__ = ["GroupSummary", "Operator", "ServerReport"]
 
@@ -68,7 +68,10 @@ class Operator:
     def server_status(self) -> ServerReport:
         """Return the server's status, with a summary of each group."""
         fields = self._native.server_status(self._timeout)
-        groups = [GroupSummary(**{**group, "role": Role(group["role"])}) for group in fields.pop("groups")]
+        groups = [
+            GroupSummary(**{**group, "role": Role(group["role"]), "health": MemberHealth(group["health"])})
+            for group in fields.pop("groups")
+        ]
         return ServerReport(groups=tuple(groups), **fields)
 
     def group_status(self, group: int = 1) -> GroupStatus:

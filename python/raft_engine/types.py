@@ -12,6 +12,7 @@ from ._described import (
     EngineStatus,
     EventKind,
     GroupState,
+    MemberHealth,
     MemberRole,
     Role,
 )
@@ -41,6 +42,7 @@ __all__ = [
     "GroupTime",
     "Member",
     "MemberChange",
+    "MemberHealth",
     "MemberRole",
     "PastEvent",
     "RemoveMember",
@@ -332,6 +334,11 @@ class GroupStatus(GroupState):
     followers: dict[int, int]
     consistency_check: Optional[ConsistencyCheck]
     diverged: Optional[int]
+
+    @property
+    def ready(self) -> bool:
+        """Whether this member can serve requests, even if it is slow. Use this for readiness probes."""
+        return self.health in (MemberHealth.HEALTHY, MemberHealth.SLOW_STATE_MACHINE, MemberHealth.SLOW_DISK)
 
 
 @dataclass(frozen=True)

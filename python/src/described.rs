@@ -8,6 +8,7 @@ use raft_engine::{EngineStatus, GroupStatus};
 pub(crate) fn of_group<'py>(py: Python<'py>, status: &GroupStatus) -> PyResult<Bound<'py, PyDict>> {
     let fields = PyDict::new(py);
     fields.set_item("role", status.role.to_string())?;
+    fields.set_item("health", status.health.to_string())?;
     fields.set_item("term", status.term)?;
     fields.set_item("leader", status.leader.map(|id| id.0))?;
     fields.set_item("commit_index", status.commit_index)?;
@@ -50,7 +51,7 @@ pub(crate) fn of_summary<'py>(py: Python<'py>, status: &GroupSummary) -> PyResul
     fields.set_item("leader", status.leader.map(|id| id.0))?;
     fields.set_item("commit_index", status.commit_index)?;
     fields.set_item("applied_index", status.applied_index)?;
-    fields.set_item("is_stopped", status.is_stopped)?;
+    fields.set_item("health", status.health.to_string())?;
     fields.set_item("unheard_voter", status.unheard_voter.map(|id| id.0))?;
     Ok(fields)
 }

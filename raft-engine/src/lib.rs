@@ -185,7 +185,7 @@ pub use machine::state_machine::{
 pub use raft_proto::{
     apply::Command,
     endpoint::{HostEvent as Event, MemberSpec, StartMode},
-    types::{Deadline, ElectionReason, GroupSettings, GroupStatus, GroupTime, Role},
+    types::{Deadline, ElectionReason, GroupSettings, GroupStatus, GroupTime, MemberHealth, Role},
 };
 
 // Poll mode, in which the application fetches its state machine's tasks.

@@ -2,7 +2,7 @@
 
 use std::ffi::c_char;
 
-use raft_engine::{Configuration, Role};
+use raft_engine::{Configuration, MemberHealth, Role};
 
 use crate::digest::check_result_number;
 use crate::edge::call::{Growing, argument, entry, fill, store, struct_size};
@@ -120,6 +120,38 @@ pub const RAFT_ROLE_CANDIDATE: u32 = 4;
 /// that takes orders from the leader must reject lower terms.
 pub const RAFT_ROLE_LEADER: u32 = 5;
 
+/// The member serves requests at normal speed.
+pub const RAFT_HEALTH_HEALTHY: u32 = 1;
+/// The member serves requests, but its state machine is much slower than a peer's, has been busy for seconds, or
+/// has a large backlog.
+pub const RAFT_HEALTH_SLOW_STATE_MACHINE: u32 = 2;
+/// The member serves requests, but its log writes are much slower than a peer's.
+pub const RAFT_HEALTH_SLOW_DISK: u32 = 3;
+/// The state machine has not yet applied the entries that were committed before it was started or restored.
+pub const RAFT_HEALTH_CATCHING_UP: u32 = 4;
+/// The member does not know of a leader.
+pub const RAFT_HEALTH_NO_LEADER: u32 = 5;
+/// The state machine has stopped making progress.
+pub const RAFT_HEALTH_STATE_MACHINE_STALLED: u32 = 6;
+/// The state machine is being restored from a snapshot.
+pub const RAFT_HEALTH_RESTORING: u32 = 7;
+/// The log has made no progress for `disk_stall_timeout_ms`.
+pub const RAFT_HEALTH_DISK_STALLED: u32 = 8;
+/// The log cannot grow.
+pub const RAFT_HEALTH_DISK_FULL: u32 = 9;
+/// The next entry to apply is corrupt, and has not been repaired yet.
+pub const RAFT_HEALTH_CORRUPT: u32 = 10;
+/// The member's software does not support the group's format or version.
+pub const RAFT_HEALTH_OUTDATED: u32 = 11;
+/// The state has diverged, and is waiting to be replaced by a snapshot.
+pub const RAFT_HEALTH_DIVERGED: u32 = 12;
+/// The server has been removed from the group.
+pub const RAFT_HEALTH_REMOVED: u32 = 13;
+/// The log has not been recovered yet, or the group is not bootstrapped or has not added this server yet.
+pub const RAFT_HEALTH_STARTING: u32 = 14;
+/// The group or the server has stopped, or the server is closed.
+pub const RAFT_HEALTH_STOPPED: u32 = 15;
+
 /// There is no membership change in progress.
 pub const RAFT_PHASE_NONE: u32 = 0;
 /// New voters are catching up. The change can still be canceled, and is aborted if it reaches its deadline.
@@ -166,8 +198,8 @@ pub struct raft_group_info {
     /// The phase of the current membership change, RAFT_PHASE_...; raft_group_members reports each member's target
     /// role.
     pub change_phase: u32,
-    /// Reserved; always 0.
-    pub reserved0: u32,
+    /// The health of this member: RAFT_HEALTH_...
+    pub health: u32,
     /// The raft_command.log_time at which the membership change is aborted if it is still in RAFT_PHASE_LEARNING; 0 if
     /// no change is in progress.
     pub change_deadline: u64,
@@ -178,8 +210,8 @@ pub struct raft_group_info {
     pub digest_index: u64,
     /// The result of the last consistency check, RAFT_CHECK_...; 0 before the first.
     pub check_result: u32,
-    /// Reserved; always 0.
-    pub reserved1: u32,
+    /// 1 if this member can serve requests, even if it is slow; otherwise 0. Use this for readiness probes.
+    pub ready: u32,
     /// The index of the first entry still in the log. Earlier entries are covered only by the snapshot.
     pub first_index: u64,
     /// The group's revision as applied on this server. It can be higher than the revision of the last command passed to
@@ -251,12 +283,12 @@ pub unsafe extern "C" fn raft_group_status(
                 Some(_) if configuration.is_some_and(Configuration::is_joint) => RAFT_PHASE_JOINT,
                 Some(_) => RAFT_PHASE_LEARNING,
             },
-            reserved0: 0,
+            health: health_number(status.health),
             change_deadline: change.map_or(0, |change| change.deadline.0),
             diverged_index: status.divergence.map_or(0, |divergence| divergence.check.index),
             digest_index: check.map_or(0, |check| check.index),
             check_result: check.map_or(0, |check| check_result_number(check.result())),
-            reserved1: 0,
+            ready: status.health.is_ready().into(),
             first_index: status.first_index,
             applied_revision: status.applied_revision,
             not_bootstrapped_reason: text(status.not_bootstrapped.as_deref()),
@@ -315,6 +347,28 @@ pub(crate) fn role_number(role: Role) -> u32 {
         Role::PreCandidate => RAFT_ROLE_PRE_CANDIDATE,
         Role::Candidate => RAFT_ROLE_CANDIDATE,
         Role::Leader => RAFT_ROLE_LEADER,
+        _ => unreachable!("Clippy checks that every variant is handled"),
+    }
+}
+
+#[deny(clippy::wildcard_enum_match_arm)]
+fn health_number(health: MemberHealth) -> u32 {
+    match health {
+        MemberHealth::Healthy => RAFT_HEALTH_HEALTHY,
+        MemberHealth::SlowStateMachine => RAFT_HEALTH_SLOW_STATE_MACHINE,
+        MemberHealth::SlowDisk => RAFT_HEALTH_SLOW_DISK,
+        MemberHealth::CatchingUp => RAFT_HEALTH_CATCHING_UP,
+        MemberHealth::NoLeader => RAFT_HEALTH_NO_LEADER,
+        MemberHealth::StateMachineStalled => RAFT_HEALTH_STATE_MACHINE_STALLED,
+        MemberHealth::Restoring => RAFT_HEALTH_RESTORING,
+        MemberHealth::DiskStalled => RAFT_HEALTH_DISK_STALLED,
+        MemberHealth::DiskFull => RAFT_HEALTH_DISK_FULL,
+        MemberHealth::Corrupt => RAFT_HEALTH_CORRUPT,
+        MemberHealth::Outdated => RAFT_HEALTH_OUTDATED,
+        MemberHealth::Diverged => RAFT_HEALTH_DIVERGED,
+        MemberHealth::Removed => RAFT_HEALTH_REMOVED,
+        MemberHealth::Starting => RAFT_HEALTH_STARTING,
+        MemberHealth::Stopped => RAFT_HEALTH_STOPPED,
         _ => unreachable!("Clippy checks that every variant is handled"),
     }
 }

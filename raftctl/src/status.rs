@@ -31,11 +31,13 @@ pub(crate) fn watch(target: &Target, interval: Duration, output: Output) -> Resu
 pub(crate) fn health(target: &Target, is_local: bool, output: Output) -> Result<Exit, Failure> {
     let survey = Survey::take(target, if is_local { Scope::Named } else { Scope::Members })?;
     let mut findings = diagnose(&survey);
-    if is_local && findings.is_empty() {
-        findings = not_ready(&survey, &Survey::take(target, Scope::Members)?);
+    let is_ready = |findings: &[Finding]| is_local && findings.iter().all(|finding| finding.is_ready);
+    if is_ready(&findings) {
+        findings.extend(not_ready(&survey, &Survey::take(target, Scope::Members)?));
     }
+
     output.show(&summary(&survey, &findings), &(headline(&survey, &findings) + &problems(&findings)))?;
-    Ok(Health::of(&findings).exit())
+    Ok(if is_ready(&findings) { Exit::Done } else { Health::of(&findings).exit() })
 }
 
 /// Takes a survey. Fails with a diagnosis if no server responds.
@@ -188,7 +190,7 @@ fn summary_json(summary: &GroupSummary) -> Value {
         "leader": summary.leader.map(|id| id.0),
         "commit_index": summary.commit_index,
         "applied_index": summary.applied_index,
-        "is_stopped": summary.is_stopped,
+        "health": summary.health.to_string(),
         "unheard_voter": summary.unheard_voter.map(|id| id.0),
     })
 }
@@ -196,6 +198,8 @@ fn summary_json(summary: &GroupSummary) -> Value {
 fn group_json(status: &GroupStatus) -> Value {
     json!({
         "role": status.role.to_string(),
+        "health": status.health.to_string(),
+        "ready": status.health.is_ready(),
         "term": status.term,
         "leader": status.leader.map(|id| id.0),
         "leader_silence_ms": status.leader_silence_ms,

@@ -11,10 +11,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use raft_engine::operator::{
-    ConnectFailure, Credentials, EventReport, GroupSummary, Operator, OperatorError, ServerHealth,
+    ConnectFailure, Credentials, EventReport, GroupSummary, Operator, OperatorError, ServerHealth, ServerReport,
 };
 use raft_engine::{
-    Configuration, EngineStatus, GroupId, GroupStatus, Lineage, LogLevel, Member, NotApplied, Role, ServerId,
+    Configuration, EngineStatus, GroupId, GroupStatus, Lineage, LogLevel, Member, MemberHealth, NotApplied, Role,
+    ServerId,
 };
 
 use crate::arguments::Target;
@@ -23,8 +24,8 @@ use crate::output::{Failure, quoted};
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The extra time, beyond the first server's response time, allowed for a member that no peer has heard from.
 const GRACE_PERIOD: Duration = Duration::from_millis(40);
-/// A state machine is considered stuck if it has pending entries and applies none of them for this long.
-pub(crate) const STUCK_AFTER: Duration = Duration::from_millis(500);
+/// How long a survey waits for a member that is loading its state, which takes only a moment if the state is small.
+const LOADING_TIME: Duration = Duration::from_millis(500);
 /// The maximum number of addresses in a survey. Servers supply the addresses, and each one requires a thread.
 const MAX_ADDRESSES: usize = 4 * Configuration::MAX_MEMBERS;
 
@@ -52,8 +53,6 @@ pub(crate) struct Answer {
     pub(crate) group: Option<GroupStatus>,
     /// Whether the server knows that the group has been deleted.
     pub(crate) is_deleted: bool,
-    /// Whether the state machine made no progress for [`STUCK_AFTER`].
-    pub(crate) is_stuck: bool,
     pub(crate) settings: Vec<(String, String)>,
     /// Oldest first. Only warnings and errors, except with [`Scope::Everything`].
     pub(crate) events: Vec<EventReport>,
@@ -292,7 +291,7 @@ impl Inquiry {
             let wait = match first_took.filter(|_| !waits_for_all && !is_answer_likely(&results)) {
                 Some(first_took) => self.timeout.min(GRACE_PERIOD + first_took),
                 // Let the threads time out first, because they report a more precise error.
-                None => self.timeout + STUCK_AFTER + GRACE_PERIOD,
+                None => self.timeout + GRACE_PERIOD,
             };
             let Ok((result, address)) = receiver.recv_timeout(wait.saturating_sub(asked_at.elapsed())) else {
                 return Ok(results);
@@ -313,7 +312,7 @@ impl Inquiry {
         let began = Instant::now();
         let left = || self.timeout.saturating_sub(began.elapsed());
         let mut operator = Operator::connect_once(address, &self.credentials, left())?;
-        let report = operator.server_status(left())?;
+        let report = self.settled_status(&mut operator, left())?;
 
         let status = operator.group_status(self.group, left());
         let is_deleted = matches!(status, Err(OperatorError::NotApplied(NotApplied::Deleted)));
@@ -324,7 +323,7 @@ impl Inquiry {
 
         let wants_all = self.scope == Scope::Everything;
         let leads = group.as_ref().is_some_and(|status| status.role == Role::Leader);
-        let mut answer = Answer {
+        Ok(Answer {
             server: report.server,
             groups: report.groups,
             group,
@@ -333,26 +332,21 @@ impl Inquiry {
             events: operator.events(self.group, if wants_all { LogLevel::Info } else { LogLevel::Warning }, left())?,
             metrics: if wants_all || leads { operator.metrics(self.group, left())? } else { Vec::new() },
             is_deleted,
-            is_stuck: false,
-        };
-
-        if let Some(status) = answer.active().filter(|status| status.applied_index < status.delivered_index) {
-            answer.is_stuck = self.is_stuck(&mut operator, status)?;
-        }
-        Ok(answer)
+        })
     }
 
-    /// Polls a state machine with pending entries until it applies one or [`STUCK_AFTER`] elapses. A healthy state
-    /// machine will already have made progress by the first poll.
-    fn is_stuck(&self, operator: &mut Operator, before: &GroupStatus) -> Result<bool, OperatorError> {
+    /// Queries a server's status, and repeats the query for up to [`LOADING_TIME`] while a group is loading its state.
+    fn settled_status(&self, operator: &mut Operator, timeout: Duration) -> Result<ServerReport, OperatorError> {
         let began = Instant::now();
-        while operator.group_status(self.group, self.timeout)?.applied_index == before.applied_index {
-            if began.elapsed() >= STUCK_AFTER {
-                return Ok(true);
+        let is_loading =
+            |group: &GroupSummary| matches!(group.health, MemberHealth::Restoring | MemberHealth::CatchingUp);
+        loop {
+            let report = operator.server_status(timeout)?;
+            if !report.groups.iter().any(is_loading) || began.elapsed() >= LOADING_TIME.min(timeout / 4) {
+                return Ok(report);
             }
-            thread::sleep(STUCK_AFTER / 50);
+            thread::sleep(LOADING_TIME / 20);
         }
-        Ok(false)
     }
 }
 

@@ -21,6 +21,7 @@ from ..types import (
     GroupStatus,
     Member,
     MemberChange,
+    MemberHealth,
     MemberRole,
     RemoveMember,
     ReplicaDigest,
@@ -79,6 +80,7 @@ def event_of(row: EventRow) -> Event:
 def status_of(row: dict[str, Any]) -> GroupStatus:
     """Convert a native dict to a `GroupStatus`."""
     row["role"] = Role(row["role"])
+    row["health"] = MemberHealth(row["health"])
     row["members"] = members_of(row["members"])
     row["outgoing_voters"] = tuple(row["outgoing_voters"])
     if row["settings"] is not None:

@@ -15,12 +15,13 @@ const LEVELS: [(&str, LogLevel); 3] =
     [("error", LogLevel::Error), ("warning", LogLevel::Warning), ("info", LogLevel::Info)];
 
 /// Returns each setting's name and field, in the order in which they are shown to operators.
-pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 32] {
+pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 33] {
     let Config { id, settings, log_level, .. } = config;
     [
         ("election_timeout_ms", Field::Time(&mut settings.election_timeout)),
         ("heartbeat_ms", Field::Time(&mut settings.heartbeat_interval)),
         ("disk_stall_timeout_ms", Field::Time(&mut settings.disk_stall_timeout)),
+        ("slow_threshold_ms", Field::Time(&mut settings.slow_threshold)),
         ("scrub_interval_ms", Field::Interval(&mut settings.scrub_interval)),
         ("consistency_check_interval_ms", Field::TimeOrOff(&mut settings.consistency_check_interval)),
         ("on_divergence", Field::OnDivergence(&mut settings.on_divergence)),

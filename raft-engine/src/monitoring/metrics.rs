@@ -8,7 +8,7 @@ use std::fmt::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use raft_proto::endpoint::{GroupStatus, HostEvent, Role};
+use raft_proto::endpoint::{GroupStatus, HostEvent, MemberHealth, Role};
 use raft_proto::types::{GroupId, Index, ServerId, Time};
 
 use super::status::ServerStatus;
@@ -124,6 +124,7 @@ impl GroupCounters {
         GroupMetrics {
             id,
             role: status.role,
+            health: status.health,
             term: status.term,
             proposals: load(&self.proposals),
             applied: load(&self.applied),
@@ -188,6 +189,8 @@ pub struct GroupMetrics {
     pub id: GroupId,
     /// The role of this server.
     pub role: Role,
+    /// The health of this member.
+    pub health: MemberHealth,
     /// The term.
     pub term: u64,
     /// Commands that were proposed at this server.
@@ -262,7 +265,8 @@ impl fmt::Display for Metrics {
         page.head("log_sync_seconds", "histogram", "Time to complete a durable log write.")?;
         page.histogram("log_sync_seconds", None, sync)?;
 
-        let rows: [Row; 10] = [
+        let rows: [Row; 11] = [
+            ("ready", "gauge", "1 if this member can serve requests.", |group| u64::from(group.health.is_ready())),
             ("leader", "gauge", "1 if this server leads the group.", |group| u64::from(group.role == Role::Leader)),
             ("term", "gauge", "The group's current term.", |group| group.term),
             ("proposals_total", "counter", "Commands proposed on this server.", |group| group.proposals),
@@ -279,6 +283,11 @@ impl fmt::Display for Metrics {
             for group in groups {
                 page.line(name, &format!("group=\"{}\"", group.id), value(group))?;
             }
+        }
+
+        page.head("health", "gauge", "Always 1. The `state` label gives the health of this member.")?;
+        for group in groups {
+            page.line("health", &format!("group=\"{}\",state=\"{}\"", group.id, group.health), 1)?;
         }
 
         page.head("commit_seconds", "histogram", "Time from proposal to commit, on the proposing server.")?;

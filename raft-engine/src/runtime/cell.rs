@@ -74,7 +74,9 @@ impl GroupCell {
         // Callers see applied entries and failures immediately, without waiting for the loop's next iteration.
         status.applied_index = status.applied_index.max(self.applied.load(Ordering::Acquire));
         status.applied_revision = status.applied_revision.max(self.applied_revision.load(Ordering::Acquire));
-        status.stopped = status.stopped.or_else(|| self.failure.get().cloned());
+        if let Some(reason) = self.failure.get() {
+            status.stop(reason);
+        }
         status.leader_silence_ms = status.contact.silence_ms(now);
         Some(status)
     }

@@ -611,6 +611,9 @@ impl EventLoop {
         let not_applied = Completion::not_applied(not_applied);
         if let Some(reason) = stopped {
             self.shared.publish_stop(reason);
+            for cell in self.cells.values() {
+                cell.publish(|status| status.stop(reason));
+            }
         }
 
         let left = self.shared.inbox.end(rejection);

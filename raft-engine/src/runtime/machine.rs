@@ -10,7 +10,7 @@ use raft_proto::apply::{
     self, Completion, EntryOutcomes, Executor, Failure, FrozenSessions, Recipient, Report, Sessions, StateAt,
 };
 use raft_proto::endpoint::{Event, HostEvent};
-use raft_proto::types::{AppliedTime, FileName, Reached, RequestId, SnapshotMeta, Unknown};
+use raft_proto::types::{AppliedTime, FileName, Reached, RequestId, SnapshotMeta, Time, Unknown};
 
 use super::cell::GroupCell;
 use super::host::{Host, Ready};
@@ -68,6 +68,8 @@ struct StoredSnapshot {
 pub(crate) struct Machine {
     executor: Executor,
     current: Option<Current>,
+    /// When the current part of a batch became ready for the application.
+    ready_at: Time,
     outlet: Outlet,
 }
 
@@ -95,7 +97,7 @@ impl Machine {
         let mut executor = Executor::new(state.applied_revision, MIN_RESULT_LIMIT_BYTES);
         executor.set_deadline(state.deadline);
         let outlet = Outlet { host, cell, requests: OpenRequests::new(), completions: Vec::new(), panicked: None };
-        Self { executor, current: None, outlet }
+        Self { executor, current: None, ready_at: Time(0), outlet }
     }
 
     /// Queues work for the executor, together with the requests that it covers.
@@ -151,6 +153,9 @@ impl Machine {
             }
         }
 
+        if matches!(self.current, Some(Current::Apply { .. })) {
+            self.ready_at = shared.clock.now();
+        }
         !matches!(self.current, Some(Current::Unopened(_)))
     }
 
@@ -258,6 +263,7 @@ impl Machine {
         let result = match (current, result) {
             (Current::Apply { part }, TaskResult::Changed(deadline)) => {
                 self.executor.set_deadline(deadline);
+                self.executor.add_apply_time(shared.clock.now().since(self.ready_at));
                 self.outlet.cell.counters.applied(part.len());
                 if part.end < self.executor.batch().0.len() {
                     self.current = Some(Current::Apply { part: part.end..part.end });
@@ -388,7 +394,7 @@ impl Recipient for Delivery<'_> {
         match report {
             // Report quietly, so that the loop wakes only once if the application reacts to the completions with new
             // proposals.
-            Report::Applied(reached, time) => {
+            Report::Applied(reached, time, _) => {
                 self.outlet.publish(reached, time);
                 return inbox.report_quietly(Input::Event(Event::Report { group, report }));
             }

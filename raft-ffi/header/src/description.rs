@@ -19,10 +19,11 @@ pub(crate) struct Family {
 }
 
 /// The enums that become types in other languages. Field comments refer to them in the form `RAFT_ROLE_...`
-pub(crate) const FAMILIES: [Family; 10] = [
+pub(crate) const FAMILIES: [Family; 11] = [
     Family { prefix: "ERR", name: "status", comment: "The reason a request or call failed." },
     Family { prefix: "OUTCOME", name: "outcome", comment: "Whether a request was applied." },
     Family { prefix: "ROLE", name: "role", comment: "A server's current role in a group." },
+    Family { prefix: "HEALTH", name: "member_health", comment: "The health of one member of a group." },
     Family { prefix: "MEMBER", name: "member_role", comment: "Whether a member is a voter or a learner." },
     Family { prefix: "PHASE", name: "phase", comment: "The phase of a membership change." },
     Family { prefix: "EVENT", name: "event_kind", comment: "The type of an event." },
@@ -33,7 +34,7 @@ pub(crate) const FAMILIES: [Family; 10] = [
 ];
 
 /// The enums exposed by the Go, Java and Node.js bindings.
-pub(crate) const ENUMS: [&str; 7] = ["ERR", "OUTCOME", "ROLE", "MEMBER", "PHASE", "EVENT", "CHECK"];
+pub(crate) const ENUMS: [&str; 8] = ["ERR", "OUTCOME", "ROLE", "HEALTH", "MEMBER", "PHASE", "EVENT", "CHECK"];
 
 /// The structs exposed by those bindings, as (C name, binding name).
 pub(crate) const RECORDS: [(&str, &str); 4] =

@@ -89,8 +89,9 @@ const HEADERS: [Header; 8] = [
             ("Events", "EVENT event group_events"),
             (
                 "Status",
-                "STATUS DISK ROLE PHASE server_info group_info server_status group_status group_wait_for_leader \
-                 group_time result_term metrics group_metrics server_metrics library_version_text ENUM enum_name",
+                "STATUS DISK ROLE HEALTH PHASE server_info group_info server_status group_status \
+                 group_wait_for_leader group_time result_term metrics group_metrics server_metrics \
+                 library_version_text ENUM enum_name",
             ),
             (
                 "Membership and leadership",

@@ -4,7 +4,7 @@
 use crate::comment::{lines, paragraphs};
 use crate::description::{Description, FAMILIES, translated};
 
-const ENUMS: [&str; 5] = ["MEMBER", "ROLE", "CHECK", "DIGEST", "EVENT"];
+const ENUMS: [&str; 6] = ["MEMBER", "ROLE", "HEALTH", "CHECK", "DIGEST", "EVENT"];
 
 /// (Rust struct, Python class, function that builds the dict) for each status.
 const STATUSES: [(&str, &str, &str); 3] = [
@@ -14,7 +14,8 @@ const STATUSES: [(&str, &str, &str); 3] = [
 ];
 
 /// (Rust type, Python type, conversion expression) for each supported field type. Other types are converted by hand.
-const TYPES: [(&str, &str, &str); 15] = [
+const TYPES: [(&str, &str, &str); 16] = [
+    ("MemberHealth", "MemberHealth", "FIELD.to_string()"),
     ("Role", "Role", "FIELD.to_string()"),
     ("Term", "int", "FIELD"),
     ("Index", "int", "FIELD"),

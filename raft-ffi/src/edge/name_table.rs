@@ -3,7 +3,7 @@
 use std::ffi::CStr;
 
 /// The enum, value and name of each constant.
-pub(crate) const NAMES: [(u32, i32, &CStr); 88] = [
+pub(crate) const NAMES: [(u32, i32, &CStr); 103] = [
     (1, 0, c"RAFT_OK"),
     (1, -1, c"RAFT_ERR_ARGUMENT"),
     (1, -2, c"RAFT_ERR_HANDLE"),
@@ -60,6 +60,21 @@ pub(crate) const NAMES: [(u32, i32, &CStr); 88] = [
     (3, 3, c"pre-candidate"),
     (3, 4, c"candidate"),
     (3, 5, c"leader"),
+    (11, 1, c"healthy"),
+    (11, 2, c"slow state machine"),
+    (11, 3, c"slow disk"),
+    (11, 4, c"catching up"),
+    (11, 5, c"no leader"),
+    (11, 6, c"state machine stalled"),
+    (11, 7, c"restoring"),
+    (11, 8, c"disk stalled"),
+    (11, 9, c"disk full"),
+    (11, 10, c"corrupt"),
+    (11, 11, c"outdated"),
+    (11, 12, c"diverged"),
+    (11, 13, c"removed"),
+    (11, 14, c"starting"),
+    (11, 15, c"stopped"),
     (4, 1, c"voter"),
     (4, 2, c"learner"),
     (5, 0, c"none"),

@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -51,6 +52,8 @@ pub enum Work {
     Restore { file: FileName, meta: SnapshotMeta, with_host: bool },
     /// Handle a mismatch at later check results in this way.
     SetOnMismatch(OnMismatch),
+    /// Send [`Report::Pong`], which shows that no earlier task is stuck in the application.
+    Ping,
 }
 
 /// The next action for the application. Except for the two tasks that continue a snapshot, each task completes with the
@@ -105,8 +108,11 @@ pub enum TaskResult {
 #[allow(missing_docs, reason = "each variant's documentation describes its fields")]
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Report {
-    /// The position through which the state machine has applied the log, and the group's clocks at that position.
-    Applied(Reached, AppliedTime),
+    /// The position through which the state machine has applied the log, the group's clocks at that position, and how
+    /// long the application took for the batch, if it was called.
+    Applied(Reached, AppliedTime, Option<Duration>),
+    /// The response to [`Work::Ping`].
+    Pong,
     /// The state at log index `index` needs a tick at log time `due`, if set. `is_stuck` means that the deadline is
     /// still in the past after many consecutive ticks.
     Deadline { index: Index, due: Option<LogTime>, is_stuck: bool },
@@ -183,6 +189,8 @@ pub struct Executor {
     /// The most recently reported split.
     dispute: Option<Arc<ConsistencyCheck>>,
     ticks: Ticks,
+    /// The time that the application has spent on the current batch.
+    apply_time: Option<Duration>,
 }
 
 /// Number of client query responses to report at a time, so that the first responses are sent while the application is
@@ -207,6 +215,7 @@ impl Executor {
             beginning,
             dispute: None,
             ticks,
+            apply_time: None,
         }
     }
 
@@ -214,6 +223,12 @@ impl Executor {
     /// at startup, and before it completes a batch or a restore.
     pub fn set_deadline(&mut self, deadline: Deadline) {
         self.ticks.deadline = deadline;
+    }
+
+    /// Records time that the application spent on the current batch. The executor does not have a clock, so the caller
+    /// measures it before completing the batch.
+    pub fn add_apply_time(&mut self, time: Duration) {
+        *self.apply_time.get_or_insert_default() += time;
     }
 
     /// Sets the maximum size of a retained result, in bytes.
@@ -311,6 +326,10 @@ impl Executor {
             Work::Restore { .. } if is_over => return None,
             Work::Restore { file, meta, with_host } => {
                 (Running::Restore(meta.clone()), Task::Restore { file, meta, with_host })
+            }
+            Work::Ping => {
+                recipient.report(Report::Pong);
+                return None;
             }
             Work::SetOnMismatch(on_mismatch) => {
                 self.applier.on_mismatch = on_mismatch;
@@ -514,7 +533,7 @@ impl Executor {
         for report in applied.take_returned() {
             recipient.report(report);
         }
-        recipient.report(Report::Applied(self.applier.reached(), self.applier.time()));
+        recipient.report(Report::Applied(self.applier.reached(), self.applier.time(), self.apply_time.take()));
         self.ticks.applied(applied.admitted.entries(), self.applier.time());
         self.report_deadline(recipient);
         self.report_beginning(recipient);

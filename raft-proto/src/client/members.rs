@@ -106,6 +106,11 @@ impl Members {
         self.failed_at.get(address).is_none_or(|at| now >= *at + AVOIDED_FOR).then(|| address.clone())
     }
 
+    /// Returns whether the current member has reported that it is slow.
+    pub(super) fn is_slow(&self) -> bool {
+        self.view.as_ref().is_some_and(|view| view.is_slow)
+    }
+
     /// Returns the earliest time for the next dial. `is_needed` indicates that calls are pending.
     pub(super) fn dial_at(&self, is_needed: bool) -> Time {
         let Some((at, spread)) = self.round_ended else { return Time(0) };
@@ -180,7 +185,13 @@ mod tests {
         members.failed(Time(0), "a:1", false, "down");
         let dial_at = members.dial_at(true);
         let others = vec![(ServerId(2), "b:2".into())];
-        members.learn(View { lineage: Lineage([1; 32]), first_revision: 0, leader: None, members: others });
+        members.learn(View {
+            lineage: Lineage([1; 32]),
+            first_revision: 0,
+            leader: None,
+            is_slow: false,
+            members: others,
+        });
         assert_eq!(members.dial_at(true), dial_at);
     }
 }

@@ -470,7 +470,8 @@ impl Client {
         }
         let address = match &self.current {
             Some(current) if !self.is_stranded(now) => {
-                let wants_leader = self.needs_leader || !self.commands.is_empty();
+                let is_delayed = self.members.is_slow() && !self.queries.is_empty();
+                let wants_leader = self.needs_leader || !self.commands.is_empty() || is_delayed;
                 wants_leader.then(|| self.members.other_leader(now, current.server)).flatten()
             }
             _ if now < self.members.dial_at(self.has_calls()) => None,

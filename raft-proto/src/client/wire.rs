@@ -103,6 +103,8 @@ pub struct View {
     pub first_revision: Revision,
     /// The leader.
     pub leader: Option<ServerId>,
+    /// Whether the member is much slower than a peer, in which case its clients should move to the leader.
+    pub is_slow: bool,
     /// The members whose client addresses are known, with those addresses.
     pub members: Vec<(ServerId, String)>,
 }
@@ -143,7 +145,7 @@ pub enum Request {
 pub enum Reply {
     /// The call with this `id` has completed.
     Answer { id: u64, end: End },
-    /// The leader, the members or their addresses have changed.
+    /// The leader, the members, their addresses or this member's speed have changed.
     View(View),
 }
 

@@ -97,6 +97,8 @@ pub(super) struct Machine {
     pub(super) delivered: Delivered,
     /// Whether the state machine is being restored from a snapshot.
     pub(super) is_restoring: bool,
+    /// Whether the state machine has been given reads since it was last pinged (`group/apply_speed.rs`).
+    pub(super) has_new_reads: bool,
     /// Whether the apply backlog is so large that the group temporarily rejects new entries (`budgets/backlog.rs`).
     pub(super) is_far_behind: bool,
     /// Where the lineage of the current state began.
@@ -247,6 +249,8 @@ impl Shared {
         let Self { now: _, wall_clock, server, settings, random, log, peers, campaigns, effects, counts } = self;
         if let Some(bootstrapped) = &mut common.bootstrapped {
             bootstrapped.raft.set_wall_clock(wall_clock.0, wall_clock.1);
+            // The log is shared, so its latency changes even while this group only replies to heartbeats.
+            bootstrapped.raft.health_mut().disk_latency_ms = log.latencies().mean_ms();
         }
 
         Context {
@@ -406,6 +410,7 @@ impl Context<'_> {
     /// Passes work to the state machine. Does nothing on a witness, which does not have one.
     pub(super) fn execute(&mut self, work: Work) {
         if !self.settings.is_witness {
+            self.common.machine.has_new_reads |= matches!(work, Work::Read { .. });
             self.effects.push(Effect::Execute { group: self.common.id, work });
         }
     }

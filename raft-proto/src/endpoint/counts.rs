@@ -29,6 +29,8 @@ pub struct RareCounts {
     pub relocations: u64,
     /// Leadership transfers that were made to balance leaders across servers.
     pub leaders_balanced: u64,
+    /// Leadership transfers that this server started because it was slow or stalled.
+    pub health_transfers: u64,
     /// Iterations after which a leader quiesced.
     pub quiesces: u64,
     /// Snapshot transfers that resumed where an earlier transfer left off.

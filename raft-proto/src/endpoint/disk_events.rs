@@ -133,7 +133,7 @@ impl Endpoint {
 
     /// Called when all records up to and including `through` are durable on this server.
     fn on_written(&mut self, now: Time, through: RecordNumber) {
-        let durable = self.shared.log.written(now, through);
+        let durable = self.shared.log.written(now, through, &self.shared.settings);
         self.slowness.check(&mut self.shared);
         self.for_each(now, &durable.bootstrapped, |group, cx| group.bootstrap.bootstrapped(cx));
         for (id, write_id) in durable.write_ids {

@@ -57,6 +57,8 @@ pub enum Topic {
     InitialMembers,
     /// The process does not have enough file descriptors for a connection.
     Descriptors,
+    /// This server is much slower than a peer.
+    Slow,
 }
 
 impl Topic {
@@ -69,7 +71,12 @@ impl Topic {
             | Self::Outdated(group)
             | Self::Snapshot(group)
             | Self::Digest(group) => Some(group),
-            Self::Refusal | Self::Violation | Self::Plaintext | Self::InitialMembers | Self::Descriptors => None,
+            Self::Refusal
+            | Self::Violation
+            | Self::Plaintext
+            | Self::InitialMembers
+            | Self::Descriptors
+            | Self::Slow => None,
         }
     }
 }

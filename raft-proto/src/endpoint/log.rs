@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use super::latencies::Latencies;
 use super::requests::outcome::NotApplied;
 use super::settings::Settings;
 use crate::raft::WriteId;
@@ -27,6 +28,11 @@ const SLOW_DISK_BYTES_PER_MS: usize = 16_000;
 /// interval, the event loop was delayed and may not have started the write or seen it complete. That time does not
 /// count toward a stall.
 const PROGRESS_CHECK_INTERVAL: Duration = Duration::from_millis(25);
+
+/// The time that a slow but healthy disk needs for this many bytes.
+fn allowance(bytes: usize) -> Duration {
+    Duration::from_millis((bytes / SLOW_DISK_BYTES_PER_MS) as u64)
+}
 
 /// The purpose of a disk read.
 #[derive(Clone, Copy, Debug)]
@@ -81,8 +87,12 @@ pub(super) struct Log {
     last_read: u64,
     /// Writes since the server last started.
     writes: u64,
-    /// When the write in progress began.
-    write_began: Option<Time>,
+    /// When the write in progress began, and the time that its size alone accounts for.
+    write_began: Option<(Time, Duration)>,
+    /// When the last write completed.
+    written_at: Time,
+    /// The latest write latencies, less the allowance for their size, so that catching up does not look like a slow disk.
+    latencies: Latencies,
     /// Moving average of the write latency.
     sync_time: Duration,
     /// The time since which the synced position has been waiting to be recorded.
@@ -110,6 +120,8 @@ impl Log {
             last_read: 0,
             writes: 0,
             write_began: None,
+            written_at: Time::default(),
+            latencies: Latencies::default(),
             sync_time: Duration::ZERO,
             idle_since: None,
             stalls_at: Time::NEVER,
@@ -192,7 +204,7 @@ impl Log {
 
         if self.storage.writes_in_flight() == 0 && self.storage.write_next().is_some() {
             self.writes += 1;
-            self.write_began = Some(now);
+            self.write_began = Some((now, allowance(waiting_bytes.saturating_sub(self.storage.pending_bytes()))));
         }
 
         if !self.storage.watermark_due() {
@@ -205,8 +217,7 @@ impl Log {
         if self.storage.pending_bytes() == 0 && self.storage.writes_in_flight() == 0 {
             self.stalls_at = Time::NEVER;
         } else if self.stalls_at == Time::NEVER {
-            let allowance = Duration::from_millis((waiting_bytes / SLOW_DISK_BYTES_PER_MS) as u64);
-            self.stalls_at = now + settings.disk_stall_timeout + allowance;
+            self.stalls_at = now + settings.disk_stall_timeout + allowance(waiting_bytes);
         }
     }
 
@@ -240,10 +251,12 @@ impl Log {
     }
 
     /// Marks all records up to and including `through` as durable, and returns the work that was waiting for them.
-    pub(super) fn written(&mut self, now: Time, through: RecordNumber) -> Durable {
+    pub(super) fn written(&mut self, now: Time, through: RecordNumber, settings: &Settings) -> Durable {
         (self.stalls_at, self.durable) = (Time::NEVER, through);
-        if let Some(began) = self.write_began.take() {
+        if let Some((began, allowance)) = self.write_began.take() {
             self.sync_time = (3 * self.sync_time + now.since(began)) / 4;
+            self.latencies.add(now, now.since(began).saturating_sub(allowance), settings.slow_threshold);
+            self.written_at = now;
         }
 
         let is_durable = |(record, _): &mut (RecordNumber, GroupId)| *record <= through;
@@ -260,6 +273,20 @@ impl Log {
     /// The average write latency.
     pub(super) fn sync_time(&self) -> Duration {
         self.sync_time
+    }
+
+    pub(super) fn latencies(&self) -> &Latencies {
+        &self.latencies
+    }
+
+    /// Causes a write if the log has been idle for half of `interval`, so that the latencies stay current. The write
+    /// repeats a group's commit index, which has no effect.
+    pub(super) fn probe(&mut self, now: Time, group: GroupId, interval: Duration) {
+        let is_idle = self.storage.pending_bytes() == 0 && self.storage.writes_in_flight() == 0;
+        if is_idle && self.storage.has_capacity() && now >= self.written_at + interval / 2 {
+            let index = self.commits.get(&group).map_or(0, |commit| commit.recorded);
+            self.storage.append(Record::Commit { group, index });
+        }
     }
 
     /// Writes since the server last started.

@@ -18,6 +18,7 @@
 //! | `stop`, `deletion` | Stopping a group on this server, and deleting it on all servers |
 //! | `multi/` | Group scheduling, the limit on concurrent campaigns, and leader balancing |
 //! | `log` | Storage, and the actions that wait for a record to become durable |
+//! | `latencies` | The latest latencies of log writes and `apply` calls |
 //! | `peers/` | Dialing, handshakes, directory identities, message validation and failure detection |
 //! | `budgets/` | Limits on the entry cache and the log size |
 //! | `scrub` | Periodic rereading of the log to detect corruption |
@@ -44,6 +45,7 @@ mod event;
 mod event_throttle;
 pub mod fuzz;
 mod group;
+mod latencies;
 mod log;
 mod multi;
 mod observe;
@@ -79,7 +81,7 @@ pub use crate::storage::{BackupFile, BackupGroup, BackupHead, BackupPart, Backup
 pub use crate::storage::{Extent, ListedFile, Listing, Packer, SnapshotReader};
 pub use crate::storage::{is_file_of_log, snapshot_in};
 pub use crate::transport::{Frame, FrameKind, MAX_FRAME_BYTES};
-pub use crate::types::{GroupStatus, GroupSummary, Role, ServerStatus};
+pub use crate::types::{GroupStatus, GroupSummary, MemberHealth, Role, ServerStatus};
 
 use self::budgets::{Backlog, LogLength, Memory};
 use self::clients::Clients;

@@ -93,6 +93,10 @@ pub struct Settings {
     /// How long log writes may go without progress before the disk is considered stalled. While its disk is stalled,
     /// the server rejects requests and does not lead any group.
     pub disk_stall_timeout: Duration,
+    /// A log write or `apply` call that takes at least this long is slow. If half of a member's latest writes or calls
+    /// are slow while a peer is four times as fast, the member is reported as slow and gives up leadership. The same
+    /// happens if its state machine makes no progress for about 30 times this long. Must be at least 1 ms.
+    pub slow_threshold: Duration,
     /// How often the server rereads its log entries and snapshots to detect corruption. Scrubbing reads about 10 MB/s
     /// while the log is idle, and about 1 MB/s otherwise. `None` disables scrubbing.
     pub scrub_interval: Option<Duration>,
@@ -223,6 +227,7 @@ impl Default for Settings {
             election_timeout: Duration::from_millis(300),
             heartbeat_interval: Duration::from_millis(100),
             disk_stall_timeout: Duration::from_secs(1),
+            slow_threshold: Duration::from_millis(100),
             revision_floor: 0,
             scrub_interval: Some(Duration::from_secs(7 * 24 * 3600)),
             consistency_check_interval: None,
@@ -301,6 +306,11 @@ impl Settings {
         if self.is_witness { self.log_target_bytes / 2 } else { self.log_target_bytes }
     }
 
+    /// The interval at which a group reevaluates its health while that can change without an event.
+    pub(super) fn health_interval(&self) -> Duration {
+        5 * self.slow_threshold
+    }
+
     /// The settings of a group's Raft instance.
     pub(super) fn raft_options(&self) -> Options {
         Options {
@@ -328,6 +338,9 @@ impl Settings {
 
         if self.max_entry_bytes == 0 || self.max_entry_bytes > Entry::MAX_COMMAND_BYTES {
             return Err(format!("max_entry_bytes ({}) must be between 1 byte and 64 MiB", self.max_entry_bytes));
+        }
+        if self.slow_threshold < Duration::from_millis(1) {
+            return Err("slow_threshold_ms must be positive".into());
         }
         if self.campaigns == 0 {
             return Err("campaigns must be at least 1".into());

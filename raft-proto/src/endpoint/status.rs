@@ -26,9 +26,11 @@ impl Endpoint {
         let contact = common.leader().and_then(|leader| group.quiescence.contact(leader)).unwrap_or(&common.contact);
         let leader_silence_ms = contact.silence_ms(self.shared.now);
         let program = common.program(&self.shared.settings);
+        let health = group.health.get(&self.shared.server, &self.shared.log, common);
 
         let Some(bootstrapped) = &common.bootstrapped else {
             *status = GroupStatus {
+                health,
                 applied_revision: common.machine.applied.revision,
                 stopped: common.stopped.clone(),
                 not_bootstrapped,
@@ -46,6 +48,7 @@ impl Endpoint {
 
         *status = GroupStatus {
             role: common.role(),
+            health,
             term: raft.hard_state().term,
             leader: raft.leader(),
             commit_index: raft.commit_index(),
@@ -56,7 +59,7 @@ impl Endpoint {
             last_index: raft.last().index,
             durable_index: raft.durable_index(),
             snapshot_index: self.shared.log.storage.snapshot(id).map_or(0, |(meta, _)| meta.position.index),
-            stopped: common.stopped.clone(),
+            stopped: None,
             not_bootstrapped,
             configuration: Some(raft.configuration().clone()),
             followers,
@@ -79,6 +82,9 @@ impl Endpoint {
             lineage: Some(bootstrapped.lineage),
             may_have_old_holders: Some(bootstrapped.may_have_old_holders),
         };
+        if let Some(reason) = &common.stopped {
+            status.stop(reason);
+        }
         true
     }
 

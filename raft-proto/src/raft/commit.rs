@@ -36,12 +36,12 @@ impl Leader {
     /// carried it. These heartbeats reuse the last round number instead of starting a new round.
     pub(super) fn send_awaited_commits(&mut self, replica: &mut Replica, now: Time) {
         let (term, round, commit) = (replica.hard_state.term, self.last_round, replica.commit);
-        let log_time = self.log_time(replica, now);
+        let (log_time, health) = (self.log_time(replica, now), replica.health);
         let is_due =
             |peer: &Progress| peer.commit_sent < peer.commit_wanted && peer.commit_wanted <= peer.safe_commit(commit);
         for (&to, peer) in self.peers.iter_mut().filter(|(_, peer)| is_due(peer)) {
             let commit = peer.commit_for_heartbeat(commit);
-            replica.send(to, Message::Heartbeat { term, round, commit, log_time });
+            replica.send(to, Message::Heartbeat { term, round, commit, log_time, health });
         }
     }
 

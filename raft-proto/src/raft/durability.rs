@@ -248,7 +248,11 @@ mod tests {
         for number in 0..1_000 {
             let outcome = Conflict { previous: 9, hint, last: 1 };
             let (promise, clock) = (Duration::ZERO, WallTime::UNKNOWN);
-            disk.hold(write_id, ServerId(1), Message::HeartbeatReply { term: 1, round: number, promise, clock });
+            disk.hold(
+                write_id,
+                ServerId(1),
+                Message::HeartbeatReply { term: 1, round: number, promise, clock, health: Default::default() },
+            );
             disk.hold(write_id, ServerId(1), Message::AppendReply { term: 1, number, outcome });
             disk.hold(write_id, ServerId(1), acknowledgement(number, 3));
         }

@@ -172,6 +172,8 @@ impl Raft {
             if was_removed {
                 // The reports may be wrong, so retry later. An occasional rejected pre-vote is harmless.
                 self.election_at = now + self.replica.options.election_timeout * TIMEOUTS_AFTER_REMOVAL;
+            } else {
+                self.ask_if_removed();
             }
             // This server cannot campaign, so it only forgets the unresponsive leader.
             return self.become_follower(now, self.replica.hard_state.term, None);
@@ -324,7 +326,7 @@ impl Raft {
 // ---- sending vote requests ----
 
 impl Raft {
-    fn send_to_voters(&mut self, message: &Message) {
+    pub(super) fn send_to_voters(&mut self, message: &Message) {
         let configuration = self.configuration().clone();
         let others = configuration.members.iter().map(|member| member.id).filter(|&id| id != self.replica.id);
         let voters: Vec<_> = others.filter(|&id| configuration.is_voter(id)).collect();

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::progress::Progress;
 use super::replica::Replica;
 use super::{Leader, Raft, RoleState};
-use crate::types::{AppendOutcome, Index, LogTime, Message, ServerId, Term, Time, WallTime};
+use crate::types::{AppendOutcome, HealthReport, Index, LogTime, Message, ServerId, Term, Time, WallTime};
 
 /// Maximum number of consecutive fragments of large messages that can stand in for the heartbeats or replies queued
 /// after them. Beyond this limit, the peer is assumed not to be sending anything to this group.
@@ -24,9 +24,11 @@ impl Leader {
         self.sent_rounds.sent(self.last_round, now, replica.options.election_timeout);
         let (term, round, log_time) = (replica.hard_state.term, self.last_round, self.log_time(replica, now));
         replica.set_log_time(now, log_time);
+
+        let health = replica.health;
         for (&to, peer) in &mut self.peers {
             let commit = peer.commit_for_heartbeat(replica.commit);
-            replica.send(to, Message::Heartbeat { term, round, commit, log_time });
+            replica.send(to, Message::Heartbeat { term, round, commit, log_time, health });
         }
     }
 
@@ -36,8 +38,8 @@ impl Leader {
         now: Time,
         from: ServerId,
         (term, round): (Term, u64),
-        promise: Duration,
-        clock: WallTime,
+        (promise, clock): (Duration, WallTime),
+        health: HealthReport,
     ) {
         if term != replica.hard_state.term {
             return;
@@ -46,6 +48,7 @@ impl Leader {
         assert!(round <= self.last_round, "{from} confirmed a heartbeat round that was never started");
 
         (peer.heard_at, peer.parts) = (now, 0);
+        peer.health = Some(health);
         peer.confirmed_round = peer.confirmed_round.max(round);
         self.renew_lease(from, round, promise);
         self.release_reads(replica);
@@ -63,6 +66,7 @@ impl Raft {
         (term, round): (Term, u64),
         commit: Index,
         log_time: LogTime,
+        leader_health: HealthReport,
     ) {
         let current = self.replica.hard_state.term;
         // Reply to a stale heartbeat with round 0, which does not confirm anything. The sender may since have become
@@ -73,10 +77,11 @@ impl Raft {
             self.replica.learn_commit(commit);
             self.replica.learn_log_time(now, log_time);
             (confirmed, promise) = (round, self.promise(now));
+            (self.leader_health, self.reported_fitness) = (Some((term, leader_health)), self.replica.health.fitness);
         }
 
-        let clock = self.replica.clocks.own(now);
-        self.replica.send(from, Message::HeartbeatReply { term: current, round: confirmed, promise, clock });
+        let (clock, health) = (self.replica.clocks.own(now), self.replica.health);
+        self.replica.send(from, Message::HeartbeatReply { term: current, round: confirmed, promise, clock, health });
     }
 
     /// Records that a fragment of a large message has arrived from a peer.
@@ -96,7 +101,8 @@ impl Raft {
             self.contact_at = now;
             // The leader also needs to hear from this server. Round 0 does not confirm anything.
             let (term, promise) = (self.replica.hard_state.term, Duration::ZERO);
-            self.replica.send(from, Message::HeartbeatReply { term, round: 0, promise, clock: WallTime::UNKNOWN });
+            let (clock, health) = (WallTime::UNKNOWN, self.replica.health);
+            self.replica.send(from, Message::HeartbeatReply { term, round: 0, promise, clock, health });
         }
     }
 
@@ -109,8 +115,10 @@ impl Raft {
         let current = self.replica.hard_state.term;
         match (message, &self.role) {
             (Message::Heartbeat { term, commit, .. }, RoleState::Follower { leader }) => {
-                // A heartbeat is not routine if it refutes a removal report or provides the first log time.
-                let is_news = self.removal.exist() || self.replica.knows_time_since.is_none();
+                // A heartbeat is not routine if it refutes a removal report, provides the first log time, or lets this
+                // server report a change in its fitness.
+                let is_news =
+                    self.removal.exist() || self.replica.knows_time_since.is_none() || !self.is_fitness_reported();
                 *term == current && *leader == Some(from) && *commit <= self.replica.commit && !is_news
             }
             (Message::HeartbeatReply { term, .. }, RoleState::Leader(leader)) => {

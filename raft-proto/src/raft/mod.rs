@@ -42,6 +42,7 @@
 //! | Replacing a member with an empty server of the same name (extension) | `replacement.rs` |
 //! | How a server learns of its own removal | `removal.rs` |
 //! | Leadership transfer (dissertation §3.10) | `transfer.rs` |
+//! | Keeping leadership away from slow members (extension) | `fitness.rs` |
 //! | Snapshots and compaction (§7) | `snapshot.rs` |
 //! | Repairing corrupted log entries (Alagappan et al., FAST 2018) | `repair.rs` |
 //! | Simple and joint quorums (§5.1, §6) | `quorum.rs` |
@@ -61,6 +62,7 @@ mod commit;
 mod durability;
 mod effect;
 mod election;
+mod fitness;
 mod heartbeat;
 mod joint;
 mod leadership;
@@ -113,7 +115,7 @@ use self::replica::Replica;
 use self::suspicion::Suspicion;
 use self::transfer::Transfer;
 use self::witness::Witnesses;
-use crate::types::{Index, LogTime, Message, NewEntry, Reading, ServerId, Time};
+use crate::types::{Fitness, HealthReport, Index, LogTime, Message, NewEntry, Reading, ServerId, Term, Time};
 
 /// The Raft state of one server in one group.
 #[derive(Clone, Debug)]
@@ -139,6 +141,10 @@ pub struct Raft {
     suspicion: Option<Suspicion>,
     /// The write ID of this server's vote for itself. `None` once the vote is durable and has been counted.
     own_vote_pending: Option<WriteId>,
+    /// The report in the last heartbeat, and the term of the leader that sent it.
+    leader_health: Option<(Term, HealthReport)>,
+    /// The fitness in the reply to that heartbeat.
+    reported_fitness: Fitness,
 }
 
 /// A server's role in the current term, with the role-specific state (§5.1, Figure 4).
@@ -248,6 +254,7 @@ impl Raft {
             is_disk_stuck: false,
             is_upgrade_blocked: false,
             is_suspended: false,
+            health: HealthReport::default(),
             damaged: BTreeSet::new(),
             effects: Vec::new(),
         };
@@ -264,6 +271,8 @@ impl Raft {
             removal: removal::Reports::default(),
             suspicion: None,
             own_vote_pending: None,
+            leader_health: None,
+            reported_fitness: Fitness::Fit,
         };
         raft.begin_election_timer(now);
         raft
@@ -309,12 +318,12 @@ impl Raft {
                 let outcome = leader.on_append_reply(replica, now, from, term, number, outcome);
                 self.step_down_on_error(now, outcome);
             }
-            Message::Heartbeat { term, round, commit, log_time } => {
-                self.on_heartbeat(now, from, (term, round), commit, log_time);
+            Message::Heartbeat { term, round, commit, log_time, health } => {
+                self.on_heartbeat(now, from, (term, round), commit, log_time, health);
             }
-            Message::HeartbeatReply { term, round, promise, clock } => {
+            Message::HeartbeatReply { term, round, promise, clock, health } => {
                 let Some((leader, replica)) = self.leading() else { return };
-                leader.on_heartbeat_reply(replica, now, from, (term, round), promise, clock);
+                leader.on_heartbeat_reply(replica, now, from, (term, round), (promise, clock), health);
             }
             Message::TimeoutNow { term } => self.on_timeout_now(now, from, term),
             Message::Removed { index } => self.on_removed(from, index),

@@ -22,7 +22,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::types::{Index, Time};
+use crate::types::{HealthReport, Index, Time};
 
 /// Extra time allowed for a reply per [`TIMEOUT_STEP_BYTES`] of entries, which accommodates links as slow as 10 Mbit/s.
 const TIMEOUT_STEP: Duration = Duration::from_millis(100);
@@ -150,6 +150,8 @@ pub(super) struct Progress {
     pub(super) start_sent: Index,
     /// The time since which the peer has been caught up at every heartbeat.
     pub(super) steady_since: Option<Time>,
+    /// The report in the peer's last heartbeat reply.
+    pub(super) health: Option<HealthReport>,
 }
 
 impl Progress {
@@ -174,6 +176,7 @@ impl Progress {
             is_witness,
             start_sent: 0,
             steady_since: None,
+            health: None,
         }
     }
 

@@ -21,8 +21,8 @@ impl Raft {
             && match &self.role {
                 // An unfit leader is not idle, because it looks for a successor at every heartbeat.
                 RoleState::Leader(leader) => self.is_fit_to_lead() && leader.is_idle(&self.replica, now),
-                // Only a message from the leader can refute a removal report.
-                RoleState::Follower { leader } => leader.is_some() && !self.removal.exist(),
+                // It takes a heartbeat to refute a removal report, or to tell the leader that the fitness has changed.
+                RoleState::Follower { .. } => self.is_fitness_reported() && !self.removal.exist(),
                 RoleState::PreCandidate { .. } | RoleState::Candidate { .. } => false,
             };
         is_idle.then(|| self.last())

@@ -1,8 +1,8 @@
 //! How a server learns that it was removed from the group (§6).
 //!
-//! A server that misses its own removal eventually campaigns, and the members reply that it was removed. Because the
-//! application then shuts the server down, it must not trust an incorrect report. A removal is considered certain in
-//! any of these cases:
+//! A server that misses its own removal eventually campaigns, and the members reply that it was removed. A learner,
+//! which cannot campaign, asks them instead. Because the application then shuts the server down, it must not trust an
+//! incorrect report. A removal is considered certain in any of these cases:
 //!
 //! - The server's log contains the configuration that removed it, and that entry is committed or a peer confirms it.
 //! - Several voters report the removal, and the remaining voters do not form a quorum.
@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 
 use super::replica::Replica;
 use super::{Raft, RoleState, quorum};
-use crate::types::{Index, ServerId, Time};
+use crate::types::{Index, Message, Position, ServerId, Time};
 
 /// The number of election timeouts for which a voter must receive removal reports, without hearing from a leader,
 /// before it trusts a single peer.
@@ -78,7 +78,7 @@ impl Raft {
     /// Evaluates and clears the reports received since the last campaign. Called when the election timer expires.
     /// Returns whether this server was removed, in which case it can delay its next campaign.
     pub(super) fn was_removed(&mut self, now: Time) -> bool {
-        // A non-voter does not campaign, so it is notified only once.
+        // A non-voter may be notified only once, by the leader that removed it.
         let timeouts = if self.configuration().is_voter(self.replica.id) { TIMEOUTS_UNTIL_CERTAIN } else { 0 };
         let reports = &mut self.removal;
         let was_reported = !std::mem::take(&mut reports.by).is_empty();
@@ -86,6 +86,16 @@ impl Raft {
         reports.is_certain |=
             reports.since.is_some_and(|since| now.since(since) >= self.replica.options.election_timeout * timeouts);
         was_reported && reports.is_certain
+    }
+
+    /// Asks the voters whether this learner has been removed. The question is a pre-vote for an empty log, which a voter
+    /// answers like any other but can neither grant nor yield to.
+    pub(super) fn ask_if_removed(&mut self) {
+        let (id, configuration) = (self.replica.id, self.configuration());
+        if configuration.member(id).is_some() && !configuration.is_voter(id) && self.removed().is_none() {
+            let campaign_term = self.replica.hard_state.term.max(1);
+            self.send_to_voters(&Message::PreVote { campaign_term, last: Position { term: 0, index: 0 } });
+        }
     }
 
     /// Whether this server could win an election without the voters that reported its removal.

@@ -13,8 +13,8 @@ use super::log::Log;
 use super::options::Options;
 use crate::codec::{self, CodecError};
 use crate::types::{
-    Configuration, Entry, EntryKind, HardState, Index, LogTime, Message, NewEntry, Position, Priority, QuorumRecovery,
-    ServerId, SnapshotMeta, Term, Time,
+    Configuration, Entry, EntryKind, HardState, HealthReport, Index, LogTime, Message, NewEntry, Position, Priority,
+    QuorumRecovery, ServerId, SnapshotMeta, Term, Time,
 };
 
 /// One server's replica of the group.
@@ -56,6 +56,8 @@ pub(super) struct Replica {
     /// Whether the state machine has diverged and is waiting for a snapshot (`apply.rs`). If so, this server remains
     /// leader only if no other voter takes over.
     pub(super) is_suspended: bool,
+    /// This server's health, as last reported by the caller (`fitness.rs`).
+    pub(super) health: HealthReport,
     /// The indexes of the entries that are corrupted on disk (`repair.rs`).
     pub(super) damaged: BTreeSet<Index>,
     /// This server's wall clock and the clocks reported by its peers.

@@ -76,8 +76,8 @@ pub(super) struct Transfer {
 }
 
 impl Raft {
-    /// Starts transferring leadership to `to`, and returns the target. If `to` is `None`, picks the voter with the
-    /// highest priority, breaking ties by log length. Proposals are rejected until the transfer finishes, and the
+    /// Starts transferring leadership to `to`, and returns the target. If `to` is `None`, picks the fittest voter,
+    /// breaking ties by priority and then by log length. Proposals are rejected until the transfer finishes, and the
     /// transfer is aborted after `abort_after`.
     pub fn transfer(
         &mut self,
@@ -193,11 +193,12 @@ impl Leader {
     }
 
     /// The other full voters that have responded within an election timeout and have the log up to at least `through`,
-    /// best successor first.
-    fn successors(&self, replica: &Replica, now: Time, through: Index) -> Vec<ServerId> {
+    /// best successor first: by fitness, then priority, then log length.
+    pub(super) fn successors(&self, replica: &Replica, now: Time, through: Index) -> Vec<ServerId> {
         let others = replica.other_full_voters().filter(|&id| self.is_responsive(replica, now, id));
-        let ranked = others.filter_map(|id| Some((replica.priority_of(id), self.peers.get(&id)?.counted(), id)));
-        let mut ranked: Vec<_> = ranked.filter(|&(_, matched, _)| matched >= through).collect();
+        let rank =
+            |id| Some((Reverse(self.fitness_of(id)), replica.priority_of(id), self.peers.get(&id)?.counted(), id));
+        let mut ranked: Vec<_> = others.filter_map(rank).filter(|&(.., matched, _)| matched >= through).collect();
         ranked.sort_unstable_by_key(|&rank| Reverse(rank));
         ranked.into_iter().map(|(.., id)| id).collect()
     }
@@ -209,7 +210,7 @@ impl Leader {
         able.iter().find(|&&id| self.failed_target != Some(id)).or(able.first()).copied()
     }
 
-    fn begin_transfer(&mut self, replica: &mut Replica, now: Time, to: ServerId, abort_after: Duration) {
+    pub(super) fn begin_transfer(&mut self, replica: &mut Replica, now: Time, to: ServerId, abort_after: Duration) {
         self.transfer = Some(Transfer { to, deadline: now + abort_after, is_notified: false, notified_at: None });
         self.advance_transfer(replica, now);
     }
@@ -279,6 +280,7 @@ impl Leader {
         }
 
         let mut able = self.successors(replica, now, replica.commit.max(FIRST_INDEX));
+        able.retain(|&id| self.fitness_of(id) <= replica.health.fitness);
         let outranks = |id: &ServerId| replica.priority_of(*id) > Priority::LAST;
         if (replica.has_capacity && !replica.is_suspended) || able.iter().any(outranks) {
             able.retain(outranks);
@@ -306,15 +308,17 @@ impl Leader {
         Ok(())
     }
 
-    /// Transfers leadership to a higher-priority voter that has stayed caught up for `return_leadership_after`. Called
-    /// at every heartbeat. Because a transfer delays proposals, the required period doubles after each failed transfer.
+    /// Transfers leadership to a higher-priority voter that has stayed caught up, and as fit as this leader, for
+    /// `return_leadership_after`. Called at every heartbeat. Because a transfer delays proposals, the required period
+    /// doubles after each failed transfer.
     pub(super) fn return_leadership(&mut self, replica: &mut Replica, now: Time) {
         let Some(after) = replica.options.return_leadership_after else { return };
         let after = after.saturating_mul(1 << self.failed_transfers.min(6));
 
         let mut steady = Vec::new();
         for id in self.preferred(replica, now) {
-            let is_current = self.transfer.is_none() && self.is_current(replica, now, id);
+            let is_as_fit = self.fitness_of(id) <= replica.health.fitness;
+            let is_current = self.transfer.is_none() && is_as_fit && self.is_current(replica, now, id);
             let since = self.peers.get(&id).map(|peer| peer.steady_since.unwrap_or(now));
             steady.extend(since.filter(|_| is_current).map(|since| (id, since)));
         }

@@ -12,13 +12,13 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::frame::{HEADER_BYTES, MAX_FRAME_BYTES};
-use crate::types::{GroupId, Index, LogTime, Message, Position, Term, WallTime};
+use crate::types::{GroupId, HealthReport, Index, LogTime, Message, Position, Term, WallTime};
 
 /// The group ID in the header of a frame that covers multiple groups.
 pub const ALL_GROUPS: GroupId = GroupId(0);
 
 /// The encoded size of a heartbeat row or reply row, in bytes.
-pub(super) const ROW_BYTES: usize = 40;
+pub(super) const ROW_BYTES: usize = 60;
 
 /// Maximum number of rows that fit in a frame after the row count.
 pub(super) const MAX_ROWS: usize = (MAX_FRAME_BYTES - HEADER_BYTES - 8) / ROW_BYTES;
@@ -36,6 +36,8 @@ pub struct HeartbeatRow {
     pub commit: Index,
     /// The group's log time.
     pub log_time: LogTime,
+    /// The leader's health.
+    pub health: HealthReport,
 }
 
 /// [`Message::HeartbeatReply`] of one group.
@@ -51,6 +53,8 @@ pub struct HeartbeatReplyRow {
     pub promise: u64,
     /// The follower's wall clock.
     pub clock: WallTime,
+    /// The follower's health.
+    pub health: HealthReport,
 }
 
 /// Notifies a peer that the sender is alive, and reports changes to its set of idle groups.
@@ -75,22 +79,22 @@ pub struct Load {
     /// The number of groups that the server leads.
     pub leads: u32,
     /// The number of running groups in which the server is a voter with a priority above `Priority::LAST` and has
-    /// capacity for entries.
+    /// capacity for entries. It is 0 while the server is slow.
     pub votes: u32,
 }
 
 impl HeartbeatRow {
     /// Converts the row into a group ID and a Raft message.
     pub fn message(self) -> (GroupId, Message) {
-        let Self { group, term, round, commit, log_time } = self;
-        (group, Message::Heartbeat { term, round, commit, log_time })
+        let Self { group, term, round, commit, log_time, health } = self;
+        (group, Message::Heartbeat { term, round, commit, log_time, health })
     }
 }
 
 impl HeartbeatReplyRow {
     /// Converts the row into a group ID and a Raft message.
     pub fn message(self) -> (GroupId, Message) {
-        let Self { group, term, round, promise, clock } = self;
-        (group, Message::HeartbeatReply { term, round, promise: Duration::from_nanos(promise), clock })
+        let Self { group, term, round, promise, clock, health } = self;
+        (group, Message::HeartbeatReply { term, round, promise: Duration::from_nanos(promise), clock, health })
     }
 }

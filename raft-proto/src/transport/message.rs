@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use super::error::Violation;
 use super::forward::{self, ForwardAnswer, ForwardId, ForwardRow};
 use super::frame::{Frame, FrameDecoder, FrameDraft, MAX_FRAME_BYTES, check_length, read_metadata};
-use super::heartbeats::{HeartbeatReplyRow, HeartbeatRow, ServerHeartbeat};
+use super::heartbeats::{HeartbeatReplyRow, HeartbeatRow, ROW_BYTES, ServerHeartbeat};
 use super::kind::FrameKind;
 use crate::types::{
     AppendOutcome, Ballot, Entry, EntryKind, FIRST_INDEX, Format, GroupId, Incarnation, Index, Lineage, LogTime,
@@ -451,8 +451,8 @@ impl PeerMessage {
                 Message::TimeoutNow { term } => plain!(term),
                 Message::Removed { index } => plain!(index),
             },
-            Self::Heartbeats(rows) => encoded(FrameDraft::with(rows, 8 + 40 * rows.len()), Vec::new()),
-            Self::HeartbeatReplies(rows) => encoded(FrameDraft::with(rows, 8 + 40 * rows.len()), Vec::new()),
+            Self::Heartbeats(rows) => encoded(FrameDraft::with(rows, 8 + ROW_BYTES * rows.len()), Vec::new()),
+            Self::HeartbeatReplies(rows) => encoded(FrameDraft::with(rows, 8 + ROW_BYTES * rows.len()), Vec::new()),
             Self::ServerHeartbeat(heartbeat) => plain!(heartbeat),
             Self::Newcomer(newcomer) => plain!(newcomer),
             Self::Disproof { newcomer, disproof } => plain!(newcomer, disproof),

@@ -246,12 +246,12 @@ impl HeartbeatBatch {
     /// Adds a message for which [`HeartbeatBatch::is_for`] holds.
     pub(super) fn push(&mut self, group: GroupId, message: &Message) {
         match *message {
-            Message::Heartbeat { term, round, commit, log_time } => {
-                self.heartbeats.push(HeartbeatRow { group, term, round, commit, log_time });
+            Message::Heartbeat { term, round, commit, log_time, health } => {
+                self.heartbeats.push(HeartbeatRow { group, term, round, commit, log_time, health });
             }
-            Message::HeartbeatReply { term, round, promise, clock } => {
+            Message::HeartbeatReply { term, round, promise, clock, health } => {
                 let promise = u64::try_from(promise.as_nanos()).unwrap_or(u64::MAX);
-                self.replies.push(HeartbeatReplyRow { group, term, round, promise, clock });
+                self.replies.push(HeartbeatReplyRow { group, term, round, promise, clock, health });
             }
             _ => unreachable!("only heartbeats and their replies are batched"),
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Entry, Index, LogTime, Position, SnapshotMeta, Term, WallTime};
+use super::{Entry, HealthReport, Index, LogTime, Position, SnapshotMeta, Term, WallTime};
 
 /// A Raft message between two servers in a group.
 ///
@@ -91,6 +91,8 @@ pub enum Message {
         commit: Index,
         /// The group's log time. If the receiver becomes the next leader, it continues from this time.
         log_time: LogTime,
+        /// The leader's health.
+        health: HealthReport,
     },
     /// The response to [`Message::Heartbeat`].
     HeartbeatReply {
@@ -104,6 +106,8 @@ pub enum Message {
         promise: Duration,
         /// The follower's wall clock.
         clock: WallTime,
+        /// The follower's health.
+        health: HealthReport,
     },
     /// Tells the receiver to campaign immediately. This is the last step of a leadership transfer (dissertation §3.10).
     TimeoutNow {

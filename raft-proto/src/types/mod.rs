@@ -7,6 +7,7 @@ mod consistency;
 mod digest;
 mod disk;
 mod group_map;
+mod health;
 mod id;
 mod log;
 mod message;
@@ -32,6 +33,7 @@ pub use disk::{
     ResourceShortage,
 };
 pub use group_map::GroupMap;
+pub use health::{Fitness, HealthReport, MemberHealth};
 pub use id::{ClusterId, ConnectionId, GroupId, Identity, Incarnation, Lineage, ServerId};
 pub use log::beginning::{MAX_REVISION_FLOOR, first_revision};
 pub use log::commands::{Commands, CommandsBuilder, PackedCommand};

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Configuration, ConsistencyCheck, Divergence, GroupId, Identity, Incarnation, Index, LeaderContact, Lineage,
-    LogClock, Revision, ServerId, SupportedVersions, Term, Versions,
+    LogClock, MemberHealth, Revision, ServerId, SupportedVersions, Term, Versions,
 };
 
 /// A server's current role in a group (§5.1, Figure 4).
@@ -45,8 +45,10 @@ impl fmt::Display for Role {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct GroupStatus {
-    /// The role of this server in the group.
+    /// The role of this server in the group. A group that has stopped is never the leader.
     pub role: Role,
+    /// The health of this member, which also says whether it is ready to serve requests.
+    pub health: MemberHealth,
     /// The current term.
     pub term: Term,
     /// The current leader, if this server knows it.
@@ -121,6 +123,17 @@ pub struct GroupStatus {
     pub may_have_old_holders: Option<bool>,
 }
 
+impl GroupStatus {
+    /// Marks the group as stopped, keeping any earlier reason. A stopped group neither leads nor follows a leader.
+    #[doc(hidden)]
+    pub fn stop(&mut self, reason: &str) {
+        self.stopped.get_or_insert_with(|| reason.into());
+        (self.health, self.leader, self.transferring_to) = (MemberHealth::Stopped, None, None);
+        self.role = self.role.min(Role::Follower);
+        self.followers.clear();
+    }
+}
+
 /// The status of a server.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -179,8 +192,8 @@ pub struct GroupSummary {
     pub commit_index: Index,
     /// See [`GroupStatus::applied_index`].
     pub applied_index: Index,
-    /// Whether the group has stopped on this server. See [`GroupStatus::stopped`] for the reason.
-    pub is_stopped: bool,
+    /// See [`GroupStatus::health`].
+    pub health: MemberHealth,
     /// The first voter that the leader has not heard from for three election timeouts. Set only on the leader.
     pub unheard_voter: Option<ServerId>,
 }

@@ -98,7 +98,8 @@ impl World {
             | Work::ExpireWaits { .. }
             | Work::EndWaits { .. }
             | Work::Check { .. }
-            | Work::SetOnMismatch(_) => {}
+            | Work::SetOnMismatch(_)
+            | Work::Ping => {}
             Work::BeginSnapshot { index } => self.note(server, Kind::BeginSnapshot, [id.0, *index]),
             Work::WriteSnapshot => self.note(server, Kind::SnapshotMore, [id.0]),
             Work::ReleaseSnapshot => self.note(server, Kind::ReleaseSnapshot, [id.0]),

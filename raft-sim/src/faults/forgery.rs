@@ -29,11 +29,23 @@ pub(crate) fn forge(from: ServerId, to: &Observed, committed: Term, has_majority
 
     match rng.u8(..20) {
         0 => append(wild_term, Position::default(), 0, Vec::new()),
-        1 => Message::Heartbeat { term: wild_term, round: 1, commit: 0, log_time: LogTime(0) },
+        1 => Message::Heartbeat {
+            term: wild_term,
+            round: 1,
+            commit: 0,
+            log_time: LogTime(0),
+            health: Default::default(),
+        },
         2 => Message::Vote { term: wild_term, last, is_transfer: rng.bool() },
         3 => Message::VoteReply { term: wild_term, granted: rng.bool(), clock: WallTime(u64::MAX) },
         4 => Message::PreVoteReply { term: wild_term, campaign_term: term + 1, granted: rng.bool() },
-        5 => Message::HeartbeatReply { term: wild_term, round: 1, promise, clock: WallTime(u64::MAX) },
+        5 => Message::HeartbeatReply {
+            term: wild_term,
+            round: 1,
+            promise,
+            clock: WallTime(u64::MAX),
+            health: Default::default(),
+        },
         6 => {
             let outcome = AppendOutcome::Matched { through: wild_index };
             Message::AppendReply { term: wild_term, number: 1, outcome }
@@ -44,8 +56,16 @@ pub(crate) fn forge(from: ServerId, to: &Observed, committed: Term, has_majority
         // This claim need not contradict anything, so the receiver must not believe it from a single server.
         10 => Message::Removed { index: if rng.bool() && has_majority { next.index } else { wild_index } },
         11 if second_leader => append(term, last, last.index, Vec::new()),
-        12 if second_leader => Message::Heartbeat { term, round: 1, commit: last.index, log_time: LogTime(0) },
-        13 => Message::Heartbeat { term: term + 1, round: 1, commit: rng.u64(1..=last.index), log_time: LogTime(0) },
+        12 if second_leader => {
+            Message::Heartbeat { term, round: 1, commit: last.index, log_time: LogTime(0), health: Default::default() }
+        }
+        13 => Message::Heartbeat {
+            term: term + 1,
+            round: 1,
+            commit: rng.u64(1..=last.index),
+            log_time: LogTime(0),
+            health: Default::default(),
+        },
         14 => append(term + 1, last, wild_index, Vec::new()),
         15 => append(term + 1, Position { term: committed + 1, index: to.commit }, 0, Vec::new()),
         16 => {
@@ -56,7 +76,13 @@ pub(crate) fn forge(from: ServerId, to: &Observed, committed: Term, has_majority
             let unreadable = Entry::new(next, LogTime::LAST, EntryKind::Configuration, vec![1, 2, 3].into());
             append(term + 1, last, 0, vec![unreadable])
         }
-        18 => Message::HeartbeatReply { term, round: rng.u64(1 << 61..), promise, clock: WallTime(u64::MAX) },
+        18 => Message::HeartbeatReply {
+            term,
+            round: rng.u64(1 << 61..),
+            promise,
+            clock: WallTime(u64::MAX),
+            health: Default::default(),
+        },
         _ => {
             let hint = Position { term: rng.u64(..), index: rng.u64(..) };
             let outcome = match rng.u8(..3) {
@@ -77,12 +103,24 @@ pub(crate) fn greatest(to: &Observed, rng: &mut Rng) -> Message {
     let next = Position { term, index: to.last.index + 1 };
 
     match rng.u8(..7) {
-        0 | 1 => Message::Heartbeat { term, round: MAX_INDEX - 1, commit: 0, log_time: LogTime::LAST },
+        0 | 1 => Message::Heartbeat {
+            term,
+            round: MAX_INDEX - 1,
+            commit: 0,
+            log_time: LogTime::LAST,
+            health: Default::default(),
+        },
         // With a later term, the member would win a vote based on a log that it does not have.
         2 => Message::Vote { term, last: Position { term: to.last.term.saturating_sub(1), ..last }, is_transfer: true },
         3 => Message::PreVote { campaign_term: term, last },
         4 => Message::VoteReply { term: MAX_TERM - 1, granted: true, clock: WallTime(u64::MAX) },
-        5 => Message::HeartbeatReply { term: to.term, round: 0, promise: Duration::MAX, clock: WallTime(u64::MAX) },
+        5 => Message::HeartbeatReply {
+            term: to.term,
+            round: 0,
+            promise: Duration::MAX,
+            clock: WallTime(u64::MAX),
+            health: Default::default(),
+        },
         _ => {
             let entries = vec![Entry::new(next, LogTime::LAST, EntryKind::NoOp, Bytes::new())];
             Message::Append { term, number: u64::MAX, previous: to.last, commit: 0, entries }

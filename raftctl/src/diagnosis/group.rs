@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_engine::operator::{ConnectFailure, EventKind};
-use raft_engine::{CheckResult, Configuration, GroupId, ServerId};
+use raft_engine::{CheckResult, Configuration, GroupId, GroupStatus, MemberHealth, ServerId};
 
 use super::{Finding, NOT_DETERMINISTIC, command, latest_event};
 use crate::output::list;
@@ -18,8 +18,12 @@ pub(super) fn findings(survey: &Survey) -> Vec<Finding> {
 
     let of_majority =
         survey.configuration.as_ref().and_then(|config| no_quorum(survey, config).or_else(|| no_disks(survey, config)));
-    let mut findings: Vec<_> =
-        of_majority.or_else(|| no_state(survey)).or_else(|| no_leader(survey)).into_iter().collect();
+    let mut findings: Vec<_> = of_majority
+        .or_else(|| no_state(survey))
+        .or_else(|| no_leader(survey))
+        .or_else(|| none_ready(survey))
+        .into_iter()
+        .collect();
     findings.extend(split(survey));
     findings.extend(wall_time(survey));
     findings.extend(other_groups(survey));
@@ -65,7 +69,17 @@ pub(crate) fn spare_voters(survey: &Survey, findings: &[Finding]) -> Option<usiz
         |voters: &Vec<ServerId>| voters.iter().filter(|id| able.contains(id)).count().checked_sub(voters.len() / 2 + 1);
     let is_voter = |id: ServerId| configuration.is_voter(id);
     let is_cut = findings.iter().any(|finding| finding.code == "cut-off" && finding.server.is_some_and(is_voter));
-    Some(halves.iter().filter(|voters| !voters.is_empty()).map(spare).min()??.saturating_sub(is_cut.into()))
+    let for_quorum = halves.iter().filter(|voters| !voters.is_empty()).map(spare).min()??.saturating_sub(is_cut.into());
+
+    // A voter that is still loading its state counts toward the quorum, but one member must also be able to serve.
+    let cannot_serve =
+        |asked: &&QueriedServer| asked.answer().and_then(Answer::active).is_some_and(lacks_state_machine);
+    let serving = survey.servers.iter().filter(|asked| is_able(asked) && !asked.is_witness() && !cannot_serve(asked));
+    Some(for_quorum.min(serving.count().saturating_sub(1)))
+}
+
+fn lacks_state_machine(status: &GroupStatus) -> bool {
+    matches!(status.health, MemberHealth::Restoring | MemberHealth::CatchingUp | MemberHealth::StateMachineStalled)
 }
 
 fn no_quorum(survey: &Survey, configuration: &Configuration) -> Option<Finding> {
@@ -152,6 +166,19 @@ fn no_state(survey: &Survey) -> Option<Finding> {
     )
 }
 
+/// Reports a group that can commit, but in which no state machine is able to apply the commands.
+fn none_ready(survey: &Survey) -> Option<Finding> {
+    // With `--local`, the other members are unknown.
+    survey.configuration.as_ref()?;
+    let is_full = |asked: &&QueriedServer| works(survey, asked) && !asked.is_witness();
+    let is_unready =
+        |asked: &QueriedServer| asked.answer().and_then(Answer::active).is_some_and(|it| !it.health.is_ready());
+
+    let cause = format!("no member of group {} is ready to serve requests", survey.group);
+    let finding = Finding::unavailable("none-ready", cause).step("Fix the problems below, or wait if they say so.");
+    survey.servers.iter().filter(is_full).all(is_unready).then_some(finding)
+}
+
 fn no_leader(survey: &Survey) -> Option<Finding> {
     if survey.leader().is_some() {
         return None;
@@ -216,13 +243,24 @@ fn wall_time(survey: &Survey) -> Option<Finding> {
 /// Reports problems in groups other than the surveyed one, based on each server's group summaries.
 fn other_groups(survey: &Survey) -> Vec<Finding> {
     let mut is_led: BTreeMap<GroupId, bool> = BTreeMap::new();
-    let (mut stopped, mut lacking) = (BTreeSet::new(), BTreeSet::new());
+    let [mut stopped, mut unready, mut slow, mut lacking] = [const { BTreeSet::new() }; 4];
     // Members of the surveyed group are reported separately.
     let is_unknown = |id| survey.configuration.as_ref().is_some_and(|config| config.member(id).is_none());
     let running = survey.answers().filter(|(_, answer)| answer.server.stopped.is_none());
     for summary in running.flat_map(|(_, answer)| &answer.groups).filter(|summary| summary.id != survey.group) {
-        *is_led.entry(summary.id).or_default() |= summary.leader.is_some() && !summary.is_stopped;
-        stopped.extend(summary.is_stopped.then_some(summary.id));
+        *is_led.entry(summary.id).or_default() |= summary.leader.is_some();
+        match summary.health {
+            MemberHealth::Stopped => _ = stopped.insert(summary.id),
+            MemberHealth::Restoring
+            | MemberHealth::CatchingUp
+            | MemberHealth::StateMachineStalled
+            | MemberHealth::Diverged
+            | MemberHealth::Outdated
+            | MemberHealth::Corrupt => _ = unready.insert(summary.id),
+            health if health.is_slow() => _ = slow.insert(summary.id),
+            // The other states are reported for the server or for the group as a whole.
+            _ => {}
+        }
         lacking.extend(summary.unheard_voter.is_some_and(is_unknown).then_some(summary.id));
     }
 
@@ -236,7 +274,9 @@ fn other_groups(survey: &Survey) -> Vec<Finding> {
     let kinds = [
         (leaderless, "have no leader known to these servers"),
         (stopped, "have stopped on at least one server"),
+        (unready, "cannot serve requests on at least one server"),
         (lacking, "have an unresponsive voter (a membership change affects only one group)"),
     ];
-    kinds.into_iter().filter_map(finding).collect()
+    let slow = finding((slow, "are slow on at least one server")).map(Finding::still_ready);
+    kinds.into_iter().filter_map(finding).chain(slow).collect()
 }

@@ -1,11 +1,13 @@
 //! Turns a survey into findings, each with a cause, evidence and a remedy. This module performs no network I/O.
 //!
-//! `absent` diagnoses servers that did not respond, `present` those that did, and `group` the group as a whole. The
-//! remedies match docs/operating/troubleshooting.md. A remedy that can lose data is always listed after the safe one.
+//! `absent` diagnoses servers that did not respond, `present` those that did, and `group` the group as a whole.
+//! `member` explains the health that a member reports for itself. The remedies match
+//! docs/operating/troubleshooting.md. A remedy that can lose data is always listed after the safe one.
 
 mod absent;
 mod finding;
 mod group;
+mod member;
 mod present;
 
 use std::time::{Duration, SystemTime};

@@ -4,12 +4,10 @@ use raft_engine::operator::{EventKind, EventReport};
 use raft_engine::service::OS_ERROR_MARKER;
 use raft_engine::{Certificates, GroupStatus, ServerId};
 
-use super::{Finding, command, diverged, latest_event, refusals_of, replacement};
+use super::{Finding, command, diverged, latest_event, member, refusals_of, replacement};
 use crate::output::list;
-use crate::survey::{Answer, QueriedServer, STUCK_AFTER, Survey};
+use crate::survey::{Answer, QueriedServer, Survey};
 
-/// A state machine with more unapplied entries than this is reported as too slow.
-const BACKLOG_ENTRIES: u64 = 10_000;
 /// A server is lagging if it is missing an entry older than this. An entry count would be misleading, because in a
 /// quiet group a few entries can represent hours of work.
 const BEHIND_SECONDS: f64 = 3.0;
@@ -32,8 +30,10 @@ pub(super) fn finding(survey: &Survey, asked: &QueriedServer, answer: &Answer) -
             )),
         ),
         Some(status) => (server.check_membership(status).or_else(|| server.check_connections(status)))
+            .or_else(|| member::unready(survey, asked, status))
             .or_else(|| server.check_progress(status))
             .or_else(|| server.check_promotion())
+            .or_else(|| member::slow(survey, asked, status))
             .or_else(|| server.check_certificates()),
     })
 }
@@ -400,26 +400,13 @@ impl RespondingServer<'_> {
     }
 
     fn check_progress(&self, status: &GroupStatus) -> Option<Finding> {
-        let (name, unapplied) =
-            (&self.name, status.commit_index.min(status.durable_index).saturating_sub(status.applied_index));
-        if (self.answer.is_stuck || unapplied > BACKLOG_ENTRIES) && !self.asked.is_witness() {
-            let how = if self.answer.is_stuck {
-                format!("applied nothing during the {} ms that raftctl observed it", STUCK_AFTER.as_millis())
-            } else {
-                "is too slow".to_owned()
-            };
-            let cause = format!("the state machine of {name} {how}; committed entries not yet applied: {unapplied}");
-            let finding = Finding::degraded("state-machine-slow", cause)
-                .step("If this persists, the application is hung or busy. Find out what is blocking it.")
-                .step(format!("If it is the leader, transfer leadership: {}.", self.run("transfer")));
-            return Some(finding.step(format!("Restart {name} with the same arguments. No data will be lost.")));
-        }
-
+        let name = &self.name;
         // A leader with corrupt data may have nothing to send, and is reported separately.
         let (leader, at_leader) = self.survey.best_informed().filter(|(_, status)| status.damage.is_none())?;
         let lacking = at_leader.commit_index.saturating_sub(status.durable_index);
         let seconds = leader.answer()?.lag_seconds(self.answer.server.id)?;
-        (lacking > 0 && seconds > BEHIND_SECONDS).then(|| {
+        // A slow member is reported as such, because that is why it is behind.
+        (lacking > 0 && seconds > BEHIND_SECONDS && !status.health.is_slow()).then(|| {
             let cause = format!("{name} is behind by {seconds:.0} s or more; committed entries missing: {lacking}");
             Finding::degraded("behind", cause)
                 .evidence(self.latest(EventKind::Warning))

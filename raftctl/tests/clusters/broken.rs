@@ -353,8 +353,9 @@ fn hung_application_is_reported() {
     let hanging = cluster.seen(3).state.lock().unwrap();
     cluster.propose(1, 1);
     cluster
-        .until_problems(3, &[("state-machine-slow", Some(3))])
-        .says(1, &["applied nothing", "the application is hung"]);
+        .until_problems(3, &[("state-machine-stalled", Some(3))])
+        .says(1, &["stopped making progress", "what is blocking the application"]);
+    cluster.ask(3, "health --local").says(1, &["stopped making progress"]);
     drop(hanging);
     cluster.until_healthy(3);
 }

@@ -73,13 +73,13 @@ pub(crate) fn unknown_leaders(targets: &Targets) {
     let claims = [
         Message::Append { term, number: 1, previous: at(0, 0), commit: 0, entries: Vec::new() },
         Message::Append { term, number: 1, previous: at(term, (1 << 40) - 1), commit: 0, entries: vec![entry] },
-        Message::Heartbeat { term, round: 1, commit: 0, log_time: LogTime(0) },
+        Message::Heartbeat { term, round: 1, commit: 0, log_time: LogTime(0), health: Default::default() },
         Message::PreVote { campaign_term: term, last },
         Message::Vote { term, last, is_transfer: true },
         Message::Vote { term, last, is_transfer: false },
         Message::TimeoutNow { term: targets.term },
         Message::TimeoutNow { term },
-        Message::HeartbeatReply { term, round: 0, promise: Duration::ZERO, clock },
+        Message::HeartbeatReply { term, round: 0, promise: Duration::ZERO, clock, health: Default::default() },
         Message::VoteReply { term, granted: false, clock },
     ];
 
@@ -147,7 +147,8 @@ pub(crate) fn maximum_values(targets: &Targets) {
     let leader = targets.leader();
 
     let (term, last, clock) = (targets.term, MAX_INDEX - 1, WallTime(u64::MAX));
-    let heartbeat = |round| Message::Heartbeat { term, round, commit: 0, log_time: LogTime::LAST };
+    let heartbeat =
+        |round| Message::Heartbeat { term, round, commit: 0, log_time: LogTime::LAST, health: Default::default() };
     let request = ForwardId { incarnation: u64::MAX, number: u64::MAX };
     let unknown = vec![NewEntry::command(None, b"a command that the state machine does not know")];
     let of_leader = [heartbeat(0), heartbeat(last), Message::Removed { index: last }].map(PeerMessage::Raft);
@@ -158,7 +159,13 @@ pub(crate) fn maximum_values(targets: &Targets) {
     let of_follower = [
         PeerMessage::Forward { request, previous: None, term, proposals: unknown },
         PeerMessage::ReadIndex { request, term },
-        PeerMessage::Raft(Message::HeartbeatReply { term, round: 0, promise: Duration::MAX, clock }),
+        PeerMessage::Raft(Message::HeartbeatReply {
+            term,
+            round: 0,
+            promise: Duration::MAX,
+            clock,
+            health: Default::default(),
+        }),
         far_term.clone(),
     ];
 
@@ -219,9 +226,33 @@ fn impossible(term: u64) -> Vec<PeerMessage> {
 
     let (group, round) = (GROUP, MAX);
     all.extend([
-        PeerMessage::Heartbeats(vec![HeartbeatRow { group, term: MAX, round, commit: MAX, log_time: LogTime(MAX) }]),
-        PeerMessage::Heartbeats(vec![HeartbeatRow { group, term, round, commit: MAX, log_time: LogTime(0) }; 3_000]),
-        PeerMessage::HeartbeatReplies(vec![HeartbeatReplyRow { group, term, round, promise: MAX, clock }]),
+        PeerMessage::Heartbeats(vec![HeartbeatRow {
+            group,
+            term: MAX,
+            round,
+            commit: MAX,
+            log_time: LogTime(MAX),
+            health: Default::default(),
+        }]),
+        PeerMessage::Heartbeats(vec![
+            HeartbeatRow {
+                group,
+                term,
+                round,
+                commit: MAX,
+                log_time: LogTime(0),
+                health: Default::default()
+            };
+            3_000
+        ]),
+        PeerMessage::HeartbeatReplies(vec![HeartbeatReplyRow {
+            group,
+            term,
+            round,
+            promise: MAX,
+            clock,
+            health: Default::default(),
+        }]),
         PeerMessage::Lineage(Lineage([7; 32])),
         PeerMessage::LineageRefused(Lineage([7; 32])),
         PeerMessage::Introduce { digest: [7; 32], bootstrapped: None },

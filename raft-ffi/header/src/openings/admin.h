@@ -26,6 +26,7 @@
  * | election_timeout_ms        | 300        | an election starts after 1 to 2 times this long without a leader        |
  * | heartbeat_ms               | 100        | heartbeat interval; at most a third of election_timeout_ms              |
  * | disk_stall_timeout_ms      | 1000       | the server rejects requests once its disk has stalled for this long     |
+ * | slow_threshold_ms          | 100        | a log write or apply call that takes this long counts as slow           |
  * | scrub_interval_ms          | 604800000  | interval between background scans for log corruption, or "off"          |
  * | revision_floor             | 0          | a new group issues only revisions above this, regardless of the clock   |
  * | max_entry_bytes            | 8388608    | maximum proposal size; must not exceed 64 MiB, uncommitted_bytes, or    |

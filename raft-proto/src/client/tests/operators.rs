@@ -215,7 +215,7 @@ pub(crate) fn answers() -> Vec<(&'static str, OperatorAnswer)> {
         leader,
         commit_index: 20,
         applied_index: 18,
-        is_stopped: false,
+        health: crate::types::MemberHealth::Healthy,
         unheard_voter: None,
     };
 

@@ -171,7 +171,7 @@ impl Endpoint {
             leader: status.leader,
             commit_index: status.commit_index,
             applied_index: status.applied_index,
-            is_stopped: status.stopped.is_some(),
+            health: status.health,
             unheard_voter: unheard_voter(id),
         });
         let groups = groups.collect();

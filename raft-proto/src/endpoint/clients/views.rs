@@ -9,12 +9,12 @@ use super::Clients;
 use super::connection::Client;
 use crate::client::wire::{Reply, View, write_frame};
 use crate::endpoint::Endpoint;
-use crate::types::{ConnectionId, FIRST_INDEX, GroupId, Member, ServerId, Time};
+use crate::types::{ConnectionId, FIRST_INDEX, GroupId, Member, MemberHealth, ServerId, Time};
 
 /// A group that has clients.
 pub(super) struct Served {
     view: View,
-    /// The number of leader changes and the number of address changes.
+    /// The number of leader changes, and the number of other changes.
     versions: (u64, u64),
     /// Whether the current sweep has found a client of this group.
     is_used: bool,
@@ -66,6 +66,10 @@ impl Endpoint {
         if bootstrapped.raft.last().index <= FIRST_INDEX {
             return Err("the member has not received any entries from a leader yet".into());
         }
+        let health = slot.group.health.get(&self.shared.server, &self.shared.log, &slot.common);
+        if matches!(health, MemberHealth::Restoring | MemberHealth::StateMachineStalled) {
+            return Err(format!("the member cannot serve requests ({health})"));
+        }
         let first_revision = slot.common.machine.beginning.of(bootstrapped.lineage);
         let first_revision = first_revision.ok_or("the member is still catching up with its group")?;
 
@@ -79,7 +83,13 @@ impl Endpoint {
         let members = bootstrapped.raft.configuration().members.iter();
         let members = members.filter_map(|member| Some((member.id, dialed_at(address(member)?, &member.address))));
         let (lineage, leader) = (bootstrapped.lineage, bootstrapped.raft.leader());
-        Ok(View { lineage, first_revision, leader, members: members.collect() })
+        Ok(View {
+            lineage,
+            first_revision,
+            leader,
+            is_slow: slot.group.health.is_outpaced(),
+            members: members.collect(),
+        })
     }
 
     fn is_removed(&self, group: GroupId) -> bool {
@@ -138,7 +148,7 @@ impl Clients {
 impl Served {
     fn update(&mut self, view: View) {
         self.versions.0 += u64::from(view.leader != self.view.leader);
-        self.versions.1 += u64::from(view.members != self.view.members);
+        self.versions.1 += u64::from((view.is_slow, &view.members) != (self.view.is_slow, &self.view.members));
         self.view = view;
     }
 }

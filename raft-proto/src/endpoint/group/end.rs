@@ -63,7 +63,7 @@ impl Group {
         // late.
         let reason = cx.check_open().err().unwrap_or(NotApplied::Stopped);
         cx.execute(Work::EndWaits { request_ids: None, reason });
-        self.quiescence.decide(cx, false);
+        self.quiescence.decide(cx, false, false);
         cx.campaigns.end(cx.common.id, &mut self.campaign, false);
         cx.log.storage.release(cx.common.id);
     }

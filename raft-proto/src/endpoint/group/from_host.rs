@@ -218,7 +218,9 @@ impl Group {
     /// Handles a report from the state machine.
     pub(crate) fn report(&mut self, cx: &mut Context<'_>, report: Report) {
         match report {
-            Report::Applied(reached, time) => {
+            Report::Pong => self.health.speed.ping_answered(cx),
+            Report::Applied(reached, time, took) => {
+                self.health.speed.progressed(cx, took);
                 self.apply.applied(cx, reached);
                 self.wall_time.applied(cx, reached.index, time.clock);
                 cx.common.requests.applied(reached.index);
@@ -258,6 +260,7 @@ impl Group {
             Report::SnapshotChunk { section, bytes, is_last } => self.snapshots.on_chunk(cx, section, bytes, is_last),
             Report::SnapshotFailed { message } => self.snapshots.on_host_failed(cx, message),
             Report::Restored { index } => {
+                self.health.speed.progressed(cx, None);
                 self.digests.restored(cx, index);
                 self.apply.restored(cx, index);
                 cx.release_reads();

@@ -11,6 +11,7 @@
 //! | `reads` | Determines when a read may be served |
 //! | `forwarding` | Forwards proposals and reads to the leader |
 //! | `apply` | Delivers committed entries to the state machine |
+//! | `health` | Determines this member's health, using the measurements in `apply_speed` |
 //! | `membership` | Changes the membership and transfers leadership |
 //! | `digests` | Compares replicas |
 //! | `elections` | Records why this server started an election |
@@ -26,12 +27,14 @@
 //! number of events followed by one call to [`Endpoint::flush`](super::Endpoint::flush).
 
 mod apply;
+mod apply_speed;
 mod digests;
 mod elections;
 mod end;
 mod forwarding;
 mod from_host;
 mod from_peers;
+mod health;
 mod membership;
 mod proposals;
 mod quiescence;
@@ -49,6 +52,7 @@ use self::digests::Digests;
 use self::elections::Elections;
 use self::forwarding::Forwarding;
 pub(super) use self::from_host::propose_in_session;
+use self::health::Health;
 use self::membership::Membership;
 use self::proposals::Proposals;
 use self::quiescence::Quiescence;
@@ -107,6 +111,7 @@ pub(super) struct Group {
     reads: Reads,
     pub(super) forwarding: Forwarding,
     apply: Apply,
+    pub(super) health: Health,
     pub(super) membership: Membership,
     pub(super) digests: Digests,
     pub(super) snapshots: Snapshots,
@@ -144,7 +149,7 @@ impl Group {
         } else {
             self.quiescence.until().unwrap_or_else(|| raft.deadline())
         };
-        let deadline = deadline.min(self.repair.deadline()).min(self.upgrade.deadline());
+        let deadline = deadline.min(self.repair.deadline()).min(self.upgrade.deadline()).min(self.health.deadline());
         deadline.min(self.membership.deadline()).min(self.snapshots.deadline()).min(self.digests.deadline())
     }
 
@@ -160,6 +165,7 @@ impl Group {
         self.digests.advance(cx);
         self.membership.begin_if_ready(cx);
         self.upgrade.advance(cx);
+        self.health.check(cx, self.snapshots.is_busy());
 
         let (now, has_capacity) = (cx.now, cx.lacks_capacity().is_none());
         let may_tick = self.may_tick(cx);
@@ -276,13 +282,15 @@ impl Group {
             self.deliver(cx, entries);
         }
         cx.release_reads();
+        self.health.finish(cx);
         self.notify(cx);
         if cx.common.requests.are_refused() {
             let prospect = prospect(cx);
             cx.common.requests.plan(cx.now, prospect);
         }
         if cx.peers.has_heartbeats() {
-            self.quiescence.decide(cx, self.wall_time.is_behind());
+            let may_sleep = !self.health.needs_reports(cx.common.role());
+            self.quiescence.decide(cx, may_sleep, self.wall_time.is_behind());
         }
     }
 

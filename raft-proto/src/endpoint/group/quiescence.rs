@@ -58,12 +58,13 @@ impl Quiescence {
     }
 
     /// Decides at the end of an iteration whether the group quiesces, and updates this server's idle announcements.
-    /// `is_time_behind` is true if the last clock reading is far ahead of the group's wall time.
-    pub(crate) fn decide(&mut self, cx: &mut Context<'_>, is_time_behind: bool) {
+    /// `may_sleep` is false if another component needs heartbeats. `is_time_behind` is true if the last clock reading is
+    /// far ahead of the group's wall time.
+    pub(crate) fn decide(&mut self, cx: &mut Context<'_>, may_sleep: bool, is_time_behind: bool) {
         let announced_before = std::mem::take(&mut self.announced_to);
         let idle = self.idle.take();
 
-        let at = cx.common.raft().and_then(|raft| raft.idle_at(cx.now));
+        let at = cx.common.raft().filter(|_| may_sleep).and_then(|raft| raft.idle_at(cx.now));
         self.quiescent = match at {
             Some(at) if cx.common.raft().is_some_and(Raft::is_leader) => {
                 let (_, since) = *self.idle.insert(idle.filter(|idle| idle.0 == at).unwrap_or((at, cx.now)));

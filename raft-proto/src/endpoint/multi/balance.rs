@@ -105,6 +105,7 @@ fn can_take(slot: &Slot, to: ServerId) -> bool {
     let configuration = raft.configuration();
     let priority = |id| configuration.member(id).map_or(Priority::LAST, |member| member.priority);
     raft.matched(to).is_some_and(|matched| matched >= raft.commit_index())
+        && raft.is_as_fit(to)
         && configuration.change.is_none()
         && slot.group.membership.awaited().next().is_none()
         && !configuration.members.iter().any(|member| raft.is_sending_snapshot(member.id))

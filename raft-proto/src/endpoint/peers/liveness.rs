@@ -29,6 +29,8 @@ pub(super) struct Liveness {
     heartbeat_at: Time,
     /// Whether any connection has statement changes to send.
     has_changes: bool,
+    /// Until this time, the server reports that it cannot lead any group.
+    declines_until: Time,
 }
 
 /// The connections of a present peer.
@@ -222,6 +224,14 @@ impl Peers {
         }
     }
 
+    /// Asks the peers not to balance any leadership onto this server until `until`. Its disk and its callback thread are
+    /// shared, so an idle group would turn out to be slow as well.
+    pub(crate) fn decline_leadership(&mut self, until: Time) {
+        if let Some(liveness) = &mut self.liveness {
+            liveness.declines_until = until;
+        }
+    }
+
     /// Sends the heartbeats that are due or carry changes. Changes that do not fit are sent with the next heartbeat.
     pub(crate) fn send_heartbeats(&mut self, now: Time, settings: &Settings, load: Load) {
         let Some(liveness) = &mut self.liveness else { return };
@@ -231,6 +241,7 @@ impl Peers {
         }
 
         liveness.heartbeat_at = now.next_multiple(settings.heartbeat_interval);
+        let load = if now < liveness.declines_until { Load { votes: 0, ..load } } else { load };
         for id in self.links.values().filter_map(|link| link.dialed) {
             let Some(Stream { connection: Some(connection), statements, .. }) = self.streams.get_mut(&id) else {
                 continue;

@@ -8,6 +8,7 @@ mod divergence;
 mod elections;
 mod forwarding;
 mod groups;
+mod health;
 mod limits;
 mod many_leaders;
 mod membership;
@@ -169,6 +170,10 @@ struct Cluster {
     slow_jobs: Option<(u64, Vec<(DiskWorkId, DiskWork)>)>,
     /// A server whose state machine is stalled, and the reports to deliver when it resumes.
     stalled_machine: Option<(u64, Vec<Event>)>,
+    /// The time that each server's disk and state machine need, if any.
+    delays: BTreeMap<u64, health::Delays>,
+    /// Events that are held back by those delays, each with the time at which it is due and its server.
+    delayed: Vec<(Time, u64, Event)>,
     /// If set, disk reads are queued here with their server and complete 5 ms later. Otherwise they complete
     /// immediately.
     slow_reads: Option<Vec<(u64, DiskWorkId, DiskWork)>>,
@@ -255,6 +260,7 @@ impl Cluster {
     /// Kills a server's process.
     fn kill(&mut self, id: u64) {
         self.servers.remove(&id);
+        self.delayed.retain(|(_, of, _)| *of != id);
         let others = self.files.keys().copied().filter(|&other| other != id).collect::<Vec<_>>();
         for other in others {
             self.break_streams(id, other);
@@ -276,6 +282,10 @@ impl Cluster {
     fn handle(&mut self, id: u64, event: Event) {
         let now = self.now;
         self.endpoint(id).handle(now, event);
+    }
+
+    fn handle_at(&mut self, at: Time, id: u64, event: Event) {
+        if at <= self.now { self.handle(id, event) } else { self.delayed.push((at, id, event)) }
     }
 
     /// Flushes a server once, and returns its effects without performing them.
@@ -334,8 +344,14 @@ impl Cluster {
                     return waiting.push((work_id, work));
                 }
 
+                let delay_ms = match (&work, self.delays.get(&id)) {
+                    (DiskWork::WriteLog { data, .. }, Some(delays)) => {
+                        delays.write_ms + data.length().checked_div(delays.bytes_per_ms).unwrap_or(0) as u64
+                    }
+                    _ => 0,
+                };
                 let result = self.disk(id).perform(work);
-                self.handle(id, Event::Disk { id: work_id, result });
+                self.handle_at(self.now + Duration::from_millis(delay_ms), id, Event::Disk { id: work_id, result });
             }
             Effect::Dial { connection, address, .. } => {
                 let to = self.names.get(&address).copied();
@@ -378,6 +394,22 @@ impl Cluster {
         executor.set_deadline(server.timers.first().map_or(Deadline::NEVER, |&at| at.into()));
         executor.push(work);
         while let Some(task) = executor.next(self.server(id)) {
+            if let Some(delays) = self.delays.get_mut(&id) {
+                let delay_ms = match task {
+                    Task::Apply => delays.apply_ms * executor.batch().0.len() as u64,
+                    Task::BeginSnapshot { .. } => delays.snapshot_ms,
+                    Task::Digest { .. } => delays.digest_ms,
+                    Task::Restore { .. } => delays.restore_ms,
+                    _ => 0,
+                };
+                delays.busy_until = delays.busy_until.max(self.now) + Duration::from_millis(delay_ms);
+            }
+            if matches!(task, Task::Apply) && !executor.batch().0.is_empty() {
+                let command_ms = self.delays.get(&id).map_or(0, |delays| delays.apply_ms);
+                let batch_ms = command_ms * executor.batch().0.len() as u64;
+                executor.add_apply_time(Duration::from_millis(batch_ms));
+            }
+
             let result = match task {
                 Task::Apply => TaskResult::Apply(None),
                 Task::Read { request_id, after, .. } => {
@@ -419,7 +451,7 @@ impl Cluster {
             let report = Event::Report { group, report };
             match self.stalled_machine.as_mut().filter(|(of, _)| *of == id) {
                 Some((_, reports)) => reports.push(report),
-                None => self.handle(id, report),
+                None => self.handle_at(self.busy_until(id), id, report),
             }
         }
     }
@@ -432,7 +464,13 @@ impl Cluster {
         assert!(self.snapshot_not_ready < Some(10_000), "server {id} polls for a snapshot endlessly");
         let (section, is_last) = (SnapshotSection::Host, self.snapshot_not_ready.is_none());
         let bytes = Bytes::from(vec![b's'; if is_last { self.state_bytes } else { 0 }]);
-        self.handle(id, Event::Report { group, report: Report::SnapshotChunk { section, bytes, is_last } });
+        let report = Report::SnapshotChunk { section, bytes, is_last };
+        self.handle_at(self.busy_until(id), id, Event::Report { group, report });
+    }
+
+    /// When a server's state machine finishes its delayed work.
+    fn busy_until(&self, id: u64) -> Time {
+        self.delays.get(&id).map_or(self.now, |delays| delays.busy_until)
     }
 
     /// Completes the delayed disk reads.
@@ -581,6 +619,9 @@ impl Cluster {
             self.now = self.now + Duration::from_millis(5);
             self.take_sent();
             self.complete_reads();
+            for (_, id, event) in Vec::from_iter(self.delayed.extract_if(.., |(at, ..)| *at <= self.now)) {
+                self.handle(id, event);
+            }
             self.settle();
         }
     }

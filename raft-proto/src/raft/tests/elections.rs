@@ -274,7 +274,11 @@ fn a_silent_leader_counts_as_alive_for_an_election_timeout() {
     let timeout = Options::default().election_timeout;
     for (silence, granted) in [(timeout - Duration::from_nanos(1), false), (timeout, true)] {
         let mut raft = start(1, restored(3, 1, &[]));
-        raft.receive(Time(5), ServerId(2), Message::Heartbeat { term: 1, round: 1, commit: 1, log_time: LogTime(0) });
+        raft.receive(
+            Time(5),
+            ServerId(2),
+            Message::Heartbeat { term: 1, round: 1, commit: 1, log_time: LogTime(0), health: Default::default() },
+        );
         raft.take_effects();
         let ask = Message::PreVote { campaign_term: 2, last: Position { term: 0, index: 1 } };
         raft.receive(Time(5) + silence, ServerId(3), ask);
@@ -309,7 +313,11 @@ fn a_new_term_forgets_the_leader_and_its_acknowledgements() {
 }
 
 fn hears_2_where_1_leads(id: u64) {
-    Cluster::elected(3).deliver(2, id, Message::Heartbeat { term: 1, round: 1, commit: 1, log_time: LogTime(0) });
+    Cluster::elected(3).deliver(
+        2,
+        id,
+        Message::Heartbeat { term: 1, round: 1, commit: 1, log_time: LogTime(0), health: Default::default() },
+    );
 }
 
 #[test]

@@ -52,7 +52,8 @@ fn a_heartbeat_moves_the_log_time_by_hours_at_most() {
     let mut cluster = Cluster::elected(3);
     for term in 2..20 {
         for id in [2, 3] {
-            let heartbeat = Message::Heartbeat { term, round: 1, commit: 0, log_time: LogTime::LAST };
+            let heartbeat =
+                Message::Heartbeat { term, round: 1, commit: 0, log_time: LogTime::LAST, health: Default::default() };
             cluster.deliver(5 - id, id, heartbeat);
         }
     }

@@ -105,7 +105,7 @@ fn a_request_of_an_earlier_term_confirms_nothing_in_the_next() {
     // A heartbeat and a request of the earlier term arrive late. Their numbers are higher than any of the new term.
     let previous = Position { term: 0, index: 1 };
     for message in [
-        Message::Heartbeat { term: old, round: 1_000, commit: 1, log_time: LogTime(0) },
+        Message::Heartbeat { term: old, round: 1_000, commit: 1, log_time: LogTime(0), health: Default::default() },
         Message::Append { term: old, number: 1_000, previous, commit: 1, entries: Vec::new() },
     ] {
         cluster.deliver(1, 2, message);

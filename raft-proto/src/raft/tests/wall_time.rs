@@ -227,7 +227,11 @@ fn late_replies_do_not_slow_the_wall_time() {
     let clock = WallTime(BEGIN as u64 * 1_000_000 + cluster.now.0);
     cluster.now = cluster.now + Duration::from_secs(5);
     for from in [2, 3] {
-        cluster.deliver(from, 1, Message::HeartbeatReply { term, round, promise: Duration::ZERO, clock });
+        cluster.deliver(
+            from,
+            1,
+            Message::HeartbeatReply { term, round, promise: Duration::ZERO, clock, health: Default::default() },
+        );
     }
     cluster.pass(5);
     assert_eq!((cluster.leader(), cluster.terms(1).len()), (Some(1), before));

@@ -16,8 +16,8 @@ use super::samples::{from_hex, hex};
 use super::{GROUP, NOW, Side, TestRegistry, append, entry, exchange, limits, snapshot_meta};
 use crate::transport::{Load, NoCopy, ServerHeartbeat};
 use crate::types::{
-    AppendOutcome, Ballot, Entry, EntryKind, Format, GroupId, HostDigest, Incarnation, Lineage, LogTime, Message,
-    NewEntry, Position, ServerId, SnapshotMeta, StateDigest, VersionRange, WallTime,
+    AppendOutcome, Ballot, Entry, EntryKind, Fitness, Format, GroupId, HealthReport, HostDigest, Incarnation, Lineage,
+    LogTime, Message, NewEntry, Position, ServerId, SnapshotMeta, StateDigest, VersionRange, WallTime,
 };
 
 /// Named frames in hex: magic, layout, kind, reserved, group, metadata length, payload length, CRC, metadata, payload.
@@ -175,17 +175,21 @@ const FRAMES: &[(&str, &str)] = &[
     ),
     (
         "Heartbeats",
-        "726674 01 26 000000 0000000000000000 58000000 00000000 8387de6c \
+        "726674 01 26 000000 0000000000000000 80000000 00000000 e2d5f852 \
          0200000000000000 \
          0700000000000000 0400000000000000 2100000000000000 0f00000000000000 002f685900000000 \
-         0900000000000000 0500000000000000 0200000000000000 0000000000000000 0000000000000000",
+         0e00000000000000 2c010000 05000000 01000000 \
+         0900000000000000 0500000000000000 0200000000000000 0000000000000000 0000000000000000 \
+         0e00000000000000 2c010000 05000000 01000000",
     ),
     (
         "HeartbeatReplies",
-        "726674 01 27 000000 0000000000000000 58000000 00000000 53b1e232 \
+        "726674 01 27 000000 0000000000000000 80000000 00000000 e2a22deb \
          0200000000000000 \
          0700000000000000 0400000000000000 2100000000000000 8096980000000000 0000000000000010 \
-         0900000000000000 0500000000000000 0000000000000000 0000000000000000 0000000000000010",
+         0e00000000000000 2c010000 05000000 01000000 \
+         0900000000000000 0500000000000000 0000000000000000 0000000000000000 0000000000000010 \
+         0e00000000000000 2c010000 05000000 01000000",
     ),
     ("TimeoutNow", "726674 01 28 000000 0700000000000000 08000000 00000000 8c55ee10 0400000000000000"),
     ("Removed", "726674 01 29 000000 0700000000000000 08000000 00000000 0b5d842b 0f00000000000000"),
@@ -333,6 +337,7 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
     let lineage = Lineage(std::array::from_fn(|at| at as u8));
     let digest = [0xdd; 32];
     let clock = WallTime(1 << 60);
+    let health = HealthReport { applied: 14, disk_latency_ms: 300, apply_time_ms: 5, fitness: Fitness::Slow };
     let first =
         || Entry::new(Position { term: 0, index: 1 }, LogTime(0), EntryKind::BootstrapEntry, Bytes::from("form"));
     let no_op = NewEntry::of_engine(EntryKind::NoOp, Bytes::new());
@@ -385,12 +390,13 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
             raft(Message::AppendReply { term: 4, number: 9, outcome })
         }),
         ("Heartbeats", {
-            let row = |group, term, round, commit, log_time| HeartbeatRow { group, term, round, commit, log_time };
+            let row =
+                |group, term, round, commit, log_time| HeartbeatRow { group, term, round, commit, log_time, health };
             let rows = vec![row(GROUP, 4, 33, 15, LogTime(1_500_000_000)), row(GroupId(9), 5, 2, 0, LogTime(0))];
             PeerMessage::Heartbeats(rows)
         }),
         ("HeartbeatReplies", {
-            let row = |group, term, round, promise| HeartbeatReplyRow { group, term, round, promise, clock };
+            let row = |group, term, round, promise| HeartbeatReplyRow { group, term, round, promise, clock, health };
             PeerMessage::HeartbeatReplies(vec![row(GROUP, 4, 33, 10_000_000), row(GroupId(9), 5, 0, 0)])
         }),
         ("TimeoutNow", raft(Message::TimeoutNow { term: 4 })),

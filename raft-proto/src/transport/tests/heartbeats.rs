@@ -12,7 +12,13 @@ fn heartbeats_of_all_groups_share_a_frame() {
     let (mut dialer, mut acceptor) = open(Purpose::Messages, limits());
     let clock = WallTime(1 << 60);
     let reply = |round| {
-        PeerMessage::Raft(Message::HeartbeatReply { term: 4, round, promise: Duration::from_nanos(round), clock })
+        PeerMessage::Raft(Message::HeartbeatReply {
+            term: 4,
+            round,
+            promise: Duration::from_nanos(round),
+            clock,
+            health: Default::default(),
+        })
     };
     for group in 1..=1_000 {
         let group = GroupId(group);
@@ -24,15 +30,29 @@ fn heartbeats_of_all_groups_share_a_frame() {
     let beats: Vec<_> = frames.iter().filter(|frame| frame.head[4] != FrameKind::Lineage as u8).collect();
     let kinds: Vec<u8> = beats.iter().map(|frame| frame.head[4]).collect();
     assert_eq!(kinds, [FrameKind::Heartbeats as u8, FrameKind::HeartbeatReplies as u8]);
-    assert_eq!(beats[0].len(), 28 + 8 + 1_000 * 40);
+    assert_eq!(beats[0].len(), 28 + 8 + 1_000 * 60);
     assert_eq!(dialer.connection.pending_bytes(), 0, "the budget is free again");
 
     for frame in &frames {
         acceptor.receive(frame.to_bytes());
     }
     let received: Vec<_> = acceptor.events.iter().skip(1_000).collect();
-    let row = |group| HeartbeatRow { group: GroupId(group), term: 4, round: group, commit: 15, log_time: LogTime(0) };
-    let reply_row = |group| HeartbeatReplyRow { group: GroupId(group), term: 4, round: group, promise: group, clock };
+    let row = |group| HeartbeatRow {
+        group: GroupId(group),
+        term: 4,
+        round: group,
+        commit: 15,
+        log_time: LogTime(0),
+        health: Default::default(),
+    };
+    let reply_row = |group| HeartbeatReplyRow {
+        group: GroupId(group),
+        term: 4,
+        round: group,
+        promise: group,
+        clock,
+        health: Default::default(),
+    };
     let expected = [
         PeerMessage::Heartbeats((1..=1_000).map(row).collect()),
         PeerMessage::HeartbeatReplies((1..=1_000).map(reply_row).collect()),
@@ -51,8 +71,8 @@ fn excess_heartbeat_rows_spill_into_another_frame() {
 
     let frames = dialer.take_frames();
     let lengths: Vec<usize> = frames.iter().skip(1).map(|frame| frame.len()).collect();
-    assert_eq!(lengths, [28 + 8 + MAX_ROWS * 40, 28 + 8 + 40]);
-    assert!(lengths[0] <= MAX_FRAME_BYTES && lengths[0] + 40 > MAX_FRAME_BYTES);
+    assert_eq!(lengths, [28 + 8 + MAX_ROWS * 60, 28 + 8 + 60]);
+    assert!(lengths[0] <= MAX_FRAME_BYTES && lengths[0] + 60 > MAX_FRAME_BYTES);
 
     for frame in &frames {
         acceptor.receive(frame.to_bytes());

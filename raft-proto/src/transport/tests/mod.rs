@@ -206,11 +206,24 @@ pub(super) fn append(previous_index: u64, entries: Vec<Entry>) -> PeerMessage {
 }
 
 pub(super) fn heartbeat(round: u64) -> PeerMessage {
-    PeerMessage::Raft(Message::Heartbeat { term: 4, round, commit: 15, log_time: LogTime(0) })
+    PeerMessage::Raft(Message::Heartbeat {
+        term: 4,
+        round,
+        commit: 15,
+        log_time: LogTime(0),
+        health: Default::default(),
+    })
 }
 
 /// Builds a heartbeat batch for several groups, as it appears on the wire.
 pub(super) fn heartbeats(rounds: &[(GroupId, u64)]) -> PeerMessage {
-    let row = |&(group, round)| HeartbeatRow { group, term: 4, round, commit: 15, log_time: LogTime(0) };
+    let row = |&(group, round)| HeartbeatRow {
+        group,
+        term: 4,
+        round,
+        commit: 15,
+        log_time: LogTime(0),
+        health: Default::default(),
+    };
     PeerMessage::Heartbeats(rounds.iter().map(row).collect())
 }

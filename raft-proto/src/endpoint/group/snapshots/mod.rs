@@ -136,6 +136,11 @@ impl Snapshots {
         self.taking.is_in_progress() || self.requested.is_some() || self.receiving.is_installing()
     }
 
+    /// Whether a snapshot is being taken or sent, which competes with entries for the state machine and the disk.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.taking.is_in_progress() || self.sending.is_in_progress()
+    }
+
     /// Whether an attempt to take a snapshot failed recently.
     pub(crate) fn has_failed(&self) -> bool {
         self.taking.retry_at() != Time::NEVER

@@ -262,6 +262,10 @@ fn progress_timeout(cx: &Context<'_>) -> Duration {
 }
 
 impl Sending {
+    pub(super) fn is_in_progress(&self) -> bool {
+        !self.streams.is_empty()
+    }
+
     /// The next time at which the rate limit allows a chunk, or a transfer must be checked to see whether it is still
     /// needed.
     pub(super) fn deadline(&self) -> Time {

@@ -112,6 +112,26 @@ impl Cluster {
 }
 
 #[test]
+fn clients_are_sent_away_from_a_slow_member_and_rejected_by_a_stalled_one() {
+    let mut cluster = Cluster::new(3);
+    let (_, slow, _) = cluster.roles();
+    let mut client = cluster.client(slow, 0, Subject::Client(name("a")), false);
+    assert!(
+        matches!(&cluster.replies(&mut client)[..], [Some(Heard::Welcome { view: Some(view), .. })] if !view.is_slow)
+    );
+
+    cluster.slow_down(slow, |delays| delays.write_ms = 300);
+    cluster.load(4_000);
+    assert!(matches!(&cluster.replies(&mut client)[..], [Some(Heard::Reply(Reply::View(view)))] if view.is_slow));
+
+    cluster.stalled_machine = Some((slow, Vec::new()));
+    cluster.load(4_000);
+    assert_eq!(cluster.replies(&mut client).last(), Some(&None));
+    let mut late = cluster.client(slow, 1, Subject::Client(name("b")), false);
+    assert!(matches!(&cluster.replies(&mut late)[0], Some(Heard::Refused { is_final: false, .. })));
+}
+
+#[test]
 fn a_certificate_is_valid_for_one_role_and_one_port() {
     let (mut cluster, shop) = (Cluster::new(1), name("shop"));
     let (operator, client) =

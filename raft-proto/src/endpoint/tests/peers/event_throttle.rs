@@ -36,7 +36,8 @@ fn a_repeated_false_commit_causes_few_events() {
     let mut host_events = 0;
     for _ in 0..600 {
         let term = cluster.observed(follower).term;
-        let heartbeat = Message::Heartbeat { term, round: 1, commit: 1 << 40, log_time: LogTime(0) };
+        let heartbeat =
+            Message::Heartbeat { term, round: 1, commit: 1 << 40, log_time: LogTime(0), health: Default::default() };
         cluster.forge(leader, follower, &PeerMessage::Raft(heartbeat));
         cluster.advance(100);
         host_events += cluster.take_complaints(follower).len();

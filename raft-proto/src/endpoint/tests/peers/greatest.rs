@@ -76,8 +76,13 @@ fn extreme_messages(configuration: &Configuration, to: &Observed) -> Vec<(&'stat
     let next = Position { term: term + 1, index: last.index + 1 };
     let append =
         |entry| Message::Append { term: next.term, number: u64::MAX, previous: last, commit: 0, entries: vec![entry] };
-    let heartbeat =
-        |round, log_time| Message::Heartbeat { term: next.term, round, commit: 0, log_time: LogTime(log_time) };
+    let heartbeat = |round, log_time| Message::Heartbeat {
+        term: next.term,
+        round,
+        commit: 0,
+        log_time: LogTime(log_time),
+        health: Default::default(),
+    };
 
     let recovery = QuorumRecovery {
         options: Default::default(),

@@ -42,7 +42,8 @@ fn a_leader_may_send_large_entries_before_it_is_a_known_member() {
 
     let lineage = Some(cluster.bootstrapped(1).lineage);
     let Observed { term, last, .. } = cluster.observed(1);
-    let heartbeat = Message::Heartbeat { term: term + 1, round: 1, commit: 0, log_time: LogTime(0) };
+    let heartbeat =
+        Message::Heartbeat { term: term + 1, round: 1, commit: 0, log_time: LogTime(0), health: Default::default() };
     let position = Position { term: term + 1, index: last.index + 1 };
     let entry = Entry::numbered(position, LogTime(1 << 40), 0, NewEntry::command(None, &vec![7; 20 << 20]));
     let append = Message::Append { term: term + 1, number: 1, previous: last, commit: 0, entries: vec![entry] };

@@ -53,11 +53,17 @@ fn entry(term: u64, index: u64, last_revision: u64) -> Entry {
 }
 
 fn heartbeat(term: u64, commit: u64) -> Message {
-    Message::Heartbeat { term, round: 1, commit, log_time: LogTime(0) }
+    Message::Heartbeat { term, round: 1, commit, log_time: LogTime(0), health: Default::default() }
 }
 
 fn heartbeat_reply(term: u64, round: u64) -> Message {
-    Message::HeartbeatReply { term, round, promise: Duration::ZERO, clock: WallTime(u64::MAX) }
+    Message::HeartbeatReply {
+        term,
+        round,
+        promise: Duration::ZERO,
+        clock: WallTime(u64::MAX),
+        health: Default::default(),
+    }
 }
 
 fn configuration(index: u64, term: u64, change: impl FnOnce(&mut Configuration)) -> Entry {

@@ -177,9 +177,11 @@ impl Words<'_> {
             random: _,          // Only affects timers.
             election_at: _,     // The search chooses when it expires.
             leader_heard_at: _, // Counted as `refuses_votes`.
-            contact_at: _,      // Only used for status reporting.
-            leader_parts: _,    // Messages are never fragmented.
-            promise: _,         // Leases are disabled.
+            leader_health: _,   // Every server is healthy.
+            reported_fitness: _,
+            contact_at: _,   // Only used for status reporting.
+            leader_parts: _, // Messages are never fragmented.
+            promise: _,      // Leases are disabled.
             removal,
             suspicion,
             own_vote_pending,
@@ -234,6 +236,7 @@ impl Words<'_> {
             is_disk_stuck,
             damaged: _,      // Disks are never corrupted.
             is_suspended: _, // The models have no consistency checks.
+            health: _,       // Every server is healthy.
             effects,
         } = replica;
 
@@ -340,6 +343,7 @@ impl Words<'_> {
             matched_at_request,
             reset_at_request,
             heard_at,
+            health: _,  // Every server is healthy.
             seen_at: _, // No member is replaced.
             parts: _,   // Messages are never fragmented.
             confirmed_round,

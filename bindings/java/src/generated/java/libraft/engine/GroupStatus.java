@@ -24,12 +24,14 @@ import java.nio.ByteBuffer;
  * @param highestId The highest ID of any current or former member, or 0 before the group is bootstrapped. Any
  *     higher ID is available for a new server.
  * @param changePhase The phase of the current membership change; {@code members} reports each member's target role.
+ * @param health The health of this member.
  * @param changeDeadline The {@code logTime} at which the membership change is aborted if it is still in {@link
  *     Phase#LEARNING}; 0 if no change is in progress.
  * @param divergedIndex If this server's state has diverged, the log index at which the states were compared;
  *     otherwise 0. The group has then stopped, unless it is resynchronizing.
  * @param digestIndex The log index at which the replicas were last compared; 0 before the first consistency check.
  * @param checkResult The result of the last consistency check; null before the first.
+ * @param ready Whether this member can serve requests, even if it is slow. Use this for readiness probes.
  * @param firstIndex The index of the first entry still in the log. Earlier entries are covered only by the
  *     snapshot.
  * @param appliedRevision The group's revision as applied on this server. It can be higher than the revision of the
@@ -62,10 +64,12 @@ public record GroupStatus(
         long transferringTo,
         long highestId,
         Phase changePhase,
+        MemberHealth health,
         long changeDeadline,
         long divergedIndex,
         long digestIndex,
         CheckResult checkResult,
+        boolean ready,
         long firstIndex,
         long appliedRevision,
         String notBootstrappedReason,
@@ -91,10 +95,12 @@ public record GroupStatus(
                 from.getLong(344),
                 from.getLong(352),
                 Phase.of(from.getInt(360)),
+                MemberHealth.of(from.getInt(364)),
                 from.getLong(368),
                 from.getLong(376),
                 from.getLong(384),
                 CheckResult.of(from.getInt(392)),
+                from.getInt(396) != 0,
                 from.getLong(400),
                 from.getLong(408),
                 Native.text(from, 416),

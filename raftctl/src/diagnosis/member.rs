@@ -1,0 +1,64 @@
+//! Explains a member's own verdict on its state machine and its speed. The engine makes that verdict, so that `raftctl`
+//! agrees with the metrics and with the choice of leader.
+
+use raft_engine::operator::EventKind;
+use raft_engine::{GroupStatus, MemberHealth};
+
+use super::{Finding, command, latest_event};
+use crate::survey::{QueriedServer, Survey};
+
+/// Reports a member whose state machine cannot serve requests.
+pub(super) fn unready(survey: &Survey, asked: &QueriedServer, status: &GroupStatus) -> Option<Finding> {
+    let (name, unapplied) = (asked.name(), unapplied(status));
+    let wait = format!(
+        "Wait for it to finish, and do not restart another server until {} succeeds.",
+        command(survey, "health")
+    );
+
+    Some(match status.health {
+        MemberHealth::Restoring => {
+            Finding::degraded("restoring", format!("the state machine of {name} is restoring a snapshot"))
+                .step(wait)
+                .step("If this takes much longer than usual, find out what is blocking the `restore` callback.")
+        }
+        MemberHealth::CatchingUp => Finding::degraded("catching-up", format!("{name} is catching up; {unapplied}"))
+            .evidence(latest_event(asked, |event| event.kind == EventKind::Warning))
+            .step(wait)
+            .step("If its applied index does not increase, check its disk and network, and the leader's warnings."),
+        MemberHealth::StateMachineStalled => {
+            let cause = format!("the state machine of {name} has stopped making progress; {unapplied}");
+            Finding::degraded("state-machine-stalled", cause)
+                .step(format!("Find out what is blocking the application on {name}, for example with a stack dump."))
+                .step(format!("Restart {name} with the same arguments. No data will be lost."))
+        }
+        _ => return None,
+    })
+}
+
+/// Reports a member that serves requests, but slowly.
+pub(super) fn slow(survey: &Survey, asked: &QueriedServer, status: &GroupStatus) -> Option<Finding> {
+    let (name, directory) = (asked.name(), asked.answer()?.directory());
+    let finding = match status.health {
+        MemberHealth::SlowDisk => {
+            Finding::degraded("disk-slow", format!("the disk of {name} is slow compared with another member's"))
+                .step(format!("Check the disk that holds {directory}, and look for other programs that use it."))
+        }
+        MemberHealth::SlowStateMachine => {
+            let cause = format!("the state machine of {name} is slow; {}", unapplied(status));
+            Finding::degraded("state-machine-slow", cause)
+                .step(format!("Check the CPU load on {name}, and find out what the application is waiting for."))
+                .step("If every member is slow, reduce the load or make the commands cheaper.")
+        }
+        _ => return None,
+    };
+
+    let leadership = format!(
+        "A slow leader hands over automatically once another voter is clearly faster. To hand over anyway, run {}.",
+        command(survey, "transfer")
+    );
+    Some(if survey.leader() == asked.id() { finding.step(leadership) } else { finding }.still_ready())
+}
+
+fn unapplied(status: &GroupStatus) -> String {
+    format!("committed entries not yet applied: {}", status.commit_index.saturating_sub(status.applied_index))
+}
