@@ -108,8 +108,8 @@ pub enum Report {
     /// The position through which the state machine has applied the log, and the group's clocks at that position.
     Applied(Reached, AppliedTime),
     /// The state at log index `index` needs a tick at log time `due`, if set. `is_stuck` means that the deadline is
-    /// still in the past after many consecutive ticks.
-    Deadline { index: Index, due: Option<LogTime>, is_stuck: bool },
+    /// still in the past after many consecutive ticks. `needs_log_time` means that it has a deadline in log time.
+    Deadline { index: Index, due: Option<LogTime>, is_stuck: bool, needs_log_time: bool },
     /// A session object's request opened this session.
     SessionOpened { request_id: RequestId, session: SessionId },
     /// A session object's request found that its session has ended. The request is pending at the endpoint again.

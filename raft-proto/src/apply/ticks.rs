@@ -27,8 +27,8 @@ pub(super) struct Ticks {
     last: Option<GroupTime>,
     /// The number of consecutive ticks that left the deadline in the past.
     ineffective_ticks: u32,
-    /// The due time last reported to the endpoint.
-    reported: Option<LogTime>,
+    /// The due time last reported to the endpoint, and whether there was a deadline in log time.
+    reported: (Option<LogTime>, bool),
     /// Whether a report is expected. The leader waits for one after each no-op and tick that it appends.
     is_awaited: bool,
 }
@@ -63,11 +63,13 @@ impl Ticks {
         let due = due.map(|at| if has_passed(at) { LogTime(0) } else { at });
 
         let is_awaited = std::mem::take(&mut self.is_awaited) && due.is_some();
-        let has_changed = std::mem::replace(&mut self.reported, due) != due;
+        let needs_log_time = self.deadline.log_time.is_some_and(|at| at <= LogTime::LAST);
+        let has_changed = std::mem::replace(&mut self.reported, (due, needs_log_time)) != (due, needs_log_time);
         (has_changed || is_awaited).then_some(Report::Deadline {
             index,
             due,
             is_stuck: self.ineffective_ticks >= MAX_DOUBLINGS,
+            needs_log_time,
         })
     }
 }

@@ -7,6 +7,10 @@
 //!   fixed margin beyond its last entry.
 //! - A leader advances log time by at most [`MAX_PAUSE`] between consecutive entries. Other servers reject an entry
 //!   whose time is much later than its predecessor's, unless it is committed (`endpoint/peers/validation.rs`).
+//!
+//! Only entries make log time durable, so a restart or restore can lose the time since the last entry, and so can the
+//! election of a server that has just restarted. That would delay a deadline in log time, so an idle leader appends
+//! entries more often while one is pending ([`Leader::idle_interval`]).
 
 use std::time::Duration;
 
@@ -16,8 +20,14 @@ use super::replica::Replica;
 use super::{Leader, Raft};
 use crate::types::{EntryKind, LogClock, LogTime, NewEntry, Time};
 
-/// The interval at which an idle leader appends an entry.
+/// The interval at which an idle leader appends an entry, unless a deadline in log time is pending.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// The minimum interval between idle entries, which applies to a leader that has just started.
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The minimum interval between idle entries once the leader has run for this long, or if the deadline is far away.
+const STEADY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Maximum log time between consecutive entries. A period without a leader counts only up to this limit.
 pub const MAX_PAUSE: Duration = Duration::from_secs(200 * 24 * 3600);
@@ -62,16 +72,36 @@ impl Leader {
         (origin + now.since(began_at)).min(replica.latest_log_time())
     }
 
+    /// The log time after the last entry at which an idle leader appends another, which is the most that a restart can
+    /// lose. While a deadline in log time is pending, it is the shorter of two intervals:
+    ///
+    /// - A quarter of the time until the deadline, so that distant deadlines cause few writes.
+    /// - The time for which this server had been running at the last entry. The interval therefore doubles after a
+    ///   restart, and a series of short runs keeps at least half of each. It starts higher for a distant deadline, so
+    ///   that thousands of groups do not all write every second while their servers recover.
+    fn idle_interval(&self, replica: &Replica) -> Duration {
+        let Some(tick) = replica.next_tick.filter(|tick| tick.needs_log_time) else { return IDLE_INTERVAL };
+        let (last, (origin, began_at)) = (replica.log.last_log_time(), self.log_time_origin);
+        let (left, uptime) = (tick.due.since(last), began_at.since(replica.started_at) + last.since(origin));
+
+        let for_distance = (left / 4).clamp(STEADY_INTERVAL, IDLE_INTERVAL);
+        let for_uptime = uptime.max((left / 100).clamp(MIN_INTERVAL, STEADY_INTERVAL));
+        let interval = for_distance.min(for_uptime);
+
+        // A tick records the time too, and would have to wait for a no-op that immediately precedes it.
+        if interval + MIN_INTERVAL < left { interval } else { IDLE_INTERVAL }
+    }
+
     /// The time remaining until an idle leader must append its next entry.
     pub(super) fn time_until_idle_entry(&self, replica: &Replica, now: Time) -> Duration {
-        let due = replica.log.last_log_time() + IDLE_INTERVAL;
+        let due = replica.log.last_log_time() + self.idle_interval(replica);
         Duration::from_nanos(due.0.saturating_sub(self.log_time(replica, now).0))
     }
 
-    /// Appends a no-op if the last entry is at least [`IDLE_INTERVAL`] old.
+    /// Appends a no-op if the last entry is at least [`Leader::idle_interval`] old. State machines do not see it.
     pub(super) fn append_idle_entry(&mut self, replica: &mut Replica, now: Time) {
-        let log_time = self.log_time(replica, now);
-        if log_time >= replica.log.last_log_time() + IDLE_INTERVAL && replica.can_write() && self.transfer.is_none() {
+        if self.time_until_idle_entry(replica, now).is_zero() && replica.can_write() && self.transfer.is_none() {
+            let log_time = self.log_time(replica, now);
             let no_op = replica.next_entries(log_time, vec![NewEntry::of_engine(EntryKind::NoOp, Bytes::new())]);
             self.append(replica, no_op);
         }

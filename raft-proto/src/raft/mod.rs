@@ -239,6 +239,7 @@ impl Raft {
             truncations: 0,
             group_time: (restored.last_log_time, now),
             knows_time_since: None,
+            started_at: now,
             next_tick: None,
             log,
             configurations: configurations.map(|(at, configuration)| (at, configuration.into())).collect(),

@@ -11,6 +11,7 @@ use super::durability::{Durability, WriteId};
 use super::effect::{Effect, Persist};
 use super::log::Log;
 use super::options::Options;
+use super::ticks::NextTick;
 use crate::codec::{self, CodecError};
 use crate::types::{
     Configuration, Entry, EntryKind, HardState, Index, LogTime, Message, NewEntry, Position, Priority, QuorumRecovery,
@@ -41,8 +42,10 @@ pub(super) struct Replica {
     pub(super) group_time: (LogTime, Time),
     /// The first term since startup in which a leader reported the log time.
     pub(super) knows_time_since: Option<Term>,
-    /// The state machine's next deadline: the index at which it requested a tick, and the log time (`ticks.rs`).
-    pub(super) next_tick: Option<(Index, LogTime)>,
+    /// When the group was started on this server.
+    pub(super) started_at: Time,
+    /// The state machine's next deadline (`ticks.rs`).
+    pub(super) next_tick: Option<NextTick>,
     /// An installed snapshot whose record is not durable yet.
     pub(super) pending_restore: Option<(WriteId, SnapshotMeta)>,
     /// Whether this server has capacity for more entries. If not, it does not accept entries from a leader, and remains

@@ -15,18 +15,29 @@ use super::replica::Replica;
 use super::{Leader, Raft};
 use crate::types::{Index, LogTime, NewEntry, Time};
 
+/// The tick that the state machine has requested.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct NextTick {
+    /// The applied index at which it was requested.
+    index: Index,
+    pub(super) due: LogTime,
+    /// Whether the state machine has a deadline in log time. Wall time catches up after a restart, but log time must be
+    /// recorded (`log_time.rs`).
+    pub(super) needs_log_time: bool,
+}
+
 impl Raft {
     /// Sets the log time of the next tick, as requested by the state machine at applied index `index`. `None` clears
-    /// it.
-    pub fn set_next_tick(&mut self, index: Index, due: Option<LogTime>) {
-        self.replica.next_tick = due.map(|due| (index, due));
+    /// it. `needs_log_time` is false if the state machine only has a deadline in wall time.
+    pub fn set_next_tick(&mut self, index: Index, due: Option<LogTime>, needs_log_time: bool) {
+        self.replica.next_tick = due.map(|due| NextTick { index, due, needs_log_time });
     }
 }
 
 impl Leader {
     /// When to append the next tick, on the leader's monotonic clock.
     pub(super) fn tick_due_at(&self, replica: &Replica) -> Time {
-        let Some((index, due)) = replica.next_tick else { return Time::NEVER };
+        let Some(NextTick { index, due, .. }) = replica.next_tick else { return Time::NEVER };
         let may_append = replica.can_write() && self.transfer.is_none() && due <= replica.latest_log_time();
         let (origin, began_at) = self.log_time_origin;
         if may_append && index >= self.last_tick_or_no_op { began_at + due.since(origin) } else { Time::NEVER }

@@ -223,8 +223,8 @@ impl Group {
                 self.wall_time.applied(cx, reached.index, time.clock);
                 cx.common.requests.applied(reached.index);
             }
-            Report::Deadline { index, due, is_stuck } => {
-                cx.common.run(|raft| raft.set_next_tick(index, due));
+            Report::Deadline { index, due, is_stuck, needs_log_time } => {
+                cx.common.run(|raft| raft.set_next_tick(index, due, needs_log_time));
                 self.wall_time.note_deadline(cx, is_stuck);
             }
             Report::SessionOpened { request_id, session } => cx.common.requests.session_opened(request_id, session),

@@ -12,6 +12,32 @@ fn ticks(cluster: &Cluster) -> Vec<Vec<LogTime>> {
     cluster.servers.values().map(|server| server.ticks.clone()).collect()
 }
 
+/// Like [`Cluster::advance`], but in steps of a quarter of a second.
+fn pass(cluster: &mut Cluster, seconds: u64) {
+    for _ in 0..4 * seconds {
+        cluster.now = cluster.now + Duration::from_millis(250);
+        cluster.settle();
+    }
+}
+
+fn restart_all(cluster: &mut Cluster) {
+    for id in 1..=3 {
+        cluster.kill(id);
+    }
+    for id in 1..=3 {
+        cluster.start(id);
+    }
+}
+
+fn last_log_time(cluster: &Cluster, id: u64) -> LogTime {
+    cluster.bootstrapped(id).raft.last_log_time()
+}
+
+/// A cluster with enough groups to become quiescent.
+fn many_groups() -> Cluster {
+    Cluster::with_groups(3, 20, |_, settings| settings.balance_leaders = false)
+}
+
 #[test]
 fn all_replicas_get_one_tick_at_the_deadline() {
     let mut cluster = Cluster::new(3);
@@ -48,12 +74,7 @@ fn a_tick_of_the_old_leader_is_not_repeated() {
 fn a_timer_survives_a_restart_of_all_servers() {
     let mut cluster = Cluster::new(3);
     let due = set_timer(&mut cluster, 1, 4_000);
-    for id in 1..=3 {
-        cluster.kill(id);
-    }
-    for id in 1..=3 {
-        cluster.start(id);
-    }
+    restart_all(&mut cluster);
     cluster.advance(10_000);
     assert_eq!(ticks(&cluster), [[due]; 3]);
 }
@@ -61,6 +82,8 @@ fn a_timer_survives_a_restart_of_all_servers() {
 #[test]
 fn a_group_quiesces_until_its_deadline() {
     let mut cluster = Cluster::with_groups(3, 20, |_, settings| settings.balance_leaders = false);
+    // A leader that has just started would record the log time before the deadline.
+    cluster.advance(10_000);
     let due = set_timer(&mut cluster, 1, 7_000);
     cluster.advance(1_000);
     cluster.sent_frames.clear();
@@ -86,4 +109,65 @@ fn a_deadline_in_the_past_causes_one_tick_per_second() {
     let due = set_timer(&mut cluster, leader, 20);
     cluster.advance(100);
     assert_eq!(ticks(&cluster)[0].last(), Some(&due), "ticks are prompt again");
+}
+
+#[test]
+fn short_runs_keep_at_least_half_of_their_log_time() {
+    for (timer_seconds, run_seconds) in [(20, 3), (60, 14), (30 * 86_400, 14)] {
+        for mut cluster in [Cluster::new(3), Cluster::with_witness(1, |_| {})] {
+            set_timer(&mut cluster, 1, timer_seconds * 1_000);
+            for _ in 0..4 {
+                restart_all(&mut cluster);
+                let before = last_log_time(&cluster, 1);
+                cluster.advance(run_seconds * 1_000);
+                let kept = last_log_time(&cluster, 1).since(before);
+                assert!(kept >= Duration::from_secs(run_seconds) / 2, "{kept:?} of {run_seconds} s");
+            }
+        }
+    }
+}
+
+#[test]
+fn the_unrecorded_log_time_is_bounded_by_the_distance_to_the_deadline() {
+    for mut cluster in [Cluster::new(3), many_groups()] {
+        pass(&mut cluster, 200);
+        let due = set_timer(&mut cluster, 1, 200_000);
+        let set_at = last_log_time(&cluster, 1);
+        for second in 1..=200 {
+            pass(&mut cluster, 1);
+            let recorded = last_log_time(&cluster, 1);
+            let bound = (due.since(recorded) / 4).max(Duration::from_secs(10)) + Duration::from_secs(1);
+            assert!((set_at + Duration::from_secs(second)).since(recorded) <= bound, "after {second} s");
+        }
+    }
+}
+
+#[test]
+fn a_distant_deadline_causes_few_entries_and_no_commands() {
+    let mut cluster = many_groups();
+    set_timer(&mut cluster, 1, 30 * 86_400_000);
+    let before = cluster.status(1);
+    pass(&mut cluster, 600);
+
+    let after = cluster.status(1);
+    assert_eq!(after.commit_index - before.commit_index, 6, "after about 10, 20, 40, 80, 160 and 320 s");
+    assert_eq!((after.term, after.applied_revision), (before.term, before.applied_revision));
+    assert_eq!(ticks(&cluster), [[]; 3]);
+    assert_eq!(super::quiescence::awake(&cluster), []);
+}
+
+#[test]
+fn a_group_without_a_deadline_in_log_time_stays_silent() {
+    let mut cluster = Cluster::new(3);
+    let (leader, ..) = cluster.roles();
+    set_timer(&mut cluster, leader, 3_000);
+    cluster.advance(4_000);
+    let index = cluster.status(leader).last_index;
+    pass(&mut cluster, 60);
+
+    let due = Some(last_log_time(&cluster, leader) + Duration::from_secs(200));
+    let report = Report::Deadline { index, due, is_stuck: false, needs_log_time: false };
+    cluster.handle(leader, Event::Report { group: GROUP, report });
+    pass(&mut cluster, 120);
+    assert_eq!(cluster.status(leader).last_index, index);
 }

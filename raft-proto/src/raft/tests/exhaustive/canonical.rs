@@ -224,6 +224,7 @@ impl Words<'_> {
             compacted,
             truncations: _, // Raft itself never reads it.
             knows_time_since: _,
+            started_at: _,
             next_tick: _,
             group_time: _,         // Irrelevant, because all entries have the same time.
             is_upgrade_blocked: _, // There are no upgrades.
