@@ -162,7 +162,8 @@ pub(crate) enum Command {
     ///
     /// Each file configures the witness for one cluster with NAME=VALUE lines: cluster, id, listen, data_dir,
     /// secret_file, and any other server setting. The witness participates in every group that lists it as a member. It
-    /// runs until it is terminated by a signal, which does not lose any data. See docs/operating/high-availability.md.
+    /// exits with 0 on SIGTERM or SIGINT, and with 1 once every witness has been removed, is rejected by the other
+    /// members, or has failed. See docs/operating/high-availability.md.
     Witness {
         /// Configuration files, one per cluster
         #[arg(required = true, value_name = "FILE")]

@@ -17,6 +17,7 @@
 //! | `keys` | Client commands for `libraft-coordination` |
 //! | `directories`, `secret` | Commands that do not need a running server |
 //! | `witness` | Runs witnesses |
+//! | `signals` | Handles SIGTERM and SIGINT |
 //! | `output` | Text and JSON output, and exit codes |
 
 #![forbid(unsafe_code)]
@@ -33,6 +34,7 @@ mod manual;
 mod output;
 mod reports;
 mod secret;
+mod signals;
 mod status;
 mod survey;
 mod versions;
@@ -49,7 +51,7 @@ use self::output::{Exit, Failure, Output};
 /// Runs `raftctl` with the given arguments, excluding the program name, and returns its exit code.
 ///
 /// Writes to the process's standard output and standard error. Blocks until the command completes; `watch`, `view` and
-/// `witness` run indefinitely.
+/// `witness` run indefinitely. May install handlers for SIGTERM and SIGINT, so the process must exit afterward.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
     let arguments = match Arguments::try_parse_from([OsString::from("raftctl")].into_iter().chain(arguments)) {
         Ok(arguments) => arguments,
@@ -64,6 +66,11 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
 }
 
 fn execute(Arguments { command, target, .. }: Arguments, output: Output) -> Result<Exit, Failure> {
+    // These two are services, for which a signal is the normal way to stop.
+    if !matches!(command, Command::View(_) | Command::Witness { .. }) {
+        signals::interrupt()?;
+    }
+
     match command {
         Command::Status => status::status(&target, output),
         Command::Health { local } => status::health(&target, local, output),

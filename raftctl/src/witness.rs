@@ -4,50 +4,94 @@
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
-use raft_engine::{Config, Log, LogLevel, Server};
+use raft_engine::{Config, Log, LogLevel, Server, Settings};
 use serde_json::json;
 
 use crate::output::{Exit, Failure, Output, plain};
 use crate::reports::level_of;
+use crate::signals;
 
 /// The maximum number of bytes read from a settings file.
 const MAX_FILE_BYTES: u64 = 1 << 20;
-/// The delay before reopening a witness that has stopped or failed to open.
-const REOPEN_AFTER: Duration = Duration::from_secs(2);
+/// How often each witness is checked, and reopened if it has stopped or failed to open.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// How often the process checks whether it has received a signal.
+const SIGNAL_INTERVAL: Duration = Duration::from_millis(100);
+/// A problem that persists for this many election timeouts is considered permanent.
+const TIMEOUTS_UNTIL_PERMANENT: u32 = 50;
 
 /// The witness of one cluster.
 struct Witness<'a> {
     file: &'a Path,
+    /// The cluster's name, or the file's name if the file is invalid.
+    name: String,
     /// The server, or the reason why it failed to open.
     server: Result<Server, String>,
+    election_timeout: Duration,
+    /// The time since which every check has found a problem.
+    failing_since: Option<Instant>,
+    /// The problem, once it is considered permanent.
+    failure: Option<String>,
 }
 
-/// Runs the witnesses. Returns only if none of them can be opened at startup.
+/// Runs the witnesses until a signal arrives. Fails if none of them can be opened at startup, or once all of them have
+/// a permanent problem.
 pub(crate) fn run(files: &[PathBuf], output: Output) -> Result<Exit, Failure> {
+    let is_signaled = signals::shutdown_flag()?;
     let invalid = Vec::from_iter(files.iter().filter_map(|file| Some((file, read(file, output).err()?))));
     if let Some((file, why)) = invalid.first().filter(|_| invalid.len() == files.len()) {
         return Err(Failure::usage(format_args!("{}: {}", plain(file.display()), plain(why))));
     }
 
-    let mut witnesses = Vec::from_iter(files.iter().map(|file| Witness { file, server: Err(String::new()) }));
-    for witness in &mut witnesses {
-        witness.keep_open(output);
-    }
+    let mut witnesses = Vec::from_iter(files.iter().map(|file| Witness::open(file, output)));
     if witnesses.iter().all(|witness| witness.server.is_err()) {
         return Err(Failure::new("no witness could be started"));
     }
 
-    loop {
-        std::thread::sleep(REOPEN_AFTER);
-        for witness in &mut witnesses {
-            witness.keep_open(output);
+    let mut checked_at = Instant::now();
+    while !is_signaled.load(Ordering::Relaxed) {
+        if checked_at.elapsed() >= CHECK_INTERVAL {
+            check_all(&mut witnesses, output)?;
+            checked_at = Instant::now();
         }
+        std::thread::sleep(SIGNAL_INTERVAL);
+    }
+
+    for witness in witnesses {
+        drop(witness.server);
+        print(output, &witness.name, LogLevel::Info, "the witness has shut down");
+    }
+    Ok(Exit::Done)
+}
+
+/// Checks and reopens the witnesses. Fails only if all of them have failed, because exiting would also stop the others.
+fn check_all(witnesses: &mut [Witness<'_>], output: Output) -> Result<(), Failure> {
+    for witness in witnesses.iter_mut() {
+        witness.check(output);
+        witness.keep_open(output);
+    }
+
+    let describe = |witness: &Witness<'_>| Some(plain(format_args!("{}: {}", witness.name, witness.failure.as_ref()?)));
+    match witnesses.iter().map(describe).collect::<Option<Vec<_>>>() {
+        Some(failures) => {
+            Err(Failure::new(format_args!("exiting because no witness can vote\n{}", failures.join("\n"))))
+        }
+        None => Ok(()),
     }
 }
 
-impl Witness<'_> {
+impl<'a> Witness<'a> {
+    fn open(file: &'a Path, output: Output) -> Self {
+        let (name, server, election_timeout) =
+            (String::new(), Err(String::new()), Settings::default().election_timeout);
+        let mut witness = Self { file, name, server, election_timeout, failing_since: None, failure: None };
+        witness.keep_open(output);
+        witness
+    }
+
     /// Reads the settings file and opens the server, unless it is already running. A repeated error is printed only
     /// once.
     fn keep_open(&mut self, output: Output) {
@@ -58,7 +102,10 @@ impl Witness<'_> {
         };
 
         let config = read(self.file, output);
-        let name = config.as_ref().map_or_else(|_| self.file.display().to_string(), |config| config.cluster.clone());
+        self.name = config.as_ref().map_or_else(|_| self.file.display().to_string(), |config| config.cluster.clone());
+        if let Ok(config) = &config {
+            self.election_timeout = config.settings.election_timeout;
+        }
         self.server = config.and_then(|config| Server::open(config).map_err(|error| error.to_string()));
 
         let (level, message) = match &self.server {
@@ -69,7 +116,23 @@ impl Witness<'_> {
             Err(reason) if earlier.as_ref() == Some(reason) => return,
             Err(reason) => (LogLevel::Error, format!("cannot start the witness: {reason}")),
         };
-        print(output, &name, level, &message);
+        print(output, &self.name, level, &message);
+    }
+
+    /// Updates `failure`, and prints it when it first appears.
+    fn check(&mut self, output: Output) {
+        let problem = match self.server.as_ref().map(Server::status) {
+            Ok(status) => status.engine.stopped.map(|why| format!("it has stopped: {why}")).or(status.witness_problem),
+            Err(why) => Some(format!("it cannot start: {why}")),
+        };
+        self.failing_since = problem.as_ref().map(|_| self.failing_since.unwrap_or_else(Instant::now));
+
+        let patience = self.election_timeout * TIMEOUTS_UNTIL_PERMANENT;
+        let failure = problem.filter(|_| self.failing_since.is_some_and(|since| since.elapsed() >= patience));
+        if let (None, Some(failure)) = (&self.failure, &failure) {
+            print(output, &self.name, LogLevel::Error, &format!("the witness cannot vote, because {failure}"));
+        }
+        self.failure = failure;
     }
 }
 

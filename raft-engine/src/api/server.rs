@@ -497,6 +497,7 @@ fn assemble(
         certificates: sockets.certificates(),
         log_mode: disk.log.mode_name(),
         accept_error: None,
+        witness_problem: None,
         is_closed: false,
         queued_bytes: 0,
     };

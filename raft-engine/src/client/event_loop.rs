@@ -452,6 +452,7 @@ impl State {
                         let (is_final, text) = sockets.why_closed(connection, refused);
                         client.closed(now, connection, is_final, &text);
                     }
+                    Event::Untrusted { .. } => {}
                     _ => unreachable!("sockets without a listener do not produce other events"),
                 }
             }

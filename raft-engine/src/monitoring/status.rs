@@ -22,6 +22,9 @@ pub struct ServerStatus {
     /// Why the server currently cannot accept connections, for example because it is out of file descriptors. It
     /// retries automatically.
     pub accept_error: Option<String>,
+    /// On a witness, why it cannot vote in any group until an operator intervenes, for example because it was removed
+    /// or has the wrong secret. It keeps retrying. This field can be a few seconds out of date.
+    pub witness_problem: Option<String>,
     /// Whether the server is closed.
     pub is_closed: bool,
     /// The total size of the requests queued for the event loop.

@@ -48,6 +48,8 @@ const POSTPONED_FOR: Duration = Duration::from_millis(100);
 const HELD_UP_AFTER: Duration = Duration::from_millis(20);
 /// The maximum poll timeout. The operating system stores it as a 32-bit number of milliseconds.
 const MAX_SLEEP: Duration = Duration::from_secs(3600);
+/// How often a witness looks for a problem, which may require visiting every group.
+const WITNESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The endpoint and the resources needed to execute its effects.
 pub(crate) struct EventLoop {
@@ -91,6 +93,8 @@ pub(crate) struct EventLoop {
     overloaded: BTreeSet<GroupId>,
     /// Whether the queue rejected a request and the application is waiting for capacity.
     is_full: bool,
+    /// When a witness next updates its published problem.
+    check_witness_at: Time,
     /// Whether the previous iteration polled the sockets.
     has_polled: bool,
     /// When the sockets were last polled.
@@ -138,6 +142,7 @@ impl EventLoop {
             changed: Vec::new(),
             overloaded: BTreeSet::new(),
             is_full: false,
+            check_witness_at: Time(0),
             has_polled: false,
             polled_at: Time::NEVER,
             has_begun: false,
@@ -599,6 +604,10 @@ impl EventLoop {
         let published = Arc::make_mut(&mut published);
         self.endpoint.update_server_status(&mut published.engine);
         published.accept_error = self.sockets.accept_error().map(str::to_owned);
+        if self.endpoint.is_witness() && self.clock.now() >= self.check_witness_at {
+            self.check_witness_at = self.clock.now() + WITNESS_CHECK_INTERVAL;
+            published.witness_problem = self.endpoint.witness_problem();
+        }
     }
 
     /// Completes all pending requests after the server has closed, or has failed for the reason in `stopped`. Every

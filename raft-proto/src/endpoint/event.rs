@@ -111,6 +111,9 @@ pub enum Event {
     /// A connection closed or a dial failed. `refused` is true if the remote system reported that no process is
     /// listening. Reported once for each connection that the endpoint did not close itself.
     Closed { connection: ConnectionId, refused: bool },
+    /// TLS failed on a connection requested by [`Effect::Dial`], typically because one side does not trust the other.
+    /// [`Event::Closed`] follows.
+    Untrusted { connection: ConnectionId, reason: String },
     /// The application starts a group. `applied` is the last command that its own durable state already includes, or 0.
     /// `versions` is the range of versions that its state machine supports.
     StartGroup { group: GroupId, mode: StartMode, applied: Revision, versions: VersionRange },

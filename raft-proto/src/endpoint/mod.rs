@@ -287,6 +287,7 @@ impl Endpoint {
                 self.on_storage_events(now);
             }
             Event::Dialed { connection, authenticated } => self.on_dialed(now, connection, authenticated),
+            Event::Untrusted { connection, reason } => self.shared.peers.note_rejection(connection, reason),
             Event::Accepted { connection, authenticated } => self.on_accepted(now, connection, authenticated),
             Event::Received { connection, bytes } => {
                 self.is_settled = self.on_received(now, connection, bytes) && was_settled;

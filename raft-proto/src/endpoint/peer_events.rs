@@ -17,7 +17,7 @@ use super::peers::validation::{self, GroupViolation};
 use super::peers::{Ended, Established};
 use crate::client::wire::PREFACE;
 use crate::raft;
-use crate::transport::{ALL_GROUPS, ConnectionEvent, Local, Peer, PeerMessage, Purpose};
+use crate::transport::{ALL_GROUPS, ConnectionEvent, Local, Peer, PeerMessage, Purpose, Violation};
 use crate::types::phrases::DIRECTORY_IS_COPY;
 use crate::types::{GroupId, Incarnation, Lineage, Message, ServerId, Subject, Time};
 
@@ -189,6 +189,10 @@ impl Endpoint {
                     self.stop_server(now, reason);
                 }
                 ConnectionEvent::Violation(violation) => {
+                    // This is how a server without a secret sees the members' TLS alerts.
+                    if matches!(violation, Violation::NotAFrame { .. }) {
+                        self.shared.peers.note_rejection(id, violation.to_string());
+                    }
                     let about = self.shared.peers.about_connection(id);
                     let text = &format!("a connection violated the protocol and was closed: {violation}");
                     self.shared.warn_about(now, about, Topic::Violation, text);
@@ -551,6 +555,9 @@ impl Endpoint {
             )
         };
 
+        if self.groups.raft(id).is_some_and(|raft| raft.identity_of(from) == Some(peer.identity)) {
+            self.shared.peers.note_departure(from, &reason);
+        }
         self.shared.report_refusal(now, peer, Topic::OtherGroup(id), reason);
         self.with_group(now, id, |_, cx| replacement::on_other_lineage(cx, from));
     }

@@ -27,8 +27,8 @@ use self::access::Access;
 use self::http::{Request, Response, Status};
 use self::observer::Observer;
 use crate::arguments::{Target, ViewOptions};
-use crate::changes;
 use crate::output::{Exit, Failure, Output};
+use crate::{changes, signals};
 
 /// The timeout for a change requested from the page.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -51,8 +51,9 @@ const FILES: &[(&str, &str, &str)] = &[
     ("draw/timeline.js", SCRIPT, include_str!("../../page/draw/timeline.js")),
 ];
 
-/// Prints the page's URL and serves the page until the process exits.
+/// Prints the page's URL and serves the page until a signal arrives.
 pub(crate) fn view(target: Target, options: ViewOptions, output: Output) -> Result<Exit, Failure> {
+    signals::exit()?;
     let ViewOptions { port, allow_changes } = options;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(|error| {
         Failure::new(format_args!("cannot listen on port {port}: {error}. Omit --port to use a free port"))

@@ -3,6 +3,7 @@
 use std::fs;
 
 use raft_tests::processes;
+use rustix::process::Signal;
 
 use crate::cluster::{Cluster, RunResult, raftctl};
 
@@ -15,6 +16,30 @@ impl Cluster {
             format!("\u{feff}# A comment\n\ncluster = test\nid=3\nlisten={listen}\ndata_dir={}\n", directory.display());
         fs::write(&file, format!("{text}secret_file={}\n", secret.display())).unwrap();
         file.display().to_string()
+    }
+
+    /// Starts two servers and a witness that considers a problem permanent after five seconds.
+    fn with_witness() -> (Self, processes::Cluster) {
+        let (mut cluster, mut processes) = (Self::stopped(), processes::Cluster::default());
+        let file = cluster.witness_file("witness");
+        for id in 1..=2 {
+            cluster.start(id);
+        }
+        processes.spawn(3, raftctl("witness").arg(&file));
+        cluster.until_healthy(3);
+
+        processes.terminate(3);
+        fs::write(&file, fs::read_to_string(&file).unwrap() + "election_timeout_ms=100\nheartbeat_ms=30\n").unwrap();
+        (cluster, processes)
+    }
+
+    /// Runs the witness until it exits, which must be with 1 and the given reason.
+    #[track_caller]
+    fn assert_witness_fails(&self, processes: &mut processes::Cluster, reason: &str) {
+        processes.spawn(3, raftctl("witness").arg(self.path("witness.conf")));
+        assert_eq!(processes.wait_exit(3).code(), Some(1), "{}", processes.output(3));
+        let is_reason = |text: &str| text.starts_with("! test: ") && text.contains(reason);
+        processes.wait_any_line(reason, |line| is_reason(&line.text).then_some(()));
     }
 }
 
@@ -95,4 +120,51 @@ fn leadership_returns_to_the_highest_priority() {
         cluster.change(id, "set return_leadership_after_ms=200");
     }
     cluster.until_says(1, "status", "server 2 is the leader");
+}
+
+#[test]
+fn services_exit_successfully_on_a_signal() {
+    let cluster = Cluster::stopped();
+    let mut processes = processes::Cluster::default();
+    for signal in [Signal::TERM, Signal::INT] {
+        processes.spawn(3, raftctl("witness").arg(cluster.witness_file("witness")));
+        processes.wait_line(3, "the start", |line| line.contains("the witness is running").then_some(()));
+        processes.spawn(4, &mut cluster.command(3, "view"));
+        processes.wait_line(4, "the URL", |line| line.starts_with("http://").then_some(()));
+
+        for id in [3, 4] {
+            processes.signal(id, signal);
+            assert!(processes.wait_exit(id).success());
+        }
+    }
+}
+
+#[test]
+fn a_removed_witness_exits() {
+    let (cluster, mut processes) = Cluster::with_witness();
+    cluster.change(1, "remove 3");
+    cluster.assert_witness_fails(&mut processes, "it was removed from group 1");
+}
+
+#[test]
+fn a_witness_with_a_wrong_secret_exits() {
+    let (cluster, mut processes) = Cluster::with_witness();
+    fs::remove_file(cluster.path("secret")).unwrap();
+    RunResult::of(raftctl("secret").arg(cluster.path("secret"))).says(0, &[]);
+    cluster.assert_witness_fails(&mut processes, "secret");
+}
+
+#[test]
+fn a_witness_without_its_secret_exits() {
+    let (cluster, mut processes) = Cluster::with_witness();
+    let file = cluster.path("witness.conf");
+    fs::write(&file, fs::read_to_string(&file).unwrap().replace("secret_file", "# secret_file")).unwrap();
+    cluster.assert_witness_fails(&mut processes, "TLS");
+}
+
+#[test]
+fn a_witness_without_its_directory_exits() {
+    let (cluster, mut processes) = Cluster::with_witness();
+    fs::remove_dir_all(cluster.path("witness")).unwrap();
+    cluster.assert_witness_fails(&mut processes, "belongs to another data directory");
 }

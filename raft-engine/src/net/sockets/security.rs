@@ -221,6 +221,7 @@ impl Sockets {
         };
 
         if connection.is_known_to_endpoint() {
+            events.extend(connection.is_dialed().then(|| Event::Untrusted { connection: id, reason: reason.clone() }));
             events.push(Event::Closed { connection: id, refused: false });
         }
         connection.clear_queue();

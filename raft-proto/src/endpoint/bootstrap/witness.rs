@@ -6,6 +6,7 @@
 
 use crate::endpoint::Endpoint;
 use crate::endpoint::event::StartMode;
+use crate::endpoint::multi::groups::Slot;
 use crate::types::{GroupId, GroupSettings, Time};
 
 /// The maximum number of groups that a witness can be joining at a time. The limit is needed because a peer can trigger
@@ -16,6 +17,33 @@ impl Endpoint {
     /// Returns whether this server is a witness.
     pub fn is_witness(&self) -> bool {
         self.shared.settings.is_witness
+    }
+
+    /// Explains why this witness cannot vote in any group until an operator intervenes. Waiting for a first group or
+    /// for other members is not such a problem. May visit every group.
+    pub fn witness_problem(&self) -> Option<String> {
+        let (mut ended, mut is_waiting) = (None, false);
+        for Slot { common, .. } in self.groups.iter() {
+            if common.stopped.is_some() || common.raft().is_some_and(|raft| raft.removed().is_some()) {
+                ended = Some(common);
+            } else if common.leader().is_some() {
+                return None;
+            } else {
+                is_waiting = true;
+            }
+        }
+
+        let Some(group) = ended.filter(|_| !is_waiting) else {
+            return self.shared.peers.rejection().map(|reason| format!("the other members reject it: {reason}"));
+        };
+        Some(match &group.stopped {
+            Some(reason) => format!("group {} has stopped on it: {reason}", group.id),
+            None => format!(
+                "it was removed from group {} or replaced. To use it again, give it an empty directory and a new ID, \
+                 and add it",
+                group.id
+            ),
+        })
     }
 
     /// Starts a witness's groups at the end of its first iteration.

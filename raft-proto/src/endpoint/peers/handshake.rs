@@ -35,6 +35,7 @@ impl Peers {
         self.have_changed = true;
         self.check_presence_soon();
         self.close_older(id, peer, effects);
+        self.forget_earlier_rejection(id);
 
         let Some(stream) = self.streams.get_mut(&id) else { return Established::Redundant };
         stream.useful_at = now;
@@ -177,6 +178,8 @@ impl Peers {
         seed: impl FnOnce() -> u64,
         effects: &mut Vec<Effect>,
     ) -> Option<(ServerId, String)> {
+        self.note_refusal(id, by, refusal);
+
         let dialed = self.streams.get(&id).and_then(|stream| stream.dialed).and_then(|(to, _)| to);
         match (refusal.kind, dialed) {
             (RefusalKind::Contested, _) | (RefusalKind::Namesake, None) => return None,

@@ -12,6 +12,7 @@ pub(super) mod identity;
 mod liveness;
 mod messages;
 mod newcomers;
+mod rejections;
 mod unknown_peers;
 pub(super) mod validation;
 
@@ -24,6 +25,7 @@ use bytes::Bytes;
 use self::capacity::Queue;
 use self::identity::Identities;
 use self::liveness::{Liveness, Statements};
+use self::rejections::Rejection;
 use self::unknown_peers::UNKNOWN_PEERS_PAUSE;
 use super::event::{ConnectionId, Effect};
 use super::event_throttle::EventLimit;
@@ -53,6 +55,7 @@ struct Link {
     check: Option<(ConnectionId, Incarnation)>,
     /// Whether the last completed dial failed with "connection refused" and no handshake has succeeded since.
     is_refusing: bool,
+    rejection: Option<Rejection>,
 }
 
 impl Link {
@@ -64,6 +67,7 @@ impl Link {
             is_wanted: true,
             check: None,
             is_refusing: false,
+            rejection: None,
         }
     }
 
@@ -83,6 +87,7 @@ struct Contact {
     dialed: Option<ConnectionId>,
     /// The server that most recently responded at this address.
     leads_to: Option<ServerId>,
+    rejection: Option<Rejection>,
 }
 
 /// One connection to or from a peer.
@@ -156,6 +161,8 @@ pub(super) struct Peers {
     named: BTreeSet<ServerId>,
     /// Whether this server is waiting to join a group, in which case any server could be a member.
     is_joining: bool,
+    /// A peer's report that this server's ID belongs to another data directory.
+    identity_rejection: Option<String>,
     pub(super) host_events: EventLimit,
     /// The number of connections that this server has dialed.
     dials: u64,
@@ -199,6 +206,7 @@ impl Peers {
             contacts: Vec::new(),
             named: BTreeSet::new(),
             is_joining: true,
+            identity_rejection: None,
             host_events: EventLimit::default(),
             dials: 0,
             forwards: 0,
@@ -369,7 +377,7 @@ impl Peers {
         if !self.contacts.iter().any(|contact| contact.address == address) {
             let backoff = Backoff::new(Backoff::MIN_DELAY, Backoff::MAX_DELAY, seed);
             self.next_dial_at.set(None);
-            self.contacts.push(Contact { address, backoff, dialed: None, leads_to: None });
+            self.contacts.push(Contact { address, backoff, dialed: None, leads_to: None, rejection: None });
         }
     }
 
@@ -601,6 +609,7 @@ impl Peers {
     /// Handles a connection that closed or could not be established. `refused` indicates that the peer's operating
     /// system reported that no process is listening.
     pub(super) fn closed(&mut self, now: Time, id: ConnectionId, refused: bool) -> Ended {
+        self.forget_earlier_rejection(id);
         let mut ended = Ended::default();
         let Some(stream) = self.streams.remove(&id) else { return ended };
         self.have_changed = true;

@@ -14,6 +14,7 @@ mod membership;
 mod payloads;
 mod peers;
 mod quiescence;
+mod rejected_witness;
 mod requests;
 mod ticks;
 mod upgrades;
