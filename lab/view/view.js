@@ -10,7 +10,7 @@ import { UNKNOWN, clock, count, sentence, show, withCommands } from './words.js'
 const INTERVAL_MS = 1000;
 /** A survey takes at most a few seconds. After this long without a response, the page is marked as out of date. */
 const LATE_MS = 15_000;
-const TONES = { healthy: 'good', degraded: 'warn', unavailable: 'bad' };
+const TONES = { healthy: 'good', degraded: 'warn', unavailable: 'bad', unknown: 'warn' };
 
 const part = (id) => document.getElementById(id);
 

@@ -34,7 +34,8 @@ pub(crate) fn health(target: &Target, is_local: bool, output: Output) -> Result<
     if is_local && findings.is_empty() {
         findings = not_ready(&survey, &Survey::take(target, Scope::Members)?);
     }
-    output.show(&summary(&survey, &findings), &(headline(&survey, &findings) + &problems(&findings)))?;
+    let text = headline(&survey, &findings) + &other_addresses(&survey) + &problems(&findings);
+    output.show(&summary(&survey, &findings), &text)?;
     Ok(Health::of(&findings).exit())
 }
 
@@ -42,7 +43,7 @@ pub(crate) fn health(target: &Target, is_local: bool, output: Output) -> Result<
 pub(crate) fn answered(target: &Target, scope: Scope) -> Result<Survey, Failure> {
     let survey = Survey::take(target, scope)?;
     if survey.answers().next().is_none() {
-        return Err(Failure::new(format_args!("no server responded\n{}", problems(&diagnose(&survey)))));
+        return Err(Failure::new(format_args!("no server could be queried\n{}", problems(&diagnose(&survey)))));
     }
     Ok(survey)
 }
@@ -58,6 +59,7 @@ pub(crate) fn describe(survey: &Survey) -> (Value, String, Health) {
     }
     text.extend(versions::describe(survey).map(|(_, text)| text));
 
+    text += &other_addresses(survey);
     text += &problems(&findings);
     text.extend(unconfirmed(survey));
     if findings.is_empty() {
@@ -94,8 +96,22 @@ fn changing_to(survey: &Survey) -> Option<Vec<u64>> {
 }
 
 fn headline(survey: &Survey, findings: &[Finding]) -> String {
+    if Health::of(findings) == Health::Unknown {
+        let Survey { group, cluster, .. } = survey;
+        return format!("the health of group {group} of cluster {cluster} is unknown: no server could be queried\n");
+    }
+
     let leader = survey.leader().map_or_else(|| "no leader is known".into(), |id| format!("server {id} is the leader"));
     format!("group {} of cluster {} is {}: {leader}\n", survey.group, survey.cluster, Health::of(findings).name())
+}
+
+/// Describes the specified addresses that do not lead to an additional server.
+fn other_addresses(survey: &Survey) -> String {
+    let note = |(address, server): &(String, Option<ServerId>)| match server {
+        Some(id) => format!("\nNote: {address} also leads to server {id}.\n"),
+        None => format!("\nNote: nothing listens at {address}, and no member has that address. Check --address.\n"),
+    };
+    survey.other_addresses.iter().map(note).collect()
 }
 
 pub(crate) fn problems(findings: &[Finding]) -> String {
@@ -110,6 +126,9 @@ fn summary(survey: &Survey, findings: &[Finding]) -> Value {
         "leader": survey.leader().map(|id| id.0),
         "term": survey.best_informed().map(|(_, status)| status.term),
         "spare_voters": spare_voters(survey, findings),
+        "other_addresses": survey.other_addresses.iter()
+            .map(|(address, server)| json!({ "address": address, "server": server.map(|id| id.0) }))
+            .collect::<Value>(),
         "problems": findings.iter().map(Finding::json).collect::<Value>(),
     })
 }

@@ -4,6 +4,9 @@
 //! A dead process is detected immediately, but a dead machine can only be detected by a timeout. To avoid that wait,
 //! the survey uses what the cluster already knows: it allows the full timeout for a member that a peer has heard from
 //! recently, and only a short grace period for any other member.
+//!
+//! The cluster knows nothing about an address that is not a member's, although it may lead to the other half of a split
+//! brain. Such an address gets the full timeout if the user specified it, and every specified address is reported.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, mpsc};
@@ -23,9 +26,11 @@ use crate::output::{Failure, quoted};
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The extra time, beyond the first server's response time, allowed for a member that no peer has heard from.
 const GRACE_PERIOD: Duration = Duration::from_millis(40);
+/// The same for a member whose address the user specified.
+const NAMED_GRACE_PERIOD: Duration = Duration::from_millis(500);
 /// A state machine is considered stuck if it has pending entries and applies none of them for this long.
 pub(crate) const STUCK_AFTER: Duration = Duration::from_millis(500);
-/// The maximum number of addresses in a survey. Servers supply the addresses, and each one requires a thread.
+/// The number of addresses at which a survey ignores any more that servers supply, because each one requires a thread.
 const MAX_ADDRESSES: usize = 4 * Configuration::MAX_MEMBERS;
 
 /// The servers and the data that a survey covers.
@@ -92,6 +97,11 @@ impl Answer {
     fn configuration(&self) -> Option<&Arc<Configuration>> {
         self.group.as_ref()?.configuration.as_ref()
     }
+
+    /// Whether both responses come from the same server. IDs are not enough, because another lineage can reuse them.
+    fn is_from_same_server(&self, other: &Self) -> bool {
+        (self.server.identity, self.server.incarnation) == (other.server.identity, other.server.incarnation)
+    }
 }
 
 /// The reason why a server did not respond.
@@ -141,6 +151,11 @@ pub(crate) struct Survey {
     lineage: Option<Lineage>,
     /// The members in ID order, followed by any other servers that the user specified.
     pub(crate) servers: Vec<QueriedServer>,
+    /// The specified addresses that are not in `servers`, each with the server that it also leads to, or `None` if
+    /// nothing is listening there.
+    pub(crate) other_addresses: Vec<(String, Option<ServerId>)>,
+    /// Whether the user specified a secret or certificates.
+    pub(crate) has_credentials: bool,
 }
 
 /// The result for each address, or `None` while the query is pending.
@@ -155,18 +170,23 @@ impl Survey {
 
     /// Queries the servers. Fails only if the arguments or credentials are unusable.
     pub(crate) fn take(target: &Target, scope: Scope) -> Result<Self, Failure> {
+        Self::take_with(target, scope, &[])
+    }
+
+    /// Like [`Survey::take`], but also tries the addresses of servers that were members in an earlier survey.
+    pub(crate) fn take_with(target: &Target, scope: Scope, earlier: &[Member]) -> Result<Self, Failure> {
         let (cluster, credentials) = credentials(target)?;
         let inquiry = Inquiry { credentials, group: GroupId(target.group), scope, timeout: timeout(target) };
         let began = Instant::now();
-        let results = inquiry.ask_all(&target.address, target.timeout.is_some() && scope != Scope::Reachable)?;
+        let results = inquiry.ask_all(target, earlier)?;
 
         let message = format!("no response within {} ms", began.elapsed().as_millis());
         let silent = Absence { cause: ConnectFailure::Silent, message };
         let results = results.into_iter().map(|(address, result)| (address, result.unwrap_or(Err(silent.clone()))));
-        Ok(Self::of(cluster, inquiry.group, scope, results.collect()))
+        Ok(Self::of(cluster, target, scope, results.collect()))
     }
 
-    fn of(cluster: String, group: GroupId, scope: Scope, results: Vec<(String, Result<Answer, Absence>)>) -> Self {
+    fn of(cluster: String, target: &Target, scope: Scope, results: Vec<(String, Result<Answer, Absence>)>) -> Self {
         let answers = || results.iter().filter_map(|(address, result)| Some((address, result.as_ref().ok()?)));
         let bootstrapped = answers().filter_map(|(_, answer)| Some((answer.group.as_ref()?, answer.configuration()?)));
         let latest = bootstrapped
@@ -176,14 +196,33 @@ impl Survey {
 
         let members = configuration.iter().flat_map(|configuration| &configuration.members);
         let mut servers: Vec<_> = members.map(|member| find(member, &results)).collect();
+        let mut other_addresses = Vec::new();
         for (address, result) in &results {
-            let is_listed = |answer: &Answer| servers.iter().any(|asked| asked.id() == Some(answer.server.id));
-            if result.as_ref().map_or(configuration.is_none(), |answer| !is_listed(answer)) {
-                servers.push(QueriedServer { address: address.clone(), member: None, result: result.clone() });
+            let is_named = target.address.contains(address);
+            let is_listed = servers.iter().any(|asked| asked.address == *address);
+            let mut listed = servers.iter().filter_map(QueriedServer::answer);
+            match result {
+                Ok(answer) if listed.any(|other| other.is_from_same_server(answer)) => {
+                    other_addresses.extend((is_named && !is_listed).then(|| (address.clone(), Some(answer.server.id))));
+                }
+                Err(_) if configuration.is_some() && (is_listed || !is_named) => {}
+                Err(Absence { cause: ConnectFailure::NotListening, .. }) if configuration.is_some() => {
+                    other_addresses.push((address.clone(), None));
+                }
+                _ => servers.push(QueriedServer { address: address.clone(), member: None, result: result.clone() }),
             }
         }
 
-        Self { cluster, group, configuration, lineage, servers }
+        let has_credentials = target.secret_file.is_some() || target.tls_certificate.is_some();
+        Self {
+            cluster,
+            group: GroupId(target.group),
+            configuration,
+            lineage,
+            servers,
+            other_addresses,
+            has_credentials,
+        }
     }
 
     /// The servers that responded.
@@ -217,12 +256,16 @@ impl Survey {
 
 /// Finds a member's result, preferring its configured address over one that the user specified.
 fn find(member: &Member, results: &[(String, Result<Answer, Absence>)]) -> QueriedServer {
-    let is_member = |result: &Result<Answer, _>| result.as_ref().is_ok_and(|answer| answer.server.id == member.id);
-    let rank = |(address, result): &&(String, _)| (is_member(result), *address == member.address);
+    // At any other address, a server with the same ID may belong to another lineage.
+    let is_member = |address: &String, result: &Result<Answer, _>| {
+        let is_recognized = |answer: &Answer| *address == member.address || answer.server.identity == member.identity;
+        result.as_ref().is_ok_and(|answer| answer.server.id == member.id && is_recognized(answer))
+    };
+    let rank = |(address, result): &&(String, _)| (is_member(address, result), *address == member.address);
     let (address, result) = results.iter().max_by_key(rank).expect("a server reported this member");
     let absent = |cause, message| (member.address.clone(), Err(Absence { cause, message }));
     let (address, result) = match result {
-        _ if is_member(result) => (address.clone(), result.clone()),
+        _ if is_member(address, result) => (address.clone(), result.clone()),
         _ if *address != member.address => absent(ConnectFailure::Other, "it was not queried".into()),
         Ok(other) => absent(ConnectFailure::Refused, format!("this address belongs to server {}", other.server.id)),
         Err(absence) => absent(absence.cause, absence.message.clone()),
@@ -269,16 +312,16 @@ struct Inquiry {
 }
 
 impl Inquiry {
-    /// Queries the `named` servers and the members that they report. If `waits_for_all` is set, even a member that no
-    /// peer has heard from gets the full timeout.
-    fn ask_all(&self, named: &[String], waits_for_all: bool) -> Result<Results, Failure> {
+    /// Queries the target's addresses, the `earlier` members, and the members that any of them report.
+    fn ask_all(&self, target: &Target, earlier: &[Member]) -> Result<Results, Failure> {
         let (sender, receiver) = mpsc::channel();
-        let (mut results, mut to_ask) = (Results::new(), named.to_vec());
+        let (mut results, mut to_ask) = (Results::new(), target.address.clone());
+        to_ask.extend(earlier.iter().map(|member| member.address.clone()));
         let (began, mut asked_at, mut first_took) = (Instant::now(), Instant::now(), None);
 
         loop {
             for address in to_ask.drain(..) {
-                if results.len() < MAX_ADDRESSES && !results.contains_key(&address) {
+                if results.len() < target.address.len() + MAX_ADDRESSES && !results.contains_key(&address) {
                     results.insert(address.clone(), None);
                     asked_at = Instant::now();
                     let (inquiry, sender) = (self.clone(), sender.clone());
@@ -289,8 +332,8 @@ impl Inquiry {
                 return Ok(results);
             }
 
-            let wait = match first_took.filter(|_| !waits_for_all && !is_answer_likely(&results)) {
-                Some(first_took) => self.timeout.min(GRACE_PERIOD + first_took),
+            let wait = match first_took.zip(self.grace_period(target, &results)) {
+                Some((first_took, grace_period)) => self.timeout.min(grace_period + first_took),
                 // Let the threads time out first, because they report a more precise error.
                 None => self.timeout + STUCK_AFTER + GRACE_PERIOD,
             };
@@ -307,6 +350,24 @@ impl Inquiry {
             }
             results.insert(address, Some(result));
         }
+    }
+
+    /// Returns how long to wait for the pending queries, or `None` if one of them needs the full timeout.
+    fn grace_period(&self, target: &Target, results: &Results) -> Option<Duration> {
+        if is_answer_likely(results) {
+            return None;
+        }
+        if self.scope == Scope::Reachable {
+            return Some(GRACE_PERIOD);
+        }
+
+        let configurations = || results.values().flatten().flatten().filter_map(Answer::configuration);
+        let is_of_member =
+            |address: &String| configurations().flat_map(|it| &it.members).any(|it| it.address == *address);
+        let named: Vec<_> =
+            target.address.iter().filter(|address| matches!(results.get(*address), Some(None))).collect();
+        let grace_period = if named.is_empty() { GRACE_PERIOD } else { NAMED_GRACE_PERIOD };
+        (target.timeout.is_none() && named.into_iter().all(is_of_member)).then_some(grace_period)
     }
 
     fn ask(&self, address: &str) -> Result<Answer, OperatorError> {

@@ -1,8 +1,8 @@
-//! Diagnoses servers that did not respond.
+//! Diagnoses members that did not respond.
 
 use raft_engine::operator::ConnectFailure;
 
-use super::{Finding, command, diverged, refusals_of, replacement, succession};
+use super::{Finding, command, diverged, outsiders, refusals_of, replacement, succession};
 use crate::output::list;
 use crate::survey::{Absence, QueriedServer, Survey};
 
@@ -14,7 +14,7 @@ const OTHER_PROGRAM: &str = "Check that no other program is using this port, and
 #[deny(clippy::wildcard_enum_match_arm)]
 pub(super) fn finding(survey: &Survey, asked: &QueriedServer, absence: &Absence) -> Finding {
     let (name, Absence { cause, message }) = (asked.name(), absence);
-    let place = if asked.id().is_some() { format!("{name} at {}", asked.address) } else { name.clone() };
+    let place = format!("{name} at {}", asked.address);
     let if_lost = format!("If its machine or its disk is lost, {}.", replacement(survey, asked.id()));
     let own_name = asked.member.as_ref().and_then(|member| member.name);
 
@@ -58,7 +58,7 @@ pub(super) fn finding(survey: &Survey, asked: &QueriedServer, absence: &Absence)
             .step(format!("If its process is suspended or hung, resume it. If there is no process, start {name}."))
             .step(OTHER_PROGRAM)
             .step(if_lost),
-        ConnectFailure::Untrusted => untrusted(survey, asked, &place).evidence([message.clone()]),
+        ConnectFailure::Untrusted => untrusted(survey, asked, &place, absence),
         ConnectFailure::Closed => Finding::degraded("connection-closed", format!("{place} closes every connection"))
             .step(format!(
                 "This is normal while a server is starting. If it persists, only one side uses encryption: give \
@@ -107,17 +107,12 @@ fn heard_by_others(survey: &Survey, asked: &QueriedServer, Absence { message, ..
 }
 
 /// Diagnoses a credential mismatch. TLS cannot show which side is wrong, so this assumes the side with fewer servers.
-fn untrusted(survey: &Survey, asked: &QueriedServer, place: &str) -> Finding {
+fn untrusted(survey: &Survey, asked: &QueriedServer, place: &str, absence: &Absence) -> Finding {
     let is_untrusted =
         |other: &&QueriedServer| matches!(&other.result, Err(error) if error.cause == ConnectFailure::Untrusted);
     let untrusted = survey.servers.iter().filter(is_untrusted).count();
     let Some((trusted, answer)) = survey.answers().next() else {
-        return Finding::degraded(
-            "wrong-secret",
-            format!("{place} is running, but its credentials do not match those passed to raftctl"),
-        )
-        .step("Check --cluster and --secret-file (or the certificates). They must match the servers' settings.")
-        .step("If they are correct, this server has the wrong credentials. Query another member to confirm.");
+        return outsiders::unidentified(survey, &asked.address, absence);
     };
 
     let (good, bad, file) = if untrusted > survey.answers().count() {
@@ -129,6 +124,7 @@ fn untrusted(survey: &Survey, asked: &QueriedServer, place: &str) -> Finding {
     let file = file.map(|path| format!(" ({path} on that server)")).unwrap_or_default();
 
     Finding::degraded("wrong-secret", cause)
+        .evidence([absence.message.clone()])
         .step(match answer.setting("tls_certificate") {
             Some(_) => format!("Give {bad} the same tls_ca as {good} and a valid certificate from that authority."),
             None => format!("Give {bad} the secret used by {good}{file}."),

@@ -11,10 +11,14 @@ use crate::output::Exit;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Health {
     Healthy,
+    /// The members look healthy, but a specified address could not be queried.
+    Unconfirmed,
     /// The group is available, but something needs attention.
     Degraded,
-    /// The group cannot serve requests, or no server responded.
+    /// The group cannot serve requests.
     Unavailable,
+    /// No server could be queried.
+    Unknown,
 }
 
 impl Health {
@@ -28,14 +32,15 @@ impl Health {
             Self::Healthy => "healthy",
             Self::Degraded => "degraded",
             Self::Unavailable => "unavailable",
+            Self::Unconfirmed | Self::Unknown => "unknown",
         }
     }
 
     pub(crate) fn exit(self) -> Exit {
         match self {
             Self::Healthy => Exit::Done,
-            Self::Degraded => Exit::Failed,
-            Self::Unavailable => Exit::Unavailable,
+            Self::Unconfirmed | Self::Degraded => Exit::Failed,
+            Self::Unavailable | Self::Unknown => Exit::Unavailable,
         }
     }
 }
@@ -61,6 +66,10 @@ impl Finding {
 
     pub(super) fn unavailable(code: &'static str, cause: impl Into<String>) -> Self {
         Self { severity: Health::Unavailable, ..Self::degraded(code, cause) }
+    }
+
+    pub(super) fn with_severity(self, severity: Health) -> Self {
+        Self { severity, ..self }
     }
 
     pub(crate) fn evidence(mut self, evidence: impl IntoIterator<Item = String>) -> Self {

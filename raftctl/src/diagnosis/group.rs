@@ -11,9 +11,7 @@ use crate::survey::{Answer, QueriedServer, Survey};
 
 pub(super) fn findings(survey: &Survey) -> Vec<Finding> {
     if survey.answers().next().is_none() {
-        let finding = Finding::unavailable("no-answer", "no server responded, so the state of the group is unknown")
-            .step("Add the addresses of other members: --address HOST:PORT,HOST:PORT. Only one needs to respond.");
-        return vec![finding];
+        return vec![super::outsiders::no_answer(survey)];
     }
 
     let of_majority =

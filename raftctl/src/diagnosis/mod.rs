@@ -1,11 +1,13 @@
 //! Turns a survey into findings, each with a cause, evidence and a remedy. This module performs no network I/O.
 //!
-//! `absent` diagnoses servers that did not respond, `present` those that did, and `group` the group as a whole. The
-//! remedies match docs/operating/troubleshooting.md. A remedy that can lose data is always listed after the safe one.
+//! `absent` diagnoses servers that did not respond, `present` those that did, and `group` the group as a whole.
+//! `outsiders` covers addresses and servers that are not known to be members. The remedies match
+//! docs/operating/troubleshooting.md. A remedy that can lose data is always listed after the safe one.
 
 mod absent;
 mod finding;
 mod group;
+mod outsiders;
 mod present;
 
 use std::time::{Duration, SystemTime};
@@ -30,12 +32,15 @@ pub(crate) fn diagnose(survey: &Survey) -> Vec<Finding> {
     let mut findings = group::findings(survey);
     findings.extend(survey.servers.iter().filter_map(|asked| {
         let mut finding = match &asked.result {
-            Ok(answer) => present::finding(survey, asked, answer)?,
+            Ok(answer) => outsiders::duplicate(survey, asked).or_else(|| present::finding(survey, asked, answer))?,
+            Err(absence) if asked.member.is_none() => outsiders::unidentified(survey, &asked.address, absence),
             Err(absence) => absent::finding(survey, asked, absence),
         };
         finding.server = asked.id();
         Some(finding)
     }));
+
+    findings.extend(outsiders::rival(survey));
 
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     findings
@@ -63,8 +68,8 @@ pub(crate) fn advice(survey: &Survey, findings: &[Finding]) -> Option<(String, S
         finding.server.is_some_and(|id| survey.configuration.as_ref().is_none_or(|config| config.is_voter(id)))
     };
     let (cause, finding) = match findings.iter().find(is_of_voter) {
-        Some(of_voter) if worst.severity == Health::Unavailable => {
-            (format!("group {} is unavailable: {}", survey.group, of_voter.cause), of_voter)
+        Some(of_voter) if worst.severity >= Health::Unavailable => {
+            (format!("group {} is {}: {}", survey.group, worst.severity.name(), of_voter.cause), of_voter)
         }
         _ => (worst.cause.clone(), worst),
     };

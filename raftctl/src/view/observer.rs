@@ -43,7 +43,7 @@ impl Observer {
             return Ok(state.clone());
         }
 
-        let mut survey = Survey::take(&self.target(), Scope::Everything)?;
+        let mut survey = Survey::take_with(&self.target, Scope::Everything, &self.members)?;
         match &survey.configuration {
             Some(configuration) => self.members.clone_from(&configuration.members),
             None => self.name_absent(&mut survey),
