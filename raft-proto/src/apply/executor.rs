@@ -114,8 +114,8 @@ pub enum Report {
     /// The response to [`Work::Ping`].
     Pong,
     /// The state at log index `index` needs a tick at log time `due`, if set. `is_stuck` means that the deadline is
-    /// still in the past after many consecutive ticks.
-    Deadline { index: Index, due: Option<LogTime>, is_stuck: bool },
+    /// still in the past after many consecutive ticks. `needs_log_time` means that it has a deadline in log time.
+    Deadline { index: Index, due: Option<LogTime>, is_stuck: bool, needs_log_time: bool },
     /// A session object's request opened this session.
     SessionOpened { request_id: RequestId, session: SessionId },
     /// A session object's request found that its session has ended. The request is pending at the endpoint again.
