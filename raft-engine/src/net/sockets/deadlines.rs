@@ -74,9 +74,9 @@ impl Deadlines {
         self.unknown_peers.first().filter(|_| self.unknown_peers.len() >= count).map(|(until, _)| *until)
     }
 
-    /// Returns the slots of the unknown peers whose deadlines are at or before `time`.
-    pub(super) fn unknown_peers_until(&self, time: Time) -> Vec<usize> {
-        until(&self.unknown_peers, time).collect()
+    /// Returns the deadline and slot of each unknown peer.
+    pub(super) fn unknown_peers(&self) -> impl ExactSizeIterator<Item = (Time, usize)> {
+        self.unknown_peers.iter().copied()
     }
 }
 

@@ -22,6 +22,9 @@ const COUNT_TIME_WHILE_SCARCE: Duration = Duration::from_millis(100);
 #[derive(Default)]
 pub(super) struct Descriptors {
     pub(super) are_scarce: bool,
+    /// The number of descriptors to keep free, and how many of those are in use.
+    pub(super) reserve: usize,
+    pub(super) shortfall: usize,
     /// The count expires at this time, or once the number of connections has risen by `growth` above its minimum since
     /// the count.
     until: Time,
@@ -36,20 +39,34 @@ impl Descriptors {
         self.fewest = self.fewest.min(open);
         let is_due = now >= self.until || open >= self.fewest + self.growth;
         if is_due {
-            let reserve = getrlimit(Resource::Nofile).current.map_or(RESERVE, |limit| RESERVE.min(limit / 4));
-            let are_scarce = !are_free(reserve, any);
+            let reserve = getrlimit(Resource::Nofile).current.map_or(RESERVE, |limit| RESERVE.min(limit / 4)) as usize;
+            let shortfall = reserve - count_free(reserve, any);
+            let are_scarce = shortfall > 0;
             let until = now + if are_scarce { COUNT_TIME_WHILE_SCARCE } else { COUNT_TIME };
-            *self = Self { are_scarce, until, growth: reserve as usize / 4, fewest: open };
+            *self = Self { are_scarce, reserve, shortfall, until, growth: reserve / 4, fewest: open };
         }
         is_due
     }
+
+    /// Creates a count that never expires.
+    #[cfg(all(test, target_os = "linux"))]
+    pub(super) fn fixed(reserve: usize, shortfall: usize) -> Self {
+        Self { are_scarce: shortfall > 0, reserve, shortfall, until: Time::NEVER, growth: usize::MAX, fewest: 0 }
+    }
 }
 
-/// Whether the process can open `count` more descriptors. Operating systems do not report how many are in use, and
-/// descriptor numbers can have arbitrary gaps. This function therefore probes with duplicates, each of which gets the
-/// next free number. Each duplicate is closed immediately, so counting uses only one descriptor at a time.
-fn are_free(count: u64, any: impl AsFd) -> bool {
-    (0..count).try_fold(0, |from, _| fcntl_dupfd_cloexec(&any, from).map(|copy| copy.as_raw_fd() + 1)).is_ok()
+/// Counts the free descriptors, up to `max`. Operating systems do not report how many are in use, and descriptor
+/// numbers can have arbitrary gaps. This function therefore probes with duplicates, each of which gets the next free
+/// number. Each duplicate is closed immediately, so counting uses only one descriptor at a time.
+fn count_free(max: usize, any: impl AsFd) -> usize {
+    let mut from = 0;
+    for count in 0..max {
+        match fcntl_dupfd_cloexec(&any, from) {
+            Ok(copy) => from = copy.as_raw_fd() + 1,
+            Err(_) => return count,
+        }
+    }
+    max
 }
 
 #[cfg(test)]

@@ -104,6 +104,9 @@ impl Sockets {
                 continue;
             }
 
+            if is_named {
+                self.known_sources.insert(address.ip());
+            }
             match TcpStream::connect(address) {
                 Ok(stream) => {
                     let state = State::Connecting { others: addresses, until };

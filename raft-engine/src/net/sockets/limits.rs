@@ -23,8 +23,10 @@ pub(crate) struct Limits {
     /// Maximum number of concurrent inbound TLS handshakes. At the limit, a new connection evicts a random handshake
     /// from the busiest source.
     pub(super) unknown_peers: usize,
-    /// The listener delays eviction until the oldest handshake has had this much time. Otherwise, thousands of clients
-    /// connecting simultaneously would evict each other's handshakes.
+    /// While descriptors are scarce, handshakes from distinct sources may use the reserve divided by this number.
+    pub(super) reserve_divisor: usize,
+    /// The grace period of a handshake, during which only a connection from a less busy source can evict it. Otherwise,
+    /// thousands of clients connecting simultaneously would evict each other's handshakes.
     pub(super) handshake_time: Duration,
     /// Whether to accept connection floods in batches. Legitimate clients can be numerous enough to look like a flood,
     /// and batching would delay them needlessly.
@@ -53,6 +55,7 @@ impl Limits {
             first_accepted: ConnectionId(1),
             accepted: 256 + 8,
             unknown_peers: 64,
+            reserve_divisor: 4,
             handshake_time: Duration::ZERO,
             batches_floods: true,
             buffer_bytes: crate::os::RECEIVE_BUFFER_BYTES,
@@ -71,6 +74,7 @@ impl Limits {
             first_accepted: ConnectionId::FIRST_CLIENT,
             accepted: connections + 512,
             unknown_peers: 256,
+            reserve_divisor: 8,
             handshake_time: Duration::from_millis(250),
             batches_floods: false,
             share_bytes: 64 << 10,

@@ -8,6 +8,7 @@ mod deadlines;
 mod descriptors;
 mod dials;
 mod eviction;
+mod handshakes;
 mod limits;
 mod rate_limit;
 mod security;
@@ -29,6 +30,7 @@ use self::connection::{Connection, Layer, Progress, State};
 use self::deadlines::Deadlines;
 use self::descriptors::Descriptors;
 use self::dials::Unresolved;
+use self::eviction::KnownSources;
 pub(crate) use self::limits::{Limits, user_timeout};
 use self::rate_limit::RateLimit;
 use self::security::HANDSHAKES_PER_ITERATION;
@@ -81,6 +83,9 @@ pub(crate) struct Sockets {
     accept_interval: AcceptInterval,
     accept_error: Option<String>,
     descriptors: Descriptors,
+    known_sources: KnownSources,
+    /// Until this time, the listener does not wait for a handshake slot to become free.
+    flooded_until: Time,
     security: Security,
     /// Pending events for the application.
     host_events: Vec<HostEvent>,
@@ -123,6 +128,8 @@ impl Sockets {
             accept_interval: AcceptInterval::default(),
             accept_error: None,
             descriptors: Descriptors::default(),
+            known_sources: KnownSources::default(),
+            flooded_until: Time::default(),
             security,
             host_events: Vec::new(),
             event_limit: EventLimit::default(),
@@ -168,6 +175,9 @@ impl Sockets {
 
     fn remove(&mut self, slot: usize) -> Option<Connection> {
         let mut connection = self.connections[slot].take()?;
+        if connection.is_unknown_peer() {
+            self.note_unfinished_handshake();
+        }
         connection.deregister(&self.registry);
         self.slots.remove(&connection.id);
         self.deadlines.remove(slot, &connection);
@@ -266,7 +276,7 @@ impl Sockets {
     fn accept(&mut self, now: Time, events: &mut Vec<Event>) {
         let (mut has_accepted, mut interval) = (false, accept_interval::MIN_PAUSE);
         for _ in 0..MAX_ACCEPTS {
-            if let Some(until) = self.handshake_slots_full_until().filter(|until| now < *until) {
+            if let Some(until) = self.backlog_waits_until(now) {
                 return self.pause(until.min(now + accept_interval::MIN_PAUSE));
             }
 
@@ -324,9 +334,11 @@ impl Sockets {
         if !self.descriptors.take(now, self.connections.len() - self.free.len(), &self.registry) {
             return;
         }
-        let are_scarce = self.descriptors.are_scarce;
-        events.push(Event::Descriptors { are_scarce });
-        if are_scarce {
+
+        if self.limits.first_accepted.is_from_client() {
+            events.push(Event::Descriptors { are_scarce: self.are_descriptors_scarce_for_clients() });
+        }
+        if self.descriptors.are_scarce {
             let text = "the process has few file descriptors left, so a new client can only connect by replacing an existing \
                  one. Raise the open file limit (RLIMIT_NOFILE)";
             self.warn_about(About::UnknownPeer, Topic::Descriptors, text);

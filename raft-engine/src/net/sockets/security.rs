@@ -6,7 +6,6 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use mio::net::TcpStream;
 use raft_proto::endpoint::{About, Event, Topic};
@@ -14,11 +13,10 @@ use raft_proto::types::Time;
 
 use super::super::tls::{Credentials, Session};
 use super::connection::{Connection, Layer, State, Untried};
-use super::{Sockets, eviction, is_refusal};
+use super::handshakes::HANDSHAKE_TIME;
+use super::{Sockets, is_refusal};
 use crate::net::plaintext::Plaintext;
 
-/// How long a handshake may take.
-const HANDSHAKE_TIME: Duration = Duration::from_secs(2);
 /// Maximum number of unknown peers read per iteration. Each can cost a millisecond if the server has an RSA key. Peers
 /// with an incomplete ClientHello do not count, because an iteration for each would cost more than the read itself.
 pub(super) const HANDSHAKES_PER_ITERATION: usize = 1;
@@ -27,7 +25,7 @@ pub(super) const HANDSHAKES_PER_ITERATION: usize = 1;
 pub(crate) struct Security {
     credentials: Option<Arc<Credentials>>,
     plaintext: Plaintext,
-    random: fastrand::Rng,
+    pub(super) random: fastrand::Rng,
 }
 
 impl Security {
@@ -91,31 +89,9 @@ impl Sockets {
         connection.layer = Layer::Awaited { credentials: credentials.clone(), may_be_plain };
         connection.state = State::Securing { until: now + HANDSHAKE_TIME };
 
-        while self.handshake_slots_full_until().is_some() {
-            let older_than = |time| self.deadlines.unknown_peers_until(now + (HANDSHAKE_TIME - time));
-            // Spare the connections in the current batch, which have not been read yet.
-            let earlier = self
-                .batches_floods()
-                .then(|| older_than(self.limits.handshake_time.max(Duration::from_nanos(1))))
-                .filter(|slots| !slots.is_empty());
-            let candidates = earlier.unwrap_or_else(|| older_than(self.limits.handshake_time));
-            let with_address = |slot: usize| Some((self.connections[slot].as_ref()?.address.ip(), slot));
-            let candidates = eviction::of_busiest_sources(candidates.into_iter().filter_map(with_address));
-
-            let Some(slot) = self.security.random.choice(candidates) else { break };
-            self.remove(slot);
-            // Remove the stale entry, because a flood can arrive faster than handshakes are processed.
-            self.to_read.retain(|waiting| *waiting != slot);
+        if self.make_room_for_handshake(now, connection.address.ip().into()) {
+            let _ = self.insert(connection);
         }
-
-        let _ = self.insert(connection);
-    }
-
-    /// If all handshake slots are in use, returns the time at which the oldest handshake may be evicted.
-    pub(super) fn handshake_slots_full_until(&self) -> Option<Time> {
-        let until = self.deadlines.first_of_unknown_peers(self.slots_for(self.limits.unknown_peers))?;
-        let accepted_at = Time(until.0 - HANDSHAKE_TIME.as_nanos() as u64);
-        Some(accepted_at + self.limits.handshake_time)
     }
 
     /// Uses these credentials for future outbound connections.
@@ -142,7 +118,9 @@ impl Sockets {
                 }
                 // The credentials may have changed since the handshake began.
                 let credentials = self.security.credentials.as_ref().ok_or("this server has no credentials")?;
-                Some(session.peer(credentials)?)
+                let subject = session.peer(credentials)?;
+                self.known_sources.insert(connection.address.ip());
+                Some(subject)
             }
             Layer::Awaited { .. } => return Ok(()),
             Layer::Plain => None,
@@ -224,6 +202,9 @@ impl Sockets {
             events.push(Event::Closed { connection: id, refused: false });
         }
         connection.clear_queue();
+        if connection.is_unknown_peer() {
+            self.note_unfinished_handshake();
+        }
         self.drain(slot);
         self.report_refusal(about, reason);
     }

@@ -1,5 +1,8 @@
 //! Tests that use loopback connections.
 
+// Only Linux routes all of 127.0.0.0/8 to the loopback interface by default.
+#[cfg(target_os = "linux")]
+mod handshakes;
 mod security;
 
 use std::io::Write;

@@ -11,7 +11,7 @@ use super::*;
 /// Maximum number of unknown peers, as documented in docs/operating/security.md.
 const MAX_UNKNOWN_PEERS: usize = 64;
 
-fn secret() -> String {
+pub(super) fn secret() -> String {
     crate::net::tls::generate_secret().unwrap()
 }
 
@@ -22,7 +22,7 @@ fn credentials(secret: &str, id: u64) -> Arc<Credentials> {
     Loaded::new(&sources, &owner).unwrap().credentials()
 }
 
-fn secure(secret: &str, id: u64) -> Side {
+pub(super) fn secure(secret: &str, id: u64) -> Side {
     Side::with(Security::new(Some(credentials(secret, id)), Plaintext::Loopback, id))
 }
 
@@ -31,7 +31,7 @@ fn migrating(secret: &str, id: u64) -> Side {
 }
 
 /// Dials and waits until both sides report the connection. Returns the connection ID on the accepting side.
-fn connect(from: &mut Side, to: &mut Side) -> ConnectionId {
+pub(super) fn connect(from: &mut Side, to: &mut Side) -> ConnectionId {
     from.dial(DIALED, to.address);
     wait_until(&mut [to, from], |ends| accepted(ends[0]).is_some() && dialed(ends[1]).is_some());
     accepted(to).unwrap().0
