@@ -27,6 +27,7 @@ RESULT_LOST = 7
 
 GREETING_REFUSED = 1
 GREETING_DELETED = 2
+GREETING_DENIED = 3
 REPLY_VIEW = 1
 LINEARIZABLE = 0
 
@@ -183,6 +184,8 @@ class Client:
         kind = greeting.number("I")
         if kind == GREETING_DELETED:
             raise ConnectionError("the group was deleted")
+        if kind == GREETING_DENIED:
+            raise ConnectionError(greeting.read()[8:].decode())
         if kind == GREETING_REFUSED:  # Another member may still accept us.
             raise ConnectionError(greeting.read()[1 + 8 :].decode())
         greeting.read(2 + 8 + 1)  # Skip the version, the server ID and the view's option tag.

@@ -88,6 +88,10 @@ func (c *Client) Query(ctx context.Context, request []byte, consistency Consiste
 // responded yet. After a change, revisions and other data obtained earlier are no longer valid.
 func (c *Client) Lineage() uint64 { return uint64(C.raft_client_lineage(c.handle)) }
 
+// CredentialsExpiry returns when the client's credentials expire, in seconds since the Unix epoch, or 0 if they never
+// do. It reads the credential files, so the result reflects a renewal.
+func (c *Client) CredentialsExpiry() int64 { return int64(C.raft_client_credentials_expiry(c.handle)) }
+
 // Close closes the client. Pending calls fail with [ErrClosed]; for commands that were already sent, the error matches
 // [ErrOutcomeUnknown]. Close always returns nil.
 func (c *Client) Close() error {

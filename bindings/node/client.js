@@ -50,6 +50,10 @@ class Client extends Requests {
     return native.lineage(this._handle);
   }
 
+  get credentialsExpiry() {
+    return native.credentialsExpiry(this._handle);
+  }
+
   close() {
     this._closing ??= (async () => {
       native.keepAlive(this._poller, true);

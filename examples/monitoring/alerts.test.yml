@@ -35,6 +35,8 @@ tests:
       - {series: 'raft_client_refused_calls_total{job="ill"}', values: 0+5x30}
       - {series: 'raft_certificate_expiry_timestamp_seconds{job="well"}', values: 2000000x30}
       - {series: 'raft_certificate_expiry_timestamp_seconds{job="ill"}', values: 1000000x30}
+      - {series: 'raft_client_credentials_expiry_timestamp_seconds{job="well"}', values: 2000000x30}
+      - {series: 'raft_client_credentials_expiry_timestamp_seconds{job="ill"}', values: 1000000x30}
       - {series: 'raft_coordination_state_bytes{job="well"}', values: 70x30}
       - {series: 'raft_coordination_state_limit_bytes{job="well"}', values: 100x30}
       - {series: 'raft_coordination_state_bytes{job="ill"}', values: 90x30}
@@ -56,5 +58,6 @@ tests:
           - {labels: '{alertname="RaftLogTooLong"}', value: 1}
           - {labels: '{alertname="RaftClientsRefused"}', value: 1}
           - {labels: '{alertname="RaftCertificateExpires"}', value: 1}
+          - {labels: '{alertname="RaftClientCredentialsExpire"}', value: 1}
           - {labels: '{alertname="RaftCoordinationNearlyFull"}', value: 1}
           - {labels: '{alertname="RaftMemberAway"}', value: 1}

@@ -67,6 +67,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A certificate on server {{ $labels.server }} expires within 14 days. Replace its files.
+      - alert: RaftClientCredentialsExpire
+        expr: raft_client_credentials_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: The credentials of a client of server {{ $labels.server }} expire within 14 days. Check `raftctl events` for its name.
       - alert: RaftCoordinationNearlyFull
         expr: raft_coordination_state_bytes > 0.8 * raft_coordination_state_limit_bytes
         for: 5m

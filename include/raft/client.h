@@ -98,6 +98,14 @@ int32_t raft_client_query(raft_client *client, uint32_t consistency, uint64_t re
 uint64_t raft_client_lineage(raft_client *client);
 
 /**
+ * Returns when the client's credentials expire, in seconds since the Unix epoch, so that you can export it as a metric
+ * or log a warning. Returns 0 if they never expire, the client is closed or the handle is invalid.
+ *
+ * Blocks while reading the credential files, so that the result reflects a renewal.
+ */
+uint64_t raft_client_credentials_expiry(raft_client *client);
+
+/**
  * Closes a client. Pending requests fail with RAFT_ERR_CLOSED, and commands that have already been sent have an
  * unknown outcome. Their completions remain available from raft_client_dispatch. Does nothing if the handle is
  * invalid.

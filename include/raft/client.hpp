@@ -132,6 +132,9 @@ public:
     /// Returns a number that changes when the group is recovered or bootstrapped again, or 0 until a member responds.
     std::uint64_t lineage() const { return raft_client_lineage(get()); }
 
+    /// Returns when the credentials expire, in seconds since the Unix epoch, or 0 if they never do. Reads their files.
+    std::uint64_t credentials_expiry() const { return raft_client_credentials_expiry(get()); }
+
     /// Fails all pending requests with errc::closed. Another thread may call this to interrupt blocking calls.
     void close() const { raft_client_close(get()); }
 

@@ -21,7 +21,15 @@ from .types import LINEARIZABLE, Applied, Completion, Consistency
 __all__ = ["AsyncClient", "Client", "issue_credentials"]
 
 
-def issue_credentials(cluster: str, secret: str, name: str, *, read_only: bool = False) -> str:
+def issue_credentials(
+    cluster: str,
+    secret: str,
+    name: str,
+    *,
+    read_only: bool = False,
+    groups: Optional[Iterable[int]] = None,
+    valid_for: Optional[float] = None,
+) -> str:
     """Generate the contents of a client's `credentials_file`, like `raftctl credentials`.
 
     Protect the result as you would a private key.
@@ -31,11 +39,15 @@ def issue_credentials(cluster: str, secret: str, name: str, *, read_only: bool =
         secret: The contents of the members' `client_secret_file`.
         name: The client name that the state machine sees: 1 to 63 letters, digits, `.`, `_` or `-`.
         read_only: Whether to restrict the client to queries.
+        groups: The IDs of the groups that the client may use, or None for all groups.
+        valid_for: The number of seconds until the credentials expire, or None if they never do.
 
     Raises:
         ConfigError: An argument is invalid.
     """
-    return _native.issue_credentials(cluster, secret, name, read_only)
+    return _native.issue_credentials(
+        cluster, secret, name, read_only, None if groups is None else list(groups), valid_for
+    )
 
 
 class _Connection:
@@ -131,6 +143,15 @@ class Client(ProcessLocal):
         The lineage changes when the group is recovered or bootstrapped again, which invalidates earlier revisions.
         """
         return self._connection.native.lineage()
+
+    @property
+    def credentials_expiry(self) -> Optional[int]:
+        """When the credentials expire, in seconds since the Unix epoch, or None if they never do.
+
+        Reads the credential files, so the value reflects a renewal. During the last two weeks, a client that is in use
+        also logs a daily warning to the `raft_engine` logger.
+        """
+        return self._connection.native.credentials_expiry()
 
     def propose(self, data: Bytes, timeout: Optional[float] = None, *, min_version: int = 0) -> Applied:
         """Propose a command and block until it is applied. Raises `Rejected` if `validate` or `apply` rejects it."""

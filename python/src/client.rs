@@ -4,23 +4,24 @@ use std::time::Duration;
 
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyTuple};
-use raft_engine::{ClientConfig, DispatchError};
+use raft_engine::{ClientConfig, DispatchError, GroupId, Permissions};
 
 use crate::change::duration;
 use crate::command::bytes_of;
 use crate::group::{query_request, tagged};
+use crate::log::ClientWarning;
 use crate::{error, outcome};
 
 /// A network client, which is not a member of the group. It remains usable in a forked child.
 #[pyclass(frozen, module = "raft_engine._native")]
-pub(crate) struct Client(raft_engine::Client);
+pub(crate) struct Client(raft_engine::Client, ClientWarning);
 
 #[pymethods]
 impl Client {
     #[staticmethod]
     fn connect(py: Python<'_>, cluster: &str, addresses: Vec<String>, pairs: Vec<(String, String)>) -> PyResult<Self> {
-        let config = config(cluster, addresses, &pairs)?;
-        py.detach(|| raft_engine::Client::connect(config)).map(Self).map_err(error::open)
+        let (config, warning) = config(cluster, addresses, &pairs)?;
+        py.detach(|| raft_engine::Client::connect(config)).map(|client| Self(client, warning)).map_err(error::open)
     }
 
     /// Submits commands under consecutive tags.
@@ -52,7 +53,9 @@ impl Client {
 
     /// Blocks until requests complete. Returns the arguments for `Bridge.completed`, or `None` if the client is closed.
     fn poll<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyTuple>>> {
-        match py.detach(|| self.0.poll(Duration::MAX)) {
+        let polled = py.detach(|| self.0.poll(Duration::MAX));
+        self.1.forward(py);
+        match polled {
             Ok(completions) => outcome::columns(py, &completions).map(Some),
             Err(DispatchError::Closed) => Ok(None),
             Err(failure) => Err(error::dispatch(failure)),
@@ -63,22 +66,42 @@ impl Client {
         self.0.lineage().map(|lineage| PyBytes::new(py, &lineage.0))
     }
 
+    fn credentials_expiry(&self, py: Python<'_>) -> Option<u64> {
+        py.detach(|| self.0.credentials_expiry())
+    }
+
     fn close(&self, py: Python<'_>) {
         py.detach(|| self.0.close());
     }
 }
 
-pub(crate) fn config(cluster: &str, addresses: Vec<String>, pairs: &[(String, String)]) -> PyResult<ClientConfig> {
-    let mut config = ClientConfig::new(cluster, addresses);
+pub(crate) fn config(
+    cluster: &str,
+    addresses: Vec<String>,
+    pairs: &[(String, String)],
+) -> PyResult<(ClientConfig, ClientWarning)> {
+    let (mut config, warning) = (ClientConfig::new(cluster, addresses), ClientWarning::default());
+    config.log = Some(warning.log());
     for (key, value) in pairs {
         config.set(key, value).map_err(error::config)?;
     }
-    Ok(config)
+    Ok((config, warning))
 }
 
 /// Generates client credentials.
 #[pyfunction]
-pub(crate) fn issue_credentials(cluster: &str, secret: &str, name: &str, is_read_only: bool) -> PyResult<String> {
-    let issued = raft_engine::issue_credentials(cluster, secret, name, is_read_only);
+pub(crate) fn issue_credentials(
+    cluster: &str,
+    secret: &str,
+    name: &str,
+    is_read_only: bool,
+    groups: Option<Vec<u64>>,
+    valid_for: Option<f64>,
+) -> PyResult<String> {
+    let groups = groups.map(|ids| ids.into_iter().map(GroupId).collect());
+    // A negative or infinite period becomes zero, which the engine rejects.
+    let valid_for = valid_for.map(|seconds| Duration::try_from_secs_f64(seconds).unwrap_or_default());
+    let issued =
+        raft_engine::issue_credentials(cluster, secret, name, &Permissions { is_read_only, groups, valid_for });
     issued.map_err(|message| error::config(raft_engine::ConfigError::Credentials { message }))
 }

@@ -10,6 +10,7 @@ use raft_coordination::{Error, Item, Kv as Engine, KvResponse, LeaseOptions, Op,
 
 use crate::change::{duration, seconds};
 use crate::error;
+use crate::log::ClientWarning;
 use crate::process::Process;
 
 /// An operation's kind, key, value and numeric argument (revision, lease or limit). For a list operation, the value is
@@ -28,6 +29,7 @@ pub(crate) struct Kv {
     client: Engine,
     /// The process that opened the server, or `None` for a remote client.
     process: Option<Process>,
+    warning: ClientWarning,
 }
 
 /// A position in a lock's wait queue. Dropping it gives up the position.
@@ -52,12 +54,14 @@ impl Drop for Waiter {
 
 impl Kv {
     pub(crate) fn new(client: Engine, process: Option<Process>) -> Self {
-        Self { client, process }
+        Self { client, process, warning: ClientWarning::default() }
     }
 
     fn ask<R: Send>(&self, py: Python<'_>, request: impl FnOnce(&Engine) -> Result<R, Error> + Send) -> PyResult<R> {
         self.process.map(Process::check).transpose()?;
-        py.detach(|| request(&self.client)).map_err(error::coordination)
+        let result = py.detach(|| request(&self.client));
+        self.warning.forward(py);
+        result.map_err(error::coordination)
     }
 }
 
@@ -65,8 +69,10 @@ impl Kv {
 impl Kv {
     #[staticmethod]
     fn connect(py: Python<'_>, cluster: &str, addresses: Vec<String>, pairs: Vec<(String, String)>) -> PyResult<Self> {
-        let config = crate::client::config(cluster, addresses, &pairs)?;
-        py.detach(|| Engine::connect(config)).map(|client| Self::new(client, None)).map_err(error::coordination)
+        let (config, warning) = crate::client::config(cluster, addresses, &pairs)?;
+        py.detach(|| Engine::connect(config))
+            .map(|client| Self { client, process: None, warning })
+            .map_err(error::coordination)
     }
 
     fn txn<'py>(&self, py: Python<'py>, rows: Vec<OpRow<'py>>, timeout: Option<f64>) -> PyResult<AnswerRow<'py>> {

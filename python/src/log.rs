@@ -4,10 +4,11 @@
 //! so a log handler that is slow or blocked on an application lock delays only logging.
 
 use std::collections::VecDeque;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use raft_engine::{LogLevel, LogRecord};
+use pyo3::prelude::*;
+use raft_engine::{Log, LogLevel, LogRecord};
 
 /// The maximum number of queued lines. Additional lines are dropped and counted.
 const MAX_QUEUED: usize = 1_000;
@@ -75,5 +76,31 @@ impl Lines {
             lines.push((30, 0, format!("dropped {dropped} log lines because the log handlers are too slow")));
         }
         Some(lines)
+    }
+}
+
+/// A client's latest warning. Clients have no logging thread, so the next request to complete passes it to Python.
+#[derive(Clone, Default)]
+pub(crate) struct ClientWarning(Arc<Mutex<Option<String>>>);
+
+impl ClientWarning {
+    /// Returns the log for the client's configuration.
+    pub(crate) fn log(&self) -> Log {
+        let latest = self.0.clone();
+        // Never wait for the lock, because in a forked child its holder may no longer exist.
+        Log::new(move |record| {
+            if let Ok(mut latest) = latest.try_lock() {
+                *latest = Some(record.message.to_owned());
+            }
+        })
+    }
+
+    /// Passes the warning, if there is one, to the `raft_engine` logger. A failing handler does not fail the request.
+    pub(crate) fn forward(&self, py: Python<'_>) {
+        let Some(message) = self.0.try_lock().ok().and_then(|mut latest| latest.take()) else { return };
+        let logger = py.import("logging").and_then(|logging| logging.call_method1("getLogger", ("raft_engine",)));
+        if let Err(error) = logger.and_then(|logger| logger.call_method1("warning", (message,))) {
+            error.write_unraisable(py, None);
+        }
     }
 }

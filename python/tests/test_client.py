@@ -123,6 +123,23 @@ def test_validate_keeps_commands_out_of_the_log(cluster):
     assert (first.result, last.result, machine.clients) == (b"1", b"2", ["web", "web"])
 
 
+def test_restricted_credentials_are_enforced_and_their_expiry_is_reported(cluster, caplog):
+    leader = open_leader(cluster, Guarded(), client_secret=SECRET, **PORT)
+    web = connect(cluster, leader, credentials_file=credentials(cluster, "web", groups=[1], valid_for=3600))
+    web.propose(b"a", SECONDS)
+    assert web.credentials_expiry is not None
+    assert "this client's credentials expire in" in caplog.text
+
+    other = connect(cluster, leader, credentials_file=credentials(cluster, "other", groups=[2]))
+    assert other.credentials_expiry is None
+    with pytest.raises(raft_engine.AuthError, match="do not cover group 1"):
+        other.propose(b"b", SECONDS)
+
+    for wrong in [{"groups": []}, {"valid_for": 0}, {"valid_for": -1}]:
+        with pytest.raises(raft_engine.ConfigError):
+            credentials(cluster, "web", **wrong)
+
+
 def test_credentials_determine_name_and_permissions(cluster):
     node = open_leader(cluster, Guarded(), client_secret=SECRET, **PORT)
     writer = connect(cluster, node, credentials_file=credentials(cluster, "web"))

@@ -355,7 +355,17 @@ impl Kv {
         match &route.transport {
             // Local metrics are available even while the group is stopped or not yet bootstrapped.
             Transport::Member(member) if !route.holding.is_closed() => Ok(member.shared.metrics()),
-            _ => route.query(&Request::Metrics, Consistency::Stale, Deadline::after(timeout)),
+            transport => {
+                let mut text: String = route.query(&Request::Metrics, Consistency::Stale, Deadline::after(timeout))?;
+                if let Transport::Remote(remote) = transport
+                    && let Some(expiry) = remote.client.credentials_expiry()
+                {
+                    let name = "raft_coordination_credentials_expiry_timestamp_seconds";
+                    text += &format!("# HELP {name} Expiry time of this client's credentials.\n");
+                    text += &format!("# TYPE {name} gauge\n{name} {expiry}\n");
+                }
+                Ok(text)
+            }
         }
     }
 

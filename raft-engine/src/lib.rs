@@ -208,7 +208,7 @@ pub use requests::proposal::{AsProposal, Proposal};
 pub use client::config::ClientConfig;
 pub use client::handle::Client;
 pub use machine::validate::ValidateBatch;
-pub use net::tls::issue_credentials;
+pub use net::tls::{Permissions, issue_credentials};
 #[doc(inline)]
 pub use raft_proto::types::{Certificates, ClientCounts};
 

@@ -250,6 +250,15 @@ pub extern "C" fn raft_client_lineage(client: *mut raft_client) -> u64 {
     accessor(None, lineage).unwrap_or(0)
 }
 
+/// Returns when the client's credentials expire, in seconds since the Unix epoch, so that you can export it as a metric
+/// or log a warning. Returns 0 if they never expire, the client is closed or the handle is invalid.
+///
+/// Blocks while reading the credential files, so that the result reflects a renewal.
+#[unsafe(no_mangle)]
+pub extern "C" fn raft_client_credentials_expiry(client: *mut raft_client) -> u64 {
+    accessor(None, || live::client(client).ok()?.credentials_expiry()).unwrap_or(0)
+}
+
 /// Closes a client. Pending requests fail with RAFT_ERR_CLOSED, and commands that have already been sent have an
 /// unknown outcome. Their completions remain available from raft_client_dispatch. Does nothing if the handle is
 /// invalid.

@@ -1,9 +1,12 @@
 //! Command-line definition. The doc comments in this file become the help text and the manual page.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand};
+use clap::error::ErrorKind;
+use clap::parser::ValueSource;
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use raft_engine::Position;
 
 const AFTER_HELP: &str = "\
@@ -30,6 +33,24 @@ pub(crate) struct Arguments {
     pub(crate) json: bool,
     #[command(flatten)]
     pub(crate) target: Target,
+}
+
+impl Arguments {
+    /// Parses a command line, including the program name.
+    pub(crate) fn read(words: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
+        let mut command = Self::command();
+        let matches = command.try_get_matches_from_mut(words)?;
+
+        // Ignoring this global option would produce credentials for every group.
+        if matches.subcommand_name() == Some("credentials")
+            && matches.value_source("group") == Some(ValueSource::CommandLine)
+        {
+            return Err(
+                command.error(ErrorKind::ArgumentConflict, "to restrict credentials, use --groups, not --group")
+            );
+        }
+        Self::from_arg_matches(&matches)
+    }
 }
 
 // The servers to contact and the operator credentials to present to them.
@@ -187,6 +208,12 @@ pub(crate) enum Command {
         /// Restrict the client to queries
         #[arg(long)]
         read_only: bool,
+        /// Restrict the client to these groups, separated by commas. By default, it can use every group
+        #[arg(long, value_name = "ID", value_delimiter = ',')]
+        groups: Option<Vec<u64>>,
+        /// Make the credentials expire after this period, such as 90d, 12h, 30m or 45s. By default, they never expire
+        #[arg(long, value_name = "PERIOD", value_parser = period)]
+        valid_for: Option<Duration>,
     },
     /// Print a shell completion script
     Completions {
@@ -449,6 +476,12 @@ pub(crate) struct Recovery {
 fn seconds(text: &str) -> Result<Duration, &'static str> {
     let seconds = text.parse().ok().filter(|seconds| (0.001..=1e7).contains(seconds));
     seconds.map(Duration::from_secs_f64).ok_or("expected seconds, from 0.001 to 10000000")
+}
+
+fn period(text: &str) -> Result<Duration, &'static str> {
+    let in_unit = |(unit, seconds): (char, u64)| text.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(seconds);
+    let seconds = [('s', 1), ('m', 60), ('h', 3_600), ('d', 86_400)].into_iter().find_map(in_unit);
+    seconds.map(Duration::from_secs).ok_or("expected a whole number followed by s, m, h or d, such as 90d")
 }
 
 fn setting(text: &str) -> Result<(String, String), &'static str> {

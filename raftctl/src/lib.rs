@@ -41,7 +41,7 @@ mod witness;
 
 use std::ffi::OsString;
 
-use clap::Parser;
+use raft_engine::{GroupId, Permissions};
 
 use self::arguments::{Arguments, Command};
 use self::output::{Exit, Failure, Output};
@@ -51,7 +51,7 @@ use self::output::{Exit, Failure, Output};
 /// Writes to the process's standard output and standard error. Blocks until the command completes; `watch`, `view` and
 /// `witness` run indefinitely.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
-    let arguments = match Arguments::try_parse_from([OsString::from("raftctl")].into_iter().chain(arguments)) {
+    let arguments = match Arguments::read([OsString::from("raftctl")].into_iter().chain(arguments)) {
         Ok(arguments) => arguments,
         Err(error) => {
             let _ = error.print();
@@ -87,8 +87,10 @@ fn execute(Arguments { command, target, .. }: Arguments, output: Output) -> Resu
         Command::Recover(recovery) => directories::recover(&target, &recovery, output),
         Command::Witness { files } => witness::run(&files, output),
         Command::Secret { file } => secret::secret(file.as_deref(), output),
-        Command::Credentials { name, file, client_secret_file, read_only } => {
-            secret::credentials(&target, &name, read_only, &client_secret_file, file.as_deref(), output)
+        Command::Credentials { name, file, client_secret_file, read_only, groups, valid_for } => {
+            let groups = groups.map(|ids| ids.into_iter().map(GroupId).collect());
+            let permissions = Permissions { is_read_only: read_only, groups, valid_for };
+            secret::credentials(&target, &name, &permissions, &client_secret_file, file.as_deref(), output)
         }
         Command::Completions { shell } => manual::completions(shell, output),
         Command::Manual => manual::page(output),

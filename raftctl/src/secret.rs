@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
+use raft_engine::Permissions;
 use serde_json::json;
 
 use crate::arguments::Target;
@@ -19,7 +20,7 @@ pub(crate) fn secret(file: Option<&Path>, output: Output) -> Result<Exit, Failur
 pub(crate) fn credentials(
     target: &Target,
     name: &str,
-    is_read_only: bool,
+    permissions: &Permissions,
     secret_file: &Path,
     file: Option<&Path>,
     output: Output,
@@ -31,7 +32,7 @@ pub(crate) fn credentials(
     let read = File::open(secret_file).and_then(|file| file.take(MAX_FILE_BYTES).read_to_string(&mut secrets));
     read.map_err(|error| Failure::usage(format_args!("cannot read --client-secret-file: {error}")))?;
 
-    let issued = raft_engine::issue_credentials(cluster, &secrets, name, is_read_only);
+    let issued = raft_engine::issue_credentials(cluster, &secrets, name, permissions);
     print_or_save("credentials", issued.map_err(|why| Failure::usage(plain(why)))?.trim_end(), file, output)
 }
 

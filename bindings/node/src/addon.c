@@ -511,6 +511,13 @@ static napi_value lineage(napi_env env, napi_callback_info info) {
     return result;
 }
 
+static napi_value credentials_expiry(napi_env env, napi_callback_info info) {
+    arguments args = get_arguments(env, info);
+    napi_value result = NULL;
+    napi_create_double(env, (double)raft_client_credentials_expiry(HANDLE(raft_client, 0)), &result);
+    return result;
+}
+
 /* ---- Status ---- */
 
 static napi_value status(napi_env env, napi_callback_info info) {
@@ -607,6 +614,7 @@ NAPI_MODULE_INIT() {
         {"clientQuery", client_query},
         {"cancel", cancel},
         {"lineage", lineage},
+        {"credentialsExpiry", credentials_expiry},
         {"keepAlive", keep_alive},
         {"backup", backup},
         {"connectKv", connect_kv},

@@ -495,6 +495,7 @@ fn assemble(
         listen,
         client_listen,
         certificates: sockets.certificates(),
+        client_credentials_expiry: None,
         log_mode: disk.log.mode_name(),
         accept_error: None,
         is_closed: false,

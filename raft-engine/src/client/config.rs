@@ -5,6 +5,7 @@ use raft_proto::endpoint::MemberSpec;
 use raft_proto::types::{ClientName, GroupId, Subject};
 
 use crate::config::{ConfigError, bad, check_encryption, cluster_id, path, set_encryption};
+use crate::monitoring::history::Log;
 use crate::net::plaintext::Plaintext;
 use crate::net::tls::{Owner, Sources, may_hold_secret};
 
@@ -21,6 +22,9 @@ pub struct ClientConfig {
     pub addresses: Vec<String>,
     /// The group to connect to. Defaults to 1.
     pub group: GroupId,
+    /// Receives a warning once a day while the client is in use and its credentials expire within two weeks. The
+    /// function must not call the client.
+    pub log: Option<Log>,
     name: Option<ClientName>,
     pub(super) queue_bytes: usize,
     pub(super) sources: Sources,
@@ -36,6 +40,7 @@ impl ClientConfig {
             cluster: cluster.into(),
             addresses: addresses.into_iter().map(Into::into).collect(),
             group: GroupId(1),
+            log: None,
             name: None,
             queue_bytes: 16 << 20,
             sources: Sources::default(),

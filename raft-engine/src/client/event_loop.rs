@@ -19,11 +19,10 @@ use raft_proto::endpoint::{Event, Frame};
 use raft_proto::types::Time;
 
 use super::config::ClientConfig;
-use crate::config::load_credentials;
+use super::credentials::{self, Expiry};
 use crate::error::{OpenError, Refused};
 use crate::net::resolve::{Resolved, Resolver};
 use crate::net::sockets::{Limits, Security, Sockets};
-use crate::net::tls::{Credentials, Loaded};
 use crate::os::clock::Clock;
 use crate::os::sync::{Condvar, Mutex, MutexGuard, lock, wait};
 use crate::os::sys;
@@ -56,6 +55,7 @@ pub(super) struct State {
     /// `None` once the client is closed.
     sockets: Option<Sockets>,
     config: ClientConfig,
+    expiry: Expiry,
     /// `None` while a thread is blocked in the poll.
     poll: Option<(Poll, Events)>,
     /// When that thread's poll times out.
@@ -105,7 +105,7 @@ impl EventLoop {
     }
 
     fn new(config: &ClientConfig, options: Options) -> Result<Self, OpenError> {
-        let credentials = read_credentials(config)?;
+        let (credentials, clock) = (credentials::read(config)?, Clock::new());
         let poll = Poll::new().map_err(OpenError::system("creating a poller"))?;
         let waker = Arc::new(Waker::new(poll.registry(), Token(0)).map_err(OpenError::system("creating a waker"))?);
 
@@ -127,6 +127,7 @@ impl EventLoop {
             client: client::Client::new(options, seed),
             sockets: Some(sockets.map_err(OpenError::system("creating a poller"))?),
             config: config.clone(),
+            expiry: Expiry::new(clock),
             poll: Some((poll, Events::with_capacity(8))),
             sleeps_until: Time(0),
             polled_at: Time(0),
@@ -146,7 +147,7 @@ impl EventLoop {
         };
 
         let signal = Signal::new().map_err(OpenError::system("creating a file descriptor"))?;
-        let (state, clock, (polling, background, thread)) = (Mutex::new(state), Clock::new(), Default::default());
+        let (state, (polling, background, thread)) = (Mutex::new(state), Default::default());
         Ok(Self { state, clock, signal, waker, polling, background, thread })
     }
 
@@ -440,8 +441,16 @@ impl State {
         }
     }
 
+    /// Reloads the credentials and returns their expiry time, in seconds since the Unix epoch.
+    pub(super) fn credentials_expiry(&mut self) -> Option<u64> {
+        let sockets = self.sockets.as_mut()?;
+        credentials::reload(&self.config, sockets);
+        sockets.certificate_end()
+    }
+
     fn exchange(&mut self, now: Time) {
-        let Self { client, sockets: Some(sockets), events, config, .. } = self else { return };
+        let Self { client, sockets: Some(sockets), events, config, expiry, .. } = self else { return };
+        expiry.check(now, config, sockets);
         loop {
             for event in events.drain(..) {
                 match event {
@@ -450,7 +459,11 @@ impl State {
                     Event::Sent { connection, bytes } => client.sent(now, connection, bytes),
                     Event::Closed { connection, refused } => {
                         let (is_final, text) = sockets.why_closed(connection, refused);
-                        client.closed(now, connection, is_final, &text);
+                        // If the member's clock and this one agree on the expiry, asking other members is pointless.
+                        match expiry.describe_within(Duration::ZERO, sockets).filter(|_| is_final) {
+                            Some(text) => client.denied(now, connection, &text),
+                            None => client.closed(now, connection, is_final, &text),
+                        }
                     }
                     _ => unreachable!("sockets without a listener do not produce other events"),
                 }
@@ -460,10 +473,7 @@ impl State {
             for effect in client.take_effects() {
                 match effect {
                     Effect::Dial { connection, address } => {
-                        // Keep the previous credentials if the files are currently unusable.
-                        if let Ok(Some(credentials)) = read_credentials(config) {
-                            sockets.dial_with(credentials);
-                        }
+                        credentials::reload(config, sockets);
                         sockets.tick(now, events);
                         sockets.dial(connection, address, false, events);
                     }
@@ -481,10 +491,6 @@ impl State {
             }
         }
     }
-}
-
-fn read_credentials(config: &ClientConfig) -> Result<Option<Arc<Credentials>>, OpenError> {
-    Ok(load_credentials(&config.sources, &config.owner())?.as_ref().map(Loaded::credentials))
 }
 
 #[cfg(test)]

@@ -64,8 +64,8 @@ use crate::requests::proposal::{AsProposal, Proposal};
 ///
 /// - [`NotApplied::Unavailable`](crate::NotApplied::Unavailable), or the last rejection from a member, if the timeout
 ///   expires.
-/// - [`NotApplied::Denied`](crate::NotApplied::Denied) if all members reject the client or its credentials are
-///   read-only.
+/// - [`NotApplied::Denied`](crate::NotApplied::Denied) if all members reject the client, or its credentials are
+///   read-only, expired, revoked or not valid for the group.
 /// - [`Refused::Full`] if pending calls have used up `queue_bytes`. A blocking call waits for capacity first.
 #[derive(Clone)]
 pub struct Client(Arc<Handle>);
@@ -275,6 +275,14 @@ impl Client {
     /// such as revisions, are no longer meaningful.
     pub fn lineage(&self) -> Option<Lineage> {
         self.0.current_loop()?.state().client.lineage()
+    }
+
+    /// Returns when the client's credentials expire, in seconds since the Unix epoch, for use as a metric. Returns
+    /// `None` if they never expire or the client is closed.
+    ///
+    /// Blocks while reading the credential files, so that the result reflects a renewal.
+    pub fn credentials_expiry(&self) -> Option<u64> {
+        self.event_loop().ok()?.state().credentials_expiry()
     }
 
     /// Returns the member that the client is connected to, if any. Never blocks.

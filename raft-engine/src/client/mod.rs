@@ -2,6 +2,7 @@
 //! [`raft_proto::client`]; this module only adds I/O and blocking.
 
 pub(crate) mod config;
+mod credentials;
 mod event_loop;
 pub(crate) mod handle;
 pub(crate) mod operator;

@@ -52,6 +52,7 @@ mod tests {
                 "secret" => secret.clone(),
                 "tls_identity" => "spiffe://a/{id}".to_owned(),
                 "name" => "shop-2".to_owned(),
+                "revoked_clients" => "web,batch".to_owned(),
                 "log_level" => "warning".to_owned(),
                 "on_divergence" => "resync".to_owned(),
                 "initial_members" => "shop-1=a:1,shop-2=b:1".to_owned(),

@@ -71,6 +71,7 @@ mod tests {
                 "balance_leaders",
                 "version_limit",
                 "log_level",
+                "revoked_clients",
                 "max_client_connections"
             ]
         );

@@ -461,7 +461,7 @@ mod tests {
                 "plaintext" | "client_plaintext" => "anywhere",
                 "client_listen" | "client_address" => "a:1",
                 "forwarding" | "balance_leaders" => "off",
-                "name" => "shop-2",
+                "name" | "revoked_clients" => "shop-2",
                 "log_level" => "warning",
                 "on_divergence" => "resync",
                 "initial_members" => "shop-1=a:1, shop-2=b:1/b:2",

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use raft_proto::endpoint::InitialMember;
-use raft_proto::types::{LogLevel, MAX_REVISION_FLOOR, OnDivergence, ServerName, Version};
+use raft_proto::types::{ClientName, LogLevel, MAX_REVISION_FLOOR, OnDivergence, ServerName, Version};
 
 use super::{CLIENT_PORT, Config, ENCRYPTION, is_address};
 use crate::net::tls::may_hold_secret;
@@ -15,7 +15,7 @@ const LEVELS: [(&str, LogLevel); 3] =
     [("error", LogLevel::Error), ("warning", LogLevel::Warning), ("info", LogLevel::Info)];
 
 /// Returns each setting's name and field, in the order in which they are shown to operators.
-pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 32] {
+pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 33] {
     let Config { id, settings, log_level, .. } = config;
     [
         ("election_timeout_ms", Field::Time(&mut settings.election_timeout)),
@@ -48,6 +48,7 @@ pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 32] {
         ("initial_members", Field::Members(&mut settings.initial_members)),
         ("replace_after_ms", Field::TimeOrOff(&mut settings.replace_after)),
         ("client_address", Field::Address(&mut settings.client_address)),
+        ("revoked_clients", Field::Clients(&mut settings.revoked_clients)),
         ("max_client_connections", Field::Count(&mut settings.max_client_connections)),
         ("max_client_bytes", Field::MemorySize(&mut settings.max_client_bytes)),
     ]
@@ -82,6 +83,7 @@ pub(super) enum Field<'a> {
     Id(&'a mut u64),
     Name(&'a mut Option<ServerName>),
     Members(&'a mut Vec<InitialMember>),
+    Clients(&'a mut Vec<ClientName>),
 }
 
 impl Field<'_> {
@@ -135,6 +137,12 @@ impl Field<'_> {
                 let read = value.split(',').map(|text| initial_member(text.trim())).collect::<Option<_>>();
                 *members = read.ok_or("NAME=HOST:PORT or NAME=HOST:PORT/METADATA, separated by commas")?;
             }
+            // An empty value is an error, so that an unset shell variable cannot lift every revocation.
+            Self::Clients(names) if value == "-" => names.clear(),
+            Self::Clients(names) => {
+                let read = value.split(',').map(|text| client_name(text.trim())).collect::<Option<_>>();
+                *names = read.ok_or("client names separated by commas, or - for none")?;
+            }
         }
         Ok(())
     }
@@ -158,6 +166,8 @@ impl Field<'_> {
             }
             Self::Name(name) => name.map(|name| name.to_string()).unwrap_or_default(),
             Self::Members(members) => members.iter().map(member_text).collect::<Vec<_>>().join(","),
+            Self::Clients(names) if names.is_empty() => "-".into(),
+            Self::Clients(names) => names.iter().map(ClientName::as_str).collect::<Vec<_>>().join(","),
         }
     }
 }
@@ -192,6 +202,11 @@ fn interval(value: &str) -> Result<Option<Duration>, &'static str> {
 /// Parses a server name. A value that looks like a secret is rejected, because names appear in events.
 fn server_name(text: &str) -> Option<ServerName> {
     ServerName::new(text).filter(|_| !may_hold_secret(text))
+}
+
+/// Like [`server_name`], for a client.
+fn client_name(text: &str) -> Option<ClientName> {
+    ClientName::new(text).filter(|_| !may_hold_secret(text))
 }
 
 /// Parses `NAME=HOST:PORT` or `NAME=HOST:PORT/METADATA`.

@@ -259,6 +259,12 @@ impl fmt::Display for Metrics {
             }
         }
 
+        let name = "client_credentials_expiry_timestamp_seconds";
+        page.head(name, "gauge", "Earliest expiry time among the credentials of the connected clients.")?;
+        if let Some(expiry) = server.client_credentials_expiry {
+            page.line(name, "", expiry)?;
+        }
+
         page.head("log_sync_seconds", "histogram", "Time to complete a durable log write.")?;
         page.histogram("log_sync_seconds", None, sync)?;
 

@@ -17,6 +17,8 @@ pub struct ServerStatus {
     pub client_listen: Option<SocketAddr>,
     /// The expiry time of each port's certificate, in seconds since the Unix epoch.
     pub certificates: Certificates<u64>,
+    /// The earliest expiry time among the credentials of the connected clients, in seconds since the Unix epoch.
+    pub client_credentials_expiry: Option<u64>,
     /// The log's write mode: `direct`, or `buffered` if the file system does not support direct I/O.
     pub log_mode: &'static str,
     /// Why the server currently cannot accept connections, for example because it is out of file descriptors. It

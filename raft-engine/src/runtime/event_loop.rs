@@ -314,7 +314,9 @@ impl EventLoop {
             Input::Released(group) => self.released.push(group),
             Input::Configure(settings) => {
                 self.sockets.configure(&settings);
-                self.events.push(Event::Configure(settings));
+                // Apply the settings before the calls that this iteration has read, in case they revoke a client.
+                let earlier = self.events.iter().take_while(|event| matches!(event, Event::Configure(_))).count();
+                self.events.insert(earlier, Event::Configure(settings));
             }
             Input::Event(event) => self.events.push(event),
             Input::Written(written) => self.written(written),
@@ -598,6 +600,7 @@ impl EventLoop {
         // This clones the status only if a reader still holds the previous one.
         let published = Arc::make_mut(&mut published);
         self.endpoint.update_server_status(&mut published.engine);
+        published.client_credentials_expiry = self.endpoint.earliest_client_expiry().map(|at| at.0 / 1_000_000_000);
         published.accept_error = self.sockets.accept_error().map(str::to_owned);
     }
 

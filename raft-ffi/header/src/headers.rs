@@ -74,7 +74,10 @@ const HEADERS: [Header; 8] = [
         path: "client.h",
         opening: include_str!("openings/client.h"),
         sections: &[
-            ("Clients", "client client_connect client_propose client_query client_lineage client_close client_free"),
+            (
+                "Clients",
+                "client client_connect client_propose client_query client_lineage client_credentials_expiry client_close client_free",
+            ),
             (
                 "Asynchronous requests",
                 "client_propose_submit client_query_submit client_cancel client_dispatch client_descriptor",

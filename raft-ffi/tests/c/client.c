@@ -81,6 +81,7 @@ int main(void) {
 
     OK(raft_client_propose(client, TEXT("+"), LIMIT_MS, NULL, &error));
     CHECK(raft_client_lineage(client) != 0);
+    CHECK(raft_client_credentials_expiry(client) == 0);
     CHECK(raft_client_propose(client, TEXT("++"), LIMIT_MS, NULL, &failed) == RAFT_ERR_REJECTED);
     CHECK(raft_error_outcome(failed) == RAFT_OUTCOME_NOT_APPLIED && raft_error_rejection_code(failed) == 7);
     CHECK(strcmp(raft_error_message(failed), "shop") == 0);

@@ -53,7 +53,7 @@ pub fn replies(input: &[u8]) -> bool {
                 assert!(answer.texts().iter().all(|text| !text.contains(char::is_control)));
             }
             Ok(Some(Heard::Reply(_))) => {}
-            Ok(Some(Heard::Refused { .. } | Heard::Deleted)) | Err(_) => return false,
+            Ok(Some(Heard::Refused { .. } | Heard::Deleted | Heard::Denied { .. })) | Err(_) => return false,
         }
     }
 }

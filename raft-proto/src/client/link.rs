@@ -19,6 +19,8 @@ pub enum Heard {
     Refused { is_final: bool, text: String },
     /// The client's group has been deleted, which ends the connection.
     Deleted,
+    /// The client is not allowed to use the group, which ends the connection.
+    Denied { text: String },
     /// A frame after the welcome.
     Reply(Reply),
 }
@@ -85,6 +87,7 @@ impl Link {
         let (server, view) = match greeting {
             Greeting::Refused { is_final, text } => return Ok(Heard::Refused { is_final, text: received(text) }),
             Greeting::Deleted => return Ok(Heard::Deleted),
+            Greeting::Denied { text } => return Ok(Heard::Denied { text: received(text) }),
             Greeting::Welcome { version: VERSION, server, view } => (server, view),
             Greeting::Welcome { .. } => {
                 return Err(Violation::Rule("the server chose a protocol version that the client did not offer"));

@@ -336,6 +336,15 @@ impl Client {
         }
     }
 
+    /// Like [`Client::closed`], for a rejection that every member is expected to repeat. Pending calls fail without
+    /// waiting for the other members, because one that is down would keep them waiting indefinitely.
+    pub fn denied(&mut self, now: Time, connection: ConnectionId, text: &str) {
+        self.closed(now, connection, true, text);
+        if self.current.is_none() {
+            self.end_all(&NotApplied::Denied(text.into()));
+        }
+    }
+
     fn fail(&mut self, now: Time, connection: ConnectionId, is_final: bool, text: &str) {
         self.effects.push(Effect::Close { connection });
         self.closed(now, connection, is_final, text);
@@ -352,6 +361,10 @@ impl Client {
     fn on_message(&mut self, now: Time, connection: ConnectionId, heard: Heard) -> Result<(), Violation> {
         match (heard, self.next.as_mut().filter(|next| next.connection == connection)) {
             (Heard::Refused { is_final, text }, _) => self.fail(now, connection, is_final, &text),
+            (Heard::Denied { text }, _) => {
+                self.effects.push(Effect::Close { connection });
+                self.denied(now, connection, &text);
+            }
             (Heard::Deleted, _) => {
                 self.end_all(&NotApplied::Deleted);
                 self.fail(now, connection, true, "the group has been deleted");

@@ -92,6 +92,9 @@ pub enum Greeting {
     Refused { is_final: bool, text: String },
     /// The server closes the connection because the client's group has been deleted.
     Deleted,
+    /// The server closes the connection because the client's name is revoked or its credentials do not cover the group.
+    /// Other members are expected to do the same.
+    Denied { text: String },
 }
 
 /// A member's view of its group.

@@ -16,8 +16,8 @@ use crate::client::OperatorAnswer;
 use crate::transport::Frame;
 use crate::types::{
     Configuration, ConsistencyCheck, DiskDone, DiskError, DiskWork, DiskWorkId, ElectionReason, GroupId, GroupSettings,
-    GroupStatus, Identity, Index, LogLevel, Member, MemberChange, MemberRole, NewEntry, Revision, Role, ServerId,
-    Subject, Term, Time, VersionRange,
+    GroupStatus, Identity, Index, LogLevel, Member, MemberChange, MemberRole, NewEntry, Restrictions, Revision, Role,
+    ServerId, Subject, Term, Time, VersionRange,
 };
 pub use crate::types::{ConnectionId, Consistency};
 
@@ -104,6 +104,8 @@ pub enum Event {
     /// A connection from a peer, an operator or a [client](ConnectionId::is_from_client) was accepted. `authenticated`
     /// has the same meaning as in [`Event::Dialed`].
     Accepted { connection: ConnectionId, authenticated: Option<Subject> },
+    /// The certificate of a client or operator has restrictions. This immediately follows [`Event::Accepted`].
+    Restricted { connection: ConnectionId, restrictions: Restrictions },
     /// Bytes were received on a connection. They are reported in order.
     Received { connection: ConnectionId, bytes: Bytes },
     /// The operating system accepted this many bytes of the frames queued on the connection.

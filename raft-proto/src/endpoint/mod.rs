@@ -288,6 +288,7 @@ impl Endpoint {
             }
             Event::Dialed { connection, authenticated } => self.on_dialed(now, connection, authenticated),
             Event::Accepted { connection, authenticated } => self.on_accepted(now, connection, authenticated),
+            Event::Restricted { connection, restrictions } => self.on_restricted(now, connection, restrictions),
             Event::Received { connection, bytes } => {
                 self.is_settled = self.on_received(now, connection, bytes) && was_settled;
             }
@@ -554,6 +555,7 @@ impl Endpoint {
 
         let has_limit_changed =
             std::mem::replace(&mut shared.settings, settings).version_limit != shared.settings.version_limit;
+        self.close_revoked_clients(now);
         self.for_each_group(now, |_, cx| {
             cx.common.run(|raft| raft.set_options(now, cx.settings.raft_options()));
             if has_limit_changed {

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use crate::raft::Options;
 use crate::types::{
-    Configuration, Entry, Format, GroupSettings, OnDivergence, Priority, ServerId, ServerName, Version, is_plain,
+    ClientName, Configuration, Entry, Format, GroupSettings, OnDivergence, Priority, ServerId, ServerName, Version,
+    is_plain,
 };
 
 /// An initial member of a new group, as specified by the operator.
@@ -209,6 +210,10 @@ pub struct Settings {
     /// If this is not set, `client_listen` is used. A host of `0.0.0.0` or `[::]` is replaced with the host by which
     /// peers know this server.
     pub client_address: Option<String>,
+    /// The names of clients that this server rejects, even if their credentials are valid. Adding a name closes that
+    /// client's connections. Set the same list on every member, and include it in their configuration, because a change
+    /// at runtime does not survive a restart.
+    pub revoked_clients: Vec<ClientName>,
     /// Maximum number of client connections. At the limit, the server evicts idle and read-only clients to admit new
     /// ones.
     pub max_client_connections: usize,
@@ -255,6 +260,7 @@ impl Default for Settings {
             newest_format: Format::NEWEST,
             is_witness: false,
             client_address: None,
+            revoked_clients: Vec::new(),
             max_client_connections: 16_384,
             max_client_bytes: 64 << 20,
         }

@@ -125,6 +125,9 @@ fn invalid_arguments_and_credentials_are_explained() {
     run("").says(2, &["If something is broken, start here"]);
     run("stauts").says(2, &["status"]);
     run("status").says(2, &["RAFT_ADDRESS"]);
+    run("credentials web --client-secret-file s --group 2").says(2, &["use --groups"]);
+    run("--group 1 credentials web --client-secret-file s").says(2, &["use --groups"]);
+    run("credentials web --client-secret-file s --valid-for 90").says(2, &["such as 90d"]);
     run("status --timeout nan").says(2, &["expected seconds"]);
     assert!(run("events --json").says(2, &[]).json()["error"].is_string());
 

@@ -23,7 +23,12 @@ fn keys_are_read_written_and_watched() {
     let member = Kv::start(&server, GROUP, cluster.bootstrap(), &Settings::default()).unwrap();
     let address = server.status().client_listen.unwrap();
 
-    for (name, more) in [("operator", ""), ("web", ""), ("reader", " --read-only")] {
+    for (name, more) in [
+        ("operator", ""),
+        ("web", " --groups 1,2 --valid-for 90d"),
+        ("reader", " --read-only"),
+        ("other", " --groups 2"),
+    ] {
         let words = format!("credentials {name} {secret}.{name} --cluster test --client-secret-file {secret}{more}");
         assert!(raftctl(&words).status().unwrap().success());
     }
@@ -36,6 +41,9 @@ fn keys_are_read_written_and_watched() {
         let output = command(words).args(["--timeout", "60"]).output().unwrap();
         (output.status.code().unwrap(), String::from_utf8(output.stdout).unwrap())
     };
+
+    let denied = command_of("other", "kv get a/1 --timeout 60").output().unwrap();
+    assert!(String::from_utf8(denied.stderr).unwrap().contains("do not cover group 1"));
 
     let put = ask("kv put a/1 x\x1by --if-revision 0");
     let first = member.get("a/1", Duration::from_secs(60)).unwrap().unwrap().revision;

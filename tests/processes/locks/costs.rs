@@ -140,7 +140,11 @@ fn idle_members_cost_little() {
 fn a_hundred_clients_make_conditional_puts() {
     let (mut cluster, secret, file) =
         (Cluster::default(), generate_secret().unwrap(), tempfile::NamedTempFile::new().unwrap());
-    std::fs::write(&file, raft_engine::issue_credentials("test", &secret, "test", false).unwrap()).unwrap();
+    std::fs::write(
+        &file,
+        raft_engine::issue_credentials("test", &secret, "test", &raft_engine::Permissions::default()).unwrap(),
+    )
+    .unwrap();
     let secrets = [format!("client_secret={secret}"), format!("secret={}", generate_secret().unwrap())];
     for id in 1..=3 {
         start_member(&mut cluster, id, "serve", &secrets);

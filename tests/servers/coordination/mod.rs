@@ -1,5 +1,6 @@
 //! Tests the members of a coordination group and their clients.
 
+mod credentials;
 mod lineages;
 mod members;
 mod port;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raft_coordination::{Error, Kv, Op, Settings};
 use raft_engine::operator::{Credentials, Operator};
-use raft_engine::{ClientConfig, Server, generate_secret, issue_credentials};
+use raft_engine::{ClientConfig, Permissions, Server, generate_secret, issue_credentials};
 use tempfile::NamedTempFile;
 
 use super::{LONG, Members, put};
@@ -14,7 +14,8 @@ use crate::{BOUND, poll, retry, until};
 
 fn credentials(cluster: &str, secret: &str, is_read_only: bool) -> NamedTempFile {
     let file = NamedTempFile::new().unwrap();
-    std::fs::write(&file, issue_credentials(cluster, secret, "shop", is_read_only).unwrap()).unwrap();
+    let permissions = Permissions { is_read_only, ..Permissions::default() };
+    std::fs::write(&file, issue_credentials(cluster, secret, "shop", &permissions).unwrap()).unwrap();
     file
 }
 
@@ -81,7 +82,7 @@ fn removing_a_secret_closes_its_connections() {
     let files = [0, 1].map(|_| credentials("test", &before, false));
     let [old, renewed] = files.each_ref().map(|file| connect("test", members.client_address(1), Some(file)));
     put(&old, "k", b"");
-    std::fs::write(&files[1], issue_credentials("test", &after, "shop", false).unwrap()).unwrap();
+    std::fs::write(&files[1], issue_credentials("test", &after, "shop", &Permissions::default()).unwrap()).unwrap();
     std::fs::write(&file, after).unwrap();
     assert!(matches!(poll("a rejection", || old.get("k", BOUND).err()), Error::Auth(_)));
     retry(|| renewed.get("k", BOUND));

@@ -94,7 +94,7 @@ impl Connector {
             Heard::Welcome { server, .. } => {
                 Err(Failure::Refused(format!("this address now belongs to server {server}")))
             }
-            Heard::Refused { text, .. } => Err(Failure::Refused(text)),
+            Heard::Refused { text, .. } | Heard::Denied { text } => Err(Failure::Refused(text)),
             Heard::Deleted => Err(Failure::Refused("the server treated this operator as a client".into())),
             Heard::Reply(_) => unreachable!("a link does not accept replies before the welcome"),
         }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use mio::net::TcpStream;
 use raft_proto::endpoint::{About, Event, Topic};
-use raft_proto::types::Time;
+use raft_proto::types::{Restrictions, Subject, Time};
 
 use super::super::tls::{Credentials, Session};
 use super::connection::{Connection, Layer, State, Untried};
@@ -108,7 +108,7 @@ impl Sockets {
     /// connection to the endpoint.
     pub(super) fn secured(&mut self, slot: usize, events: &mut Vec<Event>) -> Result<(), String> {
         let Some(connection) = &mut self.connections[slot] else { return Ok(()) };
-        let authenticated = match &connection.layer {
+        let (authenticated, restrictions) = match &connection.layer {
             Layer::Tls(session) => {
                 if session.wants_write() && !std::mem::replace(&mut connection.is_to_write, true) {
                     self.to_write.push(slot);
@@ -119,11 +119,15 @@ impl Sockets {
                 // The credentials may have changed since the handshake began.
                 let credentials = self.security.credentials.as_ref().ok_or("this server has no credentials")?;
                 let subject = session.peer(credentials)?;
+                // Members stay connected when their certificates expire, so that the group keeps serving.
+                let is_exempt = connection.is_dialed() || matches!(subject, Subject::Server(_) | Subject::Named(_));
+                let restrictions = if is_exempt { None } else { Some(session.restrictions(credentials)?) };
+
                 self.known_sources.insert(connection.address.ip());
-                Some(subject)
+                (Some(subject), restrictions)
             }
             Layer::Awaited { .. } => return Ok(()),
-            Layer::Plain => None,
+            Layer::Plain => (None, None),
         };
 
         let (id, address) = (connection.id, connection.address);
@@ -152,6 +156,9 @@ impl Sockets {
         }
         self.slots.insert(id, slot);
         events.push(Event::Accepted { connection: id, authenticated });
+        if let Some(restrictions) = restrictions.filter(|restrictions| *restrictions != Restrictions::default()) {
+            events.push(Event::Restricted { connection: id, restrictions });
+        }
         Ok(())
     }
 

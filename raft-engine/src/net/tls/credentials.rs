@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_proto::types::Subject;
+use raft_proto::types::{Restrictions, Subject};
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::kx_group::X25519;
@@ -12,20 +12,16 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::{CertificateError, ClientConfig, Error, RootCertStore, ServerConfig};
 
+use super::Permissions;
 use super::explain::explain;
-use super::identity::{UriTemplate, Uris};
+use super::identity::{Scope, UriTemplate, Uris};
 use super::secret::Secret;
 use super::sources::{Files, Source, Sources};
-use super::verify::{Side, Trust};
+use super::verify::{FAR_FUTURE, Side, Trust};
 
 /// The ALPN protocol ID that both sides send (RFC 7301). It prevents cross-protocol attacks when a certificate is
 /// shared with other services.
 const PROTOCOL: &[u8] = b"libraft";
-/// How long before a certificate expires the application is warned.
-const WARN_BEFORE: Duration = Duration::from_secs(14 * 24 * 3600);
-
-/// The year 9000. Verifying a certificate at this time reveals its expiry date, unless it was derived from a secret.
-const FAR_FUTURE: Duration = Duration::from_secs(7030 * 365 * 24 * 3600);
 
 /// The server or operator that the credentials are for.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -144,7 +140,7 @@ impl Credentials {
 
     /// Returns a warning for the application if the presented certificate is not currently valid or will expire soon.
     pub(super) fn expiry(&self, now: UnixTime) -> Option<String> {
-        let soon = UnixTime::since_unix_epoch(Duration::from_secs(now.as_secs()) + WARN_BEFORE);
+        let soon = UnixTime::since_unix_epoch(Duration::from_secs(now.as_secs()) + Restrictions::WARN_BEFORE);
         let at = |time| self.trust.check(&self.presented, Side::Acceptor, time).err().filter(is_validity_period_error);
         if let Some(error) = at(now) {
             return Some(format!(
@@ -216,13 +212,15 @@ fn trust_secrets(
 
 /// Generates the contents of a `credentials_file`: a certificate issued from the first secret, its private key, and the
 /// authority certificates of all the secrets.
-pub(super) fn issue(secrets: &[u8], owner: &Owner) -> Result<String, String> {
+pub(super) fn issue(secrets: &[u8], owner: &Owner, permissions: &Permissions) -> Result<String, String> {
     let failed = |error| format!("cannot derive a certificate from the secret: {error}");
     let authority = |secret: &Secret| secret.authority(&owner.cluster);
     let authorities = secrets_in(secrets)?.iter().map(authority).collect::<Result<Vec<_>, _>>().map_err(failed)?;
-    let own = authorities[0]
-        .issue_to_client(&UriTemplate::default().of(&owner.cluster).uri(owner.subject))
-        .map_err(failed)?;
+
+    let scope = Scope { groups: permissions.groups.clone(), is_expiring: permissions.valid_for.is_some() };
+    let uri = UriTemplate::default().of(&owner.cluster).scoped_uri(owner.subject, &scope);
+    let end = permissions.valid_for.map(|period| Duration::from_secs(UnixTime::now().as_secs()) + period);
+    let own = authorities[0].issue_to_client(&uri, end).map_err(failed)?;
     Ok(authorities.iter().fold(own, |text, authority| text + &authority.pem()))
 }
 

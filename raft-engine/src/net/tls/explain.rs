@@ -33,7 +33,9 @@ pub(super) fn explain(error: &Error) -> String {
                     .into()
             }
             AlertDescription::CertificateUnknown => {
-                "the peer reports that the presented certificate does not identify a server in its cluster".into()
+                "the peer reports that the presented certificate does not identify a server in its cluster, or has \
+                 restrictions that the peer is too old to enforce"
+                    .into()
             }
             AlertDescription::CertificateRequired => "the peer requires a certificate".into(),
             other => format!("the peer closed the connection with TLS alert {other:?}"),

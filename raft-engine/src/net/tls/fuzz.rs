@@ -15,7 +15,7 @@ pub(crate) fn secret(input: &[u8]) -> bool {
 pub(crate) fn server_uri(input: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(input) else { return false };
     let uris = UriTemplate::default().of("my shop/1");
-    let subject = uris.subject(text);
-    assert!(subject.iter().all(|subject| uris.uri(*subject) == text));
-    subject.is_some()
+    let parsed = uris.parse(text);
+    assert!(parsed.iter().all(|(subject, scope)| uris.scoped_uri(*subject, scope) == text));
+    parsed.is_some()
 }

@@ -1,10 +1,10 @@
 //! The URI that identifies a server in its certificate, such as `raft://CLUSTER/ID`. Instead of the ID, an operator
 //! uses the word `operator` and a named server uses its name. A client uses `client/NAME`, or `reader/NAME` if it is
-//! read-only.
+//! read-only, followed by its [`Scope`].
 
-use std::fmt::Write;
+use std::fmt::{self, Write};
 
-use raft_proto::types::{ClientName, ServerId, ServerName, Subject};
+use raft_proto::types::{ClientName, GroupId, ServerId, ServerName, Subject};
 
 /// Replaces the server ID in an operator's URI.
 const OPERATOR: &str = "operator";
@@ -12,6 +12,9 @@ const BACKUP: &str = "operator/backup";
 /// Prefixes of the client name in the URIs of regular and read-only clients.
 const CLIENT: &str = "client/";
 const READER: &str = "reader/";
+/// The parts of a [`Scope`].
+const GROUPS: &str = "/groups/";
+const EXPIRING: &str = "/expiring";
 /// Template placeholder for the server ID.
 const ID: &str = "{id}";
 /// Template placeholder for the name of a named server.
@@ -62,6 +65,41 @@ impl UriTemplate {
     }
 }
 
+/// The restrictions that follow a client's name in its URI, as in `client/web/groups/1.7/expiring`. They are part of
+/// the URI because a server rejects any URI that it does not fully understand, and therefore cannot overlook them.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Scope {
+    /// The groups that the client may use, or `None` for all groups.
+    pub(super) groups: Option<Vec<GroupId>>,
+    /// Excludes servers that check a certificate's expiry only during the handshake. It has no other effect.
+    pub(super) is_expiring: bool,
+}
+
+impl Scope {
+    /// Parses a client's name and the scope that follows it.
+    fn parse(text: &str) -> Option<(ClientName, Self)> {
+        let (text, is_expiring) = text.strip_suffix(EXPIRING).map_or((text, false), |rest| (rest, true));
+        let (name, groups) = match text.split_once(GROUPS) {
+            Some((name, ids)) => {
+                let groups: Option<_> = ids.split('.').map(|id| id.parse().ok().map(GroupId)).collect();
+                (name, Some(groups?))
+            }
+            None => (text, None),
+        };
+        Some((ClientName::new(name)?, Self { groups, is_expiring }))
+    }
+}
+
+impl fmt::Display for Scope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(groups) = &self.groups {
+            let ids: Vec<_> = groups.iter().map(|group| group.0.to_string()).collect();
+            write!(f, "{GROUPS}{}", ids.join("."))?;
+        }
+        f.write_str(if self.is_expiring { EXPIRING } else { "" })
+    }
+}
+
 /// The URI pattern for one cluster's servers: the text before and after the ID.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Uris {
@@ -74,29 +112,42 @@ pub(super) struct Uris {
 impl Uris {
     /// The URI of a server or of an operator.
     pub(super) fn uri(&self, subject: Subject) -> String {
+        self.scoped_uri(subject, &Scope::default())
+    }
+
+    /// The URI of any subject. Only clients have a scope.
+    pub(super) fn scoped_uri(&self, subject: Subject, scope: &Scope) -> String {
         match subject {
             Subject::Server(id) => format!("{}{id}{}", self.before, self.after),
-            Subject::Client(name) => format!("{}{CLIENT}{name}{}", self.before, self.after),
-            Subject::Reader(name) => format!("{}{READER}{name}{}", self.before, self.after),
+            Subject::Client(name) => format!("{}{CLIENT}{name}{scope}{}", self.before, self.after),
+            Subject::Reader(name) => format!("{}{READER}{name}{scope}{}", self.before, self.after),
             Subject::Named(name) => format!("{}{name}{}", self.before, self.after),
             Subject::Backup => format!("{}{BACKUP}{}", self.before, self.after),
             Subject::Operator => format!("{}{OPERATOR}{}", self.before, self.after),
         }
     }
 
-    /// Returns the subject that this URI identifies. The URI must match byte for byte.
-    pub(super) fn subject(&self, uri: &str) -> Option<Subject> {
+    /// Returns the subject that this URI identifies, and its scope. The URI must match byte for byte.
+    pub(super) fn parse(&self, uri: &str) -> Option<(Subject, Scope)> {
+        let name;
+        let mut scope = Scope::default();
         let subject = match uri.strip_prefix(&*self.before)?.strip_suffix(&*self.after)? {
             OPERATOR => Subject::Operator,
             BACKUP => Subject::Backup,
-            client if client.starts_with(CLIENT) => Subject::Client(ClientName::new(&client[CLIENT.len()..])?),
-            reader if reader.starts_with(READER) => Subject::Reader(ClientName::new(&reader[READER.len()..])?),
+            client if client.starts_with(CLIENT) => {
+                (name, scope) = Scope::parse(&client[CLIENT.len()..])?;
+                Subject::Client(name)
+            }
+            reader if reader.starts_with(READER) => {
+                (name, scope) = Scope::parse(&reader[READER.len()..])?;
+                Subject::Reader(name)
+            }
             server => match ServerName::new(server).filter(|_| self.has_names) {
                 Some(name) => Subject::Named(name),
                 None => Subject::Server(ServerId(server.parse().ok().filter(|id| *id != 0 && self.has_ids)?)),
             },
         };
-        (self.uri(subject) == uri).then_some(subject)
+        (self.scoped_uri(subject, &scope) == uri).then_some((subject, scope))
     }
 
     /// Returns the URI pattern in human-readable form.
@@ -120,6 +171,27 @@ fn percent_encoded(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl Uris {
+        fn subject(&self, uri: &str) -> Option<Subject> {
+            self.parse(uri).map(|(subject, _)| subject)
+        }
+    }
+
+    #[test]
+    fn a_scope_is_understood_completely_or_rejected() {
+        let (uris, web) = (UriTemplate::default().of("shop"), ClientName::new("web").unwrap());
+        let scope = Scope { groups: Some(vec![GroupId(1), GroupId(7)]), is_expiring: true };
+        assert_eq!(uris.parse("raft://shop/reader/web/groups/1.7/expiring"), Some((Subject::Reader(web), scope)));
+        assert_eq!(uris.parse("raft://shop/client/web"), Some((Subject::Client(web), Scope::default())));
+
+        for wrong in ["groups", "groups/", "groups/1.", "groups/01", "groups/1,2", "expiring/groups/1", "keys/a"] {
+            assert_eq!(uris.parse(&format!("raft://shop/client/web/{wrong}")), None, "{wrong}");
+        }
+        for wrong in ["operator/groups/1", "operator/backup/groups/1", "1/groups/1", "shop-2/expiring"] {
+            assert_eq!(uris.parse(&format!("raft://shop/{wrong}")), None, "{wrong}");
+        }
+    }
 
     #[test]
     fn a_uri_names_one_server_of_one_cluster() {

@@ -18,7 +18,9 @@ mod tests;
 mod verify;
 mod watch;
 
-use raft_proto::types::{ClientName, ClusterId, Subject};
+use std::time::Duration;
+
+use raft_proto::types::{ClientName, ClusterId, GroupId, Subject};
 
 pub(crate) use self::credentials::{Credentials, Owner};
 pub(crate) use self::identity::UriTemplate;
@@ -38,19 +40,48 @@ pub fn generate_secret() -> std::io::Result<String> {
     Ok(Secret::generate().map_err(|error| std::io::Error::other(error.to_string()))?.reveal())
 }
 
+/// What a client's credentials allow. The default allows commands and queries in every group, and never expires.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Permissions {
+    /// Restricts the client to queries.
+    pub is_read_only: bool,
+    /// Restricts the client to these groups, of which there must be 1 to 256.
+    pub groups: Option<Vec<GroupId>>,
+    /// Makes the credentials expire after this long, which must be from one second to 100 years.
+    pub valid_for: Option<Duration>,
+}
+
+impl Permissions {
+    fn check(&self) -> Result<(), String> {
+        if self.groups.as_ref().is_some_and(|groups| !(1..=256).contains(&groups.len())) {
+            return Err("invalid groups: specify 1 to 256 groups, or omit the list to allow every group".into());
+        }
+        if self.valid_for.is_some_and(|period| !(1..=100 * 366 * 86_400).contains(&period.as_secs())) {
+            return Err("invalid validity period: expected one second to 100 years".into());
+        }
+        Ok(())
+    }
+}
+
 /// Issues credentials for a client, and returns the contents of its `credentials_file`.
 ///
-/// `secrets` is the contents of the members' `client_secret_file`. The client is identified by `name`, and is
-/// restricted to queries if `is_read_only` is set. It cannot use the credentials to issue others or to impersonate a
-/// member. They remain valid for as long as the members trust the first secret. Protect them like a private key.
+/// `secrets` is the contents of the members' `client_secret_file`. The client is identified by `name`. It cannot use
+/// the credentials to issue others or to impersonate a member. They remain valid until they expire, the members stop
+/// trusting the first secret, or the name is added to `revoked_clients`. Protect them like a private key.
 ///
 /// # Errors
 ///
 /// The error message names the invalid argument. It never contains the secret.
-pub fn issue_credentials(cluster: &str, secrets: &str, name: &str, is_read_only: bool) -> Result<String, String> {
+pub fn issue_credentials(
+    cluster: &str,
+    secrets: &str,
+    name: &str,
+    permissions: &Permissions,
+) -> Result<String, String> {
+    permissions.check()?;
     ClusterId::new(cluster).ok_or_else(|| format!("the cluster name must be {}", ClusterId::FORM))?;
     let name = ClientName::new(name).ok_or_else(|| format!("invalid client name: expected {}", ClientName::FORM))?;
-    let subject = if is_read_only { Subject::Reader(name) } else { Subject::Client(name) };
-    credentials::issue(secrets.as_bytes(), &Owner { cluster: cluster.into(), subject })
+    let subject = if permissions.is_read_only { Subject::Reader(name) } else { Subject::Client(name) };
+    credentials::issue(secrets.as_bytes(), &Owner { cluster: cluster.into(), subject }, permissions)
         .map_err(|error| format!("invalid secret: {error}"))
 }

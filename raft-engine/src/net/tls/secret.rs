@@ -7,6 +7,7 @@
 //! 256-bit secrets are accepted, and the encoding includes a checksum that rules out passwords.
 
 use std::fmt;
+use std::time::Duration;
 
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -163,14 +164,15 @@ impl Authority {
             uri,
             "libraft server",
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],
+            None,
         )?;
         Ok((certificate.der().clone(), PrivateKeyDer::Pkcs8(key.serialize_der().into())))
     }
 
     /// Issues a certificate and a new private key, in PEM format, for the client with this URI. The certificate is not
-    /// valid for server authentication.
-    pub(super) fn issue_to_client(&self, uri: &str) -> Result<String, rcgen::Error> {
-        let (certificate, key) = self.sign(uri, "libraft client", vec![ExtendedKeyUsagePurpose::ClientAuth])?;
+    /// valid for server authentication. It expires at `end`, measured from the Unix epoch.
+    pub(super) fn issue_to_client(&self, uri: &str, end: Option<Duration>) -> Result<String, rcgen::Error> {
+        let (certificate, key) = self.sign(uri, "libraft client", vec![ExtendedKeyUsagePurpose::ClientAuth], end)?;
         Ok(certificate.pem() + &key.serialize_pem())
     }
 
@@ -179,10 +181,14 @@ impl Authority {
         uri: &str,
         name: &str,
         uses: Vec<ExtendedKeyUsagePurpose>,
+        end: Option<Duration>,
     ) -> Result<(rcgen::Certificate, KeyPair), rcgen::Error> {
         let mut key = [0; 32];
         getrandom::fill(&mut key).map_err(|_| rcgen::Error::KeyGenerationUnavailable)?;
         let (key, mut params) = (key_pair(&key)?, timeless());
+        if let Some(end) = end {
+            params.not_after = date_time_ymd(1970, 1, 1) + Duration::from_secs(end.as_secs());
+        }
 
         // Strict verifiers, such as Python's `ssl` module, require this extension.
         params.use_authority_key_identifier_extension = true;

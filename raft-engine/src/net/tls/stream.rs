@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::io::{self, BufRead, IoSlice, Write};
 
 use bytes::{Buf, Bytes, BytesMut};
-use raft_proto::types::Subject;
+use raft_proto::types::{Restrictions, Subject};
 use rustls::pki_types::{ServerName, UnixTime};
 use rustls::{ClientConnection, Connection, ServerConnection};
 
@@ -74,6 +74,12 @@ impl Session {
     pub(crate) fn peer(&self, credentials: &Credentials) -> Result<Subject, String> {
         let certificates = self.tls.peer_certificates().unwrap_or_default();
         credentials.trust.check(certificates, self.peer_side, self.presented_at).map_err(|error| explain(&error))
+    }
+
+    /// Returns the restrictions in the certificate of a peer that [`Session::peer`] has accepted.
+    pub(crate) fn restrictions(&self, credentials: &Credentials) -> Result<Restrictions, String> {
+        let certificates = self.tls.peer_certificates().unwrap_or_default();
+        credentials.trust.restrictions(certificates, self.peer_side).map_err(|error| explain(&error))
     }
 
     /// Decrypts received bytes and appends the result to `plaintext`. After an error, nothing more can be received, and

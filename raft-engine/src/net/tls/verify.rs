@@ -2,8 +2,9 @@
 //! handshake signature, but not the URI. This module adds the URI check for both inbound and outbound connections.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use raft_proto::types::Subject;
+use raft_proto::types::{Restrictions, Subject, WallTime};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature};
@@ -15,11 +16,14 @@ use rustls::{
     SignatureScheme,
 };
 
-use super::identity::Uris;
+use super::identity::{Scope, Uris};
 
 /// Maximum number of intermediate certificates that a peer may present. rustls tries every path through them before the
 /// peer has proved that it holds a key, which takes seconds with hundreds of forged certificates.
 const MAX_INTERMEDIATES: usize = 3;
+
+/// The year 9000. Verifying a certificate at this time reveals its expiry date, unless it never expires.
+pub(super) const FAR_FUTURE: Duration = Duration::from_secs(7030 * 365 * 24 * 3600);
 
 /// The side of a connection that presents a certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -82,7 +86,29 @@ impl Trust {
         now: UnixTime,
     ) -> Result<Subject, Error> {
         let (certificate, others) = certificates.split_first().ok_or(Error::NoCertificatesPresented)?;
-        self.check_one(certificate, others, side, now)
+        self.check_one(certificate, others, side, now).map(|(subject, _)| subject)
+    }
+
+    /// Returns the restrictions of a certificate chain that has passed [`Trust::check`].
+    pub(super) fn restrictions(&self, certificates: &[CertificateDer<'_>], side: Side) -> Result<Restrictions, Error> {
+        let (certificate, others) = certificates.split_first().ok_or(Error::NoCertificatesPresented)?;
+
+        // Each failure reveals the expiry of one certificate. Go back in time until the whole chain is valid.
+        let mut end = None;
+        loop {
+            let at = end.unwrap_or(FAR_FUTURE);
+            match self.check_one(certificate, others, side, UnixTime::since_unix_epoch(at)) {
+                Ok((_, scope)) => {
+                    return Ok(Restrictions { groups: scope.groups, expires_at: end.map(|end| WallTime(0) + end) });
+                }
+                Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }))
+                    if not_after.as_secs() < at.as_secs() =>
+                {
+                    end = Some(Duration::from_secs(not_after.as_secs()));
+                }
+                Err(error) => return Err(error),
+            }
+        }
     }
 
     /// Verifies an end-entity certificate, using `others` as intermediates.
@@ -92,7 +118,7 @@ impl Trust {
         others: &[CertificateDer<'_>],
         side: Side,
         now: UnixTime,
-    ) -> Result<Subject, Error> {
+    ) -> Result<(Subject, Scope), Error> {
         if others.len() > MAX_INTERMEDIATES {
             return Err(refusal(Refusal::TooMany(others.len())));
         }
@@ -100,7 +126,7 @@ impl Trust {
         let mut reason = Error::InvalidCertificate(CertificateError::UnknownIssuer);
         for anchor in &self.anchors {
             match self.check_by(anchor, certificate, others, side, now) {
-                Ok(subject) => return Ok(subject),
+                Ok(identity) => return Ok(identity),
                 // Prefer the error from the authority that issued the certificate, which is more specific.
                 Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => (),
                 Err(error) => reason = error,
@@ -116,7 +142,7 @@ impl Trust {
         others: &[CertificateDer<'_>],
         side: Side,
         now: UnixTime,
-    ) -> Result<Subject, Error> {
+    ) -> Result<(Subject, Scope), Error> {
         match side {
             Side::Dialer => anchor.client_verifier.verify_client_cert(certificate, others, now).map(drop)?,
             Side::Acceptor => {
@@ -131,7 +157,7 @@ impl Trust {
 
         // Require exactly one URI, because a certificate with two could identify two servers.
         let only = if let [uri] = named[..] { Some(uri) } else { None };
-        only.and_then(|uri| anchor.uris.subject(uri)).ok_or_else(|| {
+        only.and_then(|uri| anchor.uris.parse(uri)).ok_or_else(|| {
             let named: Vec<String> = named.iter().map(|uri| uri.escape_debug().take(200).collect()).collect();
             let named = if named.is_empty() { "no URI".to_owned() } else { named.join(" and ") };
             refusal(Refusal::OtherName { named, expected: anchor.uris.describe() })

@@ -217,3 +217,13 @@ fn calls_fail_when_all_members_reject_permanently() {
     }
     assert!(matches!(scene.outcomes()[..], [Outcome::NotApplied(NotApplied::Denied(_))]));
 }
+
+#[test]
+fn a_denial_fails_calls_without_waiting_for_the_other_members() {
+    let mut scene = Scene::new();
+    scene.after(0);
+    scene.client.closed(scene.now, scene.connection, false, "reset");
+    scene.propose(1);
+    scene.greet(frame(&Greeting::Denied { text: "revoked".into() }));
+    assert_eq!(scene.outcomes(), [Outcome::NotApplied(NotApplied::Denied("revoked".into()))]);
+}

@@ -75,6 +75,7 @@ fn the_frames_between_client_and_member_are_pinned() {
     assert_frame(&frame(&Reply::View(view())), &format!("01000000 {members}"));
     assert_frame(&frame(&Greeting::Refused { is_final: true, text: "x".into() }), "01000000 01 0100000000000000 78");
     assert_frame(&frame(&Greeting::Deleted), "02000000");
+    assert_frame(&frame(&Greeting::Denied { text: "no".into() }), "03000000 0200000000000000 6e6f");
 
     for (_, request, digits) in requests() {
         assert_frame(&frame(&Call { id: 4, request }), &format!("0400000000000000 {digits}"));

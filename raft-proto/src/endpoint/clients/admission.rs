@@ -145,6 +145,9 @@ impl Endpoint {
     ) -> Result<(Party, Option<wire::View>), Greeting> {
         let refuse = |text: String| Err(refusal(true, text));
         let is_own_cluster = ClusterId::new(cluster).is_some_and(|it| it == self.shared.server.me.cluster);
+        if is_own_cluster {
+            self.check_access(now, id, &party, authenticated)?;
+        }
 
         match (party, id.is_from_client(), authenticated) {
             (wire::Party::Client { .. }, false, _) => {

@@ -11,7 +11,7 @@ use bytes::{Buf, Bytes};
 
 use crate::client::OperatorRequest;
 use crate::client::wire::{FrameSplitter, MAX_FRAME_BYTES, MAX_HELLO_BYTES, PREFACE, Violation};
-use crate::types::{ClientName, ConnectionId, GroupId, RequestId, SessionId, Subject, Time};
+use crate::types::{ClientName, ConnectionId, GroupId, RequestId, Restrictions, SessionId, Subject, Time};
 
 /// The memory reserved for each connection, in bytes.
 pub(super) const RESERVE_BYTES: usize = 16 << 10;
@@ -86,6 +86,7 @@ pub(super) struct Caller {
 
 pub(super) struct Connection {
     pub(super) party: Party,
+    pub(super) restrictions: Restrictions,
     pub(super) splitter: FrameSplitter,
     /// The size of the partially received call, once it has been admitted.
     pub(super) arriving_bytes: usize,
@@ -109,6 +110,7 @@ impl Connection {
         let party = Party::Unknown { authenticated, preface: 0 };
         Self {
             party,
+            restrictions: Restrictions::default(),
             splitter,
             arriving_bytes,
             open,

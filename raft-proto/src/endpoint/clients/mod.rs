@@ -8,6 +8,7 @@
 //! | Topic | File |
 //! |---|---|
 //! | Admitting and evicting connections | `admission.rs` |
+//! | Scope, expiry and revocation of credentials | `access.rs` |
 //! | Per-connection memory use and limits | `connection.rs` |
 //! | Routing commands and queries through the group | `calls.rs` |
 //! | Operator requests | `operators.rs` |
@@ -17,6 +18,7 @@
 //! Architecture invariant: an idle connection adds no cost to an iteration. Only the *sweep*, which runs once per
 //! second, visits every connection.
 
+mod access;
 mod admission;
 mod calls;
 mod connection;
@@ -28,6 +30,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use self::access::Expiries;
 pub use self::admission::SLOTS_WHILE_SCARCE;
 use self::calls::{Gathered, Pending};
 use self::connection::{Caller, Connection, Party};
@@ -51,6 +54,7 @@ pub(super) struct Clients {
     unknown: [BTreeSet<ConnectionId>; 2],
     /// The number of connections per client name.
     names: BTreeMap<ClientName, usize>,
+    expiries: Expiries,
     /// The groups that have clients.
     served: BTreeMap<GroupId, Served>,
     /// The calls received in this iteration, which are submitted to their groups when it ends.
@@ -172,6 +176,7 @@ impl Clients {
 impl Endpoint {
     /// Processes bytes received from a client or operator.
     pub(super) fn on_client_bytes(&mut self, now: Time, id: ConnectionId, mut bytes: Bytes) {
+        self.close_if_expired(now, id);
         if let Err(violation) = self.take_frames(now, id, &mut bytes) {
             if self.clients.unknown[1].contains(&id) {
                 // A TLS client cannot parse this greeting, so it also detects the mismatch immediately.
@@ -271,7 +276,7 @@ impl Endpoint {
         let mut served = std::mem::take(&mut self.clients.served);
         served.retain(|group, served| self.refresh(*group, served));
 
-        let (mut next, mut expired, mut outdated) = (Time::NEVER, Vec::new(), Vec::new());
+        let (mut next, mut expired, mut outdated) = (self.sweep_credentials(now), Vec::new(), Vec::new());
         for (&id, connection) in &self.clients.connections {
             let mut deadline = connection.deadline();
             if let Party::Client(client) = &connection.party {

@@ -459,6 +459,10 @@ NATIVE(jlong, lineage)(JNIEnv *env, jclass class, jlong client) {
     return (jlong)raft_client_lineage((raft_client *)(intptr_t)client);
 }
 
+NATIVE(jlong, credentialsExpiry)(JNIEnv *env, jclass class, jlong client) {
+    return (jlong)raft_client_credentials_expiry((raft_client *)(intptr_t)client);
+}
+
 NATIVE(void, closeClient)(JNIEnv *env, jclass class, jlong client) {
     raft_client_close((raft_client *)(intptr_t)client);
 }

@@ -9,7 +9,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use raft_proto::types::{ServerId, Subject};
+use raft_proto::types::{Restrictions, ServerId, Subject, WallTime};
 use rustls::pki_types::{CertificateDer, UnixTime};
 
 use self::company::Company;
@@ -312,6 +312,23 @@ fn a_server_does_not_open_with_the_wrong_credentials() {
     let mut lone = Sources::default();
     lone.set_certificate(company.path("1.pem"));
     assert!(lone.check().unwrap_err().contains("require tls_ca"));
+}
+
+#[test]
+fn a_certificate_from_any_authority_carries_its_groups_and_expiry() {
+    let company = Company::new();
+    company.issue("1", &["raft://shop/1"], 9999);
+    company.issue_below(1, "web", &["raft://shop/client/web/groups/2.7"], 2200);
+    let web = Owner { cluster: "shop".into(), subject: Subject::Client(ClientName::new("web").unwrap()) };
+    let member = load(&from_files(&company, "1"), &owner(1));
+    let (dialer, acceptor) = handshake(&load(&from_files(&company, "web"), &web), &member);
+
+    // The start of December 31, 2200.
+    let expires_at = Some(WallTime(0) + Duration::from_secs(84_370 * 24 * 3600));
+    let groups = Some(vec![GroupId(2), GroupId(7)]);
+    assert_eq!(acceptor.peer(), Ok(web.subject));
+    assert_eq!(acceptor.session.restrictions(&member), Ok(Restrictions { groups, expires_at }));
+    assert_eq!(dialer.session.restrictions(&member), Ok(Restrictions::default()));
 }
 
 #[test]

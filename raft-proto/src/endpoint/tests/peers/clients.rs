@@ -22,19 +22,19 @@ pub(super) fn frames(calls: impl IntoIterator<Item = (u64, Request)>) -> Bytes {
     bytes.into()
 }
 
-fn name(text: &str) -> ClientName {
+pub(super) fn name(text: &str) -> ClientName {
     ClientName::new(text).unwrap()
 }
 
-fn at_client_port(number: u64) -> ConnectionId {
+pub(super) fn at_client_port(number: u64) -> ConnectionId {
     ConnectionId(ConnectionId::FIRST_CLIENT.0 + 2 * number)
 }
 
-fn propose(sequence: u64, command: impl Into<Bytes>) -> (u64, Request) {
+pub(super) fn propose(sequence: u64, command: impl Into<Bytes>) -> (u64, Request) {
     (sequence, Request::Propose { sequence, lowest_outstanding: 1, min_version: 0, command: command.into() })
 }
 
-fn query(id: u64, wait_ms: u64, request: impl Into<Bytes>) -> (u64, Request) {
+pub(super) fn query(id: u64, wait_ms: u64, request: impl Into<Bytes>) -> (u64, Request) {
     (id, Request::Query { consistency: Consistency::Linearizable, wait_ms, request: Some(request.into()) })
 }
 
@@ -59,7 +59,7 @@ impl Cluster {
         dialer
     }
 
-    fn send_bytes(&mut self, dialer: &Dialer, bytes: Bytes) {
+    pub(super) fn send_bytes(&mut self, dialer: &Dialer, bytes: Bytes) {
         self.handle(dialer.server, Event::Received { connection: dialer.connection, bytes });
         self.settle();
     }
@@ -106,7 +106,7 @@ impl Cluster {
         (client, session)
     }
 
-    fn held_bytes(&mut self, server: u64) -> u64 {
+    pub(super) fn held_bytes(&mut self, server: u64) -> u64 {
         self.endpoint(server).server_status().clients.held_bytes
     }
 }

@@ -1,5 +1,6 @@
 //! Tests for traffic from members, unknown peers, clients and operators, and for the resources that it may consume.
 
+mod access;
 mod capacity;
 mod clients;
 mod dials;

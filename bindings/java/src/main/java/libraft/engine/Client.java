@@ -72,6 +72,12 @@ public final class Client implements AutoCloseable {
     public long lineage() { return Native.lineage(handle); }
 
     /**
+     * Returns when the client's credentials expire, in seconds since the Unix epoch, or 0 if they never do. Reads the
+     * credential files, so the result reflects a renewal.
+     */
+    public long credentialsExpiry() { return Native.credentialsExpiry(handle); }
+
+    /**
      * Closes the client. Pending requests fail with {@link Status#CLOSED}; commands that were already sent have an
      * unknown outcome. Blocks until their dependent stages have run, unless called on a library thread.
      */

@@ -168,6 +168,8 @@ final class Native {
 
     static native long lineage(long client);
 
+    static native long credentialsExpiry(long client);
+
     static native void closeClient(long client);
 
     static native void freeClient(long client);

@@ -1,0 +1,141 @@
+//! Tests for the scope, expiry and revocation of credentials.
+
+use std::time::Duration;
+
+use super::clients::{Dialer, at_client_port, name, propose, query};
+use crate::client::wire::{End, Party, Request};
+use crate::client::{Heard, Link, OperatorRequest};
+use crate::endpoint::tests::{Cluster, ConnectionId, Event, GROUP, cluster_id};
+use crate::endpoint::{HostEvent, Settings};
+use crate::types::{GroupId, Restrictions, Subject, WallTime};
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+const START: WallTime = WallTime(1 << 60);
+
+fn expiring(period: Duration) -> Restrictions {
+    Restrictions { groups: None, expires_at: Some(START + period) }
+}
+
+impl Cluster {
+    fn set_date(&mut self, time: WallTime) {
+        let now = self.now;
+        self.endpoint(1).set_wall_clock(now, time);
+    }
+
+    /// Sends a hello with a restricted certificate, and returns the greeting.
+    fn greet(&mut self, connection: ConnectionId, subject: Subject, restrictions: Restrictions) -> (Dialer, Heard) {
+        let party = match subject {
+            Subject::Operator => Party::Operator { server: None },
+            _ => Party::Client { group: GROUP, name: None, writes: true },
+        };
+        let mut dialer = self.accept(1, connection, Some(subject));
+        self.handle(1, Event::Restricted { connection, restrictions });
+        self.send_bytes(&dialer, Link::new(&cluster_id(), party, None).take_output().unwrap());
+
+        let greeting = self.replies(&mut dialer).remove(0).unwrap();
+        (dialer, greeting)
+    }
+
+    fn greet_client(&mut self, number: u64, own: &str, restrictions: Restrictions) -> (Dialer, Heard) {
+        self.greet(at_client_port(number), Subject::Client(name(own)), restrictions)
+    }
+
+    fn revoke(&mut self, names: &[&str]) {
+        let revoked_clients = names.iter().map(|text| name(text)).collect();
+        let settings = Settings { revoked_clients, ..self.endpoint(1).shared.settings.clone() };
+        self.handle(1, Event::Configure(Box::new(settings)));
+        self.settle();
+    }
+
+    fn expiry_warnings(&self) -> Vec<&str> {
+        let warnings = self.servers[&1].host_events.iter().filter_map(|event| match event {
+            HostEvent::Warning { message, .. } => Some(message.as_str()),
+            _ => None,
+        });
+        warnings.filter(|message| message.contains("expire in")).collect()
+    }
+}
+
+#[test]
+fn credentials_are_valid_only_for_their_groups() {
+    let mut cluster = Cluster::new(1);
+    let (other, only) = (GroupId(GROUP.0 + 1), |groups| Restrictions { groups: Some(groups), expires_at: None });
+    assert!(matches!(cluster.greet_client(0, "web", only(vec![other, GROUP])).1, Heard::Welcome { .. }));
+
+    let (_, greeting) = cluster.greet_client(1, "web", only(vec![other]));
+    assert!(matches!(greeting, Heard::Denied { text } if text.contains("do not cover group")));
+}
+
+#[test]
+fn no_call_is_accepted_after_the_credentials_expire() {
+    let mut cluster = Cluster::new(1);
+    cluster.set_date(START);
+    let (mut client, _) = cluster.greet_client(0, "web", expiring(DAY));
+    let (mut operator, _) = cluster.greet(ConnectionId(2_000_001), Subject::Operator, expiring(DAY));
+    let health = || [(1, Request::Operate { group: GROUP, request: OperatorRequest::Health })];
+    cluster.call(&client, [(0, Request::Session(None))]);
+    cluster.call(&operator, health());
+    cluster.advance(200);
+    assert!(matches!(cluster.ends(&mut client)[..], [(0, End::Session { .. })]));
+    assert!(matches!(cluster.ends(&mut operator)[..], [(1, End::Operated(_))]));
+
+    // The clock jumps, so that no sweep runs between the expiry and the calls.
+    cluster.set_date(START + DAY);
+    cluster.call(&client, [propose(1, "late")]);
+    cluster.call(&operator, health());
+    assert_eq!([cluster.replies(&mut client), cluster.replies(&mut operator)], [[None], [None]]);
+    assert_eq!(cluster.applied(1).len(), 0);
+
+    let (_, greeting) = cluster.greet_client(1, "web", expiring(DAY));
+    assert!(matches!(greeting, Heard::Refused { is_final: true, text } if text.contains("have expired")));
+}
+
+#[test]
+fn a_waiting_query_ends_when_the_credentials_expire() {
+    let mut cluster = Cluster::new(1);
+    cluster.set_date(START);
+    let (mut client, _) = cluster.greet_client(0, "web", expiring(Duration::from_millis(2_500)));
+    cluster.call(&client, [query(1, 60_000, "wait")]);
+
+    cluster.advance(2_400);
+    assert_eq!(cluster.replies(&mut client), []);
+    cluster.advance(200);
+    assert_eq!((cluster.replies(&mut client), cluster.held_bytes(1)), (vec![None], 0));
+}
+
+#[test]
+fn revoking_a_name_closes_its_connections_and_rejects_new_ones() {
+    let mut cluster = Cluster::new(1);
+    let (mut web, _) = cluster.greet_client(0, "web", Restrictions::default());
+    let (mut batch, _) = cluster.greet_client(1, "batch", Restrictions::default());
+    cluster.call(&web, [query(1, 60_000, "wait")]);
+
+    cluster.revoke(&["web"]);
+    assert_eq!((cluster.replies(&mut web), cluster.replies(&mut batch)), (vec![None], vec![]));
+    assert_eq!(cluster.held_bytes(1), 0);
+    for (number, subject) in [(2, Subject::Client(name("web"))), (3, Subject::Reader(name("web")))] {
+        let (_, greeting) = cluster.greet(at_client_port(number), subject, Restrictions::default());
+        assert!(matches!(greeting, Heard::Denied { text } if text.contains("revoked")));
+    }
+
+    cluster.revoke(&[]);
+    assert!(matches!(cluster.greet_client(4, "web", Restrictions::default()).1, Heard::Welcome { .. }));
+}
+
+#[test]
+fn the_server_warns_once_per_name_before_credentials_expire() {
+    let mut cluster = Cluster::new(1);
+    cluster.set_date(START);
+    let (first, _) = cluster.greet_client(0, "batch", expiring(20 * DAY));
+    for number in 1..3 {
+        cluster.greet_client(number, "web", expiring(30 * DAY));
+    }
+    assert_eq!(cluster.endpoint(1).earliest_client_expiry(), Some(START + 20 * DAY));
+    assert_eq!(cluster.expiry_warnings(), [""; 0]);
+
+    cluster.handle(1, Event::Closed { connection: first.connection, refused: false });
+    cluster.set_date(START + 19 * DAY);
+    cluster.advance(5_000);
+    assert_eq!(cluster.endpoint(1).earliest_client_expiry(), Some(START + 30 * DAY));
+    assert!(matches!(cluster.expiry_warnings()[..], [text] if text.contains("client web expire in 10 days")));
+}
