@@ -27,6 +27,7 @@ RESULT_LOST = 7
 
 GREETING_REFUSED = 1
 GREETING_DELETED = 2
+REPLY_ANSWER = 0
 REPLY_VIEW = 1
 LINEARIZABLE = 0
 
@@ -53,6 +54,10 @@ class Unknown(Exception):
 
 def _length_prefixed(data):
     return struct.pack("<Q", len(data)) + data
+
+
+def _milliseconds_until(deadline):
+    return max(1, int((deadline - time.monotonic()) * 1000))
 
 
 def _frame(data):
@@ -106,7 +111,7 @@ class Client:
                 # The outcome is unknown until a response arrives.
                 was_in_doubt = in_doubt
                 in_doubt = True
-                header = struct.pack("<IQQI", PROPOSE, sequence, sequence, 0)
+                header = struct.pack("<IQQIQ", PROPOSE, sequence, sequence, 0, _milliseconds_until(deadline))
                 kind, fields = self._call(header + _length_prefixed(command), deadline)
                 if kind == SESSION_ENDED:
                     self._session = None
@@ -128,8 +133,10 @@ class Client:
         for deadline in self._attempts(timeout):
             with self._disconnect_on_error():
                 self._connect(deadline)
-                wait_ms = max(1, int((deadline - time.monotonic()) * 1000)) if wait else 0
-                header = struct.pack("<IIQB", QUERY, LINEARIZABLE, wait_ms, 1)
+                left_ms = _milliseconds_until(deadline)
+                # A waiting query runs once more when its wait time has passed, so it must not expire at that moment.
+                wait_ms, timeout_ms = (left_ms, left_ms + 1000) if wait else (0, left_ms)
+                header = struct.pack("<IIQQB", QUERY, LINEARIZABLE, wait_ms, timeout_ms, 1)
                 kind, fields = self._call(header + _length_prefixed(request), deadline)
                 if kind in (DONE, REJECTED, FAILED):
                     return self._result(kind, fields)
@@ -248,10 +255,13 @@ class Client:
             if reply is None:
                 if probe or time.monotonic() >= deadline:
                     raise TimeoutError("no response")
-                probe = self._send(struct.pack("<IIQB", QUERY, LINEARIZABLE, 0, 0))
-            elif reply.number("I") == REPLY_VIEW:
+                probe = self._send(struct.pack("<IIQQB", QUERY, LINEARIZABLE, 0, 0, 0))
+                continue
+
+            reply_kind = reply.number("I")
+            if reply_kind == REPLY_VIEW:
                 self._update_view(reply)
-            else:
+            elif reply_kind == REPLY_ANSWER:
                 call_id = reply.number()
                 kind = reply.number("I")
                 if call_id == call:

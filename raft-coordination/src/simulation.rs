@@ -277,7 +277,7 @@ impl Run<'_> {
     fn serve_watches(&mut self, now: Duration, process: usize, revision: u64) {
         let now = Time(0) + now;
         self.programs[process].queries.expire(now);
-        while let Some(query) = self.programs[process].queries.next_ready() {
+        while let Some(query) = self.programs[process].queries.next_ready(now) {
             if let Some(which) = self.watch_requests.iter().position(|&id| id == query.request_id.0) {
                 self.counts.woken_watches += u64::from(query.wait_until.is_some());
                 self.watch(process, which, query, revision);
@@ -289,7 +289,7 @@ impl Run<'_> {
             if revision == self.read_revision && self.rng.u16(..[8, 400, 60][which]) == 0 {
                 let request_id = RequestId(self.watch_requests.iter().max().unwrap() + 1);
                 let wait_until = Some(now + Duration::from_millis(self.rng.u64(..50)));
-                let query = PendingQuery { request_id, request: None, client: None, wait_until, waited_through: 0 };
+                let query = PendingQuery::local(request_id, None, wait_until, Time::NEVER);
                 self.watch_requests[which] = request_id.0;
                 self.watch(process, which, query, revision);
             }

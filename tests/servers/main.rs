@@ -12,6 +12,7 @@ mod coordination;
 mod digests;
 mod disk;
 mod exactly_once;
+mod fairness;
 mod futures;
 mod named;
 mod operators;

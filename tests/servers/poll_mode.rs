@@ -89,6 +89,19 @@ fn the_server_continues_while_the_application_holds_a_task() {
 }
 
 #[test]
+fn commands_answered_in_an_earlier_part_of_a_batch_do_not_complete_again() {
+    let (_cluster, server, group) = start();
+    submit(&group, 0..20);
+    let first = next_task(&server);
+    assert_eq!(commands(&first), 16);
+    first.complete(TaskResult::Changed(Deadline::NEVER));
+    drop(next_task(&server));
+
+    let Ok(Some(Polled::Completions(_, ended))) = poll(&server, BOUND) else { panic!("no completions") };
+    assert!(ended.iter().map(|completion| completion.tag).eq(16..20), "{ended:?}");
+}
+
+#[test]
 fn a_task_that_is_dropped_stops_its_group() {
     let (_cluster, server, group) = start();
     submit(&group, 1..2);

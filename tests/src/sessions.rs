@@ -33,7 +33,7 @@ impl Session {
         let lowest_outstanding = self.lowest_outstanding;
         let proposals = (lowest_outstanding..).zip(commands).map(|(sequence, command)| {
             let command = Bytes::copy_from_slice(command.as_bytes());
-            Request::Propose { sequence, lowest_outstanding, min_version: 0, command }
+            Request::Propose { sequence, lowest_outstanding, min_version: 0, timeout_ms: 0, command }
         });
         call(member, &Vec::from_iter([Request::Session(self.id)].into_iter().chain(proposals)))
     }

@@ -1,4 +1,5 @@
-//! Executes, in order, the state machine work that the event loop produces.
+//! Executes the state machine work that the event loop produces. Each group's work stays in order, and the groups that
+//! have work take [turns](Turn).
 //!
 //! A server has two [`Dispatcher`]s. One holds the callback-based state machines, which are called by whichever thread
 //! takes that dispatcher from the [`Queue`]. The other holds the groups in poll mode (`poll.rs`).
@@ -7,8 +8,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_proto::apply;
-use raft_proto::types::{Entry, GroupId, Time};
+use raft_proto::apply::{self, Turn};
+use raft_proto::types::{Entry, GroupId, Time, Trim};
 
 use super::host::Ready;
 use super::input::Input;
@@ -29,6 +30,10 @@ const MAX_UNREPORTED_BYTES: usize = 1 << 20;
 /// check.
 const FIRST_COMMANDS: usize = 16;
 
+/// A call returns this long after it has first accepted additional work, so that a steady load cannot keep it running
+/// forever.
+const MAX_OVERTIME: Duration = Duration::from_millis(100);
+
 /// The queue from the event loop to the dispatching thread.
 pub(crate) type Queue = WorkQueue<Work, Box<Dispatcher>, Option<Arc<Signal>>>;
 
@@ -36,6 +41,10 @@ pub(crate) type Queue = WorkQueue<Work, Box<Dispatcher>, Option<Arc<Signal>>>;
 pub(crate) struct Dispatcher {
     pub(super) resources: MachineResources,
     pub(super) machines: BTreeMap<GroupId, Machine>,
+    /// The groups that may have work, in the order of their turns.
+    scheduled: VecDeque<GroupId>,
+    /// The turn of the first scheduled group.
+    turn: Turn,
     /// The final items of poll-mode groups that have been stopped or deleted.
     pub(super) ended: Vec<Ready>,
     /// The number of bytes applied since the loop was last woken to learn of the progress.
@@ -46,16 +55,15 @@ pub(crate) struct Dispatcher {
 #[derive(Debug)]
 pub(crate) struct Closing;
 
-/// The unused part of an [`ApplyBudget`]: a command count and a deadline.
-struct RemainingBudget {
-    commands: usize,
-    until: Time,
-}
-
-impl RemainingBudget {
-    fn is_used_up(&self, shared: &Shared) -> bool {
-        self.commands == 0 || self.until != Time::NEVER && shared.clock.now() >= self.until
-    }
+/// The result of [`Dispatcher::step`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Step {
+    /// The group's state machine has a task to run.
+    Task,
+    /// Work was processed that did not result in a task.
+    Processed,
+    /// There was nothing to do.
+    Nothing,
 }
 
 /// Executes as much queued work as the budget allows. Returns the number of commands and other work items processed.
@@ -80,113 +88,198 @@ pub(crate) fn dispatch(
 /// All callbacks are invoked from here. Returns the number of commands and other work items processed.
 pub(crate) fn execute(
     mut dispatcher: Box<Dispatcher>,
-    mut work: VecDeque<Work>,
+    work: VecDeque<Work>,
     budget: ApplyBudget,
     shared: &Shared,
     queue: &Queue,
 ) -> usize {
-    let commands = budget.commands.max(1);
-    let mut remaining = RemainingBudget { commands, until: shared.clock.now() + budget.time };
-
-    while let Some(next) = work.pop_front() {
-        let before = remaining.commands;
-        let unfinished = caught(|| {
-            let group = dispatcher.take(next, shared)?;
-            let is_done = dispatcher.call(group, &mut remaining, shared);
-            if is_done { None } else { Some(group) }
-        });
-        match unfinished {
-            Ok(Some(group)) => work.push_front(Work::Resume { group }),
-            Ok(None) => (),
-            Err(defect) => dispatcher.stop(&defect, shared),
-        }
-
-        // Every work item costs at least one command, even if it produced no task.
-        remaining.commands = remaining.commands.min(before - 1);
-        if remaining.is_used_up(shared) {
-            break;
-        }
+    let mut processed = 0;
+    if let Err(defect) = caught(|| dispatcher.run(work, budget, &mut processed, shared, queue)) {
+        dispatcher.stop(&defect, shared);
     }
 
     dispatcher.notify_loop(shared);
+    let work = dispatcher.scheduled.front().map(|_| Work::Continue).into_iter().collect();
     if queue.give_back(dispatcher, work) && shared.dispatch == Dispatch::Threaded {
         // The loop may have checked for work while this thread held the dispatcher.
         shared.inbox.wake();
     }
-    commands - remaining.commands
+    processed
 }
 
 impl Dispatcher {
     pub(crate) fn new(resources: MachineResources) -> Self {
-        Self { resources, machines: BTreeMap::new(), ended: Vec::new(), unreported_bytes: 0 }
+        let (machines, scheduled, turn, ended) = Default::default();
+        Self { resources, machines, scheduled, turn, ended, unreported_bytes: 0 }
     }
 
-    /// Processes one work item. Returns the group that may now have tasks, if there is one.
-    pub(super) fn take(&mut self, work: Work, shared: &Shared) -> Option<GroupId> {
-        match work {
-            Work::Start { cell, host, state } => {
-                let group = cell.id;
-                self.machines.insert(group, Machine::new(cell, host, state));
-                Some(group)
+    /// Accepts `work` and runs callbacks until none is left or the budget is exhausted. Counts what it has done in
+    /// `processed`.
+    fn run(
+        &mut self,
+        work: VecDeque<Work>,
+        budget: ApplyBudget,
+        processed: &mut usize,
+        shared: &Shared,
+        queue: &Queue,
+    ) {
+        let mut now = shared.clock.now();
+        let (commands, mut until, mut intake) = (budget.commands.max(1), now + budget.time, Turn::begin(now));
+        let first_commands = if until == Time::NEVER { usize::MAX } else { FIRST_COMMANDS };
+        let mut max_commands = first_commands;
+        self.accept(work, shared);
+
+        while let Some(group) = self.next_group(now, shared) {
+            let count = match (self.step(group, shared), self.machines.get_mut(&group)) {
+                (Step::Task, Some(machine)) => {
+                    machine.call(max_commands.min(commands - *processed), &mut self.resources, shared)
+                }
+                (step, _) => usize::from(step == Step::Processed),
+            };
+            self.end_turn_if_idle(group, shared);
+            *processed += count;
+            max_commands = if count == max_commands { count.saturating_mul(2) } else { first_commands };
+            if self.scheduled.is_empty() {
+                return;
             }
-            Work::Close { group } => {
-                let machine = self.machines.get_mut(&group)?;
+
+            now = shared.clock.now();
+            if *processed >= commands || now >= until {
+                break;
+            }
+            if intake.pass(now) {
+                self.notify_loop(shared);
+                let Some(more) = queue.take_more() else { break };
+                if !more.is_empty() {
+                    until = until.min(now + MAX_OVERTIME);
+                }
+                self.accept(more, shared);
+            }
+        }
+        self.flush(shared);
+    }
+
+    /// Appends work to the backlogs of its groups, and schedules them.
+    pub(super) fn accept(&mut self, work: impl IntoIterator<Item = Work>, shared: &Shared) {
+        for work in work {
+            match (work.group(), work) {
+                (Some(group), work) => self.accept_for(group, work, shared),
+                (None, Work::Event(event)) => {
+                    for group in self.machines.keys().copied().collect::<Vec<_>>() {
+                        self.accept_for(group, Work::Event(event.clone()), shared);
+                    }
+                }
+                (None, _) => (),
+            }
+        }
+    }
+
+    fn accept_for(&mut self, group: GroupId, work: Work, shared: &Shared) {
+        let Some(machine) = self.machines.get_mut(&group) else { return self.process(group, work, shared) };
+        machine.backlog.push_back(work);
+        if !std::mem::replace(&mut machine.is_scheduled, true) {
+            self.scheduled.push_back(group);
+        }
+    }
+
+    /// Returns the group whose turn it is, or `None` if no group has work.
+    pub(super) fn next_group(&mut self, now: Time, shared: &Shared) -> Option<GroupId> {
+        self.scheduled.front()?;
+        if self.turn.pass(now) {
+            self.flush(shared);
+            self.scheduled.rotate_left(1);
+        }
+        self.scheduled.front().copied()
+    }
+
+    /// Sends the responses that the group whose turn it is has accumulated.
+    fn flush(&mut self, shared: &Shared) {
+        if let Some(machine) = self.scheduled.front().and_then(|group| self.machines.get_mut(group)) {
+            machine.flush(shared);
+        }
+    }
+
+    /// Passes a group's backlog to its executor, and then either processes one other item or looks for a task.
+    pub(super) fn step(&mut self, group: GroupId, shared: &Shared) -> Step {
+        let mut step = Step::Nothing;
+        while let Some(machine) = self.machines.get_mut(&group) {
+            let work = if step == Step::Nothing || matches!(machine.backlog.front(), Some(Work::Execute { .. })) {
+                machine.next_work()
+            } else {
+                None
+            };
+            let Some(work) = work else {
+                return if machine.advance(&mut self.resources, shared) { Step::Task } else { step };
+            };
+
+            let is_for_executor = matches!(work, Work::Execute { .. });
+            self.process(group, work, shared);
+            step = Step::Processed;
+            if !is_for_executor {
+                break;
+            }
+        }
+        step
+    }
+
+    /// Ends the turn of a group that has no work left.
+    pub(super) fn end_turn_if_idle(&mut self, group: GroupId, shared: &Shared) {
+        let Some(machine) = self.machines.get_mut(&group).filter(|it| it.is_scheduled) else { return };
+        if machine.backlog.is_empty() && machine.is_idle() && !machine.advance(&mut self.resources, shared) {
+            machine.backlog.trim();
+            machine.is_scheduled = false;
+            self.unschedule(group);
+        }
+    }
+
+    fn unschedule(&mut self, group: GroupId) {
+        if let Some(at) = self.scheduled.iter().position(|it| *it == group) {
+            self.scheduled.remove(at);
+            self.turn = Turn::default();
+        }
+    }
+
+    /// Processes one of a group's work items.
+    fn process(&mut self, group: GroupId, work: Work, shared: &Shared) {
+        if let Work::Complete { completions, .. } = &work {
+            shared.has_delivered(completions.len());
+        }
+
+        match (work, self.machines.get_mut(&group)) {
+            (Work::Start { cell, host, state }, _) => _ = self.machines.insert(group, Machine::new(cell, host, state)),
+            (Work::Close { .. }, Some(machine)) => {
                 machine.close(shared);
                 machine.advance(&mut self.resources, shared);
                 self.resources.snapshots.run(snapshots::Task::End(group));
-                Some(group)
             }
-            Work::Forget { group } => {
-                let mut machine = self.machines.remove(&group)?;
-                if machine.needs_end() {
-                    self.ended.extend(machine.take_ready().into_iter().chain([Ready::End(group)]));
-                }
-                machine.release();
-                None
-            }
-            Work::Execute { group, work, requests } => {
+            (Work::Forget { .. }, _) => self.forget(group, shared),
+            (Work::Execute { work, requests, .. }, Some(machine)) => {
                 if let apply::Work::Apply { entries, .. } = &work {
                     self.unreported_bytes += entries.iter().map(Entry::cost_bytes).sum::<usize>();
                 }
-                // A group that failed to start has no handle, and therefore no requests.
-                self.machines.get_mut(&group)?.push(work, requests, shared);
-                Some(group)
+                machine.push(work, requests, shared);
             }
-            Work::Resume { group } => {
-                self.machines.get_mut(&group)?.resume(&self.resources, shared);
-                Some(group)
-            }
-            Work::Complete { group, completions } => {
-                shared.has_delivered(completions.len());
-                self.machines.get_mut(&group)?.deliver(completions, shared);
-                Some(group)
-            }
-            Work::Event(event) => {
-                let concerned = match event.group() {
-                    Some(group) => self.machines.range_mut(group..=group),
-                    None => self.machines.range_mut(..),
-                };
-                for (_, machine) in concerned {
-                    machine.event(&event, shared);
-                }
-                event.group()
-            }
+            (Work::Resume { .. }, Some(machine)) => machine.resume(&self.resources, shared),
+            (Work::Complete { completions, .. }, Some(machine)) => machine.deliver(completions, shared),
+            (Work::Event(event), Some(machine)) => machine.event(&event, shared),
+            // A group that failed to start has no handle, and therefore no requests.
+            (Work::Continue, _) | (_, None) => (),
         }
     }
 
-    /// Runs a group's pending tasks until the budget is exhausted. Returns whether all of them finished.
-    fn call(&mut self, group: GroupId, remaining: &mut RemainingBudget, shared: &Shared) -> bool {
-        let Some(machine) = self.machines.get_mut(&group) else { return true };
-        let mut max_commands = if remaining.until == Time::NEVER { usize::MAX } else { FIRST_COMMANDS };
-        let mut is_first = true;
-        while machine.advance(&mut self.resources, shared) {
-            if !std::mem::take(&mut is_first) && remaining.is_used_up(shared) {
-                return false;
-            }
-            remaining.commands -= machine.call(remaining.commands.min(max_commands), &mut self.resources, shared);
-            max_commands = max_commands.saturating_mul(2);
+    /// Drops a group's state machine. The rest of its backlog is for the next start of the group.
+    fn forget(&mut self, group: GroupId, shared: &Shared) {
+        let Some(mut machine) = self.machines.remove(&group) else { return };
+        self.unschedule(group);
+        if machine.needs_end() {
+            self.ended.extend(machine.take_ready().into_iter().chain([Ready::End(group)]));
         }
-        true
+
+        let backlog = std::mem::take(&mut machine.backlog);
+        machine.release();
+        for work in backlog {
+            self.accept_for(group, work, shared);
+        }
     }
 
     /// Wakes the loop if it needs to know about the progress made since the last call.
@@ -196,7 +289,10 @@ impl Dispatcher {
             shared.inbox.wake();
         }
         if self.unreported_bytes >= MAX_UNREPORTED_BYTES {
-            self.unreported_bytes = 0;
+            // The bytes are counted when they are queued, so some may still be unapplied while any group has work.
+            if self.scheduled.is_empty() {
+                self.unreported_bytes = 0;
+            }
             shared.inbox.nudge();
         }
     }
@@ -205,7 +301,10 @@ impl Dispatcher {
     pub(super) fn stop(&mut self, defect: &str, shared: &Shared) {
         let reason = format!("dispatch {defect}");
         shared.inbox.report(Input::InternalError(reason.clone()));
+        // Do not continue with the backlogs, which might hit the same bug again, until more work arrives.
+        self.scheduled.clear();
         for machine in self.machines.values_mut() {
+            machine.is_scheduled = false;
             let _ = caught(|| machine.fail(reason.clone(), shared));
         }
     }
@@ -216,12 +315,15 @@ impl Dispatcher {
         for machine in self.machines.values_mut() {
             machine.close(shared);
         }
+        self.accept(resumed.into_iter().chain(unprocessed), shared);
 
-        for work in resumed.into_iter().chain(unprocessed) {
-            if let Some(machine) = self.take(work, shared).and_then(|group| self.machines.get_mut(&group)) {
+        while let Some(&group) = self.scheduled.front() {
+            // The group may have been started by the unprocessed work.
+            if let Some(machine) = self.machines.get_mut(&group) {
                 machine.close(shared);
-                machine.advance(&mut self.resources, shared);
             }
+            self.step(group, shared);
+            self.end_turn_if_idle(group, shared);
         }
 
         for machine in self.machines.values_mut() {

@@ -367,8 +367,7 @@ impl EventLoop {
         if let (&apply::Work::Read { request_id, after }, [(_, Open::Request(open))]) = (&work, &requests[..])
             && let RequestKind::Query(query) = &open.kind
         {
-            let (request, wait_until) = (Some(query.0.clone()), query.1);
-            let queries = vec![PendingQuery { request_id, request, client: None, wait_until, waited_through: 0 }];
+            let queries = vec![PendingQuery::local(request_id, Some(query.0.clone()), query.1, open.deadline)];
             work = apply::Work::Query { after, queries };
         }
 

@@ -1,6 +1,7 @@
 //! Drives one group's state machine: presents the executor's tasks to it, and forwards the executor's output to the
 //! event loop and to callers.
 
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
@@ -17,6 +18,7 @@ use super::host::{Host, Ready};
 use super::input::Input;
 use super::shared::Shared;
 use super::snapshots::{self, SnapshotWriter};
+use super::work::Work;
 use crate::callback::call;
 use crate::disk::{Directory, may_open_later};
 use crate::machine::state_machine::{ApplyBatch, ApplyFailure, Query, SnapshotReader};
@@ -69,6 +71,10 @@ pub(crate) struct Machine {
     executor: Executor,
     current: Option<Current>,
     outlet: Outlet,
+    /// The work that the dispatcher has accepted for this group but has not processed yet, in order.
+    pub(super) backlog: VecDeque<Work>,
+    /// Whether the group is waiting for a turn or is having one.
+    pub(super) is_scheduled: bool,
 }
 
 /// The destination of the executor's output.
@@ -78,6 +84,9 @@ struct Outlet {
     /// The pending requests held by the executor.
     requests: OpenRequests,
     completions: Vec<Completion>,
+    /// In poll mode, the application receives a batch's tags and answers those callers itself. It has done so for this
+    /// many commands of the batch.
+    answered_commands: usize,
     /// The reason why the state is no longer reliable, if the executor has not been notified yet.
     panicked: Option<String>,
 }
@@ -86,16 +95,36 @@ struct Outlet {
 struct Delivery<'a> {
     outlet: &'a mut Outlet,
     shared: &'a Shared,
-    /// In poll mode, the application receives a batch's tags and has already answered those callers itself.
-    has_answered: bool,
 }
 
 impl Machine {
     pub(crate) fn new(cell: Arc<GroupCell>, host: Host, state: InitialState) -> Self {
         let mut executor = Executor::new(state.applied_revision, MIN_RESULT_LIMIT_BYTES);
         executor.set_deadline(state.deadline);
-        let outlet = Outlet { host, cell, requests: OpenRequests::new(), completions: Vec::new(), panicked: None };
-        Self { executor, current: None, outlet }
+        let (requests, completions) = (OpenRequests::new(), Vec::new());
+        let outlet = Outlet { host, cell, requests, completions, answered_commands: 0, panicked: None };
+        Self { executor, current: None, outlet, backlog: VecDeque::new(), is_scheduled: false }
+    }
+
+    /// Returns whether the executor has no tasks, or cannot continue until the group is resumed.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.executor.is_idle() || matches!(self.current, Some(Current::Unopened(_)))
+    }
+
+    /// Removes the first item of the backlog if it may be processed now. Events and completions keep their order
+    /// relative to commands but do not wait for queries, whereas closing waits for both.
+    pub(crate) fn next_work(&mut self) -> Option<Work> {
+        let is_due = match self.backlog.front()? {
+            Work::Execute { .. } => true,
+            Work::Close { .. } => self.is_idle(),
+            _ => self.is_idle() || !self.executor.has_ordered_work(),
+        };
+        if is_due { self.backlog.pop_front() } else { None }
+    }
+
+    /// Sends the responses that the executor is holding back, because its next task has to wait.
+    pub(crate) fn flush(&mut self, shared: &Shared) {
+        self.execute(shared, |executor, delivery| executor.flush(delivery));
     }
 
     /// Queues work for the executor, together with the requests that it covers.
@@ -110,7 +139,7 @@ impl Machine {
 
     /// Calls the executor, then delivers the accumulated completions to the application.
     fn execute<R>(&mut self, shared: &Shared, step: impl FnOnce(&mut Executor, &mut Delivery<'_>) -> R) -> R {
-        let mut delivery = Delivery { outlet: &mut self.outlet, shared, has_answered: false };
+        let mut delivery = Delivery { outlet: &mut self.outlet, shared };
         let result = step(&mut self.executor, &mut delivery);
         delivery.outlet.deliver();
         while let Some(reason) = delivery.outlet.panicked.take() {
@@ -125,7 +154,10 @@ impl Machine {
     pub(crate) fn advance(&mut self, resources: &mut MachineResources, shared: &Shared) -> bool {
         let group = self.outlet.cell.id;
         while self.current.is_none() {
-            let Some(task) = self.execute(shared, |executor, delivery| executor.next(delivery)) else { return false };
+            let now = shared.clock.now();
+            let Some(task) = self.execute(shared, |executor, delivery| executor.next(now, delivery)) else {
+                return false;
+            };
             match task {
                 apply::Task::ReleaseSnapshot => resources.snapshots.run(snapshots::Task::Release(group)),
                 // The application's completion callback has just failed.
@@ -133,14 +165,12 @@ impl Machine {
                 apply::Task::Apply if self.executor.batch().0.is_empty() => {
                     self.finish(apply::TaskResult::Apply(None), shared);
                 }
-                apply::Task::Apply => self.current = Some(Current::Apply { part: 0..0 }),
+                apply::Task::Apply => {
+                    self.outlet.answered_commands = 0;
+                    self.current = Some(Current::Apply { part: 0..0 });
+                }
                 apply::Task::Read { .. } => self.finish(apply::TaskResult::Read(Ok(Bytes::new())), shared),
-                apply::Task::Query { at } => match self.outlet.requests.get(&self.executor.query().request_id) {
-                    Some(Open::Request(request)) if request.deadline < shared.clock.now() => {
-                        self.finish(apply::TaskResult::ReadTimedOut, shared);
-                    }
-                    _ => self.current = Some(Current::Query { at, prefix: OnceLock::new() }),
-                },
+                apply::Task::Query { at } => self.current = Some(Current::Query { at, prefix: OnceLock::new() }),
                 apply::Task::Check => self.current = Some(Current::Check { has_check: true }),
                 apply::Task::BeginSnapshot { sessions, .. } => self.current = Some(Current::Snapshot(sessions)),
                 apply::Task::WriteSnapshot => resources.snapshots.run(snapshots::Task::Step(group)),
@@ -200,6 +230,7 @@ impl Machine {
     pub(crate) fn task(&mut self, max_commands: usize) -> Option<(Task<'_>, &mut Host)> {
         let task = match self.current.as_mut()? {
             Current::Apply { part } => {
+                let max_commands = max_commands.min(self.executor.max_commands());
                 let batch = self.executor.batch();
                 part.end = batch.0.len().min(part.start.saturating_add(max_commands));
                 match batch.0.upgrade() {
@@ -259,14 +290,15 @@ impl Machine {
             (Current::Apply { part }, TaskResult::Changed(deadline)) => {
                 self.executor.set_deadline(deadline);
                 self.outlet.cell.counters.applied(part.len());
+                if matches!(self.outlet.host, Host::Polls(_)) {
+                    self.outlet.answered_commands = part.end;
+                }
                 if part.end < self.executor.batch().0.len() {
                     self.current = Some(Current::Apply { part: part.end..part.end });
-                    return;
+                    return self.execute(shared, |executor, delivery| executor.applied_part(part.end, delivery));
                 }
-                return self.execute(shared, |executor, delivery| {
-                    delivery.has_answered = matches!(delivery.outlet.host, Host::Polls(_));
-                    executor.complete(apply::TaskResult::Apply(None), delivery);
-                });
+                return self
+                    .execute(shared, |executor, delivery| executor.complete(apply::TaskResult::Apply(None), delivery));
             }
             (Current::Apply { part }, other) => {
                 let ApplyFailure { applied, message } = failure(other);
@@ -413,7 +445,8 @@ impl Recipient for Delivery<'_> {
             panic!("{request_id:?} does not identify an entry")
         };
         assert_eq!(responders.len(), ends.entry().count as usize, "an entry must have one responder per command");
-        let is_due = |position| !self.has_answered || !ends.is_applied_now(position);
+        let answered = self.outlet.answered_commands;
+        let is_due = |position| answered == 0 || !ends.is_among_first(position, answered);
         responders.answer(&mut self.outlet.completions, is_due, |position, tag| ends.of(position, tag));
         if self.outlet.completions.len() >= MANY_COMPLETIONS {
             self.outlet.deliver();

@@ -13,7 +13,7 @@ use raft_proto::apply::Completion;
 use raft_proto::endpoint::HostEvent as Event;
 use raft_proto::types::{GroupId, Time};
 
-use super::dispatch::{Closing, Dispatcher};
+use super::dispatch::{Closing, Dispatcher, Step};
 use super::host::Ready;
 use super::shared::Shared;
 use super::signal::{Reason, Signal};
@@ -134,11 +134,7 @@ impl Poller {
             if state.can_work() {
                 state.is_busy = true;
                 drop(state);
-                // Leave the work queued until this thread holds the dispatcher, so that a concurrent close finds it.
-                state = self.run(shared, |dispatcher| {
-                    let work = lock(&self.state).work.pop_front()?;
-                    dispatcher.take(work, shared)
-                });
+                state = self.run(shared, |_| None);
                 continue;
             }
 
@@ -169,25 +165,36 @@ impl Poller {
         }
     }
 
-    /// Runs `step`, then advances the affected group until a task needs the application. Only the thread responsible
-    /// for `is_busy` may call this.
-    fn run(&self, shared: &Shared, step: impl FnOnce(&mut Dispatcher) -> Option<GroupId>) -> MutexGuard<'_, State> {
+    /// Runs `first`, which returns the group that it affected, and then processes work until a task needs the
+    /// application. Only the thread responsible for `is_busy` may call this.
+    fn run(&self, shared: &Shared, first: impl FnOnce(&mut Dispatcher) -> Option<GroupId>) -> MutexGuard<'_, State> {
         let mut locked = lock(&self.dispatcher);
         let Some(dispatcher) = locked.as_mut() else { return lock(&self.state) };
 
         let mut ready = Vec::new();
         let stepped = caught(|| {
-            let Some(group) = step(dispatcher) else {
-                ready = std::mem::take(&mut dispatcher.ended);
-                if ready.is_empty() {
-                    ready.extend(dispatcher.machines.values_mut().flat_map(|machine| machine.take_ready()));
-                }
+            if let Some(group) = first(dispatcher) {
+                dispatcher.end_turn_if_idle(group, shared);
+                take_ready(dispatcher, group, &mut ready);
+            }
+
+            // Work stays queued until this thread holds the dispatcher, so that a concurrent close finds it.
+            let mut state = lock(&self.state);
+            if state.is_closing {
                 return;
-            };
-            let Some(machine) = dispatcher.machines.get_mut(&group) else { return };
-            let has_task = machine.advance(&mut dispatcher.resources, shared);
-            ready = machine.take_ready();
-            ready.extend(has_task.then_some(Ready::Task(group)));
+            }
+            let work = std::mem::take(&mut state.work);
+            drop(state);
+
+            dispatcher.accept(work, shared);
+            while let Some(group) = dispatcher.next_group(shared.clock.now(), shared) {
+                let step = dispatcher.step(group, shared);
+                dispatcher.end_turn_if_idle(group, shared);
+                take_ready(dispatcher, group, &mut ready);
+                if step == Step::Task {
+                    return ready.push(Ready::Task(group));
+                }
+            }
         });
 
         stepped.unwrap_or_else(|defect| dispatcher.stop(&defect, shared));
@@ -234,6 +241,14 @@ impl Poller {
         state.is_ended = true;
         self.announce(state);
         debug_assert_eq!(closed, Ok(()));
+    }
+}
+
+/// Appends the items that a group has produced for the application to `ready`.
+fn take_ready(dispatcher: &mut Dispatcher, group: GroupId, ready: &mut Vec<Ready>) {
+    ready.append(&mut dispatcher.ended);
+    if let Some(machine) = dispatcher.machines.get_mut(&group) {
+        ready.append(&mut machine.take_ready());
     }
 }
 

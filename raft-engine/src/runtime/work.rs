@@ -24,10 +24,28 @@ pub(crate) enum Work {
     Execute { group: GroupId, work: apply::Work, requests: Vec<(RequestId, Open)> },
     /// Resumes a postponed task.
     Resume { group: GroupId },
+    /// Indicates that the dispatcher holds work that the last call left unfinished.
+    Continue,
     /// Completions of requests that did not involve the state machine.
     Complete { group: GroupId, completions: Vec<Completion> },
     /// An event for the application.
     Event(HostEvent),
+}
+
+impl Work {
+    /// Returns the group that the item is for, or `None` if it is not for a particular group.
+    pub(crate) fn group(&self) -> Option<GroupId> {
+        match self {
+            Self::Start { cell, .. } => Some(cell.id),
+            Self::Close { group }
+            | Self::Forget { group }
+            | Self::Execute { group, .. }
+            | Self::Resume { group }
+            | Self::Complete { group, .. } => Some(*group),
+            Self::Event(event) => event.group(),
+            Self::Continue => None,
+        }
+    }
 }
 
 /// Limits the work done in one call to [`Server::dispatch`](crate::Server::dispatch). Remaining work stays queued for
@@ -43,7 +61,8 @@ pub struct ApplyBudget {
 }
 
 impl ApplyBudget {
-    /// An unlimited budget, which processes all queued work.
+    /// An unlimited budget, which processes all queued work. Work that arrives during a long call takes turns with the
+    /// earlier work. The call then returns after about 100 ms more, even if work remains.
     pub const ALL: Self = Self::new(usize::MAX, Duration::MAX);
 
     /// Creates a budget of at most `commands` commands and approximately `time`.

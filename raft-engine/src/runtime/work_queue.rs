@@ -106,6 +106,13 @@ impl<W, D, A: Announce> WorkQueue<W, D, A> {
         }
     }
 
+    /// Lets the thread that holds the dispatcher take the work that has arrived since. Returns `None` if the server is
+    /// closing.
+    pub(crate) fn take_more(&self) -> Option<VecDeque<W>> {
+        let mut state = lock(&self.state);
+        (!state.is_closing).then(|| std::mem::take(&mut state.work))
+    }
+
     /// Puts back the dispatcher and any unfinished work after [`WorkQueue::take`]. Returns whether work is queued.
     pub(crate) fn give_back(&self, dispatcher: D, undone: VecDeque<W>) -> bool {
         let (must_wake, is_closing, has_work) = {

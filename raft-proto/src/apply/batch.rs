@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::completion::{Completion, Outcome};
 use super::results::{CommandOutcome, Results, SharedResults};
-use super::sessions::{Admitted, Command, Decision, Reply, ReplyChanges};
+use super::sessions::{Admitted, Command, Decision, Reply, ReplyChanges, Sessions};
 use super::stop::Stop;
 use super::{DigestRequest, Report};
 use crate::types::{Commands, Entry, EntryKind, Index, NotApplied, RequestId, Revision, ServerId, Unknown, Version};
@@ -22,6 +22,10 @@ pub struct Batch {
     pub(super) proposed: Vec<Placed>,
     /// The last entry, if it is a digest request or a check result.
     pub(super) digest_entry: Option<Entry>,
+    /// The number of commands that earlier calls of `apply` have applied.
+    pub(super) applied: usize,
+    /// The number of client requests that have been answered ahead of the rest of the batch.
+    pub(super) answered: usize,
 }
 
 /// A batch entry that was proposed at this server.
@@ -72,7 +76,34 @@ impl Batch {
 
     /// Prepares `results` for this batch.
     pub fn begin(&self, results: &mut Results) {
-        results.begin(self.len(), !self.proposed.is_empty() || !self.changes.is_empty());
+        let for_sessions = (!self.changes.is_empty()).then_some(self.admitted.max_reply_bytes as usize);
+        results.begin(self.len(), if self.proposed.is_empty() { for_sessions } else { Some(usize::MAX) });
+    }
+
+    /// Passes on and discards the results so far, while the rest of the batch has yet to be applied. Results for the
+    /// local application stay, because it receives all completions of an entry together.
+    pub(super) fn release_results(
+        &mut self,
+        sessions: &mut Sessions,
+        results: &mut Results,
+        answers: &mut Vec<(RequestId, Completion)>,
+    ) {
+        let for_clients = match (&self.proposed[..], self.entries()) {
+            ([], _) => None,
+            ([(Proposed { request_id, .. }, _)], [_]) if request_id.is_from_client() => Some(*request_id),
+            _ => return,
+        };
+        sessions.keep_replies(&mut self.admitted, &mut self.changes, self.applied, |command| results.answer(command));
+        let Some(request_id) = for_clients else { return results.release() };
+
+        let (admitted, results) = (&self.admitted, &results.share());
+        let (entry, through) = (&admitted.entries()[0], admitted.command(self.applied).revision - 1);
+        let revision = entry.revision_before() + 1;
+        let ends = EntryOutcomes { entry, first: 0, revision, admitted, results, through, unapplied: Unknown::Stopped };
+
+        let requests = self.answered..(through - entry.revision_before()) as usize;
+        self.answered = requests.end;
+        answers.extend(requests.map(|position| (request_id, ends.of(position, 0))));
     }
 
     /// Iterates over the locally proposed entries, yielding the position of each entry's first request and the entry's
@@ -180,9 +211,9 @@ impl EntryOutcomes<'_> {
         self.entry
     }
 
-    /// Whether the state machine has just applied the request at this position in the entry.
-    pub fn is_applied_now(&self, position: usize) -> bool {
-        self.revision + position as u64 <= self.through && self.admitted.command_of(self.first + position).is_some()
+    /// Whether the request at `position` in the entry is one of the first `commands` commands of the batch.
+    pub fn is_among_first(&self, position: usize, commands: usize) -> bool {
+        self.admitted.command_of(self.first + position).is_some_and(|at| at < commands)
     }
 
     /// Returns the completion for the request at `position` in the entry. `tag` is the request's tag.

@@ -44,6 +44,11 @@ impl Checks {
         &mut left[..count]
     }
 
+    /// Returns the size of the commands, in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        self.commands.iter().map(|command| command.data.len()).sum()
+    }
+
     /// Records the application's result for the commands returned by `part`.
     pub(super) fn complete(&mut self, result: Result<bool, String>) {
         match (result, self.part()) {

@@ -1,5 +1,8 @@
 //! The executor, which drives one state machine. It turns work from the endpoint into tasks, one at a time, and turns
 //! task results into reports and completions.
+//!
+//! Work is processed in order, except that a query leaves the queue as soon as the state is recent enough for it. Such
+//! queries take turns with the remaining work (`turns.rs`), so neither can starve the other.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -7,18 +10,19 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::checks::Checks;
+use super::pace::Pace;
 use super::ticks::Ticks;
 use super::{
     Applier, Batch, Beginning, Candidate, Completion, DigestRequest, EntryOutcomes, Failure, FrozenSessions,
-    HaltReason, OnMismatch, Outcome, PendingQuery, Proposed, Queries, Results, Sessions, StateAt, Stop,
+    HaltReason, OnMismatch, Outcome, PendingQuery, Proposed, Queries, Results, Sessions, StateAt, Stop, Turn,
 };
 use crate::types::{
-    AppliedTime, ConsistencyCheck, Deadline, Divergence, Entry, EntryKind, FileName, HostDigest, Index, LogTime,
-    NotApplied, Reached, ReadPoint, RequestId, Revision, ServerId, SessionId, SnapshotMeta, SnapshotSection,
-    StateDigest, Time, Unknown,
+    AppliedTime, ConnectionId, ConsistencyCheck, Deadline, Divergence, Entry, EntryKind, FileName, HostDigest, Index,
+    LogTime, NotApplied, Reached, ReadPoint, RequestId, Revision, ServerId, SessionId, SnapshotMeta, SnapshotSection,
+    StateDigest, Time, Trim, Unknown,
 };
 
-/// Work that the endpoint queues for a state machine. Work is processed in order.
+/// Work that the endpoint queues for a state machine.
 #[allow(missing_docs, reason = "each variant's documentation describes its fields")]
 #[derive(Clone, PartialEq, Debug)]
 pub enum Work {
@@ -58,7 +62,8 @@ pub enum Work {
 #[allow(missing_docs, reason = "each variant's documentation describes its fields")]
 #[derive(Debug)]
 pub enum Task {
-    /// Apply the commands in [`Executor::batch`], which may be empty, and set their results.
+    /// Apply the commands in [`Executor::batch`], which may be empty, and set their results. If there are more than
+    /// [`Executor::max_commands`], apply them in parts and call [`Executor::applied_part`] in between.
     Apply,
     /// Serve a read from the current state, whose position is `at`.
     Read { request_id: RequestId, after: ReadPoint, at: StateAt },
@@ -87,8 +92,6 @@ pub enum TaskResult {
     Apply(Option<Failure>),
     /// The response to a read or query.
     Read(Result<Bytes, String>),
-    /// The read timed out while it was queued, so the state machine was not called.
-    ReadTimedOut,
     /// The query cannot be answered yet. Run it again when a key with this prefix changes.
     Wait(Bytes),
     /// The commands were validated. `false` means that the application accepts these and all future commands.
@@ -116,7 +119,8 @@ pub enum Report {
     SessionExpired { request_id: RequestId },
     /// The state has reached the start of a lineage.
     Began(Beginning),
-    /// Client requests have completed. An entry produces one completion per command, in order.
+    /// Client requests have completed. An entry produces one completion per command, in order, which may be spread
+    /// over several reports.
     Answered(Vec<(RequestId, Completion)>),
     /// The commands from [`Work::Check`] were validated. `has_check` means that the application wants to validate
     /// future commands as well.
@@ -169,7 +173,13 @@ enum Running {
 pub struct Executor {
     applier: Applier,
     results: Results,
+    pace: Pace,
     work: VecDeque<Work>,
+    /// Whether the current turn belongs to the ready queries rather than to `work`.
+    is_turn_of_queries: bool,
+    turn: Turn,
+    /// Whether the entries that were committed at startup have been replayed, so that queries may overtake entries.
+    has_replayed: bool,
     /// Takes priority over all other work, because the state must not advance past the request's entry.
     digest_request: Option<DigestRequest>,
     running: Option<Running>,
@@ -178,6 +188,8 @@ pub struct Executor {
     checks: Option<Checks>,
     /// Completions of client requests that have not been reported yet.
     answered: Vec<(RequestId, Completion)>,
+    /// The connection whose query ran last.
+    last_connection: ConnectionId,
     /// The most recently reported lineage start.
     beginning: Beginning,
     /// The most recently reported split.
@@ -185,28 +197,33 @@ pub struct Executor {
     ticks: Ticks,
 }
 
-/// Number of client query responses to report at a time, so that the first responses are sent while the application is
-/// still working on the rest.
+/// The responses to one connection are reported together until its turn ends, but at most this many.
 const ANSWERS_PER_REPORT: usize = 128;
+
+/// Results of this size are passed on immediately, in bytes.
+const LARGE_RESULT_BYTES: usize = 64 << 10;
 
 impl Executor {
     /// Creates an executor for an empty log. `included` is the revision of the last command already contained in
     /// application-managed state, or 0. `result_bytes` is the maximum size of a retained result.
     pub fn new(included: Revision, result_bytes: usize) -> Self {
-        let (applier, results) = (Applier::new(included), Results::new(result_bytes));
-        let (work, digest_request, running, queries, checks, answered, beginning, ticks) = Default::default();
         Self {
-            applier,
-            results,
-            work,
-            digest_request,
-            running,
-            queries,
-            checks,
-            answered,
-            beginning,
+            applier: Applier::new(included),
+            results: Results::new(result_bytes),
+            pace: Pace::default(),
+            work: VecDeque::new(),
+            is_turn_of_queries: false,
+            turn: Turn::default(),
+            has_replayed: false,
+            digest_request: None,
+            running: None,
+            queries: Queries::default(),
+            checks: None,
+            answered: Vec::new(),
+            last_connection: ConnectionId(0),
+            beginning: Beginning::default(),
             dispute: None,
-            ticks,
+            ticks: Ticks::default(),
         }
     }
 
@@ -226,24 +243,39 @@ impl Executor {
         self.work.push_back(work);
     }
 
+    /// Whether any work other than ready queries is unfinished.
+    pub fn has_ordered_work(&self) -> bool {
+        let is_running = self.running.as_ref().is_some_and(|running| !matches!(running, Running::Query(_)));
+        is_running || !self.work.is_empty() || self.checks.is_some() || self.digest_request.is_some()
+    }
+
+    /// Whether no task is running and none is left.
+    pub fn is_idle(&self) -> bool {
+        self.running.is_none() && !self.has_ordered_work() && !self.queries.are_ready()
+    }
+
     /// Returns the next task, or `None` if there is no work or the previous task has not completed.
     ///
     /// Work that does not involve the application is processed during this call. Once the state machine has stopped,
     /// that is true of all work.
-    pub fn next(&mut self, recipient: &mut dyn Recipient) -> Option<Task> {
+    pub fn next(&mut self, now: Time, recipient: &mut dyn Recipient) -> Option<Task> {
         while self.running.is_none() {
+            if self.is_idle() {
+                self.flush(recipient);
+                self.work.trim();
+                (self.is_turn_of_queries, self.turn) = (false, Turn::default());
+                self.has_replayed |= self.applier.reached.index > 0;
+                break;
+            }
+
             let task = if let Some(request) = self.digest_request.take() {
                 self.begin_digest(request, recipient)
-            } else if let Some(query) = self.queries.next_ready() {
-                self.begin_query(query, recipient)
+            } else if let Some(query) = self.next_query(now, recipient) {
+                self.begin_query(now, query, recipient)
             } else if let Some(checks) = self.checks.take() {
                 self.begin_check(checks, recipient)
             } else {
-                self.report_answers(recipient);
-                if let Some(at) = self.queries.take_new_deadline() {
-                    recipient.report(Report::Waiting(at));
-                }
-                self.work.pop_front().map(|work| self.begin(work, recipient))?
+                self.work.pop_front().and_then(|work| self.begin(work, recipient))
             };
 
             if task.is_some() {
@@ -253,10 +285,46 @@ impl Executor {
         None
     }
 
+    /// Returns the next query, or `None` if it is the turn of the other work.
+    fn next_query(&mut self, now: Time, recipient: &mut dyn Recipient) -> Option<PendingQuery> {
+        let is_turn_over = self.turn.pass(now);
+        if is_turn_over && !self.is_turn_of_queries && self.has_replayed {
+            self.queries.take_servable(&mut self.work, &self.applier);
+        }
+
+        // Ending all waits must come after the ready queries, which may yet start to wait.
+        let is_due = |work: &Work| !matches!(work, Work::EndWaits { request_ids: None, .. });
+        let has_other_work = self.checks.is_some() || self.work.front().is_some_and(is_due);
+        let is_turn_of_queries =
+            self.queries.are_ready() && (self.is_turn_of_queries != is_turn_over || !has_other_work);
+        if std::mem::replace(&mut self.is_turn_of_queries, is_turn_of_queries) != is_turn_of_queries {
+            self.turn = Turn::begin(now);
+        }
+
+        // Responses never wait for a callback on behalf of someone else.
+        let query = if is_turn_of_queries { self.queries.next_ready(now) } else { None };
+        if is_turn_over || query.as_ref().is_none_or(|query| query.connection() != self.last_connection) {
+            self.flush(recipient);
+        }
+        query.inspect(|query| self.last_connection = query.connection())
+    }
+
+    /// Reports everything that is being held back to be reported in bulk. A driver calls this before it turns to
+    /// something else while the executor still has tasks.
+    pub fn flush(&mut self, recipient: &mut dyn Recipient) {
+        self.report_answers(recipient);
+        if let Some(at) = self.queries.take_new_deadline() {
+            recipient.report(Report::Waiting(at));
+        }
+    }
+
     fn begin(&mut self, work: Work, recipient: &mut dyn Recipient) -> Option<Task> {
         let is_over = self.applier.is_over();
         let (running, task) = match work {
-            Work::Apply { me, entries, proposed } => {
+            Work::Apply { me, mut entries, mut proposed } => {
+                if !is_over && let Some((entries, proposed)) = self.pace.split(&mut entries, &mut proposed) {
+                    self.work.push_front(Work::Apply { me, entries, proposed });
+                }
                 let batch = self.applier.committed(me, entries, proposed);
                 batch.begin(&mut self.results);
                 if is_over {
@@ -322,15 +390,18 @@ impl Executor {
         Some(task)
     }
 
-    fn begin_query(&mut self, query: PendingQuery, recipient: &mut dyn Recipient) -> Option<Task> {
+    fn begin_query(&mut self, now: Time, query: PendingQuery, recipient: &mut dyn Recipient) -> Option<Task> {
         let completion = match self.applier.read(ReadPoint::Index(0)) {
             Err(reason) => Completion::not_applied(reason),
             Ok(at) if query.request.is_none() => Completion::new(Outcome::Answered, at.revision),
-            Ok(_) if self.queries.is_share_exhausted(&query) => Completion::not_applied(NotApplied::Overloaded),
-            Ok(at) => {
-                self.running = Some(Running::Query(query));
-                return Some(Task::Query { at });
-            }
+            Ok(_) if query.deadline < now => Completion::unknown(Unknown::TimedOut),
+            Ok(at) => match query.ticket.as_ref().map_or(Ok(()), |ticket| ticket.begin(query.request_id)) {
+                Err(reason) => Completion::not_applied(reason),
+                Ok(()) => {
+                    self.running = Some(Running::Query(query));
+                    return Some(Task::Query { at });
+                }
+            },
         };
         self.end_read(query.request_id, completion, recipient);
         None
@@ -358,8 +429,9 @@ impl Executor {
         if !request_id.is_from_client() {
             return recipient.read_ended(request_id, completion);
         }
+        let is_large = completion.result.len() >= LARGE_RESULT_BYTES;
         self.answered.push((request_id, completion));
-        if self.answered.len() >= ANSWERS_PER_REPORT {
+        if is_large || self.answered.len() >= ANSWERS_PER_REPORT {
             self.report_answers(recipient);
         }
     }
@@ -429,6 +501,26 @@ impl Executor {
         (batch, &mut self.results, &mut self.queries)
     }
 
+    /// Returns the maximum number of commands to pass to the next call of `apply`.
+    pub fn max_commands(&self) -> usize {
+        self.pace.max_commands(matches!(&self.running, Some(Running::Apply(batch)) if !batch.changes.is_empty()))
+    }
+
+    /// Records that the state machine has applied the first `commands` commands of the batch, which has more.
+    ///
+    /// # Panics
+    /// If the running task is not [`Task::Apply`].
+    pub fn applied_part(&mut self, commands: usize, recipient: &mut dyn Recipient) {
+        let Some(Running::Apply(batch)) = &mut self.running else { panic!("there is no batch to apply") };
+        self.pace.record(commands - batch.applied, std::mem::take(&mut self.results.produced_bytes));
+        batch.applied = commands;
+
+        if self.results.held_bytes() >= LARGE_RESULT_BYTES {
+            batch.release_results(&mut self.applier.sessions, &mut self.results, &mut self.answered);
+            self.report_answers(recipient);
+        }
+    }
+
     /// Returns the query for [`Task::Query`].
     ///
     /// # Panics
@@ -452,17 +544,16 @@ impl Executor {
     /// # Panics
     /// If `result` does not match the running task.
     pub fn complete(&mut self, result: TaskResult, recipient: &mut dyn Recipient) {
-        match (self.running.take(), result) {
+        match (self.take_running(), result) {
             (Some(Running::Apply(batch)), TaskResult::Apply(failure)) => self.applied(batch, failure, recipient),
             (Some(Running::Read(request_id)), TaskResult::Read(answer)) => {
                 recipient.read_ended(request_id, self.completion_of(answer));
             }
             (Some(Running::Query(query)), TaskResult::Read(answer)) => {
-                self.queries.count_answer(&query, answer.as_ref().map_or(0, Bytes::len));
-                self.end_read(query.request_id, self.completion_of(answer), recipient);
-            }
-            (Some(Running::Query(query)), TaskResult::ReadTimedOut) => {
-                self.end_read(query.request_id, Completion::unknown(Unknown::TimedOut), recipient);
+                let bytes = answer.as_ref().map_or(0, Bytes::len);
+                let charged = query.ticket.map_or(Ok(()), |ticket| ticket.charge(bytes));
+                let completion = charged.map_or_else(Completion::not_applied, |()| self.completion_of(answer));
+                self.end_read(query.request_id, completion, recipient);
             }
             (Some(Running::Query(query)), TaskResult::Wait(prefix)) => {
                 let request_id = query.request_id;
@@ -499,7 +590,16 @@ impl Executor {
         }
     }
 
+    fn take_running(&mut self) -> Option<Running> {
+        if let Some(Running::Query(PendingQuery { ticket: Some(ticket), .. })) = &self.running {
+            ticket.end();
+        }
+        self.running.take()
+    }
+
     fn applied(&mut self, batch: Batch, failure: Option<Failure>, recipient: &mut dyn Recipient) {
+        self.pace.record(batch.len() - batch.applied, std::mem::take(&mut self.results.produced_bytes));
+        let answered = batch.answered;
         if batch.upgrade().is_some() {
             self.queries.wake_all();
         } else if let Some(last) = batch.len().checked_sub(1) {
@@ -534,7 +634,7 @@ impl Executor {
 
         applied.end_requests(&mut self.results, |request_id, ends| {
             if request_id.is_from_client() {
-                self.answered.extend((0..ends.entry().count as usize).map(|at| (request_id, ends.of(at, 0))));
+                self.answered.extend((answered..ends.entry().count as usize).map(|at| (request_id, ends.of(at, 0))));
             } else {
                 recipient.entry_ended(request_id, ends);
             }
@@ -560,7 +660,7 @@ impl Executor {
     /// Abandons the running task, which will never complete, and arranges for its requests to complete.
     fn abandon(&mut self, recipient: &mut dyn Recipient) {
         self.queries.wake_all();
-        match self.running.take() {
+        match self.take_running() {
             Some(Running::Apply(batch)) => self.applied(batch, None, recipient),
             Some(Running::Read(request_id)) => {
                 self.work.push_front(Work::Read { request_id, after: ReadPoint::Index(0) })
@@ -569,6 +669,19 @@ impl Executor {
             Some(Running::Check(checks)) => self.checks = Some(checks),
             Some(Running::BeginSnapshot | Running::Restore(_) | Running::Digest(_)) | None => {}
         }
+    }
+
+    /// Measures the client requests and the results that the executor holds, in bytes, for the simulator to check. The
+    /// time that this takes is proportional to the number of requests.
+    pub fn client_bytes(&self) -> usize {
+        let queued = self.work.iter().map(|work| match work {
+            Work::Query { queries, .. } => queries.iter().map(PendingQuery::client_bytes).sum(),
+            Work::Check { commands, .. } => commands.iter().map(|command| command.data.len()).sum(),
+            _ => 0,
+        });
+        let answered = self.answered.iter().map(|(_, completion)| completion.result.len());
+        let validating = self.checks.as_ref().map_or(0, Checks::bytes);
+        queued.chain(answered).sum::<usize>() + validating + self.queries.client_bytes() + self.results.held_bytes()
     }
 
     /// Returns the applier, which decides how each entry is handled.

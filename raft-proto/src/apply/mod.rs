@@ -20,21 +20,26 @@
 //! | Task scheduling and reports to the endpoint | `executor.rs` |
 //! | Outcome of a read; behavior once the group stops | This file |
 //! | Waiting queries and wakeups | `queries.rs` |
+//! | Fairness among clients | `turns.rs` |
+//! | Client memory, and queries that nobody wants | `account.rs` |
 //! | Validation of client commands | `checks.rs` |
 //! | Tick scheduling | `ticks.rs` |
 //! | Possible outcomes | `completion.rs` |
 //! | Deduplication of session commands | `sessions/` |
 //! | Storage for batch results | `results.rs` |
+//! | Splitting batches with large results | `pace.rs` |
 //! | Reasons for stopping a group | `stop.rs` |
 //!
 //! Architecture invariant: the applier is not used for anything else between [`Applier::committed`] and
 //! [`Applier::applied`]. During that interval the sessions reflect the batch but the state machine does not, so no
 //! snapshot, digest or restore may begin.
 
+pub(crate) mod account;
 mod batch;
 mod checks;
 mod completion;
 mod executor;
+mod pace;
 mod queries;
 mod results;
 pub mod sessions;
@@ -42,7 +47,9 @@ mod stop;
 #[cfg(test)]
 mod tests;
 mod ticks;
+mod turns;
 
+pub use self::account::Ticket;
 pub use self::batch::{Applied, Batch, EntryOutcomes, Proposed};
 pub use self::checks::Candidate;
 pub use self::completion::{Completion, Outcome};
@@ -51,6 +58,7 @@ pub use self::queries::{PendingQuery, Queries};
 pub use self::results::{CommandOutcome, Results};
 pub use self::sessions::{Beginning, Command, FrozenSessions, Sessions, SessionsReader, consistency_check};
 pub use self::stop::{OnMismatch, Stop};
+pub use self::turns::Turn;
 pub use crate::types::Unknown;
 
 use self::sessions::Admitted;
@@ -173,13 +181,13 @@ impl Applier {
             Some(_) => (Admitted::refused(entries), Default::default()),
         };
         admitted.version = self.version;
-        Batch { me, last, admitted, changes, proposed, digest_entry }
+        Batch { me, last, admitted, changes, proposed, digest_entry, applied: 0, answered: 0 }
     }
 
     /// Records that the state machine has applied a batch or failed to do so. Determines the new applied position, the
     /// outcomes of the batch's requests, and whether the group must stop.
     pub fn applied(&mut self, batch: Batch, results: &Results, failure: Option<Failure>) -> Applied {
-        let Batch { me, last, mut admitted, changes, proposed, digest_entry } = batch;
+        let Batch { me, last, mut admitted, mut changes, proposed, digest_entry, .. } = batch;
         if self.over.is_some() {
             return self.decided(admitted, proposed, None);
         }
@@ -187,7 +195,7 @@ impl Applier {
         // If the application reports a failure but counts every command as applied, treat the last command as failed.
         let failure = failure.map(|it| Failure { applied: it.applied.min(admitted.len().saturating_sub(1)), ..it });
         let commands = failure.as_ref().map_or(admitted.len(), |failure| failure.applied);
-        self.sessions.keep_replies(&mut admitted, changes, commands, |command| results.answer(command));
+        self.sessions.keep_replies(&mut admitted, &mut changes, commands, |command| results.answer(command));
 
         let stop = match failure {
             Some(Failure { applied, message }) => {

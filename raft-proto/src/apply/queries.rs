@@ -11,12 +11,9 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use crate::types::{ClientName, NotApplied, RequestId, Revision, Time};
-
-/// Maximum number of response bytes for one client name in an uninterrupted run of queries. Further queries from that
-/// name are rejected as overloaded without being run. This prevents small queries with large responses from exhausting
-/// memory or monopolizing the state machine.
-const SHARE_BYTES: usize = 16 << 20;
+use super::turns::ReadyQueries;
+use super::{Applier, Ticket, Work};
+use crate::types::{ClientName, ConnectionId, NotApplied, RequestId, Revision, Time};
 
 /// A pending query.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -27,6 +24,10 @@ pub struct PendingQuery {
     pub request: Option<Bytes>,
     /// The client that sent the query, or `None` if it came from the local application.
     pub client: Option<ClientName>,
+    /// Links the query to the connection of its client, if it has one.
+    pub ticket: Option<Ticket>,
+    /// After this time, the caller no longer wants a response, so the query does not run.
+    pub deadline: Time,
     /// The deadline for waiting, or `None` if the query must be answered immediately.
     pub wait_until: Option<Time>,
     /// Either 0 or, for a query that has waited, the revision of a command that this state machine applied. No command
@@ -34,11 +35,27 @@ pub struct PendingQuery {
     pub waited_through: Revision,
 }
 
+impl PendingQuery {
+    /// Creates a query from the local application.
+    pub fn local(request_id: RequestId, request: Option<Bytes>, wait_until: Option<Time>, deadline: Time) -> Self {
+        Self { request_id, request, client: None, ticket: None, deadline, wait_until, waited_through: 0 }
+    }
+
+    /// Returns the connection that the query arrived on. All local queries count as one connection.
+    pub(super) fn connection(&self) -> ConnectionId {
+        self.ticket.as_ref().map_or(ConnectionId(0), |ticket| ticket.account().connection)
+    }
+
+    /// Returns the size of the payload if the query is from a client, or else 0.
+    pub(crate) fn client_bytes(&self) -> usize {
+        self.client.and(self.request.as_ref()).map_or(0, Bytes::len)
+    }
+}
+
 /// The pending queries for one state machine.
 #[derive(Debug, Default)]
 pub struct Queries {
-    /// Queries that are ready to run. They run before any other work begins.
-    ready: VecDeque<PendingQuery>,
+    ready: ReadyQueries,
     /// Waiting queries and their prefixes.
     waiting: BTreeMap<RequestId, (PendingQuery, Bytes)>,
     by_prefix: BTreeMap<Bytes, BTreeSet<RequestId>>,
@@ -48,8 +65,6 @@ pub struct Queries {
     /// The revision of the last command passed to `apply` in a completed batch, or 0. The group's revision can be
     /// higher, because session entries consume revisions that the state machine never sees.
     last_command: Revision,
-    /// Response bytes per client name since `ready` was last empty.
-    answered_bytes: BTreeMap<ClientName, usize>,
 }
 
 impl Queries {
@@ -71,7 +86,7 @@ impl Queries {
             key = &key[..prefix.iter().zip(key).take_while(|(one, other)| one == other).count()];
             for request_id in self.by_prefix.remove(key).unwrap_or_default() {
                 let query = self.take(request_id).expect("a query indexed by prefix is waiting");
-                self.ready.push_back(PendingQuery { waited_through: self.last_command, ..query });
+                self.ready.push(PendingQuery { waited_through: self.last_command, ..query });
             }
         }
     }
@@ -79,7 +94,7 @@ impl Queries {
     /// Wakes all queries, because the state may have changed arbitrarily or the state machine has stopped.
     pub fn wake_all(&mut self) {
         let woken = self.take_waiting(None);
-        self.ready.extend(woken);
+        self.extend(woken);
     }
 
     /// Records that the state machine has applied a batch whose last command has this revision.
@@ -88,26 +103,34 @@ impl Queries {
     }
 
     pub(super) fn extend(&mut self, queries: Vec<PendingQuery>) {
-        self.ready.extend(queries);
+        for query in queries {
+            self.ready.push(query);
+        }
+    }
+
+    /// Takes the queries out of `work` for which the state is already recent enough, so that they overtake the rest.
+    pub(super) fn take_servable(&mut self, work: &mut VecDeque<Work>, applier: &Applier) {
+        work.retain_mut(|work| match work {
+            Work::Query { after, queries } if applier.reached.covers(*after) && applier.read(*after).is_ok() => {
+                self.extend(std::mem::take(queries));
+                false
+            }
+            _ => true,
+        });
+    }
+
+    pub(super) fn are_ready(&self) -> bool {
+        !self.ready.is_empty()
     }
 
     /// Returns the next query to run.
-    pub fn next_ready(&mut self) -> Option<PendingQuery> {
-        if self.ready.is_empty() {
-            self.answered_bytes.clear();
-        }
-        self.ready.pop_front()
+    pub fn next_ready(&mut self, now: Time) -> Option<PendingQuery> {
+        self.ready.pop(now)
     }
 
-    pub(super) fn count_answer(&mut self, query: &PendingQuery, bytes: usize) {
-        if let Some(client) = query.client.filter(|_| !self.ready.is_empty()) {
-            *self.answered_bytes.entry(client).or_default() += bytes;
-        }
-    }
-
-    /// Whether the client that sent this query has used up its `SHARE_BYTES`.
-    pub(super) fn is_share_exhausted(&self, query: &PendingQuery) -> bool {
-        query.client.and_then(|client| self.answered_bytes.get(&client)).is_some_and(|bytes| *bytes >= SHARE_BYTES)
+    /// Returns the size of all queries from clients, in bytes.
+    pub(super) fn client_bytes(&self) -> usize {
+        self.ready.iter().chain(self.waiting.values().map(|(query, _)| query)).map(PendingQuery::client_bytes).sum()
     }
 
     /// Parks a query that the application could not answer yet.
@@ -136,7 +159,7 @@ impl Queries {
         self.reported = None;
         while let Some(&(_, request_id)) = self.by_deadline.first().filter(|(until, _)| *until <= now) {
             let query = self.take(request_id).expect("a query indexed by deadline is waiting");
-            self.ready.push_back(PendingQuery { wait_until: None, waited_through: self.last_command, ..query });
+            self.ready.push(PendingQuery { wait_until: None, waited_through: self.last_command, ..query });
         }
     }
 
@@ -164,12 +187,11 @@ mod tests {
     use super::*;
 
     fn query(number: u64) -> PendingQuery {
-        let (request_id, request) = (RequestId(number), Some(Bytes::new()));
-        PendingQuery { request_id, request, client: None, wait_until: Some(Time(number)), waited_through: 0 }
+        PendingQuery::local(RequestId(number), Some(Bytes::new()), Some(Time(number)), Time::NEVER)
     }
 
     fn ready(queries: &mut Queries) -> BTreeSet<u64> {
-        std::iter::from_fn(|| queries.next_ready()).map(|query| query.request_id.0).collect()
+        std::iter::from_fn(|| queries.next_ready(Time(0))).map(|query| query.request_id.0).collect()
     }
 
     #[test]
@@ -209,7 +231,7 @@ mod tests {
         assert_eq!(deadlines, [Some(Time(5)), None, Some(Time(3))]);
         queries.applied_through(9);
         queries.expire(Time(3));
-        assert_eq!(queries.next_ready(), Some(PendingQuery { wait_until: None, waited_through: 9, ..query(3) }));
+        assert_eq!(queries.next_ready(Time(3)), Some(PendingQuery { wait_until: None, waited_through: 9, ..query(3) }));
         assert_eq!(queries.take_new_deadline(), Some(Time(5)));
     }
 }

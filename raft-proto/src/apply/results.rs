@@ -8,13 +8,9 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::sessions::Answer;
-use crate::types::Entry;
 
 /// If the buffer grows beyond this size, small results are copied out of it and its memory is released.
 const SHARED_BYTES: usize = 4 << 20;
-
-/// Buffer size beyond which a batch retains no further results, so that offsets fit in 32 bits.
-const MAX_BUFFER_BYTES: usize = u32::MAX as usize - Entry::MAX_COMMAND_BYTES;
 
 /// The outcome of a command in the state machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -31,14 +27,14 @@ pub enum CommandOutcome {
 /// A command's outcome and the location of its result in the buffer. The range is empty if there is no result.
 #[derive(Clone, Copy, Debug, Default)]
 struct ResultSlot {
-    start: u32,
-    length: u32,
+    start: usize,
+    length: usize,
     end: CommandOutcome,
 }
 
 impl ResultSlot {
     fn range(self) -> Range<usize> {
-        self.start as usize..self.start as usize + self.length as usize
+        self.start..self.start + self.length
     }
 }
 
@@ -51,23 +47,25 @@ pub struct Results {
     places: Vec<ResultSlot>,
     /// Maximum size of a retained result, in bytes.
     pub(super) limit_bytes: usize,
-    /// Whether a proposer or a session needs the results.
-    are_needed: bool,
+    /// The size of the largest result that a proposer or a session needs, or `None` if nobody needs any.
+    needed_bytes: Option<usize>,
+    /// The size of the results that the application has set since this was last reset, whether retained or not.
+    pub(super) produced_bytes: usize,
 }
 
 impl Results {
     /// Creates an empty buffer. `limit_bytes` is the maximum size of a retained result.
     pub fn new(limit_bytes: usize) -> Self {
-        Self { bytes: Vec::new(), places: Vec::new(), limit_bytes, are_needed: true }
+        Self { bytes: Vec::new(), places: Vec::new(), limit_bytes, needed_bytes: Some(usize::MAX), produced_bytes: 0 }
     }
 
-    /// Discards all results and prepares for a batch of `commands` commands. Results are retained only if `are_needed`
-    /// is set.
-    pub(super) fn begin(&mut self, commands: usize, are_needed: bool) {
+    /// Discards all results and prepares for a batch of `commands` commands. Results larger than `needed_bytes` are
+    /// not retained.
+    pub(super) fn begin(&mut self, commands: usize, needed_bytes: Option<usize>) {
         self.release();
         self.places.clear();
         self.places.resize(commands, ResultSlot::default());
-        self.are_needed = are_needed;
+        self.needed_bytes = needed_bytes;
     }
 
     /// Discards all results. Large results are rare, so excess capacity is released.
@@ -76,9 +74,14 @@ impl Results {
         self.bytes.shrink_to(SHARED_BYTES);
     }
 
+    /// Returns the size of the retained results, in bytes.
+    pub(super) fn held_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
     /// Whether a proposer or a session needs the results of this batch.
     pub fn are_needed(&self) -> bool {
-        self.are_needed
+        self.needed_bytes.is_some()
     }
 
     /// Stores a copy of a command's result, which for a rejected command is the reason. Returns `false` if `command` is
@@ -86,16 +89,16 @@ impl Results {
     #[inline]
     pub fn set(&mut self, command: usize, end: CommandOutcome, result: &[u8]) -> bool {
         let Some(place) = self.places.get_mut(command) else { return false };
-        if !self.are_needed {
-            return true;
-        }
+        self.produced_bytes += result.len();
+        let Some(needed_bytes) = self.needed_bytes else { return true };
 
-        let start = self.bytes.len();
-        if result.len() > self.limit_bytes || start > MAX_BUFFER_BYTES {
+        if result.len() > self.limit_bytes {
             let end = if end == CommandOutcome::Applied { CommandOutcome::ResultTooLarge } else { end };
             *place = ResultSlot { start: 0, length: 0, end };
+        } else if result.len() > needed_bytes {
+            *place = ResultSlot { start: 0, length: 0, end: CommandOutcome::ResultTooLarge };
         } else {
-            *place = ResultSlot { start: start as u32, length: result.len() as u32, end };
+            *place = ResultSlot { start: self.bytes.len(), length: result.len(), end };
             self.bytes.extend_from_slice(result);
         }
         true

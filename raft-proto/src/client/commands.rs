@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::wire::{End, Request};
+use super::wire::{End, Request, timeout_ms};
 use super::{Backoff, CALL_BYTES, Ended, Explain, Link, Tag};
 use crate::apply::{Completion, Outcome};
 use crate::types::{NotApplied, Revision, SessionId, SessionKey, Term, Time, Unknown, Version};
@@ -142,7 +142,8 @@ impl Commands {
             }
 
             let (min_version, data) = (command.min_version, command.data.clone());
-            link.call(id, Request::Propose { sequence, lowest_outstanding, min_version, command: data });
+            let timeout_ms = timeout_ms(now, command.deadline);
+            link.call(id, Request::Propose { sequence, lowest_outstanding, min_version, timeout_ms, command: data });
             (command.sequence, command.is_sent) = (Some(sequence), true);
             self.sent = (self.sent.0 + 1, self.sent.1 + command.data.len());
             (self.next_id, self.last_sent, self.last_sequence) =

@@ -76,7 +76,7 @@ impl Link {
                     *text = received(std::mem::take(text));
                 }
             }
-            Reply::Answer { .. } => {}
+            Reply::Answer { .. } | Reply::Busy => {}
         }
         Ok(Some(Heard::Reply(reply)))
     }

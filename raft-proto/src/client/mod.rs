@@ -368,6 +368,7 @@ impl Client {
             (Heard::Reply(Reply::View(view)), None) if Some(view.lineage) == self.members.lineage() => {
                 self.members.learn(view)
             }
+            (Heard::Reply(Reply::Busy), None) => self.progress.record_busy(now),
             (Heard::Reply(Reply::Answer { id, end }), None) => self.answered(now, id, end)?,
             _ => return Err(Violation::Rule("received an unexpected frame")),
         }
@@ -434,7 +435,10 @@ impl Client {
             self.progress.expect(now, deadline);
         }
         if has_calls && self.progress.begin_probe(now) {
-            link.call(PROBE_CALL, Request::Query { consistency: Consistency::Linearizable, wait_ms: 0, request: None });
+            link.call(
+                PROBE_CALL,
+                Request::Query { consistency: Consistency::Linearizable, wait_ms: 0, timeout_ms: 0, request: None },
+            );
         }
         self.send_output();
     }

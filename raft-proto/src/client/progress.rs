@@ -4,6 +4,10 @@
 //! While calls are pending, the member must regularly show progress in the form of an applied command or a linearizable
 //! response. If no call provides one, the client sends a *probe*, which is a linearizable read. A client without
 //! pending calls sends nothing.
+//!
+//! A member answers a probe ahead of the queries that are queued, but not during a callback. If that callback is one of
+//! this client's queries, the member reports that it is *busy*, and the client stays, because another member would only
+//! have to compute the same query again.
 
 use std::time::Duration;
 
@@ -56,6 +60,14 @@ impl Progress {
             self.doublings = 0;
         }
         self.has_refused = false;
+    }
+
+    /// Records that the member is running one of this client's queries. A member that rejects calls may be partitioned,
+    /// so it does not get more time.
+    pub(super) fn record_busy(&mut self, now: Time) {
+        if let Some(due) = self.due.as_mut().filter(|_| !self.has_refused) {
+            due.leave_at = due.leave_at.max(now + PROGRESS_TIMEOUT);
+        }
     }
 
     /// Records that the member rejected a call. `is_hopeless` indicates that waiting for the member will not help.

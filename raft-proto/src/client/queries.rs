@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::wire::{End, MAX_QUERIES, MAX_WAITS, Request};
+use super::wire::{End, MAX_QUERIES, MAX_WAITS, Request, timeout_ms};
 use super::{Backoff, CALL_BYTES, Ended, Explain, Link, Tag};
 use crate::apply::{Completion, Outcome};
 use crate::types::{Consistency, NotApplied, Time};
@@ -39,7 +39,7 @@ pub(super) struct Queries {
     unsent: [BTreeSet<u64>; 2],
     /// The number of in-flight queries, per window.
     sent: [usize; 2],
-    /// Waiting queries for which a cancellation must be sent to the member.
+    /// Queries for which a cancellation must be sent to the member.
     cancelled: Vec<u64>,
     backoff: Backoff,
     /// Why the last attempt was rejected. Cleared when an attempt succeeds.
@@ -79,11 +79,12 @@ impl Queries {
                 && self.backoff.is_over(now)
                 && let Some(id) = self.unsent[window].pop_first()
             {
-                let Query { request, consistency, wait_until, .. } = &self.open[&id];
+                let Query { request, consistency, wait_until, deadline, .. } = &self.open[&id];
                 // Wait at least 1 ms so that the query stays in its window even if its wait has expired.
                 let wait_ms =
                     wait_until.map_or(0, |until| until.since(now).as_nanos().div_ceil(1_000_000).max(1) as u64);
-                link.call(id, Request::Query { consistency: *consistency, wait_ms, request: Some(request.clone()) });
+                let (timeout_ms, request) = (timeout_ms(now, *deadline), Some(request.clone()));
+                link.call(id, Request::Query { consistency: *consistency, wait_ms, timeout_ms, request });
                 self.sent[window] += 1;
             }
         }
@@ -162,7 +163,7 @@ impl Queries {
             ended.push((tag, completion));
         }
         if !self.unsent[query.window()].remove(&id) {
-            self.cancelled.extend(query.wait_until.map(|_| id));
+            self.cancelled.push(id);
             self.open.insert(id, query);
         }
     }

@@ -6,7 +6,7 @@
 //!     "RAFT", Hello                    -->
 //!                                      <--   Greeting
 //!     Call 1, Call 2, ...              -->
-//!                                      <--   Reply: the response to a call, in any order; or a new View
+//!                                      <--   Reply: the response to a call, in any order; a new View; or Busy
 //! ```
 //!
 //! Each message is a *frame*: a `u32` length followed by one encoded value.
@@ -19,7 +19,7 @@ use super::operator::{OperatorAnswer, OperatorRequest};
 use crate::apply::{Completion, Outcome};
 use crate::codec;
 use crate::types::{
-    ClientName, Consistency, Entry, GroupId, Lineage, NotApplied, Revision, ServerId, SessionId, Term, Unknown,
+    ClientName, Consistency, Entry, GroupId, Lineage, NotApplied, Revision, ServerId, SessionId, Term, Time, Unknown,
     Version, cut,
 };
 
@@ -41,6 +41,8 @@ pub const MAX_HELLO_BYTES: usize = 1 << 10;
 /// The maximum size of a [`Greeting`], in bytes. The largest possible view fits within this limit, whereas a TLS alert
 /// misread as a length prefix exceeds it.
 pub const MAX_GREETING_BYTES: usize = 128 << 10;
+/// An upper bound on the size of a client's [`Call`] without its command or query, in bytes.
+pub const MAX_CALL_HEADER_BYTES: usize = 64;
 /// The maximum frame size, in bytes.
 pub const MAX_FRAME_BYTES: usize = Entry::MAX_COMMAND_BYTES + (1 << 10);
 
@@ -116,7 +118,7 @@ pub struct Call {
     pub request: Request,
 }
 
-/// A request from a client or operator.
+/// A request from a client or operator. `timeout_ms` is the time left until the caller gives up, or 0 for no limit.
 #[allow(missing_docs, reason = "each variant's documentation describes its fields")]
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Request {
@@ -124,12 +126,12 @@ pub enum Request {
     Session(Option<SessionId>),
     /// Proposes a command in the connection's session. See [`SessionKey`](crate::types::SessionKey) for the sequence
     /// numbers. Fails if the group's version is below `min_version`.
-    Propose { sequence: u64, lowest_outstanding: u64, min_version: Version, command: Bytes },
+    Propose { sequence: u64, lowest_outstanding: u64, min_version: Version, timeout_ms: u64, command: Bytes },
     /// Queries the state machine, which may keep the query pending for `wait_ms`. Without a `request`, returns only the
     /// revision of a sufficiently fresh state.
-    Query { consistency: Consistency, wait_ms: u64, request: Option<Bytes> },
-    /// Cancels the query that has the same ID as this call, if it is waiting. The cancellation does not get a separate
-    /// response.
+    Query { consistency: Consistency, wait_ms: u64, timeout_ms: u64, request: Option<Bytes> },
+    /// Cancels the query that has the same ID as this call, unless it has already run. The cancellation does not get
+    /// a separate response.
     Cancel,
     /// Closes the connection's session.
     CloseSession,
@@ -145,6 +147,8 @@ pub enum Reply {
     Answer { id: u64, end: End },
     /// The leader, the members or their addresses have changed.
     View(View),
+    /// The state machine is running one of this connection's queries. Sent about once per second.
+    Busy,
 }
 
 /// The outcome of a call. It implies nothing about earlier attempts of the same command.
@@ -222,6 +226,12 @@ pub enum Violation {
     Rule(&'static str),
 }
 
+/// Returns the time left until `deadline` as a call specifies it: rounded up to at least 1 ms, or 0 if there is no
+/// deadline.
+pub(super) fn timeout_ms(now: Time, deadline: Time) -> u64 {
+    if deadline == Time::NEVER { 0 } else { deadline.0.saturating_sub(now.0).div_ceil(1_000_000).max(1) }
+}
+
 /// Encodes `value` as a frame and appends it to `bytes`.
 pub fn write_frame(value: &impl Serialize, bytes: &mut Vec<u8>) {
     let start = bytes.len();
@@ -287,6 +297,11 @@ impl FrameSplitter {
     /// Returns whether a frame has been partially received.
     pub fn is_inside_frame(&self) -> bool {
         !self.partial.is_empty() || self.skipped > 0
+    }
+
+    /// Returns the memory allocated for the partially received frame, in bytes. It is at most twice what has arrived.
+    pub fn buffered_bytes(&self) -> usize {
+        self.partial.capacity()
     }
 
     /// Returns the length and ID of the partially received call, if both have arrived.

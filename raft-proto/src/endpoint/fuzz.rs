@@ -43,9 +43,9 @@ pub fn entry(input: &[u8]) -> bool {
     }
 
     let mut sessions = Sessions::default();
-    let (mut admitted, changes) = sessions.admit(vec![entry], 0);
+    let (mut admitted, mut changes) = sessions.admit(vec![entry], 0);
     let data: Vec<_> = (0..admitted.len()).map(|at| admitted.command(at).data.to_vec()).collect();
-    sessions.keep_replies(&mut admitted, changes, data.len(), |at| Some(data[at][..].into()));
+    sessions.keep_replies(&mut admitted, &mut changes, data.len(), |at| Some(data[at][..].into()));
     true
 }
 

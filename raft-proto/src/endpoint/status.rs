@@ -151,7 +151,7 @@ impl Endpoint {
             log_writes: log.writes(),
             log_bytes: log.storage.log_bytes(),
             connected_peers,
-            clients: self.clients.counts,
+            clients: self.clients.counts(),
             release: RELEASE.into(),
         }
     }

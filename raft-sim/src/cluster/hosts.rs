@@ -139,8 +139,10 @@ impl World {
         }
 
         let mut output = ExecutorOutput::default();
-        let (ended, wall_time) = (executor.sessions().ended(), executor.sessions().wall_time());
-        while let Some(task) = executor.next(&mut output) {
+        let now = self.servers[server].process.as_ref().expect("the process is running").clock(self.queue.now());
+        while let (ended, wall_time) = (executor.sessions().ended(), executor.sessions().wall_time())
+            && let Some(task) = executor.next(now, &mut output)
+        {
             let mut applied = None;
             let result = match task {
                 Task::Apply => {

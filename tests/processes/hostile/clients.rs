@@ -47,7 +47,7 @@ pub(crate) fn garbage(targets: &Targets) {
 pub(crate) fn unread_answers(targets: &Targets) {
     let query = |_| {
         let consistency = if fastrand::bool() { Consistency::AtLeast(u64::MAX) } else { Consistency::Linearizable };
-        Request::Query { consistency, wait_ms: [0, u64::MAX][fastrand::usize(..2)], request: None }
+        Request::Query { consistency, wait_ms: [0, u64::MAX][fastrand::usize(..2)], timeout_ms: 0, request: None }
     };
     keep(targets, || send(targets, (0..fastrand::usize(..5_000)).map(query), &[]));
 }

@@ -45,10 +45,10 @@ pub(crate) mod tests {
             .map(|(index, new)| Entry::numbered(Position { term: 3, index }, LogTime(index), index - 1, new));
 
         let mut sessions = Sessions::default();
-        let (mut admitted, changes) = sessions.admit(entries.collect(), 0);
+        let (mut admitted, mut changes) = sessions.admit(entries.collect(), 0);
         let applied = admitted.len();
         assert_eq!(applied, 4);
-        sessions.keep_replies(&mut admitted, changes, applied, |_| Some(b"done"[..].into()));
+        sessions.keep_replies(&mut admitted, &mut changes, applied, |_| Some(b"done"[..].into()));
 
         let empty = Sessions::default().freeze().next_piece(usize::MAX).0;
         sessions.digests.keep(5, StateDigest { host: HostDigest([0xdd; 32]), sessions: 6 });

@@ -184,6 +184,8 @@ pub struct Admitted {
     decisions: Vec<Decision>,
     /// The group's version. It is the same for the whole batch, because an upgrade is the only entry in its batch.
     pub(super) version: Version,
+    /// The size of the largest reply that a session could cache during this batch, in bytes.
+    pub(super) max_reply_bytes: u32,
 }
 
 impl Admitted {
@@ -298,6 +300,7 @@ impl Sessions {
     /// applied again, but they still update the sessions.
     pub fn admit(&mut self, entries: Vec<Entry>, included: Revision) -> (Admitted, ReplyChanges) {
         let mut admitted = Admitted { wall_times: self.pass_wall_time(&entries), entries, ..Admitted::default() };
+        admitted.max_reply_bytes = self.replies.bound;
         let mut changes = ReplyChanges::default();
 
         if !self.admit_plain(&mut admitted, included) {
@@ -389,6 +392,7 @@ impl Sessions {
                 self.table.expire(ended);
                 if let Some(Configuration { settings, .. }) = configuration_of(entry) {
                     changes.0.push(ReplyChange::Bound { bytes: settings.session_reply_bytes });
+                    admitted.max_reply_bytes = admitted.max_reply_bytes.max(settings.session_reply_bytes);
                     self.table.bounds = Bounds::from(&settings);
                 }
                 return;
@@ -467,17 +471,18 @@ impl Sessions {
     /// Records that the application has applied the first `applied` commands, and caches their replies. `answer`
     /// returns a command's reply, or `None` if it is too large.
     ///
-    /// If `applied` does not cover the whole batch, the next command failed and no later replies are cached.
+    /// If `applied` does not cover the whole batch, the operations from the next command onward remain in `changes`.
     pub fn keep_replies<'a>(
         &mut self,
         admitted: &mut Admitted,
-        changes: ReplyChanges,
+        changes: &mut ReplyChanges,
         applied: usize,
         answer: impl Fn(usize) -> Option<Answer<'a>>,
     ) {
-        for change in changes.0 {
+        let is_later = |change: &_| matches!(change, ReplyChange::Keep { command, .. } if *command >= applied);
+        let first_later = if applied < admitted.len() { changes.0.iter().position(is_later) } else { None };
+        for change in changes.0.drain(..first_later.unwrap_or(changes.0.len())) {
             match change {
-                ReplyChange::Keep { command, .. } if command >= applied => return,
                 ReplyChange::Keep { command, session, revision, term } => {
                     if let Some(answer) = answer(command) {
                         self.replies.keep(session, revision, term, answer);

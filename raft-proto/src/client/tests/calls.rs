@@ -131,7 +131,7 @@ fn commands_of_expired_session_are_not_resent() {
     let requests: Vec<_> = scene.attach(None).into_iter().map(|call| call.request).collect();
     assert_eq!(
         requests,
-        [Request::Propose { sequence: 1, lowest_outstanding: 1, min_version: 0, command: "2".into() }]
+        [Request::Propose { sequence: 1, lowest_outstanding: 1, min_version: 0, timeout_ms: 0, command: "2".into() }]
     );
 }
 
@@ -174,7 +174,39 @@ fn waiting_query_fails_over_from_stalled_member() {
     assert_eq!(scene.address, "b:2");
 
     scene.greet(welcome(2, Some(view())));
-    assert!(matches!(scene.after(0)[..], [Call { request: Request::Query { wait_ms: 53_000, .. }, .. }]));
+    assert!(matches!(
+        scene.after(0)[..],
+        [Call { request: Request::Query { wait_ms: 53_000, timeout_ms: 54_000, .. }, .. }]
+    ));
+}
+
+#[test]
+fn a_client_stays_with_a_busy_member_unless_it_rejects_calls() {
+    for (rejects, address) in [(false, "a:1"), (true, "b:2")] {
+        let mut scene = Scene::new();
+        scene.client.query(Tag::Submitted(1), "x".into(), Consistency::Stale, Time::NEVER, false);
+        scene.after(0);
+        let probe = scene.after(1_000).remove(0);
+        if rejects {
+            scene.answer(&probe, End::Retry(NotApplied::NotLeader { leader: None }));
+        }
+
+        let connection = scene.connection;
+        for _ in 0..if rejects { 1 } else { 10 } {
+            scene.client.received(scene.now, connection, frame(&Reply::Busy));
+            scene.after(1_000);
+        }
+        assert_eq!(scene.address, address);
+    }
+}
+
+#[test]
+fn canceling_an_ordinary_query_notifies_the_member() {
+    let mut scene = Scene::new();
+    scene.client.query(Tag::Submitted(1), "x".into(), Consistency::Stale, Time::NEVER, false);
+    let query = scene.after(0).remove(0);
+    scene.client.cancel(Tag::Submitted(1));
+    assert_eq!(scene.after(0), [Call { id: query.id, request: Request::Cancel }]);
 }
 
 #[test]

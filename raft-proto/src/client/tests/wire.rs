@@ -17,13 +17,19 @@ pub(crate) fn requests() -> [(&'static str, Request, &'static str); 5] {
         ("session", Request::Session(Some(SESSION)), "00000000 01 0900000000000000"),
         (
             "propose",
-            Request::Propose { sequence: 2, lowest_outstanding: 1, min_version: 3, command: data.clone() },
-            "01000000 0200000000000000 0100000000000000 03000000 0100000000000000 78",
+            Request::Propose {
+                sequence: 2,
+                lowest_outstanding: 1,
+                min_version: 3,
+                timeout_ms: 4,
+                command: data.clone(),
+            },
+            "01000000 0200000000000000 0100000000000000 03000000 0400000000000000 0100000000000000 78",
         ),
         (
             "query",
-            Request::Query { consistency, wait_ms: 3, request: Some(data) },
-            "02000000 02000000 0500000000000000 0300000000000000 01 0100000000000000 78",
+            Request::Query { consistency, wait_ms: 3, timeout_ms: 4, request: Some(data) },
+            "02000000 02000000 0500000000000000 0300000000000000 0400000000000000 01 0100000000000000 78",
         ),
         ("cancel", Request::Cancel, "03000000"),
         ("close session", Request::CloseSession, "04000000"),
@@ -74,6 +80,7 @@ fn the_frames_between_client_and_member_are_pinned() {
     assert_frame(&welcome(2, Some(view())), &format!("00000000 0100 0200000000000000 01 {members}"));
     assert_frame(&frame(&Reply::View(view())), &format!("01000000 {members}"));
     assert_frame(&frame(&Greeting::Refused { is_final: true, text: "x".into() }), "01000000 01 0100000000000000 78");
+    assert_frame(&frame(&Reply::Busy), "02000000");
     assert_frame(&frame(&Greeting::Deleted), "02000000");
 
     for (_, request, digits) in requests() {

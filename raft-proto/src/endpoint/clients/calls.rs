@@ -10,8 +10,8 @@ use bytes::Bytes;
 
 use super::Clients;
 use super::connection::{Caller, Kind};
-use crate::apply::{Candidate, Completion, Outcome as Ended, PendingQuery, Work};
-use crate::client::wire::{self, Call, End, MAX_FRAME_BYTES, MAX_QUERIES, MAX_WAITS, Violation};
+use crate::apply::{Candidate, Completion, Outcome as Ended, PendingQuery, Ticket, Work};
+use crate::client::wire::{self, Call, End, MAX_CALL_HEADER_BYTES, MAX_QUERIES, MAX_WAITS, Violation};
 use crate::endpoint::Endpoint;
 use crate::endpoint::event::{Effect, Request};
 use crate::endpoint::group::check_version;
@@ -23,10 +23,13 @@ use crate::types::{
 /// How long a read waits for its requested revision before the client has to retry.
 const AT_LEAST_TIME: Duration = Duration::from_secs(1);
 
+/// A command's call, its key in the session, and its deadline.
+type CommandCall = (Caller, SessionKey, Time);
+
 /// The calls batched for one group in this iteration.
 #[derive(Default)]
 pub(super) struct Gathered {
-    commands: Vec<(Caller, SessionKey)>,
+    commands: Vec<CommandCall>,
     candidates: Vec<Candidate>,
     reads: Vec<(Consistency, Vec<PendingQuery>)>,
 }
@@ -34,12 +37,12 @@ pub(super) struct Gathered {
 /// The pending work that a request ID refers to.
 pub(super) enum Pending {
     /// Commands that the application is validating.
-    Check(Vec<(Caller, SessionKey)>),
+    Check(Vec<CommandCall>),
     /// The commands of an entry, in order.
     Entry(VecDeque<Caller>),
     /// Queries waiting for the state to become fresh enough. Each also has its own request ID.
     Read(Vec<PendingQuery>),
-    Query(Caller),
+    Query(Caller, Ticket),
     /// An entry that opens a session or renews the given one.
     Session(Caller, Option<SessionId>),
     /// Any other client call.
@@ -47,12 +50,24 @@ pub(super) enum Pending {
     Operation(Caller),
 }
 
+impl Pending {
+    /// Returns the size of the payloads that are stored here, in bytes.
+    pub(super) fn payload_bytes(&self) -> usize {
+        if let Self::Read(queries) = self { queries.iter().map(PendingQuery::client_bytes).sum() } else { 0 }
+    }
+}
+
+/// Converts a duration in a call into a time. Returns `None` for 0, which stands for no duration.
+fn time_after(now: Time, duration_ms: u64) -> Option<Time> {
+    (duration_ms > 0).then(|| now + Duration::from_millis(duration_ms))
+}
+
 impl Clients {
     /// Registers a call, which counts against the limits until it is answered.
     pub(super) fn caller(&mut self, connection: ConnectionId, id: u64, kind: Kind, bytes: usize) -> Caller {
         let caller = Caller { connection, id, kind, bytes };
-        self.counts.held_bytes += bytes as u64;
-        self.connections.entry(connection).and_modify(|connection| connection.begin(&caller));
+        self.budget.held.change(0, bytes);
+        self.change(connection, |connection| connection.begin(&caller));
         caller
     }
 
@@ -65,10 +80,7 @@ impl Clients {
     pub(super) fn take_queries(&mut self, read: RequestId) -> Vec<PendingQuery> {
         let Some(Pending::Read(mut queries)) = self.pending.remove(&read) else { return Vec::new() };
         queries.retain(|query| {
-            let Some(Pending::Query(caller)) = self.pending.get(&query.request_id) else { return false };
-            let client = self.connections.get(&caller.connection).and_then(|connection| connection.client());
-            let is_wanted = client
-                .is_some_and(|it| caller.kind != Kind::Wait || it.waits.get(&caller.id) == Some(&query.request_id));
+            let is_wanted = !query.ticket.as_ref().is_some_and(Ticket::is_cancelled);
             if !is_wanted {
                 self.end(query.request_id, &NotApplied::Cancelled.into());
             }
@@ -77,11 +89,27 @@ impl Clients {
         queries
     }
 
+    /// Cancels queries, wherever they are. Each is answered when it would have run, or when it has stopped waiting.
+    pub(super) fn cancel(&self, group: GroupId, queries: impl Iterator<Item = RequestId>, effects: &mut Vec<Effect>) {
+        let mut waits = Vec::new();
+        for request_id in queries {
+            if let Some(Pending::Query(caller, ticket)) = self.pending.get(&request_id) {
+                ticket.cancel();
+                waits.extend((caller.kind == Kind::Wait).then_some(request_id));
+            }
+        }
+
+        if !waits.is_empty() {
+            let work = Work::EndWaits { request_ids: Some(waits), reason: NotApplied::Cancelled };
+            effects.push(Effect::Execute { group, work });
+        }
+    }
+
     /// Completes all calls under a request ID with the same outcome.
     fn end(&mut self, request_id: RequestId, end: &End) {
         match self.pending.remove(&request_id) {
             Some(Pending::Check(commands)) => {
-                for (caller, _) in commands {
+                for (caller, ..) in commands {
                     self.answer(caller, end.clone());
                 }
             }
@@ -95,7 +123,7 @@ impl Clients {
                     self.end(query.request_id, end);
                 }
             }
-            Some(Pending::Query(caller)) => self.end_query(request_id, caller, end.clone()),
+            Some(Pending::Query(caller, _)) => self.end_query(caller, end.clone()),
             Some(Pending::Session(caller, _) | Pending::Other(caller)) => self.answer(caller, end.clone()),
             Some(Pending::Operation(caller)) => {
                 self.operations -= 1;
@@ -105,12 +133,9 @@ impl Clients {
         }
     }
 
-    fn end_query(&mut self, request_id: RequestId, caller: Caller, end: End) {
-        if caller.kind == Kind::Wait
-            && let Some(client) = self.connections.get_mut(&caller.connection).and_then(|it| it.client_mut())
-            && client.waits.get(&caller.id) == Some(&request_id)
-        {
-            client.waits.remove(&caller.id);
+    fn end_query(&mut self, caller: Caller, end: End) {
+        if let Some(client) = self.connections.get_mut(&caller.connection).and_then(|it| it.client_mut()) {
+            client.queries.remove(&caller.id);
         }
         self.answer(caller, end);
     }
@@ -120,8 +145,8 @@ impl Endpoint {
     /// Checks whether a connection may use this many additional bytes.
     fn check_room(&self, id: ConnectionId, kind: Kind, bytes: usize) -> Result<(), NotApplied> {
         let Some(connection) = self.clients.connections.get(&id) else { return Ok(()) };
-        let (all_bytes, limit_bytes) = (self.clients.counts.held_bytes as usize, self.shared.settings.max_client_bytes);
-        if bytes > (limit_bytes / if kind == Kind::Wait { 4 } else { 1 }).min(MAX_FRAME_BYTES - 64) {
+        let budget = &self.clients.budget;
+        if bytes > budget.max_call_bytes() || kind == Kind::Wait && bytes > budget.limit.get() / 4 {
             return Err(NotApplied::TooLarge);
         }
 
@@ -131,28 +156,29 @@ impl Endpoint {
                 && !connection.has_reserve(bytes)
                 && connection.client().is_some_and(|it| !self.has_capacity(it.group))
         };
-        if connection.has_room(kind, bytes, all_bytes, limit_bytes) && !is_crowded() {
-            Ok(())
-        } else {
-            Err(NotApplied::Overloaded)
-        }
+        if connection.has_room(kind, bytes) && !is_crowded() { Ok(()) } else { Err(NotApplied::Overloaded) }
     }
 
-    /// Reserves memory for a partially received call. If there is not enough, the call is rejected immediately and its
-    /// remaining bytes are discarded as they arrive.
+    /// Charges for the part of a call that has arrived so far. If the call is too large or there is not enough memory,
+    /// it is rejected immediately and its remaining bytes are discarded as they arrive.
     pub(super) fn admit_unfinished(&mut self, now: Time, id: ConnectionId) {
         let Some(connection) = self.clients.connections.get(&id).filter(|it| it.splitter.is_inside_frame()) else {
             return;
         };
-        let unfinished = connection
-            .splitter
-            .unfinished_call()
-            .filter(|_| connection.arriving_bytes == 0 && connection.client().is_some());
+        let unfinished = connection.splitter.unfinished_call().filter(|_| connection.client().is_some());
+        let arrived_bytes = connection.splitter.buffered_bytes();
         self.clients.sweep_by(now + super::SWEEP_INTERVAL);
 
         let Some((length, call)) = unfinished else { return };
-        match self.check_room(id, Kind::Other, length) {
-            Ok(()) => _ = self.clients.change(id, |connection| connection.arriving_bytes = length),
+        self.clients.change(id, |connection| connection.arriving_bytes = 0);
+        let max_bytes = self.clients.budget.max_call_bytes().min(self.shared.settings.max_entry_bytes);
+        let room = if length > max_bytes + MAX_CALL_HEADER_BYTES {
+            Err(NotApplied::TooLarge)
+        } else {
+            self.check_room(id, Kind::Other, arrived_bytes)
+        };
+        match room {
+            Ok(()) => _ = self.clients.change(id, |connection| connection.arriving_bytes = arrived_bytes),
             Err(reason) => {
                 self.clients.change(id, |connection| connection.splitter.skip());
                 self.clients.refuse(id, call, reason.into());
@@ -163,7 +189,8 @@ impl Endpoint {
     pub(super) fn on_client_call(&mut self, now: Time, id: ConnectionId, call: Call) -> Result<(), Violation> {
         let Call { id: call, request } = call;
         let Some(connection) = self.clients.connections.get_mut(&id) else { return Ok(()) };
-        self.clients.counts.held_bytes -= std::mem::take(&mut connection.arriving_bytes) as u64;
+        self.clients.budget.held.change(std::mem::take(&mut connection.arriving_bytes), 0);
+        connection.record();
         let open = [Kind::Query, Kind::Wait, Kind::Other].map(|kind| connection.open(kind));
         let client = connection.client_mut().expect("the connection was admitted as a client");
         let (group, name, session) = (client.group, client.name, client.session);
@@ -171,17 +198,15 @@ impl Endpoint {
         let (kind, length, has_slot) = match &request {
             wire::Request::Operate { .. } => return Err(Violation::Rule("a client sent an operator request")),
             wire::Request::Cancel => {
-                let work = |it| Work::EndWaits { request_ids: Some(vec![it]), reason: NotApplied::Cancelled };
-                self.shared
-                    .effects
-                    .extend(client.waits.remove(&call).map(|it| Effect::Execute { group, work: work(it) }));
+                let request_id = client.queries.get(&call).copied();
+                self.clients.cancel(group, request_id.into_iter(), &mut self.shared.effects);
                 return Ok(());
+            }
+            wire::Request::Query { .. } if client.queries.contains_key(&call) => {
+                return Err(Violation::Rule("two pending calls have the same ID"));
             }
             wire::Request::Query { wait_ms: 0, request, .. } => {
                 (Kind::Query, request.as_ref().map_or(0, Bytes::len), open[0] < MAX_QUERIES)
-            }
-            wire::Request::Query { .. } if client.waits.contains_key(&call) => {
-                return Err(Violation::Rule("two pending calls have the same ID"));
             }
             wire::Request::Query { request, .. } => {
                 (Kind::Wait, request.as_ref().map_or(0, Bytes::len), open[1] < MAX_WAITS)
@@ -213,24 +238,23 @@ impl Endpoint {
 
         let caller = self.clients.caller(id, call, kind, kind.cost_bytes(length));
         match (request, session) {
-            (wire::Request::Propose { sequence, lowest_outstanding, min_version, command }, Some(session)) => {
+            (
+                wire::Request::Propose { sequence, lowest_outstanding, min_version, timeout_ms, command },
+                Some(session),
+            ) => {
+                let key = SessionKey { session, sequence, lowest_outstanding };
+                let deadline = time_after(now, timeout_ms).unwrap_or(Time::NEVER);
                 let check = || {
                     self.groups.raft(group).map_or(Err(NotApplied::Stopped), |raft| check_version(raft, min_version))
                 };
                 match if min_version > 0 { check() } else { Ok(()) } {
-                    Ok(()) => self.gather_command(
-                        group,
-                        caller,
-                        SessionKey { session, sequence, lowest_outstanding },
-                        name,
-                        command,
-                    ),
+                    Ok(()) => self.gather_command(group, (caller, key, deadline), name, command),
                     Err(reason) => self.clients.answer(caller, reason.into()),
                 }
             }
-            (wire::Request::Query { consistency, wait_ms, request }, _) => {
-                let wait_until = (wait_ms > 0).then(|| now + Duration::from_millis(wait_ms));
-                self.gather_query(group, caller, consistency, name, request, wait_until);
+            (wire::Request::Query { consistency, wait_ms, timeout_ms, request }, _) => {
+                let deadline = time_after(now, timeout_ms).unwrap_or(Time::NEVER);
+                self.gather_query(caller, consistency, request, time_after(now, wait_ms), deadline);
             }
             (wire::Request::Session(session), _) => {
                 let request_id = self.clients.begin(Pending::Session(caller, session));
@@ -248,33 +272,33 @@ impl Endpoint {
         Ok(())
     }
 
-    fn gather_command(&mut self, group: GroupId, caller: Caller, key: SessionKey, client: ClientName, data: Bytes) {
+    fn gather_command(&mut self, group: GroupId, call: CommandCall, client: ClientName, data: Bytes) {
+        let (caller, key, deadline) = call;
         if let Err(error) = key.check() {
             return self.clients.answer(caller, NotApplied::InvalidState(error.to_string()).into());
         }
         let gathered = self.clients.gathered.entry(group).or_default();
-        gathered.commands.push((caller, key));
+        gathered.commands.push((caller, key, deadline));
         gathered.candidates.push(Candidate { client, data, refusal: None });
     }
 
     fn gather_query(
         &mut self,
-        group: GroupId,
         caller: Caller,
         consistency: Consistency,
-        name: ClientName,
         request: Option<Bytes>,
         wait_until: Option<Time>,
+        deadline: Time,
     ) {
-        let (connection, call) = (caller.connection, caller.id);
-        let request_id = self.clients.begin(Pending::Query(caller));
-        if let Some(client) =
-            wait_until.and(self.clients.connections.get_mut(&connection)).and_then(|it| it.client_mut())
-        {
-            client.waits.insert(call, request_id);
-        }
+        const IS_CLIENT: &str = "the query has just arrived from a client";
+        let (id, call) = (caller.connection, caller.id);
+        let ticket = Ticket::new(self.clients.connections[&id].account.clone().expect(IS_CLIENT), caller.bytes);
+        let request_id = self.clients.begin(Pending::Query(caller, ticket.clone()));
+        let client = self.clients.connections.get_mut(&id).and_then(|it| it.client_mut()).expect(IS_CLIENT);
+        client.queries.insert(call, request_id);
 
-        let query = PendingQuery { request_id, request, client: Some(name), wait_until, waited_through: 0 };
+        let (group, client, ticket) = (client.group, Some(client.name), Some(ticket));
+        let query = PendingQuery { request_id, request, client, ticket, deadline, wait_until, waited_through: 0 };
         let reads = &mut self.clients.gathered.entry(group).or_default().reads;
         // Searching the last four reads is enough: three consistency levels do not specify a revision, and queries that
         // do often specify the same one.
@@ -339,21 +363,20 @@ impl Endpoint {
         }
     }
 
-    fn propose_commands(
-        &mut self,
-        now: Time,
-        group: GroupId,
-        commands: Vec<(Caller, SessionKey)>,
-        candidates: Vec<Candidate>,
-    ) {
+    fn propose_commands(&mut self, now: Time, group: GroupId, commands: Vec<CommandCall>, candidates: Vec<Candidate>) {
         let mut entries: Vec<(CommandsBuilder, VecDeque<Caller>)> = Vec::new();
         let mut left_bytes: usize =
             candidates.iter().map(|it| CommandsBuilder::cost_bytes(Some(&SessionKey::PLACEHOLDER), &it.data)).sum();
-        for ((caller, key), Candidate { data, refusal, .. }) in commands.into_iter().zip(candidates) {
+        for ((caller, key, deadline), Candidate { data, refusal, .. }) in commands.into_iter().zip(candidates) {
             let bytes = CommandsBuilder::cost_bytes(Some(&key), &data);
             left_bytes -= bytes;
             if let Some(refusal) = refusal {
                 self.clients.answer(caller, (*refusal).into());
+                continue;
+            }
+            if deadline < now {
+                // The command has waited too long for validation.
+                self.clients.answer(caller, NotApplied::Overloaded.into());
                 continue;
             }
 
@@ -394,23 +417,26 @@ impl Endpoint {
 
     /// Handles requests completed by an executor.
     pub(in crate::endpoint) fn on_answered(&mut self, group: GroupId, answers: Vec<(RequestId, Completion)>) {
-        let mut answers = answers.into_iter();
+        let mut answers = answers.into_iter().peekable();
         while let Some((request_id, completion)) = answers.next() {
             match self.clients.pending.remove(&request_id) {
-                Some(Pending::Entry(callers)) => {
-                    let completions =
-                        std::iter::once(completion).chain(answers.by_ref().map(|(_, completion)| completion));
-                    for (caller, completion) in callers.into_iter().zip(completions) {
+                Some(Pending::Entry(mut callers)) => {
+                    let mut next = Some(completion);
+                    while let Some(completion) = next
+                        && let Some(caller) = callers.pop_front()
+                    {
                         self.clients.answer(caller, completion.into());
+                        next = answers.next_if(|(id, _)| *id == request_id).map(|(_, completion)| completion);
+                    }
+                    if !callers.is_empty() {
+                        self.clients.pending.insert(request_id, Pending::Entry(callers));
                     }
                 }
-                Some(Pending::Query(caller)) => {
-                    // A query can be retried, so its response is subject to the memory limit.
-                    let end = match self.check_room(caller.connection, Kind::Query, completion.result.len()) {
-                        Err(reason) if completion.result.len() > caller.bytes => reason.into(),
-                        _ => completion.into(),
-                    };
-                    self.clients.end_query(request_id, caller, end);
+                Some(Pending::Query(caller, ticket)) => {
+                    // The connection takes over the memory that the executor charged for the response.
+                    let response_bytes = completion.result.len();
+                    self.clients.end_query(caller, completion.into());
+                    ticket.account().change_response(response_bytes, 0);
                 }
                 Some(Pending::Session(caller, session)) => self.on_session_answered(group, caller, session, completion),
                 Some(Pending::Other(caller)) => self.clients.answer(caller, completion.into()),

@@ -1,20 +1,20 @@
 //! The state, memory accounting and limits of one client or operator connection.
 //!
 //! Each client has a small *reserve* that neither other clients nor its own waiting queries can use, so there is always
-//! room for a small command such as a lease renewal. Beyond their reserves, all clients share `max_client_bytes`, and a
-//! single client may use a quarter of it.
+//! room for a small command such as a lease renewal. Beyond their reserves, all clients share `max_client_bytes`, as
+//! described in `apply/account.rs`.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 
+use crate::apply::account::{Account, RESERVE_BYTES};
 use crate::client::OperatorRequest;
 use crate::client::wire::{FrameSplitter, MAX_FRAME_BYTES, MAX_HELLO_BYTES, PREFACE, Violation};
 use crate::types::{ClientName, ConnectionId, GroupId, RequestId, SessionId, Subject, Time};
 
-/// The memory reserved for each connection, in bytes.
-pub(super) const RESERVE_BYTES: usize = 16 << 10;
 /// The memory overhead charged for a call in addition to its payload, in bytes.
 const CALL_BYTES: usize = 192;
 /// The overhead charged for a query that may wait, including its prefix, in bytes.
@@ -51,8 +51,8 @@ pub(super) struct Client {
     pub(super) session: Option<SessionId>,
     /// The sequence number of the client's most recently proposed command.
     pub(super) last_proposed: u64,
-    /// The client's waiting queries, keyed by call ID.
-    pub(super) waits: BTreeMap<u64, RequestId>,
+    /// The client's pending queries, keyed by call ID.
+    pub(super) queries: BTreeMap<u64, RequestId>,
     /// The leader version and address version of the last view sent to the client.
     pub(super) view: (u64, u64),
 }
@@ -87,7 +87,11 @@ pub(super) struct Caller {
 pub(super) struct Connection {
     pub(super) party: Party,
     pub(super) splitter: FrameSplitter,
-    /// The size of the partially received call, once it has been admitted.
+    /// Set once the party has been admitted as a client.
+    pub(super) account: Option<Arc<Account>>,
+    /// The memory last recorded in `account`, in bytes: in total, and for responses.
+    recorded_bytes: (usize, usize),
+    /// The memory charged so far for the partially received call, in bytes.
     pub(super) arriving_bytes: usize,
     /// The number of unanswered calls and their memory use, per [`Kind`].
     open: [(usize, usize); 4],
@@ -110,6 +114,8 @@ impl Connection {
         Self {
             party,
             splitter,
+            account: None,
+            recorded_bytes: (0, 0),
             arriving_bytes,
             open,
             output,
@@ -173,14 +179,34 @@ impl Connection {
         self.held_bytes() + commands + queries + others
     }
 
+    /// Brings the account up to date with the connection's memory use.
+    pub(super) fn record(&mut self) {
+        let Some(account) = &self.account else { return };
+        let (busy_bytes, response_bytes) = (self.busy_bytes(), self.output.len() + self.unsent_sums.0);
+        let all_bytes = busy_bytes + self.open[Kind::Wait as usize].1;
+
+        account.name.change(self.recorded_bytes.0, all_bytes);
+        account.responses.change(self.recorded_bytes.1, response_bytes);
+        account.calls.set(busy_bytes - response_bytes);
+        self.recorded_bytes = (all_bytes, response_bytes);
+    }
+
+    /// Returns the memory of a closed connection to its name's share.
+    pub(super) fn close_account(&self) {
+        if let Some(account) = &self.account {
+            account.name.change(self.recorded_bytes.0, 0);
+        }
+    }
+
     /// Returns whether this many additional bytes fit within the connection's reserve.
     pub(super) fn has_reserve(&self, bytes: usize) -> bool {
         self.busy_bytes() + bytes <= RESERVE_BYTES
     }
 
-    /// Returns whether the connection may use `bytes` more, given that all clients together use `all_bytes` out of
-    /// `limit_bytes`.
-    pub(super) fn has_room(&self, kind: Kind, bytes: usize, all_bytes: usize, limit_bytes: usize) -> bool {
+    /// Returns whether the connection may use `bytes` more for a call.
+    pub(super) fn has_room(&self, kind: Kind, bytes: usize) -> bool {
+        let Some(account) = &self.account else { return true };
+        let (all_bytes, limit_bytes) = (account.budget.held.get(), account.budget.limit.get());
         if kind == Kind::Wait {
             // Waiting queries are long-lived, so they must leave half of the limit for other calls.
             let own_bytes = self.open[Kind::Wait as usize].1 + bytes;
@@ -188,7 +214,7 @@ impl Connection {
         }
         // A single large call may exceed the client's quarter.
         let has_share = self.has_reserve(0) || self.busy_bytes() + bytes <= limit_bytes / 4;
-        self.has_reserve(bytes) || has_share && all_bytes + bytes <= limit_bytes
+        self.has_reserve(bytes) || has_share && account.has_shared_room(bytes)
     }
 
     pub(super) fn begin(&mut self, caller: &Caller) {

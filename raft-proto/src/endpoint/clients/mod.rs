@@ -3,7 +3,7 @@
 //! A client connects to the client port and may send proposals and queries to one group. An operator connects to the
 //! peer port and may send all other requests. Their calls pass through a group like the application's own requests, but
 //! under request IDs that the I/O layer never sees. The server attempts each call once, and the client is responsible
-//! for deadlines and retries.
+//! for retries. A query that its client has abandoned does not run, and an expired command is not proposed.
 //!
 //! | Topic | File |
 //! |---|---|
@@ -24,6 +24,7 @@ mod operators;
 mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -36,6 +37,7 @@ use super::Endpoint;
 use super::event::{Effect, HostEvent};
 use super::event_throttle::{About, Topic};
 use crate::apply::Work;
+use crate::apply::account::{Account, Budget, Meter, RESERVE_BYTES};
 use crate::client::wire::{Call, End, Greeting, MAX_CALLS, Reply, Violation, read_frame, write_frame};
 use crate::transport::Frame;
 use crate::types::{ClientCounts, ClientName, ConnectionId, GroupId, NotApplied, RequestId, ServerId, Time};
@@ -51,6 +53,9 @@ pub(super) struct Clients {
     unknown: [BTreeSet<ConnectionId>; 2],
     /// The number of connections per client name.
     names: BTreeMap<ClientName, usize>,
+    /// The memory of all clients, and of each client name.
+    budget: Arc<Budget>,
+    name_meters: BTreeMap<ClientName, Arc<Meter>>,
     /// The groups that have clients.
     served: BTreeMap<GroupId, Served>,
     /// The calls received in this iteration, which are submitted to their groups when it ends.
@@ -70,13 +75,18 @@ pub(super) struct Clients {
     first_iteration_at: Option<Time>,
     /// The value reported by the last `Event::Descriptors`.
     pub(super) are_descriptors_scarce: bool,
-    pub(super) counts: ClientCounts,
+    /// The counters, except for `held_bytes`, which is in `budget`.
+    counts: ClientCounts,
 }
 
 impl Clients {
     /// Returns when [`Endpoint::serve_clients`] must be called next.
     pub(super) fn deadline(&self) -> Time {
         self.sweep_at.unwrap_or(Time::NEVER)
+    }
+
+    pub(super) fn counts(&self) -> ClientCounts {
+        ClientCounts { held_bytes: self.budget.held.get() as u64, ..self.counts }
     }
 
     fn sweep_by(&mut self, at: Time) {
@@ -104,7 +114,8 @@ impl Clients {
         let (before, had_output) = (connection.held_bytes(), !connection.output.is_empty());
         let result = change(connection);
         if id.is_from_client() {
-            self.counts.held_bytes = self.counts.held_bytes + connection.held_bytes() as u64 - before as u64;
+            self.budget.held.change(before, connection.held_bytes());
+            connection.record();
         }
         if !had_output && !connection.output.is_empty() {
             self.to_send.push(id);
@@ -112,14 +123,40 @@ impl Clients {
         Some(result)
     }
 
+    /// Opens the account of a connection if it has just been admitted as a client.
+    fn open_account(&mut self, id: ConnectionId) {
+        let Some(client) = self.connections.get(&id).and_then(Connection::client) else { return };
+        let account = Account::new(id, self.budget.clone(), self.name_meters.entry(client.name).or_default().clone());
+        self.change(id, |connection| connection.account = Some(Arc::new(account)));
+    }
+
     /// Completes a call. The client may have disconnected in the meantime.
     fn answer(&mut self, caller: Caller, end: End) {
-        self.counts.held_bytes -= caller.bytes as u64;
+        self.budget.held.change(caller.bytes, 0);
         self.counts.refused_calls += u64::from(matches!(end, End::Retry(NotApplied::Overloaded)));
         self.change(caller.connection, |connection| {
             connection.end(&caller);
             write_frame(&Reply::Answer { id: caller.id, end }, &mut connection.output);
         });
+    }
+
+    /// Tells each client whose query is running that the member is busy, because a callback that takes long would
+    /// otherwise make the member look dead. Also forgets what the accounts no longer need.
+    fn sweep_accounts(&mut self) {
+        self.name_meters.retain(|_, meter| Arc::strong_count(meter) > 1);
+
+        let mut busy = Vec::new();
+        for account in self.connections.values().filter_map(|connection| connection.account.as_ref()) {
+            // One large response must not block the client's small queries for as long as memory is short.
+            account.expected.set(0);
+            let running = account.running().and_then(|request_id| self.pending.get(&request_id));
+            if matches!(running, Some(Pending::Query(_, ticket)) if !ticket.is_cancelled()) {
+                busy.push(account.connection);
+            }
+        }
+        for id in busy {
+            self.change(id, |connection| write_frame(&Reply::Busy, &mut connection.output));
+        }
     }
 
     /// Assigns a request ID to work that a group or its executor will complete.
@@ -145,11 +182,12 @@ impl Clients {
         self.closed(id, effects);
     }
 
-    /// Handles a closed connection. Its waiting queries are canceled, but its other calls continue.
+    /// Handles a closed connection. Its queries are canceled, but its other calls continue.
     pub(super) fn closed(&mut self, id: ConnectionId, effects: &mut Vec<Effect>) {
         let Some(connection) = self.connections.remove(&id) else { return };
         if id.is_from_client() {
-            self.counts.held_bytes -= connection.held_bytes() as u64;
+            self.budget.held.change(connection.held_bytes(), 0);
+            connection.close_account();
         }
         self.unknown[usize::from(id.is_from_client())].remove(&id);
 
@@ -159,19 +197,14 @@ impl Clients {
             self.names.insert(client.name, count - 1);
         }
 
-        if !client.waits.is_empty() {
-            let work = Work::EndWaits {
-                request_ids: Some(client.waits.into_values().collect()),
-                reason: NotApplied::Cancelled,
-            };
-            effects.push(Effect::Execute { group: client.group, work });
-        }
+        self.cancel(client.group, client.queries.into_values(), effects);
     }
 }
 
 impl Endpoint {
     /// Processes bytes received from a client or operator.
     pub(super) fn on_client_bytes(&mut self, now: Time, id: ConnectionId, mut bytes: Bytes) {
+        self.clients.budget.limit.set(self.shared.settings.max_client_bytes);
         if let Err(violation) = self.take_frames(now, id, &mut bytes) {
             if self.clients.unknown[1].contains(&id) {
                 // A TLS client cannot parse this greeting, so it also detects the mismatch immediately.
@@ -196,7 +229,10 @@ impl Endpoint {
             }
 
             match connection.party {
-                Party::Unknown { authenticated, .. } => self.on_hello(now, id, authenticated, &frame)?,
+                Party::Unknown { authenticated, .. } => {
+                    self.on_hello(now, id, authenticated, &frame)?;
+                    self.clients.open_account(id);
+                }
                 Party::Operator { takes_backups } => {
                     self.on_operator_call(now, id, takes_backups, read_frame::<Call>(&frame)?)?
                 }
@@ -215,16 +251,10 @@ impl Endpoint {
         }
         self.take_effects_for_clients(now);
 
-        // Each connection has one reserve for its waiting queries and another for its other calls.
-        let reserves = self.clients.counts.connections * connection::RESERVE_BYTES as u64;
-        let is_over_limit =
-            self.clients.counts.held_bytes > 2 * (self.shared.settings.max_client_bytes as u64 + reserves);
         if self.clients.deadline() <= now || self.shared.server.is_closed {
             self.sweep(now);
         }
-        if is_over_limit {
-            self.close_greediest(now);
-        }
+        while self.clients.budget.held.get() > self.client_bytes_bound() && self.close_greediest(now) {}
 
         let mut to_send = std::mem::take(&mut self.clients.to_send);
         for id in to_send.drain(..) {
@@ -232,6 +262,21 @@ impl Endpoint {
             self.clients.send(now, id, &mut self.shared.effects);
         }
         self.clients.to_send = to_send;
+    }
+
+    /// Returns the memory use of all clients, in bytes, above which connections are closed at the end of an iteration.
+    pub fn client_bytes_bound(&self) -> usize {
+        // Each connection has one reserve for its waiting queries and another for its other calls.
+        let reserves = self.clients.counts.connections as usize * RESERVE_BYTES;
+        self.shared.settings.max_client_bytes.saturating_add(reserves).saturating_mul(2)
+    }
+
+    /// Measures the client requests and responses that the endpoint holds, in bytes, for the simulator to check. The
+    /// time that this takes is proportional to the number of connections and calls.
+    pub fn client_bytes(&self) -> usize {
+        let connections = self.clients.connections.range(ConnectionId::FIRST_CLIENT..);
+        let buffered = connections.map(|(_, it)| it.splitter.buffered_bytes() + it.held_bytes() - it.arriving_bytes);
+        buffered.chain(self.clients.pending.values().map(Pending::payload_bytes)).sum()
     }
 
     /// Extracts the completions of client requests from the effects, and attaches the queries to client reads.
@@ -265,9 +310,12 @@ impl Endpoint {
         }
     }
 
-    /// Notifies all clients of member changes, and closes the connections that have timed out or whose group no longer
-    /// runs on this server.
+    /// Notifies clients of member changes and running queries, and closes the connections that have timed out or whose
+    /// group no longer runs on this server.
     fn sweep(&mut self, now: Time) {
+        self.clients.budget.limit.set(self.shared.settings.max_client_bytes);
+        self.clients.sweep_accounts();
+
         let mut served = std::mem::take(&mut self.clients.served);
         served.retain(|group, served| self.refresh(*group, served));
 
@@ -302,16 +350,17 @@ impl Endpoint {
     }
 
     /// Closes the client connection with the most buffered data. Command results cannot be rejected, so this is what
-    /// bounds memory use when clients do not read them.
-    fn close_greediest(&mut self, now: Time) {
+    /// bounds memory use when clients do not read them. Returns false if every connection is within its reserve.
+    fn close_greediest(&mut self, now: Time) -> bool {
         let of_clients = self.clients.connections.range(ConnectionId::FIRST_CLIENT..);
         let greediest = of_clients.map(|(id, connection)| (connection.held_bytes(), *id)).max();
-        if let Some((_, id)) = greediest.filter(|(bytes, _)| *bytes > connection::RESERVE_BYTES) {
-            self.clients.change(id, |connection| connection.output.clear());
-            self.clients.close(now, id, &mut self.shared.effects);
-            let text = "closed the connection of a client that was not reading its responses: client memory use exceeded \
-                 twice `max_client_bytes`";
-            self.shared.warn_about(now, About::UnknownPeer, Topic::Violation, text);
-        }
+        let Some((_, id)) = greediest.filter(|(bytes, _)| *bytes > RESERVE_BYTES) else { return false };
+
+        self.clients.change(id, |connection| connection.output.clear());
+        self.clients.close(now, id, &mut self.shared.effects);
+        let text = "closed the connection of a client that was not reading its responses: client memory use exceeded \
+                    twice `max_client_bytes`";
+        self.shared.warn_about(now, About::UnknownPeer, Topic::Violation, text);
+        true
     }
 }

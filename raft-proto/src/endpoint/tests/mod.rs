@@ -377,7 +377,7 @@ impl Cluster {
         let mut executor = server.executors.remove(&group).unwrap_or_else(|| Executor::new(0, 0));
         executor.set_deadline(server.timers.first().map_or(Deadline::NEVER, |&at| at.into()));
         executor.push(work);
-        while let Some(task) = executor.next(self.server(id)) {
+        while let Some(task) = executor.next(self.now, self.server(id)) {
             let result = match task {
                 Task::Apply => TaskResult::Apply(None),
                 Task::Read { request_id, after, .. } => {

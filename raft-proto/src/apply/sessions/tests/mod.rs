@@ -24,7 +24,7 @@ struct Replica {
 impl Replica {
     /// Processes a batch and returns one decision per request and one per internal entry.
     fn take(&mut self, entries: &[Entry]) -> Vec<Decision> {
-        let (mut admitted, changes) = self.sessions.admit(entries.to_vec(), self.included);
+        let (mut admitted, mut changes) = self.sessions.admit(entries.to_vec(), self.included);
         let results: Vec<Vec<u8>> = (0..admitted.len())
             .map(|at| {
                 let data = admitted.command(at).data;
@@ -32,7 +32,7 @@ impl Replica {
                 answer(self.applied.len(), data)
             })
             .collect();
-        self.sessions.keep_replies(&mut admitted, changes, results.len(), |at| Some(results[at][..].into()));
+        self.sessions.keep_replies(&mut admitted, &mut changes, results.len(), |at| Some(results[at][..].into()));
 
         let (mut decisions, mut position) = (Vec::new(), 0);
         for entry in entries {
@@ -511,8 +511,8 @@ fn retries_after_a_failed_command_stay_pending() {
     script.command(session, 2, 1, "fails");
     script.command(session, 2, 1, "fails");
     let mut sessions = Sessions::default();
-    let (mut admitted, changes) = sessions.admit(script.entries.clone(), 0);
+    let (mut admitted, mut changes) = sessions.admit(script.entries.clone(), 0);
     assert_eq!(admitted.len(), 2);
-    sessions.keep_replies(&mut admitted, changes, 1, |_| Some(b"result"[..].into()));
+    sessions.keep_replies(&mut admitted, &mut changes, 1, |_| Some(b"result"[..].into()));
     assert_eq!((admitted.decision(1), admitted.decision(3)), (Decision::Applied(0), Decision::Pending));
 }

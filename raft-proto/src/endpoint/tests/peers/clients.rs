@@ -22,7 +22,7 @@ pub(super) fn frames(calls: impl IntoIterator<Item = (u64, Request)>) -> Bytes {
     bytes.into()
 }
 
-fn name(text: &str) -> ClientName {
+pub(super) fn name(text: &str) -> ClientName {
     ClientName::new(text).unwrap()
 }
 
@@ -30,12 +30,23 @@ fn at_client_port(number: u64) -> ConnectionId {
     ConnectionId(ConnectionId::FIRST_CLIENT.0 + 2 * number)
 }
 
-fn propose(sequence: u64, command: impl Into<Bytes>) -> (u64, Request) {
-    (sequence, Request::Propose { sequence, lowest_outstanding: 1, min_version: 0, command: command.into() })
+pub(super) fn propose(sequence: u64, command: impl Into<Bytes>) -> (u64, Request) {
+    (
+        sequence,
+        Request::Propose { sequence, lowest_outstanding: 1, min_version: 0, timeout_ms: 0, command: command.into() },
+    )
 }
 
 fn query(id: u64, wait_ms: u64, request: impl Into<Bytes>) -> (u64, Request) {
-    (id, Request::Query { consistency: Consistency::Linearizable, wait_ms, request: Some(request.into()) })
+    (
+        id,
+        Request::Query {
+            consistency: Consistency::Linearizable,
+            wait_ms,
+            timeout_ms: 0,
+            request: Some(request.into()),
+        },
+    )
 }
 
 impl Cluster {
@@ -59,7 +70,7 @@ impl Cluster {
         dialer
     }
 
-    fn send_bytes(&mut self, dialer: &Dialer, bytes: Bytes) {
+    pub(super) fn send_bytes(&mut self, dialer: &Dialer, bytes: Bytes) {
         self.handle(dialer.server, Event::Received { connection: dialer.connection, bytes });
         self.settle();
     }
@@ -92,13 +103,13 @@ impl Cluster {
     }
 
     /// Connects a client whose certificate has this subject. `number` distinguishes the connections within a test.
-    fn client(&mut self, server: u64, number: u64, subject: Subject, writes: bool) -> Dialer {
+    pub(super) fn client(&mut self, server: u64, number: u64, subject: Subject, writes: bool) -> Dialer {
         let party = Party::Client { group: GROUP, name: None, writes };
         self.send_hello(server, at_client_port(number), "test", party, Some(subject))
     }
 
     /// Connects a client and opens a session.
-    fn writer(&mut self, server: u64, number: u64, own: &str) -> (Dialer, SessionId) {
+    pub(super) fn writer(&mut self, server: u64, number: u64, own: &str) -> (Dialer, SessionId) {
         let mut client = self.client(server, number, Subject::Client(name(own)), true);
         self.call(&client, [(0, Request::Session(None))]);
         self.advance(200);
@@ -106,7 +117,7 @@ impl Cluster {
         (client, session)
     }
 
-    fn held_bytes(&mut self, server: u64) -> u64 {
+    pub(super) fn held_bytes(&mut self, server: u64) -> u64 {
         self.endpoint(server).server_status().clients.held_bytes
     }
 }

@@ -5,6 +5,7 @@ mod clients;
 mod dials;
 mod event_throttle;
 mod greatest;
+mod greedy_clients;
 mod operators;
 mod unknown_peers;
 mod validation;

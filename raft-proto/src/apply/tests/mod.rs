@@ -1,5 +1,7 @@
 //! Tests of request outcomes, both in normal operation and for each way in which a group can stop.
 
+mod sharing;
+
 use bytes::Bytes;
 
 use super::*;
@@ -59,8 +61,8 @@ impl Replica {
         let mut seen = Seen::default();
         self.executor.push(work);
 
-        while let Some(task) = self.executor.next(&mut seen) {
-            assert!(self.executor.next(&mut seen).is_none(), "only one task may run at a time");
+        while let Some(task) = self.executor.next(Time(0), &mut seen) {
+            assert!(self.executor.next(Time(0), &mut seen).is_none(), "only one task may run at a time");
             let result = match task {
                 Task::Apply => TaskResult::Apply(self.apply()),
                 Task::Read { .. } => TaskResult::Read(Ok(Bytes::new())),
@@ -281,7 +283,7 @@ fn waited_through_is_always_the_revision_of_a_command() {
     let mut replica = Replica::new(0);
     replica.commands(&["a"]);
     let (request, wait_until) = (Some(Bytes::new()), Some(Time(5)));
-    let query = PendingQuery { request_id: RequestId(0), request, client: None, wait_until, waited_through: 0 };
+    let query = PendingQuery::local(RequestId(0), request, wait_until, Time::NEVER);
     assert_eq!(replica.run(Work::Query { after: ReadPoint::Index(0), queries: vec![query] }).queried, [(1, 0)]);
 
     // Revisions 2 and 4 belong to session entries, which the state machine does not see.

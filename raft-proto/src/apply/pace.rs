@@ -1,0 +1,74 @@
+//! Limits the number of commands per call of `apply`, so that their results fit in memory.
+//!
+//! The size of a result is unknown until the command has been applied, and an application may collect all results of a
+//! call before it passes them on. The number of commands is therefore the only thing that the engine can control. It
+//! starts low, and then follows the size of the results that the previous call produced.
+//!
+//! The limit differs between servers, which is safe because batch boundaries never affect the replicated state.
+
+use super::Proposed;
+use crate::types::{Commands, Entry, EntryKind};
+
+/// The total size of the results that one call should produce, in bytes.
+const TARGET_BYTES: usize = 4 << 20;
+/// The limit for the first call.
+const FIRST_COMMANDS: usize = 16;
+/// The highest limit, which bounds the results of a call in which they suddenly become large.
+const MAX_COMMANDS: usize = 4096;
+/// The highest limit for commands in sessions. It is lower because they include all commands from remote clients, and
+/// because every replica needs their results.
+const MAX_SESSION_COMMANDS: usize = 256;
+
+/// The current limit on the commands per call.
+#[derive(Debug)]
+pub(super) struct Pace {
+    commands: usize,
+}
+
+impl Default for Pace {
+    fn default() -> Self {
+        Self { commands: FIRST_COMMANDS }
+    }
+}
+
+impl Pace {
+    /// Returns the maximum number of commands for the next call.
+    pub(super) fn max_commands(&self, has_sessions: bool) -> usize {
+        if has_sessions { self.commands.min(MAX_SESSION_COMMANDS) } else { self.commands }
+    }
+
+    /// Records that a call with this many commands produced this many bytes of results.
+    pub(super) fn record(&mut self, commands: usize, result_bytes: usize) {
+        if commands > 0 {
+            let fitting = TARGET_BYTES / result_bytes.div_ceil(commands).max(1);
+            self.commands = fitting.min(self.commands.max(2 * commands)).clamp(1, MAX_COMMANDS);
+        }
+    }
+
+    /// Removes and returns the entries that exceed the limit, with their part of `proposed`. The first entry always
+    /// stays, and takes several calls if it has too many commands.
+    pub(super) fn split(
+        &self,
+        entries: &mut Vec<Entry>,
+        proposed: &mut Vec<Proposed>,
+    ) -> Option<(Vec<Entry>, Vec<Proposed>)> {
+        let commands = entries.last()?.last_revision.saturating_sub(entries[0].revision_before());
+        if commands <= self.max_commands(true) as u64 {
+            return None;
+        }
+
+        let (mut commands, mut has_sessions) = (0, false);
+        let exceeds_limit = |entry: &Entry| {
+            commands += entry.count as usize;
+            has_sessions |= entry.kind == EntryKind::Commands && Commands::are_in_sessions(&entry.payload);
+            commands > self.max_commands(has_sessions)
+        };
+        let kept = Some(entries.iter().position(exceeds_limit)?.max(1)).filter(|kept| *kept < entries.len())?;
+
+        let mut later = proposed.split_off(proposed.partition_point(|it| (it.entry as usize) < kept));
+        for proposed in &mut later {
+            proposed.entry -= kept as u32;
+        }
+        Some((entries.split_off(kept), later))
+    }
+}

@@ -1,0 +1,116 @@
+//! Tests that a client cannot hold more than its share of memory, and that its abandoned calls cost nothing.
+
+use bytes::Bytes;
+
+use super::clients::{Dialer, frames, name, propose};
+use crate::apply::Executor;
+use crate::client::Heard;
+use crate::client::wire::{End, Reply, Request};
+use crate::endpoint::tests::{Cluster, Effect, Event, GROUP};
+use crate::types::{Consistency, NotApplied, Subject, Unknown};
+
+const LIMIT_BYTES: usize = 1 << 20;
+
+fn query(id: u64, timeout_ms: u64) -> (u64, Request) {
+    (id, Request::Query { consistency: Consistency::Stale, wait_ms: 0, timeout_ms, request: Some("x".into()) })
+}
+
+impl Cluster {
+    fn reader(&mut self, number: u64) -> Dialer {
+        self.client(1, number, Subject::Reader(name("greedy")), false)
+    }
+
+    /// Sends calls, and returns the resulting effects without performing them.
+    fn call_while_busy(&mut self, dialer: &Dialer, calls: impl IntoIterator<Item = (u64, Request)>) -> Vec<Effect> {
+        self.handle(1, Event::Received { connection: dialer.connection, bytes: frames(calls) });
+        self.flush(1)
+    }
+
+    fn catch_up(&mut self, effects: Vec<Effect>) {
+        for effect in effects {
+            self.perform_effect(1, effect);
+        }
+        self.settle();
+    }
+}
+
+/// Passes the work in `effects` to a new executor.
+fn executor_with(effects: Vec<Effect>) -> Executor {
+    let mut executor = Executor::new(0, 0);
+    for effect in effects {
+        if let Effect::Execute { group: GROUP, work } = effect {
+            executor.push(work);
+        }
+    }
+    executor
+}
+
+#[test]
+fn a_call_is_charged_as_its_bytes_arrive() {
+    let mut cluster = Cluster::with_settings(1, |_, settings| settings.max_client_bytes = LIMIT_BYTES);
+    let client = cluster.reader(0);
+    let mut bytes = frames([propose(1, vec![0; LIMIT_BYTES / 2])]);
+    for (sent, held) in [(12, 12), (100_000, 100_012)] {
+        cluster.send_bytes(&client, bytes.split_to(sent));
+        assert_eq!((cluster.held_bytes(1), cluster.endpoint(1).client_bytes()), (held as u64, held));
+    }
+}
+
+#[test]
+fn the_connections_of_one_name_leave_memory_for_other_names() {
+    let mut cluster = Cluster::with_settings(1, |_, settings| settings.max_client_bytes = LIMIT_BYTES);
+    let unfinished = frames([propose(1, vec![0; 60_000])]).slice(..50_000);
+    for number in 1..=30 {
+        let client = cluster.reader(number);
+        cluster.send_bytes(&client, unfinished.clone());
+    }
+    assert!(cluster.endpoint(1).client_bytes() <= LIMIT_BYTES / 4 * 3);
+
+    let (mut other, _) = cluster.writer(1, 0, "shop");
+    cluster.call(&other, [propose(1, vec![0; 200_000])]);
+    assert!(matches!(cluster.ends(&mut other)[..], [(1, End::Done { .. })]));
+}
+
+#[test]
+fn expired_and_canceled_calls_are_dropped() {
+    let mut cluster = Cluster::new(1);
+    let (mut client, _) = cluster.writer(1, 0, "shop");
+    let command =
+        Request::Propose { sequence: 1, lowest_outstanding: 1, min_version: 0, timeout_ms: 10, command: Bytes::new() };
+    let effects = cluster.call_while_busy(&client, [query(1, 10), query(2, 0), query(3, 30), (4, command)]);
+    cluster.call(&client, [(2, Request::Cancel)]);
+    cluster.advance(20);
+    cluster.catch_up(effects);
+
+    let ends = cluster.ends(&mut client);
+    assert_eq!(ends[..2], [(1, End::Unknown(Unknown::TimedOut)), (2, End::Failed(NotApplied::Cancelled))]);
+    assert!(matches!(ends[2..], [(3, End::Done { .. }), (4, End::Retry(NotApplied::Overloaded))]), "{ends:?}");
+    assert_eq!((cluster.applied(1).len(), cluster.held_bytes(1)), (0, 0));
+}
+
+#[test]
+fn the_queries_of_a_closed_connection_do_not_run() {
+    let mut cluster = Cluster::new(1);
+    let client = cluster.reader(0);
+    let mut executor = executor_with(cluster.call_while_busy(&client, (0..100).map(|id| query(id, 0))));
+    cluster.handle(1, Event::Closed { connection: client.connection, refused: false });
+    assert!(executor.next(cluster.now, cluster.server(1)).is_none());
+}
+
+#[test]
+fn a_client_hears_that_its_query_is_running() {
+    let mut cluster = Cluster::new(1);
+    let [mut client, mut other] = [0, 1].map(|number| cluster.reader(number));
+    let mut executor = executor_with(cluster.call_while_busy(&client, [query(1, 0)]));
+    assert!(executor.next(cluster.now, cluster.server(1)).is_some());
+
+    let notices = |cluster: &mut Cluster, dialer: &mut Dialer| {
+        cluster.replies(dialer).into_iter().filter(|heard| *heard == Some(Heard::Reply(Reply::Busy))).count()
+    };
+    cluster.advance(3_000);
+    assert_eq!((notices(&mut cluster, &mut client), notices(&mut cluster, &mut other)), (3, 0));
+
+    cluster.call(&client, [(1, Request::Cancel)]);
+    cluster.advance(3_000);
+    assert_eq!(notices(&mut cluster, &mut client), 0);
+}
