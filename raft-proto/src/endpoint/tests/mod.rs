@@ -394,7 +394,7 @@ impl Cluster {
         let mut executor = server.executors.remove(&group).unwrap_or_else(|| Executor::new(0, 0));
         executor.set_deadline(server.timers.first().map_or(Deadline::NEVER, |&at| at.into()));
         executor.push(work);
-        while let Some(task) = executor.next(self.server(id)) {
+        while let Some(task) = executor.next(self.now, self.server(id)) {
             if let Some(delays) = self.delays.get_mut(&id) {
                 let delay_ms = match task {
                     Task::Apply => delays.apply_ms * executor.batch().0.len() as u64,

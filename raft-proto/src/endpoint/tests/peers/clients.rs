@@ -31,11 +31,22 @@ pub(super) fn at_client_port(number: u64) -> ConnectionId {
 }
 
 pub(super) fn propose(sequence: u64, command: impl Into<Bytes>) -> (u64, Request) {
-    (sequence, Request::Propose { sequence, lowest_outstanding: 1, min_version: 0, command: command.into() })
+    (
+        sequence,
+        Request::Propose { sequence, lowest_outstanding: 1, min_version: 0, timeout_ms: 0, command: command.into() },
+    )
 }
 
 pub(super) fn query(id: u64, wait_ms: u64, request: impl Into<Bytes>) -> (u64, Request) {
-    (id, Request::Query { consistency: Consistency::Linearizable, wait_ms, request: Some(request.into()) })
+    (
+        id,
+        Request::Query {
+            consistency: Consistency::Linearizable,
+            wait_ms,
+            timeout_ms: 0,
+            request: Some(request.into()),
+        },
+    )
 }
 
 impl Cluster {
@@ -92,13 +103,13 @@ impl Cluster {
     }
 
     /// Connects a client whose certificate has this subject. `number` distinguishes the connections within a test.
-    fn client(&mut self, server: u64, number: u64, subject: Subject, writes: bool) -> Dialer {
+    pub(super) fn client(&mut self, server: u64, number: u64, subject: Subject, writes: bool) -> Dialer {
         let party = Party::Client { group: GROUP, name: None, writes };
         self.send_hello(server, at_client_port(number), "test", party, Some(subject))
     }
 
     /// Connects a client and opens a session.
-    fn writer(&mut self, server: u64, number: u64, own: &str) -> (Dialer, SessionId) {
+    pub(super) fn writer(&mut self, server: u64, number: u64, own: &str) -> (Dialer, SessionId) {
         let mut client = self.client(server, number, Subject::Client(name(own)), true);
         self.call(&client, [(0, Request::Session(None))]);
         self.advance(200);
