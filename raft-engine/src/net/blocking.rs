@@ -75,13 +75,18 @@ impl From<io::Error> for Failure {
     }
 }
 
-/// Connects to the first address that accepts the connection. Each address gets an equal share of the remaining time.
-fn open(
+/// Returns the result of `greet` for the first address at which it succeeds. Each address gets an equal share of the
+/// remaining time, because one that accepts the connection may still not respond.
+fn open<T>(
     addresses: Vec<SocketAddr>,
     allows: impl Fn(&SocketAddr) -> bool,
     deadline: Deadline,
-) -> Result<TcpStream, Failure> {
+    greet: impl Fn(TcpStream, Deadline) -> Result<T, Failure>,
+) -> Result<T, Failure> {
     let mut failure = Failure::Broken("the host name did not resolve to any address".into());
+    // The failure of a server that was reached explains more than an address at which nothing listens.
+    let mut server_failure = None;
+
     for (untried, address) in (1..=addresses.len() as u32).rev().zip(addresses) {
         if !allows(&address) {
             failure = Failure::Broken(format!(
@@ -92,13 +97,16 @@ fn open(
             continue;
         }
 
-        match TcpStream::connect_timeout(&address, deadline.left()? / untried) {
-            Ok(stream) => return Ok(stream),
+        let share = deadline.left()? / untried;
+        let until = Deadline::after(share);
+        match TcpStream::connect_timeout(&address, share).map(|stream| greet(stream, until)) {
+            Ok(Ok(greeted)) => return Ok(greeted),
+            Ok(Err(failed)) => server_failure = server_failure.or(Some(failed)),
             Err(error) => failure = error.into(),
         }
     }
 
-    Err(failure)
+    Err(server_failure.unwrap_or(failure))
 }
 
 /// Resolves `host:port` on another thread, because the system resolver can block for minutes.
@@ -127,16 +135,20 @@ impl Line {
         Ok(Self { stream: Unshared::new(stream), session, speaks_tls: false })
     }
 
-    /// Connects to `host:port`. If `credentials` are given, call [`Line::secure`] next.
-    pub(crate) fn dial(
+    /// Connects to the addresses of `host:port` until `greet` succeeds at one. If `credentials` are given, `greet` must
+    /// call [`Line::secure`] first.
+    pub(crate) fn dial<T>(
         address: &str,
         credentials: Option<&tls::Credentials>,
         plaintext: Plaintext,
         deadline: Deadline,
-    ) -> Result<Self, Failure> {
+        greet: impl Fn(Self, Deadline) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
         let allows = |address: &SocketAddr| credentials.is_some() || plaintext.allows(address);
-        let stream = open(resolve(address, deadline)?, allows, deadline)?;
-        Ok(Self::new(stream, credentials.map(tls::Session::dial).transpose().map_err(Failure::Broken)?)?)
+        open(resolve(address, deadline)?, allows, deadline, |stream, until| {
+            let session = credentials.map(tls::Session::dial).transpose().map_err(Failure::Broken)?;
+            greet(Self::new(stream, session)?, until)
+        })
     }
 
     /// Returns true if there is nothing to read, not even the end of the stream.
@@ -243,8 +255,27 @@ mod tests {
         // One connection fills the backlog, so the kernel drops further attempts.
         rustix::net::listen(&silent, 0).unwrap();
         let _first = TcpStream::connect(addresses[0]).unwrap();
-        let stream = open(addresses.to_vec(), |_| true, Deadline::after(Duration::from_secs(2)));
+        let stream =
+            open(addresses.to_vec(), |_| true, Deadline::after(Duration::from_secs(2)), |stream, _| Ok(stream));
         assert_eq!(stream.expect("the second address should accept the connection").peer_addr().unwrap(), addresses[1]);
+    }
+
+    #[test]
+    fn an_address_that_accepts_but_does_not_respond_leaves_time_for_the_others() {
+        let listeners = [0, 1].map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
+        let [suspended, serving] = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
+        let greet = |stream: TcpStream, until: Deadline| match stream.peer_addr()? {
+            address if address == serving => Ok(address),
+            _ => {
+                assert!(until.left()? <= BOUND / 2);
+                Err(Failure::TimedOut)
+            }
+        };
+        assert_eq!(open(vec![suspended, serving], |_| true, Deadline::after(BOUND), greet).unwrap(), serving);
+
+        let refusing = SocketAddr::from(([127, 0, 0, 1], 1));
+        let failure = open(vec![suspended, refusing], |_| true, Deadline::after(BOUND), greet);
+        assert!(matches!(failure, Err(Failure::TimedOut)), "{failure:?}");
     }
 
     #[test]

@@ -75,7 +75,17 @@ impl Connector {
     }
 
     fn try_dial(&self, address: &str, to: Option<ServerId>, deadline: Deadline) -> Result<Connection, Failure> {
-        let mut line = Line::dial(address, self.credentials.as_deref(), self.plaintext, deadline)?;
+        let greet = |line, until| self.greet(line, address, to, until);
+        Line::dial(address, self.credentials.as_deref(), self.plaintext, deadline, greet)
+    }
+
+    fn greet(
+        &self,
+        mut line: Line,
+        address: &str,
+        to: Option<ServerId>,
+        deadline: Deadline,
+    ) -> Result<Connection, Failure> {
         let authenticated = match &self.credentials {
             Some(credentials) => Some(line.secure(credentials, deadline)?),
             None => None,
