@@ -5,6 +5,11 @@
 //! after a later command, and the module only has to ensure that every command gets through. Commands are pipelined. If
 //! one is rejected, the pipeline pauses until all in-flight attempts have completed and then restarts from the first
 //! pending command.
+//!
+//! If the group has ended the session, a command moves to the next session only if none of its attempts can have been
+//! applied. The next session is opened after every attempt in the previous one has completed, and the previous one
+//! never applies anything again. No later command can have overtaken a command that moves, because the group would
+//! have had to apply its predecessor first.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,8 +39,10 @@ struct Command {
     data: Bytes,
     min_version: Version,
     deadline: Time,
-    /// Assigned when the command is first sent.
+    /// Assigned when the command is first sent in the current session.
     sequence: Option<u64>,
+    /// Whether the command has been sent in any session, which ties it to that session's lineage.
+    is_tied_to_lineage: bool,
     is_sent: bool,
     /// Whether an earlier attempt had an unknown outcome.
     may_be_applied: bool,
@@ -83,6 +90,7 @@ impl Commands {
             min_version,
             deadline,
             sequence: None,
+            is_tied_to_lineage: false,
             is_sent: false,
             may_be_applied: false,
         };
@@ -143,7 +151,7 @@ impl Commands {
 
             let (min_version, data) = (command.min_version, command.data.clone());
             link.call(id, Request::Propose { sequence, lowest_outstanding, min_version, command: data });
-            (command.sequence, command.is_sent) = (Some(sequence), true);
+            (command.sequence, command.is_sent, command.is_tied_to_lineage) = (Some(sequence), true, true);
             self.sent = (self.sent.0 + 1, self.sent.1 + command.data.len());
             (self.next_id, self.last_sent, self.last_sequence) =
                 (id + 1, Some(sequence), self.last_sequence.max(sequence));
@@ -169,7 +177,7 @@ impl Commands {
         }
 
         let Some(command) = self.open.get_mut(&id).filter(|command| command.is_sent) else { return false };
-        let may_be_applied = command.may_be_applied;
+        let (may_be_applied, has_session_ended) = (command.may_be_applied, end == End::SessionEnded);
         let completion = match end {
             End::Done { revision, term, result } => Some(applied(Outcome::Applied, revision, term, result)),
             End::Rejected { revision: 0, .. } | End::Failed(_) if may_be_applied => {
@@ -183,7 +191,8 @@ impl Commands {
             End::Failed(reason) => Some(Completion::not_applied(reason)),
             End::Unknown(Unknown::Abandoned) => Some(Completion::unknown(Unknown::Abandoned)),
             End::SessionEnded => {
-                self.end_session(ended);
+                self.attachment = Attachment::None;
+                self.refused(now, NotApplied::Unavailable("the client's session expired or was evicted".into()));
                 None
             }
             End::Unknown(_) => {
@@ -212,6 +221,11 @@ impl Commands {
             Some(completion) => self.end(id, completion, ended),
             None if command.tag.is_none() => _ = self.open.remove(&id),
             None => {}
+        }
+
+        // If another attempt completes last, the request to resume the session finds that it has ended.
+        if has_session_ended && !self.are_sent() {
+            self.end_session(ended);
         }
         true
     }
@@ -244,10 +258,20 @@ impl Commands {
         }
     }
 
-    /// Handles a session that the group no longer knows. Its commands are never resent, because a new session cannot
-    /// detect whether they were already applied.
-    pub(super) fn end_session(&mut self, ended: &mut Ended) {
-        self.end_where(|command| command.sequence.map(|_| Completion::unknown(Unknown::SessionExpired)), ended);
+    /// Handles a change of lineage. No command that was sent to the previous lineage is sent to the new one.
+    pub(super) fn end_lineage(&mut self, ended: &mut Ended) {
+        self.end_where(|it| it.is_tied_to_lineage.then(|| Completion::unknown(Unknown::SessionExpired)), ended);
+        self.end_session(ended);
+    }
+
+    /// Handles a session that the group no longer knows. A command that may have been applied is never resent, because
+    /// a new session cannot detect the duplicate. The others are numbered again in the next session.
+    fn end_session(&mut self, ended: &mut Ended) {
+        debug_assert!(!self.are_sent(), "the outcome of an in-flight attempt is not known yet");
+        self.end_where(|it| it.may_be_applied.then(|| Completion::unknown(Unknown::SessionExpired)), ended);
+        for command in self.open.values_mut() {
+            command.sequence = None;
+        }
         (self.session, self.attachment, self.last_sequence, self.must_rewind) = (None, Attachment::None, 0, true);
     }
 

@@ -517,7 +517,7 @@ impl Client {
         }
 
         if self.lineage().is_some_and(|before| before != view.lineage) {
-            self.commands.end_session(&mut self.ended);
+            self.commands.end_lineage(&mut self.ended);
         }
         self.members.learn(view);
         self.members.welcomed();

@@ -24,6 +24,17 @@ fn done(revision: u64) -> End {
     End::Done { revision, term: 1, result: Bytes::new() }
 }
 
+/// Returns the sequence number and contents of each command.
+fn commands_in(calls: &[Call]) -> Vec<(u64, &[u8])> {
+    let mut commands = Vec::new();
+    for call in calls {
+        if let Request::Propose { sequence, command, .. } = &call.request {
+            commands.push((*sequence, &command[..]));
+        }
+    }
+    commands
+}
+
 impl Scene {
     /// Creates a client whose only contact is member 1, which has accepted the connection.
     fn new() -> Self {
@@ -133,6 +144,67 @@ fn commands_of_expired_session_are_not_resent() {
         requests,
         [Request::Propose { sequence: 1, lowest_outstanding: 1, min_version: 0, command: "2".into() }]
     );
+}
+
+#[test]
+fn refused_commands_move_to_the_next_session_in_order() {
+    let mut scene = Scene::new();
+    for tag in 1..=3 {
+        scene.propose(tag);
+    }
+    let sent = scene.attach(None);
+    scene.answer(&sent[2], End::SessionEnded);
+    scene.propose(4);
+    assert_eq!(scene.after(100), [], "earlier commands are still in flight");
+
+    scene.answer(&sent[0], done(1));
+    scene.answer(&sent[1], End::SessionEnded);
+    assert_eq!(commands_in(&scene.attach(None)), [(1, &b"2"[..]), (2, b"3"), (3, b"4")]);
+    assert_eq!(scene.outcomes(), [Outcome::Applied]);
+}
+
+#[test]
+fn a_command_that_may_have_been_applied_does_not_move_to_the_next_session() {
+    for is_answered in [false, true] {
+        let mut scene = Scene::new();
+        for tag in 1..=2 {
+            scene.propose(tag);
+        }
+        let sent = scene.attach(None);
+        scene.answer(&sent[1], End::SessionEnded);
+        if is_answered {
+            scene.answer(&sent[0], End::Unknown(Unknown::LeadershipLost));
+        } else {
+            scene.change_member(view());
+        }
+
+        let asked = scene.after(100);
+        assert_eq!(asked[0].request, Request::Session(Some(SESSION)));
+        scene.answer(&asked[0], End::SessionEnded);
+        assert_eq!(commands_in(&scene.attach(None)), [(1, &b"2"[..])]);
+        assert_eq!(scene.outcomes(), [Outcome::Unknown(Unknown::SessionExpired)]);
+    }
+}
+
+#[test]
+fn a_refused_retry_does_not_move_to_the_next_session() {
+    let mut scene = Scene::new();
+    scene.propose(1);
+    scene.attach(None);
+    scene.change_member(view());
+    let again = scene.attach(Some(SESSION));
+    scene.answer(&again[0], End::SessionEnded);
+    assert_eq!((scene.after(100), scene.outcomes()), (vec![], vec![Outcome::Unknown(Unknown::SessionExpired)]));
+}
+
+#[test]
+fn a_refused_command_does_not_move_to_another_lineage() {
+    let mut scene = Scene::new();
+    scene.propose(1);
+    let sent = scene.attach(None);
+    scene.answer(&sent[0], End::SessionEnded);
+    scene.change_member(View { lineage: Lineage([0x22; 32]), first_revision: 100, ..view() });
+    assert_eq!((scene.after(100), scene.outcomes()), (vec![], vec![Outcome::Unknown(Unknown::SessionExpired)]));
 }
 
 #[test]
