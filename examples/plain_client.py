@@ -77,6 +77,7 @@ class Client:
             + struct.pack("<IQB", 0, 1, 1)  # A client of group 1, whose name follows.
             + _length_prefixed(name.encode())
             + b"\1"  # This client will write.
+            + struct.pack("<I", 2)  # It connects in order to send a command.
         )
         self._addresses = list(addresses)
         self._socket = None

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 
 use raft_engine::generate_secret;
 use raft_proto::client::Link;
-use raft_proto::client::wire::{Greeting, Party, read_frame};
+use raft_proto::client::wire::{Greeting, Party, Urgency, read_frame};
 use raft_proto::types::{ClusterId, GroupId};
 use raft_tests::kv::{KvCluster, Setup};
 use raft_tests::resp::Connection;
@@ -97,7 +97,7 @@ fn open_descriptors(cluster: &KvCluster) -> usize {
 
 /// Connects as a read-only library client. Returns `None` if the server does not accept the client.
 fn welcomed_reader(port: SocketAddr) -> Option<TcpStream> {
-    let party = Party::Client { group: GroupId(1), name: None, writes: false };
+    let party = Party::Client { group: GroupId(1), name: None, writes: false, urgency: Urgency::CanWait };
     let hello = Link::new(&ClusterId::new("test").expect("invalid cluster name"), party, None)
         .take_output()
         .expect("a hello should be queued");

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 
 use raft_engine::{Bytes, ClusterId};
 pub use raft_proto::client::wire::End;
-use raft_proto::client::wire::{Party, Reply, Request};
+use raft_proto::client::wire::{Party, Reply, Request, Urgency};
 use raft_proto::client::{Heard, Link};
 use raft_proto::types::SessionId;
 
@@ -44,7 +44,7 @@ fn call(member: SocketAddr, requests: &[Request]) -> End {
     retry(|| {
         let mut stream = TcpStream::connect(member).map_err(|error| error.to_string())?;
         stream.set_read_timeout(Some(BOUND)).expect("failed to set the timeout");
-        let party = Party::Client { group: GROUP, name: None, writes: true };
+        let party = Party::Client { group: GROUP, name: None, writes: true, urgency: Urgency::Command };
         let (mut link, mut end) =
             (Link::new(&ClusterId::new("test").expect("invalid cluster name"), party, None), End::SessionEnded);
 

@@ -459,13 +459,13 @@ impl State {
             client.flush(now);
             for effect in client.take_effects() {
                 match effect {
-                    Effect::Dial { connection, address } => {
+                    Effect::Dial { connection, address, is_retry } => {
                         // Keep the previous credentials if the files are currently unusable.
                         if let Ok(Some(credentials)) = read_credentials(config) {
                             sockets.dial_with(credentials);
                         }
                         sockets.tick(now, events);
-                        sockets.dial(connection, address, false, events);
+                        sockets.dial(connection, address, false, is_retry, events);
                     }
                     Effect::Send { connection, bytes } => {
                         sockets.send(connection, Frame { head: bytes, payloads: Vec::new() })

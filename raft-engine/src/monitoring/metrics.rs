@@ -251,6 +251,18 @@ impl fmt::Display for Metrics {
             "Client connections rejected.",
             clients.refused_connections,
         )?;
+        page.server(
+            "client_evicted_connections_total",
+            "counter",
+            "Client connections closed to admit another client.",
+            clients.evicted_connections,
+        )?;
+        page.server(
+            "evicted_sessions_total",
+            "counter",
+            "Sessions evicted at max_sessions.",
+            clients.evicted_sessions,
+        )?;
 
         page.head("certificate_expiry_timestamp_seconds", "gauge", "Expiry time of the port's certificate.")?;
         for (port, expiry) in [("servers", server.certificates.servers), ("clients", server.certificates.clients)] {

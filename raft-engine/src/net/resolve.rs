@@ -44,6 +44,8 @@ pub(crate) struct Resolver {
 struct Queue {
     shared: Arc<Shared>,
     is_started: bool,
+    /// The address at which the latest dial of each name started, with the most recently dialed name last.
+    first_tried: VecDeque<(String, SocketAddr)>,
 }
 
 #[derive(Default)]
@@ -92,6 +94,30 @@ impl Resolver {
     pub(crate) fn last(&self, address: &str, is_of_unknown_peer: bool) -> Vec<SocketAddr> {
         let state = lock(&self.queues[usize::from(is_of_unknown_peer)].shared.state);
         state.last.iter().find(|(name, _)| name == address).map(|(_, addresses)| addresses.clone()).unwrap_or_default()
+    }
+
+    /// Moves the address at which a dial of `name` should start to the front. That is the same address as last time or,
+    /// for a retry, the next one. "Next" refers to numeric order, because name servers may shuffle their responses.
+    pub(crate) fn order(
+        &mut self,
+        name: String,
+        is_of_unknown_peer: bool,
+        is_retry: bool,
+        addresses: &mut [SocketAddr],
+    ) {
+        let first_tried = &mut self.queues[usize::from(is_of_unknown_peer)].first_tried;
+        let position = first_tried.iter().position(|(known, _)| *known == name);
+
+        if let Some((_, previous)) = position.and_then(|at| first_tried.remove(at)) {
+            let next = addresses.iter().copied().min_by_key(|address| (*address <= previous, *address));
+            let first = if is_retry { next } else { Some(previous) };
+            addresses.sort_by_key(|address| Some(*address) != first);
+        }
+
+        first_tried.extend(addresses.first().map(|first| (name, *first)));
+        if first_tried.len() > MAX_NAMES {
+            first_tried.pop_front();
+        }
     }
 
     /// Cancels the lookup for a connection, unless it has already started.

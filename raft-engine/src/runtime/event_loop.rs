@@ -449,8 +449,8 @@ impl EventLoop {
         for effect in effects {
             match effect {
                 Effect::Disk { id, work } => disk_work.push((id, work)),
-                Effect::Dial { connection, address, is_of_unknown_peer } => {
-                    self.sockets.servers.dial(connection, address, is_of_unknown_peer, &mut self.events);
+                Effect::Dial { connection, address, is_of_unknown_peer, is_retry } => {
+                    self.sockets.servers.dial(connection, address, is_of_unknown_peer, is_retry, &mut self.events);
                 }
                 Effect::Send { connection, frame } => self.sockets.of(connection).send(connection, frame),
                 Effect::Close { connection } => self.sockets.of(connection).close(connection),

@@ -70,6 +70,12 @@ impl Batch {
         self.admitted.entries()
     }
 
+    /// Returns a report of the sessions that this batch evicted, if there are any.
+    pub(super) fn eviction_report(&self) -> Option<Report> {
+        let (index, count) = self.admitted.evicted;
+        (count > 0).then_some(Report::SessionsEvicted { index, count })
+    }
+
     /// Prepares `results` for this batch.
     pub fn begin(&self, results: &mut Results) {
         results.begin(self.len(), !self.proposed.is_empty() || !self.changes.is_empty());

@@ -114,6 +114,8 @@ pub enum Report {
     SessionOpened { request_id: RequestId, session: SessionId },
     /// A session object's request found that its session has ended. The request is pending at the endpoint again.
     SessionExpired { request_id: RequestId },
+    /// A batch evicted `count` sessions. `index` is the last entry that evicted one.
+    SessionsEvicted { index: Index, count: u64 },
     /// The state has reached the start of a lineage.
     Began(Beginning),
     /// Client requests have completed. An entry produces one completion per command, in order.
@@ -504,6 +506,10 @@ impl Executor {
             self.queries.wake_all();
         } else if let Some(last) = batch.len().checked_sub(1) {
             self.queries.applied_through(batch.command(last).revision);
+        }
+
+        if let Some(report) = batch.eviction_report() {
+            recipient.report(report);
         }
 
         let mut applied = self.applier.applied(batch, &self.results, failure);

@@ -83,7 +83,7 @@ fn assert_calls_end_once(cluster: ClusterId, stream: &[u8], piece_bytes: usize) 
 pub(crate) mod tests {
     use super::*;
     use crate::client::tests::{frame, operators, view, welcome, wire};
-    use crate::client::wire::Request;
+    use crate::client::wire::{Request, Urgency};
     use crate::types::{ClientName, SessionId};
 
     /// Returns named example inputs for each fuzz target.
@@ -101,7 +101,7 @@ pub(crate) mod tests {
             ("client_replies", name.replace(':', ""), frames.concat())
         };
 
-        let client = Party::Client { group, name: ClientName::new("shop"), writes: true };
+        let client = Party::Client { group, name: ClientName::new("shop"), writes: true, urgency: Urgency::Command };
         let mut all = Vec::from(wire::requests().map(|(name, request, _)| call(client.clone(), name, request)));
         for (name, request) in operators::requests() {
             all.push(call(Party::Operator { server: None }, name, Request::Operate { group, request }));

@@ -1,5 +1,9 @@
 //! Tracks a client's knowledge of the group (member addresses, leader and lineage) and chooses which member to dial
 //! next.
+//!
+//! Behind a load balancer or NAT, the addresses that members advertise may be unreachable, and each costs a dial
+//! timeout. The client therefore prefers addresses that have worked, but only for one dial at a time, so that it still
+//! gets to try all the others.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -36,6 +40,10 @@ pub(super) struct Members {
     round_ended: Option<(Time, u32)>,
     /// When each address last failed.
     failed_at: BTreeMap<String, Time>,
+    /// The addresses whose latest connection worked until it ended.
+    working: Vec<String>,
+    /// Whether the latest failure was at an address that the client knows only from members.
+    has_failed_at_unproven: bool,
     /// Why the client is not connected.
     pub(super) obstacle: NotApplied,
     random: fastrand::Rng,
@@ -47,7 +55,21 @@ impl Members {
         let (view, seen, failures, refusals, round_ended, failed_at) = Default::default();
         let obstacle = NotApplied::Unavailable(format!("{} has not responded yet", contacts[0]));
         let (addresses, random) = (contacts.clone(), fastrand::Rng::with_seed(seed));
-        Self { contacts, addresses, view, seen, failures, refusals, round_ended, failed_at, obstacle, random }
+        let (working, has_failed_at_unproven) = Default::default();
+        Self {
+            contacts,
+            addresses,
+            view,
+            seen,
+            failures,
+            refusals,
+            round_ended,
+            failed_at,
+            working,
+            has_failed_at_unproven,
+            obstacle,
+            random,
+        }
     }
 
     pub(super) fn addresses(&self) -> &[String] {
@@ -91,6 +113,7 @@ impl Members {
         }
 
         self.failed_at.retain(|address, _| addresses.contains(address));
+        self.working.retain(|address| addresses.contains(address));
         self.see(view.first_revision);
         (self.addresses, self.view) = (addresses, Some(view));
     }
@@ -114,15 +137,33 @@ impl Members {
         at + pause / 2 + pause * spread / 2048
     }
 
-    /// Returns the address to dial next: the first one that has never failed, or else the one that failed least
-    /// recently.
-    pub(super) fn take_next(&mut self) -> String {
+    /// Returns whether the client has reached the group only through addresses that no member advertises. The end of
+    /// such a connection does not indicate that its address has failed.
+    pub(super) fn is_indirect(&self) -> bool {
+        let mut advertised = self.view.iter().flat_map(|view| &view.members);
+        !self.working.is_empty() && !advertised.any(|(_, address)| self.working.contains(address))
+    }
+
+    /// Returns whether `address` has worked or was supplied by the application.
+    fn is_proven(&self, address: &str) -> bool {
+        self.working.iter().chain(&self.contacts).any(|it| it == address)
+    }
+
+    /// Returns the address to dial next. An indirect address that has worked comes first, as does a proven address
+    /// after the client has lost time on an unproven one. Otherwise, it is the first address that has never failed, or
+    /// else the one that failed least recently.
+    pub(super) fn take_next(&mut self, now: Time) -> String {
         self.round_ended = None;
-        self.addresses
-            .iter()
-            .min_by_key(|address| self.failed_at.get(*address))
-            .expect("a client has at least one address")
-            .clone()
+
+        let is_indirect = self.is_indirect();
+        let rank = |address: &&String| {
+            let (failed_at, has_worked) = (self.failed_at.get(*address), self.working.contains(address));
+            let has_rested = failed_at.is_none_or(|at| now >= *at + DIAL_TIME);
+            let is_preferred =
+                is_indirect && has_worked || self.has_failed_at_unproven && has_rested && self.is_proven(address);
+            (!is_preferred, failed_at, !has_worked)
+        };
+        self.addresses.iter().min_by_key(rank).expect("a client has at least one address").clone()
     }
 
     /// Returns the timeout for the next dial.
@@ -139,9 +180,27 @@ impl Members {
         (self.failures, self.round_ended) = (0, None);
     }
 
+    /// Returns whether a member has made progress since the last failure.
+    pub(super) fn has_succeeded(&self) -> bool {
+        self.failures == 0
+    }
+
+    /// Records that the connection to `address` worked until it ended.
+    pub(super) fn worked(&mut self, address: &String) {
+        if !self.working.contains(address) {
+            self.working.push(address.clone());
+        }
+    }
+
+    /// Returns whether the previous connection to `address` worked, and forgets that because a new one is being dialed.
+    pub(super) fn take_has_worked(&mut self, address: &str) -> bool {
+        let position = self.working.iter().position(|it| it == address);
+        position.map(|at| self.working.remove(at)).is_some()
+    }
+
     /// Records that a member has accepted the connection.
     pub(super) fn welcomed(&mut self) {
-        self.refusals = 0;
+        (self.refusals, self.has_failed_at_unproven) = (0, false);
         self.obstacle = NotApplied::Unavailable("no member responded in time".into());
     }
 
@@ -154,6 +213,7 @@ impl Members {
     /// Records a connection failure. Returns whether every address in succession has rejected the client permanently.
     pub(super) fn failed(&mut self, now: Time, address: &str, is_final: bool, text: &str) -> bool {
         self.avoid(now, address);
+        self.has_failed_at_unproven = !is_final && !self.is_proven(address);
         self.failures += 1;
         self.refusals = if is_final { self.refusals + 1 } else { 0 };
         if self.failures.is_multiple_of(self.addresses.len()) {

@@ -37,7 +37,7 @@ use self::members::Members;
 pub use self::operator::{OperatorAnswer, OperatorRequest};
 use self::progress::Progress;
 use self::queries::{Queries, Query};
-use self::wire::{End, Party, Reply, Request, View, Violation};
+use self::wire::{End, Party, Reply, Request, Urgency, View, Violation};
 use crate::apply::Completion;
 use crate::types::{
     ClientName, ClusterId, ConnectionId, Consistency, GroupId, Lineage, NotApplied, ServerId, Subject, Time, Version,
@@ -70,8 +70,9 @@ pub struct Options {
 #[allow(missing_docs, reason = "each variant's documentation describes its fields")]
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// Open a connection to `address`, then call [`Client::dialed`] or [`Client::closed`].
-    Dial { connection: ConnectionId, address: String },
+    /// Open a connection to `address`, then call [`Client::dialed`] or [`Client::closed`]. `is_retry` is set unless
+    /// the previous connection to `address` worked, so that a host name leads to another of its addresses.
+    Dial { connection: ConnectionId, address: String, is_retry: bool },
     /// Send these bytes.
     Send { connection: ConnectionId, bytes: Bytes },
     /// Close a connection once all of its queued bytes have been sent.
@@ -266,12 +267,27 @@ impl Client {
     /// Reports that a connection has been established. If it is encrypted, `authenticated` is the subject of the
     /// server's certificate.
     pub fn dialed(&mut self, connection: ConnectionId, authenticated: Option<Subject>) {
+        let urgency = self.urgency();
         let Some(next) = self.next.as_mut().filter(|next| next.connection == connection) else { return };
         let Options { cluster, group, name, .. } = &self.options;
         let writes = !self.commands.is_empty() || self.commands.has_session();
-        let link =
-            next.link.insert(Link::new(cluster, Party::Client { group: *group, name: *name, writes }, authenticated));
+        let party = Party::Client { group: *group, name: *name, writes, urgency };
+        let link = next.link.insert(Link::new(cluster, party, authenticated));
         self.effects.extend(link.take_output().map(|bytes| Effect::Send { connection, bytes }));
+    }
+
+    /// Returns how urgently the client needs its next connection. Moving to the leader merely to save a hop does not
+    /// justify evicting another client's calls.
+    fn urgency(&self) -> Urgency {
+        if !self.is_stranded(self.now) && !self.needs_leader {
+            Urgency::CanWait
+        } else if !self.commands.is_empty() {
+            Urgency::Command
+        } else if self.queries.are_all_waits() {
+            Urgency::CanWait
+        } else {
+            Urgency::Query
+        }
     }
 
     /// Processes bytes received on a connection. They must be passed in order.
@@ -323,6 +339,9 @@ impl Client {
             next.address
         } else if let Some(current) = self.current.take_if(|current| current.connection == connection) {
             self.leave(now, &current);
+            // Do not wait for a dial to the leader if the members' own addresses seem to be unreachable.
+            let is_pointless = |next: &mut NextConnection| next.welcome.is_none() && self.members.is_indirect();
+            self.effects.extend(self.next.take_if(is_pointless).map(|it| Effect::Close { connection: it.connection }));
             current.address
         } else {
             return;
@@ -480,14 +499,15 @@ impl Client {
                 if let Some(current) = current {
                     avoid(&mut self.members, since, current);
                 }
-                Some(self.members.take_next())
+                Some(self.members.take_next(now))
             }
         };
 
         if let Some(address) = address {
             self.dials += 1;
             let (connection, until) = (ConnectionId(2 * self.dials), now + self.members.dial_time());
-            self.effects.push(Effect::Dial { connection, address: address.clone() });
+            let is_retry = !self.members.take_has_worked(&address);
+            self.effects.push(Effect::Dial { connection, address: address.clone(), is_retry });
             self.next = Some(NextConnection { connection, address, link: None, welcome: None, until });
         }
     }
@@ -528,6 +548,8 @@ impl Client {
     fn leave(&mut self, now: Time, current: &CurrentConnection) {
         if self.progress.is_overdue(now) {
             avoid(&mut self.members, now, current);
+        } else if self.members.has_succeeded() || !self.has_calls() {
+            self.members.worked(&current.address);
         }
         self.commands.lose_connection();
         self.queries.lose_connection();

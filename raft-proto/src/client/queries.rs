@@ -57,6 +57,11 @@ impl Queries {
         self.open.is_empty()
     }
 
+    /// Returns whether every pending query is allowed to wait.
+    pub(super) fn are_all_waits(&self) -> bool {
+        self.sent[0] == 0 && self.unsent[0].is_empty()
+    }
+
     /// Returns whether a response to this query proves that the member is up to date.
     pub(super) fn is_linearizable(&self, id: u64) -> bool {
         self.open.get(&id).is_some_and(|it| matches!(it.consistency, Consistency::Linearizable | Consistency::Lease))

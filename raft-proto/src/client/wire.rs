@@ -65,9 +65,10 @@ pub enum Party {
         group: GroupId,
         /// The client's name. If the client has both a name and a certificate, the names must match.
         name: Option<ClientName>,
-        /// Whether the client has commands or a session, which gives it priority over read-only clients for a
-        /// connection slot.
+        /// Whether the client has commands or a session, which helps it keep its connection slot while it is idle.
         writes: bool,
+        /// Determines which clients it may evict if the member has no free slot.
+        urgency: Urgency,
     },
     /// An operator, which connects to the peer port.
     Operator {
@@ -80,6 +81,17 @@ pub enum Party {
         /// The expected server, or `None` for any server at this address.
         server: Option<ServerId>,
     },
+}
+
+/// The most urgent call for which a client needs a new connection.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub enum Urgency {
+    /// The client has no calls, has only waiting queries, or is being served by another member.
+    CanWait,
+    /// A query that does not wait.
+    Query,
+    /// A command.
+    Command,
 }
 
 /// The first frame sent by a server. [`Greeting::Refused`] has the same layout in every protocol version.

@@ -92,6 +92,8 @@ pub(super) struct Machine {
     pub(super) applied: Reached,
     /// The last command that the application-managed state included when the group started.
     pub(super) included: Revision,
+    /// The last index in the log when the group started.
+    pub(super) recovered_index: Index,
     /// The group versions that the state machine supports.
     pub(super) versions: VersionRange,
     pub(super) delivered: Delivered,

@@ -156,8 +156,9 @@ pub enum Effect {
     /// Submit this work to the disk.
     Disk { id: DiskWorkId, work: DiskWork },
     /// Open a connection to `address` (`host:port`). `is_of_unknown_peer` is true if the address came from a server
-    /// that is not listed in any group.
-    Dial { connection: ConnectionId, address: String, is_of_unknown_peer: bool },
+    /// that is not listed in any group. `is_retry` is true if the previous attempt failed, so that a host name leads to
+    /// another of its addresses.
+    Dial { connection: ConnectionId, address: String, is_of_unknown_peer: bool, is_retry: bool },
     /// Send a frame. Frames on the same connection stay in order.
     Send { connection: ConnectionId, frame: Frame },
     /// Close a connection once all of its queued frames have been sent.

@@ -57,6 +57,12 @@ pub enum Topic {
     InitialMembers,
     /// The process does not have enough file descriptors for a connection.
     Descriptors,
+    /// A client was evicted at the connection limit.
+    ClientEvicted,
+    /// A client was rejected at the connection limit.
+    ClientRejected,
+    /// A group evicted a session.
+    SessionLimit,
 }
 
 impl Topic {
@@ -69,7 +75,14 @@ impl Topic {
             | Self::Outdated(group)
             | Self::Snapshot(group)
             | Self::Digest(group) => Some(group),
-            Self::Refusal | Self::Violation | Self::Plaintext | Self::InitialMembers | Self::Descriptors => None,
+            Self::Refusal
+            | Self::Violation
+            | Self::Plaintext
+            | Self::InitialMembers
+            | Self::Descriptors
+            | Self::ClientEvicted
+            | Self::ClientRejected
+            | Self::SessionLimit => None,
         }
     }
 }

@@ -329,6 +329,9 @@ impl Endpoint {
             Event::Report { group, report: Report::Checked { request_id, commands, has_check } } => {
                 self.on_checked(now, group, request_id, commands, has_check);
             }
+            Event::Report { group, report: Report::SessionsEvicted { index, count } } => {
+                self.on_sessions_evicted(now, group, index, count);
+            }
             Event::Report { group, report: Report::SessionExpired { request_id } }
                 if self.groups.get(group).is_none() =>
             {

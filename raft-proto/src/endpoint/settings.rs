@@ -209,8 +209,8 @@ pub struct Settings {
     /// If this is not set, `client_listen` is used. A host of `0.0.0.0` or `[::]` is replaced with the host by which
     /// peers know this server.
     pub client_address: Option<String>,
-    /// Maximum number of client connections. At the limit, the server evicts idle and read-only clients to admit new
-    /// ones.
+    /// Maximum number of client connections. At the limit, the server evicts idle and waiting clients to admit those
+    /// with more urgent calls.
     pub max_client_connections: usize,
     /// Maximum memory, in bytes, used by the requests and responses of all clients combined, in addition to 32 KiB per
     /// connection. Must be at least 64 KiB.

@@ -161,6 +161,11 @@ pub struct ClientCounts {
     pub refused_calls: u64,
     /// The number of connections that were rejected after their hello message.
     pub refused_connections: u64,
+    /// The number of connections that were closed to make room for another client.
+    pub evicted_connections: u64,
+    /// The number of sessions that the server's groups have evicted to stay within `max_sessions`. Every member counts
+    /// the evictions that it applies, except while it replays its log at startup.
+    pub evicted_sessions: u64,
 }
 
 /// A condensed group status, used when listing all groups.

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::net::TcpStream;
 
 use raft_proto::client::Link;
-use raft_proto::client::wire::{MAX_FRAME_BYTES, Party, Request};
+use raft_proto::client::wire::{MAX_FRAME_BYTES, Party, Request, Urgency};
 use raft_proto::types::{ClusterId, Consistency, GroupId};
 use raft_tests::wait::pause;
 
@@ -13,7 +13,8 @@ use super::unknown_peers::connect;
 
 /// Sends a hello to a random server, followed by `calls` and then the raw bytes in `rest`. Never reads a response.
 fn send(targets: &Targets, calls: impl IntoIterator<Item = Request>, rest: &[u8]) -> Option<TcpStream> {
-    let party = Party::Client { group: GroupId(1), name: None, writes: fastrand::bool() };
+    let urgency = [Urgency::CanWait, Urgency::Query, Urgency::Command][fastrand::usize(..3)];
+    let party = Party::Client { group: GroupId(1), name: None, writes: fastrand::bool(), urgency };
     let mut link = Link::new(&ClusterId::new("test").expect("invalid cluster name"), party, None);
     for (id, request) in (1..).zip(calls) {
         link.call(id, request);

@@ -2,6 +2,9 @@
 //!
 //! The endpoint aborts a dial after two seconds, but an unresponsive name server or address takes longer than that to
 //! fail. A dial therefore falls back to cached addresses, and gives each address only a share of the time.
+//!
+//! An address can also accept the connection and then be useless, for example because its process is suspended. Only
+//! the caller can tell, so each dial that it marks as a retry starts at the name's next address.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -23,18 +26,22 @@ const LOOK_UP_TIME: Duration = Duration::from_millis(250);
 pub(super) struct Unresolved {
     /// The cached addresses from the last lookup.
     last: Vec<SocketAddr>,
+    name: String,
     is_of_unknown_peer: bool,
+    is_retry: bool,
     /// When the dial falls back to the cached addresses.
     pub(super) until: Time,
 }
 
 impl Sockets {
-    /// Dials `host:port`. Success or failure is reported as an event.
+    /// Dials `host:port`. Success or failure is reported as an event. `is_retry` indicates that the previous dial of
+    /// this name did not lead to a working connection.
     pub(crate) fn dial(
         &mut self,
         id: ConnectionId,
         address: String,
         is_of_unknown_peer: bool,
+        is_retry: bool,
         events: &mut Vec<Event>,
     ) {
         if let Ok(address) = address.parse::<SocketAddr>() {
@@ -44,7 +51,7 @@ impl Sockets {
 
         let last = self.resolver.last(&address, is_of_unknown_peer);
         let until = if last.is_empty() { Time::NEVER } else { self.now + LOOK_UP_TIME };
-        self.resolving.insert(id, Unresolved { last, is_of_unknown_peer, until });
+        self.resolving.insert(id, Unresolved { last, name: address.clone(), is_of_unknown_peer, is_retry, until });
         self.resolver.resolve(id, address, is_of_unknown_peer);
     }
 
@@ -68,7 +75,9 @@ impl Sockets {
         }
     }
 
-    fn connect(&mut self, id: ConnectionId, dial: Unresolved, events: &mut Vec<Event>) {
+    fn connect(&mut self, id: ConnectionId, mut dial: Unresolved, events: &mut Vec<Event>) {
+        self.resolver.order(dial.name, dial.is_of_unknown_peer, dial.is_retry, &mut dial.last);
+
         let count = dial.last.len() as u32;
         // The name may resolve to a different address by now. Even a single address therefore gets only half of the
         // time, after which the next dial resolves the name again.

@@ -184,6 +184,8 @@ pub struct Admitted {
     decisions: Vec<Decision>,
     /// The group's version. It is the same for the whole batch, because an upgrade is the only entry in its batch.
     pub(super) version: Version,
+    /// The last entry that evicted a session, and the number of sessions that the entries evicted.
+    pub(super) evicted: (Index, u64),
 }
 
 impl Admitted {
@@ -395,7 +397,10 @@ impl Sessions {
             }
             EntryKind::SessionOpen => {
                 self.table.expire(ended);
-                let opened = self.table.open(revision, ClientName::read(&entry.payload).flatten(), ended);
+                let opened = self.table.open(revision, ClientName::read(&entry.payload).flatten(), &mut |session| {
+                    admitted.evicted = (entry.index, admitted.evicted.1 + 1);
+                    ended(session);
+                });
                 opened.map_or(Decision::Expired, |session| Decision::Opened { session, revision, term })
             }
             EntryKind::SessionRenewal => {

@@ -6,7 +6,9 @@ use bytes::Bytes;
 
 use super::{GROUP, cluster, frame, view, welcome};
 use crate::apply::Outcome;
-use crate::client::wire::{Call, End, FrameSplitter, Greeting, Reply, Request, View, read_frame};
+use crate::client::wire::{
+    Call, End, FrameSplitter, Greeting, Hello, Party, Reply, Request, Urgency, View, read_frame,
+};
 use crate::client::{Client, Effect, Options, Tag};
 use crate::types::{ConnectionId, Consistency, Lineage, NotApplied, SessionId, Time, Unknown};
 
@@ -18,6 +20,7 @@ struct Scene {
     now: Time,
     connection: ConnectionId,
     address: String,
+    is_retry: bool,
 }
 
 fn done(revision: u64) -> End {
@@ -38,10 +41,15 @@ fn commands_in(calls: &[Call]) -> Vec<(u64, &[u8])> {
 impl Scene {
     /// Creates a client whose only contact is member 1, which has accepted the connection.
     fn new() -> Self {
-        let options = Options { cluster: cluster(), group: GROUP, name: None, contacts: vec!["a:1".into()] };
-        let mut scene =
-            Self { client: Client::new(options, 1), now: Time(0), connection: ConnectionId(0), address: String::new() };
-        scene.greet(welcome(1, Some(view())));
+        Self::through("a:1", 1)
+    }
+
+    /// Creates a client whose only contact has led to this member.
+    fn through(contact: &str, server: u64) -> Self {
+        let options = Options { cluster: cluster(), group: GROUP, name: None, contacts: vec![contact.into()] };
+        let (client, connection) = (Client::new(options, 1), ConnectionId(0));
+        let mut scene = Self { client, now: Time(0), connection, address: String::new(), is_retry: false };
+        scene.greet(welcome(server, Some(view())));
         scene
     }
 
@@ -52,7 +60,9 @@ impl Scene {
         let mut calls = Vec::new();
         for effect in self.client.take_effects() {
             match effect {
-                Effect::Dial { connection, address } => (self.connection, self.address) = (connection, address),
+                Effect::Dial { connection, address, is_retry } => {
+                    (self.connection, self.address, self.is_retry) = (connection, address, is_retry)
+                }
                 Effect::Send { mut bytes, .. } if !bytes.starts_with(b"RAFT") => {
                     let frames = std::iter::from_fn(|| FrameSplitter::default().next(&mut bytes, usize::MAX).unwrap());
                     calls.extend(frames.map(|frame| read_frame::<Call>(&frame).unwrap()));
@@ -89,6 +99,14 @@ impl Scene {
 
     fn propose(&mut self, tag: u64) {
         self.client.propose(Tag::Submitted(tag), tag.to_string().into(), 0, Time::NEVER);
+    }
+
+    /// Completes the pending dial and returns the urgency that the client declares.
+    fn declared_urgency(&mut self) -> Urgency {
+        self.client.dialed(self.connection, None);
+        let Some(Effect::Send { bytes, .. }) = self.client.take_effects().pop() else { panic!("expected a hello") };
+        let Ok(Hello { party: Party::Client { urgency, .. }, .. }) = read_frame(&bytes[8..]) else { panic!() };
+        urgency
     }
 
     fn outcomes(&mut self) -> Vec<Outcome> {
@@ -288,4 +306,73 @@ fn calls_fail_when_all_members_reject_permanently() {
         scene.greet(frame(&Greeting::Refused { is_final: true, text: "no".into() }));
     }
     assert!(matches!(scene.outcomes()[..], [Outcome::NotApplied(NotApplied::Denied(_))]));
+}
+
+#[test]
+fn a_client_declares_only_the_urgency_of_its_pending_calls() {
+    let mut scene = Scene::through("b:2", 2);
+    scene.after(0);
+    let current = scene.connection;
+    scene.propose(1);
+    let asked = scene.after(0);
+    assert_eq!(scene.declared_urgency(), Urgency::CanWait, "a follower is serving the command");
+    scene.client.closed(scene.now, scene.connection, false, "full");
+    scene.connection = current;
+    scene.answer(&asked[0], End::Session { session: SESSION, expiry_ms: 60_000 });
+    let sent = scene.after(0);
+    scene.answer(&sent[0], done(1));
+
+    for urgency in [Urgency::CanWait, Urgency::Query, Urgency::Command] {
+        let waits = urgency == Urgency::CanWait;
+        match urgency {
+            Urgency::Command => scene.propose(2),
+            _ => scene.client.query(Tag::Submitted(2), "x".into(), Consistency::Stale, Time(60_000_000_000), waits),
+        }
+        scene.client.closed(scene.now, scene.connection, false, "full");
+        scene.after(500);
+        assert_eq!(scene.declared_urgency(), urgency);
+    }
+}
+
+#[test]
+fn a_client_behind_a_load_balancer_redials_it_first() {
+    let mut scene = Scene::through("balancer:1", 2);
+    for _ in 0..5 {
+        scene.after(60_000);
+        scene.client.closed(scene.now, scene.connection, false, "idle for too long");
+        scene.after(100);
+        assert_eq!((scene.address.as_str(), scene.is_retry), ("balancer:1", false));
+        scene.greet(welcome(2, Some(view())));
+    }
+
+    // The client does not wait for its dial to the leader.
+    scene.after(0);
+    let current = scene.connection;
+    scene.propose(1);
+    let asked = scene.after(0);
+    assert_eq!(scene.address, "a:1");
+    scene.connection = current;
+    scene.answer(&asked[0], End::Session { session: SESSION, expiry_ms: 60_000 });
+    scene.client.closed(scene.now, current, false, "reset");
+    scene.after(0);
+    assert_eq!(scene.address, "balancer:1");
+}
+
+#[test]
+fn a_proven_address_is_retried_between_unresponsive_ones() {
+    let mut scene = Scene::through("balancer:1", 1);
+    scene.after(0);
+    scene.client.closed(scene.now, scene.connection, false, "reset");
+    scene.propose(1);
+
+    let mut dials = Vec::new();
+    while dials.len() < 5 {
+        let previous = scene.connection;
+        scene.after(100);
+        if scene.connection != previous {
+            dials.push((scene.address.clone(), scene.is_retry));
+        }
+    }
+    let expected = [("balancer:1", false), ("a:1", true), ("balancer:1", true), ("b:2", true), ("balancer:1", true)];
+    assert_eq!(dials, expected.map(|(address, is_retry)| (address.to_owned(), is_retry)));
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{GROUP, cluster, frame, view, welcome, welcomed};
-use crate::client::wire::{Call, End, FrameSplitter, Greeting, Party, Reply, Request, View, Violation};
+use crate::client::wire::{Call, End, FrameSplitter, Greeting, Party, Reply, Request, Urgency, View, Violation};
 use crate::client::{Heard, Link};
 use crate::transport::tests::samples::{from_hex, hex};
 use crate::types::{ClientName, Consistency, NotApplied, ServerId, SessionId, Subject, Unknown};
@@ -61,11 +61,11 @@ fn assert_frame(frame: &[u8], digits: &str) {
 
 #[test]
 fn the_frames_between_client_and_member_are_pinned() {
-    let party = Party::Client { group: GROUP, name: ClientName::new("shop"), writes: true };
+    let party = Party::Client { group: GROUP, name: ClientName::new("shop"), writes: true, urgency: Urgency::Command };
     let hello = Link::new(&cluster(), party, None).take_output().unwrap();
     assert_frame(
         hello.strip_prefix(b"RAFT").unwrap(),
-        "0100 0100 0400000000000000 64656d6f 00000000 0700000000000000 01 0400000000000000 73686f70 01",
+        "0100 0100 0400000000000000 64656d6f 00000000 0700000000000000 01 0400000000000000 73686f70 01 02000000",
     );
 
     let members = "1111111111111111111111111111111111111111111111111111111111111111 \

@@ -271,6 +271,7 @@ impl Endpoint {
         let mut common = GroupState::new(id, versions, Some(bootstrapped));
         common.machine =
             Machine { applied: Reached { index: 0, revision: applied }, included: applied, ..common.machine };
+        common.machine.recovered_index = recovered.last.index;
         common.machine.accepted_at = recovered.configurations.iter().rfind(accepts_replayed_state).map(|it| it.index);
         let mut group = Group::new(now, Bootstrap::Done);
         group.snapshots.replays_through(recovered.last.index);

@@ -1,4 +1,4 @@
-//! Admission control: which connections are accepted, and which are evicted when no slot is free.
+//! Admission control: which connections are accepted. `eviction.rs` decides which client yields when no slot is free.
 //!
 //! Clients and operators use separate ports. The peer port does not admit clients and the client port does not admit
 //! operators, regardless of the certificate presented. Each port has its own connection slots. A rejection never
@@ -12,9 +12,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::connection::{Client, Connection, IDLE_TIME, Party};
+use super::connection::{Client, Connection, Party};
 use super::{Clients, SWEEP_INTERVAL};
-use crate::client::wire::{self, Greeting, Hello, VERSION, Violation, read_frame, write_frame};
+use crate::client::wire::{self, Greeting, Hello, Urgency, VERSION, Violation, read_frame, write_frame};
 use crate::endpoint::Endpoint;
 use crate::endpoint::event::Effect;
 use crate::types::{ClientName, ClusterId, ConnectionId, GroupId, ServerId, Subject, Time, cut};
@@ -62,23 +62,6 @@ impl Clients {
 
         self.connections.insert(id, Connection::new(now, authenticated));
         self.sweep_by(now + SWEEP_INTERVAL);
-    }
-
-    /// Chooses a client to evict in favor of a new client with this name. Returns `None` if no client has a weaker
-    /// claim to its slot.
-    fn displaced_by(&self, now: Time, name: ClientName, writes: bool) -> Option<ConnectionId> {
-        let own_count = self.names.get(&name).copied().unwrap_or(0);
-        let greatest = self.names.iter().max_by_key(|(_, count)| **count).filter(|(_, count)| **count > own_count + 1);
-        let rank = |connection: &Connection| {
-            let (client, idle_since) = (connection.client()?, connection.idle_since());
-            let is_greatest = greatest.is_some_and(|(name, _)| *name == client.name);
-            // A client that writes may hold a lease, so it will need its connection again soon even if it is idle now.
-            let is_spare = idle_since.is_some_and(|since| !client.writes || now >= since + IDLE_TIME);
-            let is_behind = writes && (!client.writes || idle_since.is_some());
-            let order = (!is_spare, client.writes, !is_greatest, idle_since.unwrap_or(Time::NEVER));
-            (is_spare || is_behind || is_greatest && (writes || !client.writes)).then_some(order)
-        };
-        self.connections.iter().filter_map(|(id, connection)| Some((rank(connection)?, *id))).min().map(|(_, id)| id)
     }
 }
 
@@ -170,15 +153,15 @@ impl Endpoint {
             (wire::Party::Backup { server }, ..) => {
                 self.admit_operator(now, server).map(|()| (Party::Operator { takes_backups: true }, None))
             }
-            (wire::Party::Client { group, name, writes }, _, None) => {
-                self.admit_client(now, group, name.unwrap_or_else(ClientName::anonymous), false, writes)
+            (wire::Party::Client { group, name, writes, urgency }, _, None) => {
+                self.admit_client(now, group, name.unwrap_or_else(ClientName::anonymous), false, writes, urgency)
             }
             (
-                wire::Party::Client { group, name, writes },
+                wire::Party::Client { group, name, writes, urgency },
                 _,
                 Some(subject @ (Subject::Client(own) | Subject::Reader(own))),
             ) if name.is_none_or(|name| name == own) => {
-                self.admit_client(now, group, own, subject == Subject::Reader(own), writes)
+                self.admit_client(now, group, own, subject == Subject::Reader(own), writes, urgency)
             }
             (wire::Party::Client { .. }, _, Some(subject)) => refuse(format!(
                 "this client presented the certificate of {subject}: give it credentials issued for its own name"
@@ -217,31 +200,21 @@ impl Endpoint {
         name: ClientName,
         is_read_only: bool,
         writes: bool,
+        urgency: Urgency,
     ) -> Result<(Party, Option<wire::View>), Greeting> {
         if self.is_deleted(group) {
             return Err(Greeting::Deleted);
         }
         let (view, versions) = self.view_for_welcome(group).map_err(|text| refusal(false, text))?;
 
-        let (limit, writes) = (self.shared.settings.max_client_connections, writes && !is_read_only);
-        let count = self.clients.counts.connections as usize;
-        if count >= limit || self.clients.are_descriptors_scarce && count >= SLOTS_WHILE_SCARCE {
-            let full = || {
-                let reason = if count >= limit {
-                    format!("max_client_connections is {limit}")
-                } else {
-                    "it is low on file descriptors: raise its RLIMIT_NOFILE".into()
-                };
-                refusal(false, format!("the member cannot accept another client ({reason})"))
-            };
-            let displaced = self.clients.displaced_by(now, name, writes).ok_or_else(full)?;
-            self.clients.close(now, displaced, &mut self.shared.effects);
-        }
+        let (writes, urgency) = if is_read_only { (false, urgency.min(Urgency::Query)) } else { (writes, urgency) };
+        self.make_room(now, name, urgency).map_err(|text| refusal(false, text))?;
 
         self.clients.counts.connections += 1;
         *self.clients.names.entry(name).or_default() += 1;
         let (session, waits) = (None, BTreeMap::new());
-        let client = Client { group, name, is_read_only, writes, session, last_proposed: 0, waits, view: versions };
+        let client =
+            Client { group, name, is_read_only, writes, urgency, session, last_proposed: 0, waits, view: versions };
         Ok((Party::Client(Box::new(client)), Some(view)))
     }
 }

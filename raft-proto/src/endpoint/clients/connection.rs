@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 
 use crate::client::OperatorRequest;
-use crate::client::wire::{FrameSplitter, MAX_FRAME_BYTES, MAX_HELLO_BYTES, PREFACE, Violation};
+use crate::client::wire::{FrameSplitter, MAX_FRAME_BYTES, MAX_HELLO_BYTES, PREFACE, Urgency, Violation};
 use crate::types::{ClientName, ConnectionId, GroupId, RequestId, SessionId, Subject, Time};
 
 /// The memory reserved for each connection, in bytes.
@@ -47,6 +47,8 @@ pub(super) struct Client {
     pub(super) is_read_only: bool,
     /// Whether the client has declared that it writes or has requested a session.
     pub(super) writes: bool,
+    /// The urgency that the client declared when it connected.
+    pub(super) urgency: Urgency,
     /// The attached session, once the log has confirmed that it belongs to the client's name.
     pub(super) session: Option<SessionId>,
     /// The sequence number of the client's most recently proposed command.

@@ -7,7 +7,8 @@
 //!
 //! | Topic | File |
 //! |---|---|
-//! | Admitting and evicting connections | `admission.rs` |
+//! | Admitting connections | `admission.rs` |
+//! | Evicting clients at the connection limit | `eviction.rs` |
 //! | Per-connection memory use and limits | `connection.rs` |
 //! | Routing commands and queries through the group | `calls.rs` |
 //! | Operator requests | `operators.rs` |
@@ -20,6 +21,7 @@
 mod admission;
 mod calls;
 mod connection;
+mod eviction;
 mod operators;
 mod views;
 

@@ -235,7 +235,9 @@ impl Group {
             }
             Report::Began(beginning) => cx.common.machine.beginning = beginning,
             Report::Waiting(until) => cx.wait_until(until),
-            Report::Answered(_) | Report::Checked { .. } => unreachable!("the endpoint handles reports for clients"),
+            Report::Answered(_) | Report::Checked { .. } | Report::SessionsEvicted { .. } => {
+                unreachable!("the endpoint handles reports for clients")
+            }
             Report::Digested { index, digest } => self.digests.digested(cx, index, digest),
             Report::Stopped(stop) => {
                 let reason = stop.to_string();

@@ -477,7 +477,9 @@ impl Peers {
         let dial_deadline = now + self.limits.handshake_timeout;
         self.streams.insert(connection, Stream { dialed: Some((to, purpose)), dial_deadline, ..Stream::default() });
         let is_of_unknown_peer = to.is_some_and(|id| !self.may_be_member(id));
-        effects.push(Effect::Dial { connection, address, is_of_unknown_peer });
+        // The end of a connection that worked counts as the first failure.
+        let is_retry = to.and_then(|id| self.links.get(&id)).is_none_or(|link| link.backoff.failures() > 1);
+        effects.push(Effect::Dial { connection, address, is_of_unknown_peer, is_retry });
         connection
     }
 

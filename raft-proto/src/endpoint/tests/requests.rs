@@ -55,7 +55,7 @@ impl Cluster {
         self.last_tag
     }
 
-    fn set_sessions(&mut self, max_sessions: u32, expiry_ms: u64) {
+    pub(super) fn set_sessions(&mut self, max_sessions: u32, expiry_ms: u64) {
         let session_expiry = Duration::from_millis(expiry_ms);
         let settings = GroupSettings { max_sessions, session_expiry, ..GroupSettings::default() };
         let changes = vec![MemberChange::SetSettings(settings)];

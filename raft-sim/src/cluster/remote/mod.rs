@@ -278,7 +278,7 @@ impl World {
             (client.take_effects(), Vec::from_iter(client.take_completions()), client.deadline());
         for effect in effects {
             match effect {
-                Effect::Dial { connection, address } => self.client_dials(at, connection, &address),
+                Effect::Dial { connection, address, .. } => self.client_dials(at, connection, &address),
                 Effect::Send { connection, bytes } => self.client_sends(at, connection, Some(bytes)),
                 Effect::Close { connection } => self.client_sends(at, connection, None),
             }

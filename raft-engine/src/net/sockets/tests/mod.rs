@@ -79,7 +79,7 @@ impl Side {
     }
 
     fn dial(&mut self, id: ConnectionId, address: impl ToString) {
-        self.sockets.dial(id, address.to_string(), false, &mut self.events);
+        self.sockets.dial(id, address.to_string(), false, false, &mut self.events);
     }
 
     /// Queues a frame without payloads.
@@ -466,6 +466,24 @@ fn every_address_of_a_host_name_is_tried() {
     dialling.dial(unknown, "localhost:2");
     dialling.sockets.resolved((unknown, Err("unknown".into())), &mut dialling.events);
     assert_eq!((dialling.refused(closed), dialling.refused(unknown)), (None, Some(false)));
+}
+
+#[test]
+fn each_retry_starts_at_the_next_address_of_a_host_name() {
+    let listeners = [0, 1, 2].map(|_| TcpListener::bind("127.0.0.1:0".parse().unwrap()).unwrap());
+    let mut sorted = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
+    sorted.sort();
+
+    let (mut dialling, mut response) = (Side::new(), sorted.to_vec());
+    for (number, (is_retry, expected)) in (1..).zip([(true, 0), (true, 1), (false, 1), (true, 2), (true, 0)]) {
+        let id = ConnectionId(2 * number);
+        dialling.sockets.dial(id, "localhost:1".into(), false, is_retry, &mut dialling.events);
+        dialling.sockets.resolved((id, Ok(response.clone())), &mut dialling.events);
+        let connection = dialling.connections().find(|connection| connection.id == id).unwrap();
+        assert_eq!(connection.address, sorted[expected], "dial {number}");
+        // Name servers often rotate their responses.
+        response.rotate_right(1);
+    }
 }
 
 #[test]

@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 
-use crate::client::wire::{Call, End, Hello, MAX_CALLS, MAX_WAITS, PREFACE, Party, Reply, Request, write_frame};
+use crate::client::wire::{
+    Call, End, Hello, MAX_CALLS, MAX_WAITS, PREFACE, Party, Reply, Request, Urgency, write_frame,
+};
 use crate::client::{Heard, Link, OperatorRequest};
 use crate::endpoint::tests::{Cluster, ConnectionId, Event, GROUP, cluster_id};
 use crate::types::{ClientName, Consistency, NotApplied, ServerId, SessionId, Subject};
@@ -22,11 +24,11 @@ pub(super) fn frames(calls: impl IntoIterator<Item = (u64, Request)>) -> Bytes {
     bytes.into()
 }
 
-fn name(text: &str) -> ClientName {
+pub(super) fn name(text: &str) -> ClientName {
     ClientName::new(text).unwrap()
 }
 
-fn at_client_port(number: u64) -> ConnectionId {
+pub(super) fn at_client_port(number: u64) -> ConnectionId {
     ConnectionId(ConnectionId::FIRST_CLIENT.0 + 2 * number)
 }
 
@@ -34,7 +36,7 @@ fn propose(sequence: u64, command: impl Into<Bytes>) -> (u64, Request) {
     (sequence, Request::Propose { sequence, lowest_outstanding: 1, min_version: 0, command: command.into() })
 }
 
-fn query(id: u64, wait_ms: u64, request: impl Into<Bytes>) -> (u64, Request) {
+pub(super) fn query(id: u64, wait_ms: u64, request: impl Into<Bytes>) -> (u64, Request) {
     (id, Request::Query { consistency: Consistency::Linearizable, wait_ms, request: Some(request.into()) })
 }
 
@@ -93,12 +95,13 @@ impl Cluster {
 
     /// Connects a client whose certificate has this subject. `number` distinguishes the connections within a test.
     fn client(&mut self, server: u64, number: u64, subject: Subject, writes: bool) -> Dialer {
-        let party = Party::Client { group: GROUP, name: None, writes };
+        let urgency = if writes { Urgency::Command } else { Urgency::CanWait };
+        let party = Party::Client { group: GROUP, name: None, writes, urgency };
         self.send_hello(server, at_client_port(number), "test", party, Some(subject))
     }
 
     /// Connects a client and opens a session.
-    fn writer(&mut self, server: u64, number: u64, own: &str) -> (Dialer, SessionId) {
+    pub(super) fn writer(&mut self, server: u64, number: u64, own: &str) -> (Dialer, SessionId) {
         let mut client = self.client(server, number, Subject::Client(name(own)), true);
         self.call(&client, [(0, Request::Session(None))]);
         self.advance(200);
@@ -114,8 +117,10 @@ impl Cluster {
 #[test]
 fn a_certificate_is_valid_for_one_role_and_one_port() {
     let (mut cluster, shop) = (Cluster::new(1), name("shop"));
-    let (operator, client) =
-        (Party::Operator { server: None }, Party::Client { group: GROUP, name: Some(shop), writes: true });
+    let (operator, client) = (
+        Party::Operator { server: None },
+        Party::Client { group: GROUP, name: Some(shop), writes: true, urgency: Urgency::Command },
+    );
     let subjects =
         [Subject::Operator, Subject::Client(shop), Subject::Client(name("other")), Subject::Server(ServerId(2))];
 
@@ -139,7 +144,7 @@ fn a_certificate_is_valid_for_one_role_and_one_port() {
 #[test]
 fn a_hello_for_another_cluster_server_or_version_is_rejected() {
     let mut cluster = Cluster::new(1);
-    let client = Party::Client { group: GROUP, name: None, writes: true };
+    let client = Party::Client { group: GROUP, name: None, writes: true, urgency: Urgency::Command };
     let foreign = cluster.send_hello(1, at_client_port(0), "other", client, None);
     let lost =
         cluster.send_hello(1, ConnectionId(2_000_001), "test", Party::Operator { server: Some(ServerId(2)) }, None);
@@ -154,7 +159,7 @@ fn a_hello_for_another_cluster_server_or_version_is_rejected() {
 #[test]
 fn a_newer_client_or_operator_negotiates_the_current_version() {
     let mut cluster = Cluster::new(1);
-    let client = Party::Client { group: GROUP, name: None, writes: false };
+    let client = Party::Client { group: GROUP, name: None, writes: false, urgency: Urgency::CanWait };
     for (connection, party) in
         [(at_client_port(0), client), (ConnectionId(2_000_001), Party::Operator { server: None })]
     {

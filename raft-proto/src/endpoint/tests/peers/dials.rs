@@ -84,3 +84,29 @@ fn the_leader_retries_when_the_peer_can_respond() {
     cluster.advance(25);
     assert!(matches!(cluster.result_of(leader, tag), Some(End::Applied(..))));
 }
+
+#[test]
+fn a_dial_is_a_retry_only_after_a_failed_attempt() {
+    let mut cluster = Cluster::new(2);
+    cluster.advance(100);
+    cluster.held.insert((2, 1));
+    let dialed = cluster.streams.iter().find(|stream| stream.ends[0].0 == 1).expect("a connection").ends[0].1;
+    cluster.handle(1, Event::Closed { connection: dialed, refused: false });
+
+    // The address accepts connections, but never responds.
+    let mut retries = Vec::new();
+    while retries.len() < 3 {
+        for effect in cluster.flush(1) {
+            match effect {
+                Effect::Dial { connection, is_retry, .. } => {
+                    cluster.handle(1, Event::Dialed { connection, authenticated: None });
+                    retries.push(is_retry);
+                }
+                Effect::Disk { .. } => cluster.perform_effect(1, effect),
+                _ => {}
+            }
+        }
+        cluster.now = cluster.now + Duration::from_millis(100);
+    }
+    assert_eq!(retries, [false, true, true]);
+}

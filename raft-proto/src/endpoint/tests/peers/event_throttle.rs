@@ -8,7 +8,7 @@ use crate::types::{Identity, Incarnation, Lineage, LogTime};
 
 impl Cluster {
     /// Returns the rejections and warnings that a server has reported since the last call.
-    fn take_complaints(&mut self, id: u64) -> Vec<String> {
+    pub(super) fn take_complaints(&mut self, id: u64) -> Vec<String> {
         let host_events = std::mem::take(&mut self.servers.get_mut(&id).expect("a server").host_events);
         let complaints =
             host_events.iter().filter(|event| matches!(event, HostEvent::Refused { .. } | HostEvent::Warning { .. }));

@@ -4,6 +4,7 @@ mod capacity;
 mod clients;
 mod dials;
 mod event_throttle;
+mod eviction;
 mod greatest;
 mod operators;
 mod unknown_peers;
