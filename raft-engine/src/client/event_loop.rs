@@ -473,10 +473,10 @@ impl State {
             client.flush(now);
             for effect in client.take_effects() {
                 match effect {
-                    Effect::Dial { connection, address } => {
+                    Effect::Dial { connection, address, is_retry } => {
                         credentials::reload(config, sockets);
                         sockets.tick(now, events);
-                        sockets.dial(connection, address, false, events);
+                        sockets.dial(connection, address, false, is_retry, events);
                     }
                     Effect::Send { connection, bytes } => {
                         sockets.send(connection, Frame { head: bytes, payloads: Vec::new() })

@@ -74,6 +74,12 @@ impl Batch {
         self.admitted.entries()
     }
 
+    /// Returns a report of the sessions that this batch evicted, if there are any.
+    pub(super) fn eviction_report(&self) -> Option<Report> {
+        let (index, count) = self.admitted.evicted;
+        (count > 0).then_some(Report::SessionsEvicted { index, count })
+    }
+
     /// Prepares `results` for this batch.
     pub fn begin(&self, results: &mut Results) {
         let for_sessions = (!self.changes.is_empty()).then_some(self.admitted.max_reply_bytes as usize);

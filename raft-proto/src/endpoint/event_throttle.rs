@@ -59,6 +59,12 @@ pub enum Topic {
     Descriptors,
     /// This server is much slower than a peer.
     Slow,
+    /// A client was evicted at the connection limit.
+    ClientEvicted,
+    /// A client was rejected at the connection limit.
+    ClientRejected,
+    /// A group evicted a session.
+    SessionLimit,
 }
 
 impl Topic {
@@ -76,7 +82,10 @@ impl Topic {
             | Self::Plaintext
             | Self::InitialMembers
             | Self::Descriptors
-            | Self::Slow => None,
+            | Self::Slow
+            | Self::ClientEvicted
+            | Self::ClientRejected
+            | Self::SessionLimit => None,
         }
     }
 }

@@ -218,8 +218,8 @@ pub struct Settings {
     /// client's connections. Set the same list on every member, and include it in their configuration, because a change
     /// at runtime does not survive a restart.
     pub revoked_clients: Vec<ClientName>,
-    /// Maximum number of client connections. At the limit, the server evicts idle and read-only clients to admit new
-    /// ones.
+    /// Maximum number of client connections. At the limit, the server evicts idle and waiting clients to admit those
+    /// with more urgent calls.
     pub max_client_connections: usize,
     /// Maximum memory, in bytes, used by the requests and responses of all clients combined, in addition to 32 KiB per
     /// connection. Must be at least 64 KiB.

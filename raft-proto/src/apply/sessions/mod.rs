@@ -186,6 +186,8 @@ pub struct Admitted {
     pub(super) version: Version,
     /// The size of the largest reply that a session could cache during this batch, in bytes.
     pub(super) max_reply_bytes: u32,
+    /// The last entry that evicted a session, and the number of sessions that the entries evicted.
+    pub(super) evicted: (Index, u64),
 }
 
 impl Admitted {
@@ -399,7 +401,10 @@ impl Sessions {
             }
             EntryKind::SessionOpen => {
                 self.table.expire(ended);
-                let opened = self.table.open(revision, ClientName::read(&entry.payload).flatten(), ended);
+                let opened = self.table.open(revision, ClientName::read(&entry.payload).flatten(), &mut |session| {
+                    admitted.evicted = (entry.index, admitted.evicted.1 + 1);
+                    ended(session);
+                });
                 opened.map_or(Decision::Expired, |session| Decision::Opened { session, revision, term })
             }
             EntryKind::SessionRenewal => {

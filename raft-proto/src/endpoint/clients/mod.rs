@@ -7,8 +7,9 @@
 //!
 //! | Topic | File |
 //! |---|---|
-//! | Admitting and evicting connections | `admission.rs` |
+//! | Admitting connections | `admission.rs` |
 //! | Scope, expiry and revocation of credentials | `access.rs` |
+//! | Evicting clients at the connection limit | `eviction.rs` |
 //! | Per-connection memory use and limits | `connection.rs` |
 //! | Routing commands and queries through the group | `calls.rs` |
 //! | Operator requests | `operators.rs` |
@@ -22,6 +23,7 @@ mod access;
 mod admission;
 mod calls;
 mod connection;
+mod eviction;
 mod operators;
 mod views;
 

@@ -5,6 +5,7 @@ mod capacity;
 mod clients;
 mod dials;
 mod event_throttle;
+mod eviction;
 mod greatest;
 mod greedy_clients;
 mod operators;
