@@ -15,7 +15,7 @@ const LEVELS: [(&str, LogLevel); 3] =
     [("error", LogLevel::Error), ("warning", LogLevel::Warning), ("info", LogLevel::Info)];
 
 /// Returns each setting's name and field, in the order in which they are shown to operators.
-pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 33] {
+pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 34] {
     let Config { id, settings, log_level, .. } = config;
     [
         ("election_timeout_ms", Field::Time(&mut settings.election_timeout)),

@@ -26,7 +26,7 @@ impl Cluster {
     fn greet(&mut self, connection: ConnectionId, subject: Subject, restrictions: Restrictions) -> (Dialer, Heard) {
         let party = match subject {
             Subject::Operator => Party::Operator { server: None },
-            _ => Party::Client { group: GROUP, name: None, writes: true },
+            _ => Party::Client { group: GROUP, name: None, writes: true, urgency: crate::client::wire::Urgency::Command },
         };
         let mut dialer = self.accept(1, connection, Some(subject));
         self.handle(1, Event::Restricted { connection, restrictions });
