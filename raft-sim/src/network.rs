@@ -150,6 +150,10 @@ pub(crate) struct Network {
     pub(crate) latest_due: Time,
     /// Arrival time and latency of each frame that took longer than [`Network::SLOW`].
     pub(crate) slow_frames: Vec<(Time, Duration)>,
+    /// The number of connection attempts so far.
+    pub(crate) dials: u64,
+    /// A scenario controls the links, so the end of an earlier partition must not heal them.
+    pub(crate) is_partition_lasting: bool,
     streams: Vec<Option<Box<Stream>>>,
     blocked: Masks,
     by_place: BTreeMap<(usize, ConnectionId), (usize, usize)>,

@@ -3,13 +3,15 @@
 //!
 //! A checker may tolerate a deviation only through an exemption listed in `crate::exemptions`.
 
+pub(crate) mod convergence;
 pub(crate) mod exactly_once;
 pub(crate) mod history;
 pub(crate) mod invariants;
 pub(crate) mod linearizability;
 pub(crate) mod liveness;
-mod observed;
+pub(crate) mod observed;
 pub(crate) mod operations;
+pub(crate) mod states;
 pub(crate) mod stops;
 pub(crate) mod violation;
-mod witnesses;
+pub(crate) mod witnesses;

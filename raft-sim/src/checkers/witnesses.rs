@@ -6,48 +6,40 @@ use super::invariants::{at as server_at, is_quorum};
 use super::violation::Violation;
 use crate::cluster::{Checked, World, group_id};
 
-impl World {
-    /// Whether a server is a witness. A witness has no application to start its groups and does not receive requests.
-    pub(crate) fn is_witness(&self, server: usize) -> bool {
-        let place = self.volumes.as_ref().and_then(|volumes| volumes.places.get(server).copied());
-        self.profile.witnesses >> place.unwrap_or(server) & 1 == 1
+/// Checks a leader's message that allows a witness to start its log after `index`.
+pub(crate) fn check_log_start(world: &mut World, leader: usize, group: usize, index: Index) -> Checked {
+    world.coverage.log_starts += 1;
+    let (invariants, Some(members)) = (&world.invariants[group], world.configuration_of(leader, group)) else {
+        return Ok(());
+    };
+    let has_it = |id| !world.is_witness(server_at(id)) && invariants.has_committed(server_at(id), index);
+    if is_quorum(&members, has_it) {
+        return Ok(());
     }
+    let what = format!("server {leader} sent log start {index} in configuration {members:?}");
+    Err(Violation::new("a witness discards only entries that the full voters have", what))
+}
 
-    /// Checks a leader's message that allows a witness to start its log after `index`.
-    pub(crate) fn check_log_start(&mut self, leader: usize, group: usize, index: Index) -> Checked {
-        self.coverage.log_starts += 1;
-        let (invariants, Some(members)) = (&self.invariants[group], self.configuration_of(leader, group)) else {
-            return Ok(());
-        };
-        let has_it = |id| !self.is_witness(server_at(id)) && invariants.has_committed(server_at(id), index);
-        if is_quorum(&members, has_it) {
-            return Ok(());
-        }
-        let what = format!("server {leader} sent log start {index} in configuration {members:?}");
-        Err(Violation::new("a witness discards only entries that the full voters have", what))
-    }
+/// Whether the full voters that are running the group form a quorum.
+pub(crate) fn need_no_witness(world: &World, group: usize, members: &Configuration) -> bool {
+    let runs = |server| world.invariants[group].takes_part(server) && !world.has_diverged(server, group);
+    is_quorum(members, |id: ServerId| !members.is_witness(id) && runs(server_at(id)))
+}
 
-    /// Whether the full voters that are running the group form a quorum.
-    pub(crate) fn need_no_witness(&self, group: usize, members: &Configuration) -> bool {
-        let runs = |server| self.invariants[group].takes_part(server) && !self.has_diverged(server, group);
-        is_quorum(members, |id: ServerId| !members.is_witness(id) && runs(server_at(id)))
+/// Checks that a witness has converged on a log that ends at `last`. Returns the reason if it has not.
+pub(crate) fn witness_converged(
+    world: &World,
+    server: usize,
+    group: usize,
+    last: Index,
+    may_keep: bool,
+) -> Result<(), String> {
+    let view = world.invariants[group].view(server);
+    let prefix = format!("snapshot-{}-", group_id(group));
+    let has_file = world.servers[server].disk.names().iter().any(|file| file.0.starts_with(&prefix));
+    let is_empty = view.is_some_and(|view| view.base.index == last) && !has_file;
+    if view.is_some_and(|view| view.last.index == last) && (is_empty || may_keep) {
+        return Ok(());
     }
-
-    /// Checks that a witness has converged on a log that ends at `last`. Returns the reason if it has not.
-    pub(crate) fn witness_converged(
-        &self,
-        server: usize,
-        group: usize,
-        last: Index,
-        may_keep: bool,
-    ) -> Result<(), String> {
-        let view = self.invariants[group].view(server);
-        let prefix = format!("snapshot-{}-", group_id(group));
-        let has_file = self.servers[server].disk.names().iter().any(|file| file.0.starts_with(&prefix));
-        let is_empty = view.is_some_and(|view| view.base.index == last) && !has_file;
-        if view.is_some_and(|view| view.last.index == last) && (is_empty || may_keep) {
-            return Ok(());
-        }
-        Err(format!("group {group} ends at {last}, but witness {server} has {view:?}; has snapshot: {has_file}"))
-    }
+    Err(format!("group {group} ends at {last}, but witness {server} has {view:?}; has snapshot: {has_file}"))
 }

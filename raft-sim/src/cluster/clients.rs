@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use raft_proto::endpoint::{Consistency, Event, Request as EndpointRequest, RequestId, Role};
+use raft_proto::endpoint::{Event, Request as EndpointRequest, RequestId, Role};
 use raft_proto::types::{CommandsBuilder, NewEntry, SessionKey, Time};
 
-use super::{Checked, Phase, Scheduled, World, group_id};
+use super::{Checked, World, group_id};
 use crate::calls::OWN_BYTES;
 use crate::checkers::history::Request;
 use crate::checkers::operations::Command;
+use crate::cluster::extensions::Notice;
 use crate::cluster::request_ids::request_id;
 use crate::run::trace::Kind;
 
@@ -40,35 +41,6 @@ pub(crate) struct Drawn {
 }
 
 impl World {
-    /// Sends a random client request to some server and schedules the next request.
-    pub(crate) fn request(&mut self) -> Checked {
-        let mean = u64::try_from(self.profile.request_interval.as_micros()).unwrap_or(u64::MAX);
-        let micros = match self.rng.u8(..8) {
-            0 => self.rng.u64(..mean / 10),
-            1 => self.rng.u64(..mean * 6),
-            _ => self.rng.u64(..mean * 3 / 2),
-        };
-        if self.phase == Phase::Faults {
-            self.queue.after(Duration::from_micros(micros), Scheduled::Request);
-        }
-
-        let group = self.rng.usize(..self.profile.groups);
-        let likely = self.leaders[group].filter(|_| self.rng.u8(..8) > 2);
-        let server = likely.unwrap_or_else(|| self.rng.usize(..self.profile.servers));
-        match self.rng.u8(..64) {
-            0 => self.ask_snapshot(server, group),
-            1..10 => self.draw_read(server, group),
-            _ => {
-                let count = self.rng.usize(1..=self.profile.max_batch);
-                self.propose(server, group, count)
-            }
-        }
-    }
-
-    pub(crate) fn is_up(&self, server: usize, group: usize) -> bool {
-        self.servers[server].process.as_ref().is_some_and(|process| process.started[group])
-    }
-
     /// Proposes `count` commands in one batch.
     pub(crate) fn propose(&mut self, server: usize, group: usize, count: usize) -> Checked {
         if !self.is_up(server, group) {
@@ -97,6 +69,17 @@ impl World {
     /// Records a new request to a server's current process and returns its tag.
     pub(crate) fn begin_request(&mut self, server: usize, group: usize, request: Request) -> u64 {
         self.history.begin(group, server, self.servers[server].epoch, request)
+    }
+
+    /// Begins an operator request, if the server is running the group.
+    pub(crate) fn begin_operation(
+        &mut self,
+        server: usize,
+        group: usize,
+        request: Request,
+    ) -> Option<(u64, RequestId)> {
+        let tag = self.is_up(server, group).then(|| self.begin_request(server, group, request))?;
+        Some((tag, request_id(3, tag)))
     }
 
     /// Submits a request other than a proposal to a server.
@@ -152,7 +135,7 @@ impl World {
 
     /// Records a request for each command in an entry. Returns the first of their consecutive tags.
     pub(crate) fn begin_entry(&mut self, server: usize, group: usize, payload_crc: u32, count: usize) -> u64 {
-        self.note_proposal_time(group, payload_crc);
+        self.notify(server, &Notice::Proposing { group, payload_crc });
         let first = self.begin_request(server, group, Request::Propose { payload_crc });
         for _ in 1..count {
             self.begin_request(server, group, Request::Joins);
@@ -217,47 +200,6 @@ impl World {
         let bits = Command::write(&mut data, generation, bits);
         let command = Command::read(&data);
         (data, command, bits)
-    }
-
-    fn draw_read(&mut self, server: usize, group: usize) -> Checked {
-        if !self.is_up(server, group) {
-            return Ok(());
-        }
-        let consistency = if self.rng.u8(..3) == 0 {
-            Consistency::AtLeast(self.draw_revision(group))
-        } else if !self.profile.group_settings.lease.is_zero() && self.rng.bool() {
-            Consistency::Lease
-        } else {
-            Consistency::Linearizable
-        };
-        self.read(server, group, consistency, self.profile.attacks.deadline)
-    }
-
-    pub(crate) fn read(
-        &mut self,
-        server: usize,
-        group: usize,
-        consistency: Consistency,
-        timeout: Option<Duration>,
-    ) -> Checked {
-        let floor = self.history.acknowledged(group);
-        let (request, number, floor) = match consistency {
-            Consistency::AtLeast(floor) => (Request::ReadAtLeast { floor }, 1, floor),
-            Consistency::Lease => (Request::ReadByLease { floor }, 2, floor),
-            _ => (Request::ReadLinearizable { floor }, 0, floor),
-        };
-
-        let tag = self.begin_request(server, group, request);
-        self.note(server, Kind::Read, [tag, group as u64 + 1, number, floor]);
-        if !matches!(request, Request::ReadAtLeast { .. }) {
-            let operations = &mut self.operations[group];
-            operations.reads(tag, operations.key_of_read(tag));
-        }
-        if consistency == Consistency::Lease {
-            self.count_lease(server, group);
-        }
-
-        self.ask(server, group, request_id(1, tag), EndpointRequest::Read { consistency }, timeout)
     }
 
     pub(crate) fn ask_snapshot(&mut self, server: usize, group: usize) -> Checked {

@@ -9,14 +9,17 @@ use raft_proto::endpoint::{
 use raft_proto::memory_disk::IoQueue;
 use raft_proto::types::{DiskStep, DiskWork, DiskWorkId, GroupId, Identity, LogData, ReadPoint, phrases};
 
-use super::{Checked, Due, Scheduled, World, group_at, server_at};
+use super::{Checked, Due, Scheduled, World, group_at};
 use crate::checkers::history::{Ended, Request};
-use crate::checkers::invariants::Invariants;
+use crate::checkers::invariants::{Invariants, at as server_at};
 use crate::checkers::violation::Violation;
+use crate::checkers::{observed, stops};
+use crate::cluster::extensions::{Notice, Output, Rejection};
 use crate::cluster::request_ids::{self, origin_of, tag_of};
 use crate::faults::moments::Moment;
 use crate::network::{Place, Sending};
 use crate::run::trace::Kind;
+use crate::scenarios::{administration, digests};
 
 impl World {
     /// Executes effects in order. The process can crash between any two of them.
@@ -47,9 +50,11 @@ impl World {
             Effect::Disk { id, work } => self.submit(server, id, work),
             Effect::Dial { connection, address, .. } => self.dial(server, connection, &address),
             Effect::Send { connection, frame } if connection.is_from_client() => {
-                self.send_to_client(connection, Some(frame.head))
+                self.notify(server, &Notice::SentToClient { connection, bytes: Some(&frame.head) });
             }
-            Effect::Close { connection } if connection.is_from_client() => self.send_to_client(connection, None),
+            Effect::Close { connection } if connection.is_from_client() => {
+                self.notify(server, &Notice::SentToClient { connection, bytes: None });
+            }
             Effect::Send { connection, frame } => return self.send(server, connection, &frame),
             Effect::Close { connection } => {
                 self.note(server, Kind::CloseConnection, [connection.0]);
@@ -65,7 +70,7 @@ impl World {
                     self.complete(server, group, request_id, &outcome)?;
                 }
             }
-            Effect::Started { group, result } => return self.started(server, group, result),
+            Effect::Started { group, result } => return stops::started(self, server, group, result),
             Effect::Ended { group, is_deleted, .. } => return self.group_ended(server, group_at(group), is_deleted),
             Effect::Ask { .. } => unreachable!("operators never connect to a simulated server"),
             Effect::HostEvent(host_event) => return self.host_event(server, host_event),
@@ -86,7 +91,7 @@ impl World {
                     return Err(Violation::new("a batch of entries is never empty", "an empty batch".into()));
                 };
                 self.note(server, Kind::Apply, [id.0, first.index, last.index, proposed.len() as u64]);
-                self.check_digest_entry(server, entries)?;
+                digests::check_digest_entry(server, entries)?;
                 let held = self.servers[server].process.as_ref().map_or(0, |process| process.hosts[group].held.index);
                 let known = entries.partition_point(|entry| entry.index <= held);
                 self.invariants[group].handed(server, &entries[known..])?;
@@ -115,7 +120,7 @@ impl World {
 
         self.queue_work(server, group, work)?;
         if begins_snapshot {
-            self.moment(server, group, Moment::SnapshotBegun);
+            self.notify(server, &Notice::Moment { group, moment: Moment::SnapshotBegun });
         }
         Ok(())
     }
@@ -131,7 +136,8 @@ impl World {
             DiskWork::Job(steps) => self.note(server, Kind::SubmitJob, [id.0, steps.len() as u64]),
             DiskWork::Read { file, offset, length, is_uncached } => {
                 if !*is_uncached {
-                    self.damage_before_read(server, file, *offset as usize..*offset as usize + *length);
+                    let part = *offset as usize..*offset as usize + *length;
+                    self.notify(server, &Notice::Reading { file, part });
                 }
                 self.note(server, Kind::SubmitRead, [id.0, *offset, *length as u64]);
             }
@@ -186,11 +192,11 @@ impl World {
         // The port is ignored so that a server can change its address.
         let to = address.strip_prefix('s').and_then(|rest| rest.split_once(':')).and_then(|(to, _)| to.parse().ok());
         let delay = self.network.latency(&mut self.rng);
-        let to = self.volumes.as_ref().map_or(to, |volumes| self.clone_at(to?).or(volumes.holder(to?)));
+        let to = to.and_then(|to| self.extensions.iter().try_fold(to, |to, extension| extension.resolve(self, to)));
         match to.filter(|&to: &usize| to < self.profile.servers) {
             Some(to) => {
                 self.note(server, Kind::Dial, [to as u64 + 1, connection.0]);
-                self.convergence.dials += 1;
+                self.network.dials += 1;
                 self.queue.after(delay, Scheduled::DialArrives { from, to });
             }
             None => self.queue.after(delay, Scheduled::DialFails { from, is_refused: false }),
@@ -252,12 +258,10 @@ impl World {
 
         let messages = raft_proto::endpoint::raft_messages(frame);
         for (group, message) in &messages {
-            self.check_message(server, to, group_at(*group), message)?;
+            observed::check_message(self, server, to, group_at(*group), message)?;
         }
         let is_raft = !messages.is_empty();
-        if self.profile.attacks.intrusion_interval.is_some() {
-            self.intruders.overhear((server, self.servers[server].epoch, connection), &bytes, is_raft);
-        }
+        self.notify(server, &Notice::FrameSent { connection, bytes: &bytes, is_raft });
 
         let length = bytes.len();
         let sending = match &self.wire {
@@ -334,7 +338,7 @@ impl World {
             outcome,
             Outcome::GroupDeleted | Outcome::NotApplied(NotApplied::Deleted) | Outcome::Unknown(Unknown::Deleted)
         ) {
-            self.check_deleted(server, group_at(group))?;
+            administration::check_deleted(self, server, group_at(group))?;
         }
 
         let ended = match outcome {
@@ -352,12 +356,10 @@ impl World {
                 Ended::Applied(*index)
             }
             Outcome::LeadershipTransferred { .. } | Outcome::TransferCancelled { .. } => Ended::Applied(0),
-            Outcome::ConsistencyChecked(check) => {
-                self.compared(group_at(group), tag_of(request_id), check)?;
-                Ended::Applied(check.index)
-            }
+            Outcome::ConsistencyChecked(check) => Ended::Applied(check.index),
         };
 
+        self.check(server, &Output::Outcome { group: group_at(group), tag: tag_of(request_id), outcome })?;
         self.end_request_id(server, group, request_id, ended)
     }
 
@@ -409,7 +411,7 @@ impl World {
             Ended::Unknown => u64::MAX - 1,
         };
         self.note(server, Kind::Complete, [group.0, tag_of(request_id), origin_of(request_id), outcome]);
-        self.count_outcome(request_id, ended);
+        observed::count_outcome(self, request_id, ended);
 
         if ended == Ended::NotApplied {
             self.operations[group_at(group)].not_applied(tag_of(request_id));
@@ -447,7 +449,7 @@ impl World {
                 }
             }
             HostEvent::Deleted { group } => {
-                self.check_deleted(server, group_at(*group))?;
+                administration::check_deleted(self, server, group_at(*group))?;
                 self.coverage.groups_deleted += 1;
                 self.coverage.groups_deleted_unstarted += u64::from(!self.is_up(server, group_at(*group)));
                 self.servers[server].deleted.insert(group_at(*group));
@@ -455,15 +457,16 @@ impl World {
             HostEvent::Bootstrapped { group } if server >= self.profile.initial => {
                 self.joined(server, group_at(*group))
             }
-            HostEvent::Diverged { group, check } => self.check_difference(group_at(*group), check)?,
+
             _ => {}
         }
 
+        self.check(server, &Output::HostEvent(&host_event))?;
         self.comment(server, format_args!("event: {host_event:?}"));
         match host_event {
-            HostEvent::ServerStopped { reason } => self.stopped(server, None, &reason)?,
-            HostEvent::GroupStopped { group, reason } => self.stopped(server, Some(group_at(group)), &reason)?,
-            HostEvent::Refused { reason, .. } if self.is_too_old(server, &reason) => {}
+            HostEvent::ServerStopped { reason } => stops::stopped(self, server, None, &reason)?,
+            HostEvent::GroupStopped { group, reason } => stops::stopped(self, server, Some(group_at(group)), &reason)?,
+            HostEvent::Refused { reason, .. } if self.handle_rejection(server, Rejection::Other(&reason)) => {}
             HostEvent::Refused { reason, peer, identity, .. } if !self.may_be_refusal(server, identity) => {
                 let what = format!("server {server} and {:?}: {reason}", peer.map(server_at));
                 return Err(Violation::new("no server is rejected without a reason", what));
@@ -503,6 +506,6 @@ impl World {
         };
 
         let other = peer.and_then(|identity| self.servers.iter().rposition(|it| it.identity == Some(identity)));
-        (self.may_refuse || self.volumes.is_some()) && !(belongs(server) && other.is_some_and(belongs))
+        (self.profile.may_refuse || self.profile.has_names()) && !(belongs(server) && other.is_some_and(belongs))
     }
 }

@@ -22,10 +22,12 @@ use crate::checkers::exactly_once::Label;
 use crate::checkers::history::{Ended, Request};
 use crate::checkers::operations::Command;
 use crate::checkers::violation::Violation;
+use crate::cluster::extensions::Output;
 use crate::cluster::request_ids::{origin_of, request_id, tag_of};
 use crate::exemptions::Exemption;
+use crate::faults::damage;
 use crate::run::trace::Kind;
-use crate::scenarios::laggard::STATE_BYTES;
+use crate::scenarios::administration;
 
 /// Executor output that the simulator has not processed yet.
 #[derive(Default)]
@@ -147,7 +149,7 @@ impl World {
                     let before = executor.applier().reached().index;
                     let (batch, results, queries) = executor.batch();
                     self.check_batch(server, group, before, batch)?;
-                    self.check_wall_times(server, group, wall_time, batch)?;
+                    self.check(server, &Output::Batch { group, batch, before: wall_time })?;
                     applied = batch.entries().last().cloned();
                     TaskResult::Apply(self.apply_commands(server, group, batch, (results, queries))?)
                 }
@@ -158,8 +160,9 @@ impl World {
                     }
                     TaskResult::Read(Ok(Bytes::new()))
                 }
-                Task::Query { at } => self.answer_query(server, group, executor.query(), at)?,
-                Task::Check => self.check_commands(executor.candidates()),
+                Task::Query { .. } | Task::Check => self
+                    .first_extension(|it, world| it.run_task(world, (server, group), &task, &mut executor).transpose())
+                    .expect("only remote clients cause these tasks")?,
                 Task::BeginSnapshot { index, sessions } => {
                     TaskResult::BeginSnapshot(Ok(self.begin_snapshot(server, group, index, *sessions)?))
                 }
@@ -200,18 +203,13 @@ impl World {
                     if !self.host(server, group).has_ended {
                         self.expect_stop(server, Some(group), &stop.to_string());
                     }
-                    if let Stop::Diverged { index, .. } = stop {
-                        self.count_divergence(server, group, *index);
-                    }
                 }
                 Report::Suspended(_) => self.coverage.replicas_resynchronized += 1,
-                Report::Digested { index, digest: Ok(Some(digest)) } => {
-                    self.has_digested(server, group, *index, *digest)
-                }
-                Report::SessionOpened { session, .. } => self.check_opening(server, group, *session)?,
+
                 Report::SessionExpired { .. } => self.coverage.session_objects_expired += 1,
                 _ => {}
             }
+            self.check(server, &Output::Report { group, report })?;
         }
 
         for (request_id, entry, completions) in output.entries {
@@ -242,9 +240,8 @@ impl World {
             ));
         }
 
-        let min_bytes = if matches!(self.phase, Phase::Lagging(_)) { STATE_BYTES } else { 0 };
         let state = self.host(server, group).state.at(index);
-        let mut source = Source::new(&state, sessions, min_bytes, &mut self.rng);
+        let mut source = Source::new(&state, sessions, self.profile.min_snapshot_bytes, &mut self.rng);
         if self.profile.has_files {
             source.add_files(index);
         }
@@ -324,7 +321,7 @@ impl World {
                 results.set(at, end_with(&answer), &answer);
                 queries.wake(&Command::read(command.data).key.to_le_bytes());
 
-                self.check_client_of(&command)?;
+                self.check(server, &Output::Command(&command))?;
                 let label = Label::of(command.data);
                 match label {
                     _ if !self.invariants[group].takes_part(server) => {}
@@ -388,7 +385,7 @@ impl World {
         }
         (host.state.applied, host.state.revision) = (entry.index, entry.last_revision);
         let digest = host.state.digest();
-        self.comparing[group].check_state(&mut self.invariants[group], server, entry.index, digest, false)
+        self.states[group].check_state(&mut self.invariants[group], server, entry.index, digest, false)
     }
 
     /// Called after the executor has accepted the result of a batch whose final entry is `last`. `ended` holds the
@@ -406,7 +403,7 @@ impl World {
         if let Some(Report::Stopped(Stop::Diverged { divergence, .. }) | Report::Suspended(divergence)) =
             output.reports.iter().rfind(|it| !matches!(it, Report::Answered(_)))
         {
-            self.check_stop(server, group, last.last_revision, divergence)?;
+            self.check(server, &Output::Diverged { group, revision: last.last_revision, divergence })?;
         }
 
         if !executor.applier().is_over() {
@@ -414,7 +411,7 @@ impl World {
             self.coverage.sessions_evicted += executor.sessions().ended().1 - ended.1;
             if last.kind == EntryKind::CheckResult {
                 self.has_reached(server, group, last)?;
-                self.check_passed_result(server, group, last)?;
+                self.check(server, &Output::CheckPassed { group, entry: last })?;
             }
             let (decisions, replies) = executor.sessions().digests();
             // An application with durable state does not know its earlier replies.
@@ -456,7 +453,10 @@ impl World {
             let (tag, revision) = (first + position as u64, entry.revision_before() + 1 + position as u64);
             let key = keys.get(position).copied().flatten();
             self.check_reason(server, group, &completion)?;
-            self.answer_session(server, group, tag, (entry, revision, key), &completion)?;
+            self.check(
+                server,
+                &Output::Proposal { group, tag, logged: (entry, revision, key), completion: &completion },
+            )?;
             if label.is_some() && self.invariants[group].takes_part(server) {
                 self.coverage.session_objects_repeated += u64::from((1..revision).contains(&completion.revision));
                 self.exactly_once[group].answered(tag, &completion)?;
@@ -467,9 +467,6 @@ impl World {
                 // The entry is in the log, but there is no reply to check.
                 _ => Ended::Unknown,
             };
-            if let Ended::Applied(revision) = ended {
-                self.check_token(server, group, revision)?;
-            }
 
             let is_command = entry.kind == EntryKind::Commands && ended != Ended::Unknown;
             if is_command && !has_expected_outcome(&completion) {
@@ -488,7 +485,7 @@ impl World {
         let this = &mut self.servers[server];
         let Some(process) = &this.process else { return };
         this.saved[group] = process.hosts[group].state.clone();
-        self.comparing[group].saved(server);
+        self.states[group].saved(server);
     }
 
     fn restore(
@@ -499,7 +496,8 @@ impl World {
         meta: &SnapshotMeta,
         with_host: bool,
     ) -> Checked<Result<Box<Sessions>, String>> {
-        if self.exemptions.grant(Exemption::DamageBeforeRestore, self.has_rotted(server, file, meta.file_crc)) {
+        if self.exemptions.grant(Exemption::DamageBeforeRestore, damage::has_rotted(self, server, file, meta.file_crc))
+        {
             return Ok(Err(format!("{} is damaged", file.0)));
         }
         if self.host(server, group).has_ended && self.servers[server].disk.content(file).is_none() {
@@ -513,11 +511,11 @@ impl World {
             .map_err(|why| Violation::new("a restored snapshot is intact", format!("server {server}: {why}")))?;
 
         // The application-managed state is kept if it is newer.
-        let held_wrong = self.comparing[group].is_wrong(server);
-        self.comparing[group].check_state(&mut self.invariants[group], server, index, state.digest(), true)?;
-        self.exemptions.grant(Exemption::WrongStateInSnapshot, with_host && self.comparing[group].is_wrong(server));
+        let held_wrong = self.states[group].is_wrong(server);
+        self.states[group].check_state(&mut self.invariants[group], server, index, state.digest(), true)?;
+        self.exemptions.grant(Exemption::WrongStateInSnapshot, with_host && self.states[group].is_wrong(server));
         if !with_host {
-            self.comparing[group].set_wrong(server, held_wrong);
+            self.states[group].set_wrong(server, held_wrong);
         }
 
         let (decisions, replies) = sessions.digests();
@@ -543,7 +541,7 @@ impl World {
             host.state = state;
             if self.profile.durable_host {
                 this.saved[group] = host.state.clone();
-                self.comparing[group].saved(server);
+                self.states[group].saved(server);
             }
         }
 
@@ -590,9 +588,7 @@ impl World {
 
     fn end_read(&mut self, server: usize, group: usize, request_id: RequestId, completion: &Completion) -> Checked {
         self.check_reason(server, group, completion)?;
-        if let Some(Request::ReadAtLeast { floor }) = self.history.request(tag_of(request_id)) {
-            self.check_revision(server, group, floor, completion)?;
-        }
+        self.check(server, &Output::Read { group, tag: tag_of(request_id), completion })?;
         let ended = match completion.outcome {
             Outcome::Answered => Ended::Applied(completion.revision),
             _ => Ended::NotApplied,
@@ -608,7 +604,7 @@ impl World {
 
         let is_correct = match completion.outcome {
             Outcome::NotApplied(NotApplied::Deleted) | Outcome::Unknown(Unknown::Deleted) => {
-                return self.check_deleted(server, group);
+                return administration::check_deleted(self, server, group);
             }
             Outcome::NotApplied(NotApplied::Stopped) | Outcome::Unknown(Unknown::Stopped) => {
                 host.has_stopped || host.has_ended || is_stopped()

@@ -5,13 +5,17 @@ use std::time::Duration;
 
 use raft_proto::endpoint::{Endpoint, Event, ForwardCounts, LocalServer, MemberSpec, RareCounts, StartMode};
 use raft_proto::memory_disk::{Ending, is_undone};
-use raft_proto::types::{ClusterId, DiskDone, DiskWorkId, ResourceShortage, Time};
+use raft_proto::types::{ClusterId, DiskDone, DiskWorkId, ResourceShortage, Time, VersionRange};
 
 use super::host::{Host, State};
 use super::{Checked, Due, Process, Scheduled, World, group_id, server_id};
 use crate::calls::Call;
+use crate::checkers::observed;
+use crate::checkers::violation::Violation;
+use crate::cluster::extensions::{Arguments, Notice, Rejection};
 use crate::faults::moments::{Moment, NOMINAL_RATE};
 use crate::run::trace::Kind;
+use crate::scenarios::administration;
 
 impl Process {
     /// The reading of the process's clock at simulated time `now`.
@@ -41,31 +45,37 @@ impl World {
         if this.disk.capacity_bytes.is_none() {
             self.mount(server);
         }
-        self.repeat_undone_recovery(server)?;
-        self.damage_before_start(server);
+        self.first_extension(|extension, world| extension.before_start(world, server).err()).map_or(Ok(()), Err)?;
 
         let clock_offset = self.rng.u64(..1 << 40);
         let clock_rate = self.profile.attacks.clocks.draw(server, &mut self.attack_rng);
         let seed = std::array::from_fn(|_| self.rng.u8(..));
-        let settings = self.startup_settings();
-        let (mut settings, me) = self.arguments(server, settings);
-        settings.is_witness = self.is_witness(server);
-        self.remote.configure(server, &mut settings);
-        self.install_program(server, &mut settings);
+        let mut arguments = Arguments {
+            settings: self.profile.server_settings(),
+            me: Self::me(server),
+            versions: VersionRange { oldest: 0, newest: 0 },
+        };
+        arguments.settings.is_witness = self.is_witness(server);
+        self.each_extension(&mut |extension, world| extension.configure(world, server, &mut arguments));
+        let Arguments { settings, me, versions } = arguments;
 
         let this = &mut self.servers[server];
         this.epoch += 1;
         let opened = Endpoint::open(settings.clone(), me, &mut this.disk, seed);
         let endpoint = match opened {
             Ok(endpoint) => endpoint,
-            Err(error) if self.is_too_old(server, &error.to_string()) => return Ok(()),
-            Err(error) => return self.refused_to_start(server, &error),
+            Err(error) if self.handle_rejection(server, Rejection::Directory(&error)) => return Ok(()),
+            Err(error) => {
+                let rule = "a server starts unless the disk format allows it to reject its corrupt data";
+                return Err(Violation::new(rule, format!("server {server} failed to open: {error}")));
+            }
         };
 
         let groups = self.profile.groups;
         this.process = Some(Process {
             endpoint,
             settings,
+            versions,
             clock_offset,
             clock_rate,
             hosts: (0..groups).map(|_| Host::new(State::default())).collect(),
@@ -94,7 +104,7 @@ impl World {
             self.schedule(server, Duration::from_micros(micros), Due::StartGroup { group });
         }
 
-        self.moment(server, 0, Moment::Recovering);
+        self.notify(server, &Notice::Moment { group: 0, moment: Moment::Recovering });
         self.end_iteration(server)
     }
 
@@ -129,7 +139,7 @@ impl World {
         let mode = if mode_number == 0 && has_entry && self.rng.u8(..4) == 0 {
             mode_number = 1;
             StartMode::Restart
-        } else if self.volumes.is_some() {
+        } else if self.profile.has_names() {
             StartMode::Bootstrap { members: Vec::new(), settings: self.profile.group_settings.clone() }
         } else if server >= self.profile.initial {
             mode_number = 3;
@@ -144,15 +154,48 @@ impl World {
         let process = self.servers[server].process.as_mut().expect("the process is running");
         process.hosts[group] = Host { contacts, ..Host::new(state) };
         process.started[group] = true;
-        self.comparing[group].started(server, held.index > 0);
+        let versions = process.versions;
+        self.notify(server, &Notice::GroupStarting { group });
+        self.states[group].started(server, held.index > 0);
         if let Some(calls) = &mut self.calls {
             calls.start(server);
         }
 
-        self.feed(
-            server,
-            Event::StartGroup { group: group_id(group), mode, applied, versions: self.versions_of(server) },
-        )
+        self.feed(server, Event::StartGroup { group: group_id(group), mode, applied, versions })
+    }
+
+    /// Handles a group being stopped or deleted on a server. The application finishes its pending work and then
+    /// [closes](Self::release_host).
+    pub(crate) fn group_ended(&mut self, server: usize, group: usize, is_deleted: bool) -> Checked {
+        self.note(server, Kind::GroupEnded, [group as u64 + 1, is_deleted.into()]);
+        if is_deleted {
+            administration::check_deleted(self, server, group)?;
+        }
+        let Some(process) = &mut self.servers[server].process else { return Ok(()) };
+        (process.started[group], process.hosts[group].has_ended) = (false, true);
+        self.coverage.groups_stopped += u64::from(!is_deleted);
+        self.invariants[group].opened(server);
+        self.schedule_host(server, group);
+        Ok(())
+    }
+
+    /// Closes the application of a stopped group once it is idle, and checks that all its requests have completed. The
+    /// application later tries to start the group again, even if it was deleted.
+    pub(crate) fn release_host(&mut self, server: usize, group: usize) -> Checked {
+        let epoch = self.servers[server].epoch;
+        self.close_host(server, group)?;
+        self.end_iteration(server)?;
+        if self.process(server, epoch).is_none() {
+            return Ok(());
+        }
+
+        if let Some(open) = self.history.first_open(server, epoch, Some(group)) {
+            let what = format!("server {server} has stopped group {group}, but {open:?} is still pending");
+            return Err(Violation::new("every request completes when its group stops", what));
+        }
+
+        self.notify(server, &Notice::GroupReleased { group });
+        Ok(())
     }
 
     /// The correct list of initial members.
@@ -194,18 +237,16 @@ impl World {
         let was_ready = process.is_ready;
         if !was_ready && process.endpoint.server_status().ready {
             process.is_ready = true;
-            self.remedies.recovering.take_if(|recovering| *recovering == server);
             let number = process.endpoint.server_status().incarnation.number;
+            self.servers[server].has_unreported_recovery = false;
             self.note(server, Kind::Ready, [number]);
         }
 
-        self.check_observed(server, was_ready)?;
-        self.check_replacements(server)?;
-        self.check_programs(server)?;
+        observed::check_observed(self, server, was_ready)?;
 
         self.execute_effects(server, effects)?;
         self.set_alarm(server);
-        self.ambush_the_coordinator(server);
+        self.notify(server, &Notice::IterationEnded);
         Ok(())
     }
 
@@ -291,7 +332,7 @@ impl World {
             u64::from(self.invariants.iter().any(|group| !group.is_bootstrapped()));
 
         self.history.process_ends(server, epoch);
-        self.end_client_streams(server, is_silent);
+        self.notify(server, &Notice::ProcessEnded { is_silent });
         self.network.process_ends(server, is_silent, &mut self.queue, &mut self.rng);
 
         let millis = if self.rng.bool() { self.rng.u64(..100) } else { self.rng.u64(..2_000) };
@@ -354,7 +395,7 @@ impl World {
     pub(crate) fn disk_delay(&mut self, server: usize) -> Duration {
         let nanos = u64::try_from(self.profile.disk_latency.as_nanos()).unwrap_or(u64::MAX);
         let usual = self.rng.u64(nanos / 8..=nanos);
-        let is_rare = self.rng.u8(..100) == 0 && !matches!(self.phase, super::Phase::SlowLinks(_));
+        let is_rare = self.rng.u8(..100) == 0 && self.network.bytes_per_second.is_none();
         let rare = if is_rare { 20 } else { 1 };
         Duration::from_nanos(usual * rare)
             .saturating_mul(self.servers[server].disk_slowdown)

@@ -33,76 +33,74 @@ impl<'a> Guest<'a> {
     }
 }
 
-impl World {
-    /// Updates the workload after a step, and proposes its commands if a tick is due.
-    pub(crate) fn serve_guest(&mut self, guest: &mut Guest<'_>) -> Checked {
-        let now = self.queue.now();
-        if now < guest.tick_at || self.phase != Phase::Faults {
-            self.notify_guest(guest);
-            return Ok(());
-        }
-
-        guest.tick_at = now + TICK_INTERVAL;
-        for server in 0..self.servers.len() {
-            self.notify_guest(guest);
-            let this = &self.servers[server];
-            let Some(running) = this.process.as_ref().filter(|it| it.started[0] && this.paused_until <= now) else {
-                continue;
-            };
-            let Some(process) = self.calls.as_ref().and_then(|calls| calls.machine_of(server)) else { continue };
-            if self.invariants[0].was_left_behind(server) {
-                continue;
-            }
-
-            let status = running.endpoint.group_status(group_id(0));
-            let seen = Observation {
-                lineage: status.and_then(|status| status.lineage.zip(status.may_have_old_holders)),
-                is_leader: running.endpoint.observe(group_id(0)).is_some_and(|it| it.role == Role::Leader),
-                revision: running.hosts[0].executor.applier().reached().revision,
-                heard: running.endpoint.heard_peers(running.clock(now)),
-                dead: running.endpoint.dead_peers().collect(),
-            };
-
-            for data in guest.workload.tick(now.since(Time(0)), process, &seen) {
-                if self.is_up(server, 0) {
-                    let wanted = [CommandSpec::Carrying([&CARRIES[..], &data].concat())];
-                    let entries = vec![self.entry(server, 0, self.origin(server, 0), &wanted)];
-                    self.feed(server, Event::Propose { group: group_id(0), entries, deadline: None })?;
-                }
-            }
-        }
-        Ok(())
+/// Updates the workload after a step, and proposes its commands if a tick is due.
+pub(crate) fn serve_guest(world: &mut World, guest: &mut Guest<'_>) -> Checked {
+    let now = world.queue.now();
+    if now < guest.tick_at || world.phase != Phase::Faults {
+        notify_guest(world, guest);
+        return Ok(());
     }
 
-    /// Delivers the newly recorded calls to the workload.
-    fn notify_guest(&self, guest: &mut Guest<'_>) {
-        let Some(calls) = &self.calls else { return };
-        let now = self.queue.now().since(Time(0));
-        for (process, &server) in calls.servers.iter().enumerate().skip(guest.reached.len()) {
-            guest.workload.start(process, server_id(server));
-            guest.reached.push(0);
+    guest.tick_at = now + TICK_INTERVAL;
+    for server in 0..world.servers.len() {
+        notify_guest(world, guest);
+        let this = &world.servers[server];
+        let Some(running) = this.process.as_ref().filter(|it| it.started[0] && this.paused_until <= now) else {
+            continue;
+        };
+        let Some(process) = world.calls.as_ref().and_then(|calls| calls.machine_of(server)) else { continue };
+        if world.invariants[0].was_left_behind(server) {
+            continue;
         }
 
-        for &Called { machine: process, call, .. } in &calls.calls[guest.calls..] {
-            match call {
-                Call::Apply { through } => {
-                    let from = std::mem::replace(&mut guest.reached[process], through) + 1;
-                    for (command, data) in calls.carried.range(from..through + 1).map(|(_, carried)| carried) {
-                        guest.workload.apply(now, process, *command, data);
-                    }
-                    continue;
-                }
-                Call::BeginSnapshot { at, .. } => guest.snapshots.push(at),
-                Call::Restore { snapshot } => guest.reached[process] = guest.snapshots[snapshot],
-                Call::WriteSnapshot { .. } | Call::End { .. } => {}
+        let status = running.endpoint.group_status(group_id(0));
+        let seen = Observation {
+            lineage: status.and_then(|status| status.lineage.zip(status.may_have_old_holders)),
+            is_leader: running.endpoint.observe(group_id(0)).is_some_and(|it| it.role == Role::Leader),
+            revision: running.hosts[0].executor.applier().reached().revision,
+            heard: running.endpoint.heard_peers(running.clock(now)),
+            dead: running.endpoint.dead_peers().collect(),
+        };
+
+        for data in guest.workload.tick(now.since(Time(0)), process, &seen) {
+            if world.is_up(server, 0) {
+                let wanted = [CommandSpec::Carrying([&CARRIES[..], &data].concat())];
+                let entries = vec![world.entry(server, 0, world.origin(server, 0), &wanted)];
+                world.feed(server, Event::Propose { group: group_id(0), entries, deadline: None })?;
             }
-            guest.workload.call(now, process, call);
         }
-        guest.calls = calls.calls.len();
-
-        for &through in &calls.recoveries[guest.recoveries..] {
-            guest.workload.recovered(through);
-        }
-        guest.recoveries = calls.recoveries.len();
     }
+    Ok(())
+}
+
+/// Delivers the newly recorded calls to the workload.
+fn notify_guest(world: &World, guest: &mut Guest<'_>) {
+    let Some(calls) = &world.calls else { return };
+    let now = world.queue.now().since(Time(0));
+    for (process, &server) in calls.servers.iter().enumerate().skip(guest.reached.len()) {
+        guest.workload.start(process, server_id(server));
+        guest.reached.push(0);
+    }
+
+    for &Called { machine: process, call, .. } in &calls.calls[guest.calls..] {
+        match call {
+            Call::Apply { through } => {
+                let from = std::mem::replace(&mut guest.reached[process], through) + 1;
+                for (command, data) in calls.carried.range(from..through + 1).map(|(_, carried)| carried) {
+                    guest.workload.apply(now, process, *command, data);
+                }
+                continue;
+            }
+            Call::BeginSnapshot { at, .. } => guest.snapshots.push(at),
+            Call::Restore { snapshot } => guest.reached[process] = guest.snapshots[snapshot],
+            Call::WriteSnapshot { .. } | Call::End { .. } => {}
+        }
+        guest.workload.call(now, process, call);
+    }
+    guest.calls = calls.calls.len();
+
+    for &through in &calls.recoveries[guest.recoveries..] {
+        guest.workload.recovered(through);
+    }
+    guest.recoveries = calls.recoveries.len();
 }

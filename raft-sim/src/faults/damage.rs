@@ -11,20 +11,22 @@ use std::time::Duration;
 
 use raft_proto::endpoint::{Effect, Event, OpenError, inspect_in};
 use raft_proto::memory_disk::SyncedFiles;
-use raft_proto::types::Format;
-use raft_proto::types::{AppendOutcome, FileName, Index, Message, ReadFiles};
+use raft_proto::types::{AppendOutcome, FileName, Format, Index, Message, ReadFiles};
 
 use crate::checkers::violation::Violation;
+use crate::cluster::extensions::{Extension, Key, Notice, Output};
 use crate::cluster::scheduled::Scheduled;
 use crate::cluster::{Checked, Phase, World, group_id};
 use crate::exemptions::Exemption;
+use crate::random::Rng;
 use crate::run::trace::Kind;
+use crate::scenarios::remedies::REMEDIES;
 
 const BLOCK_BYTES: usize = 4096;
 const SECTOR_BYTES: usize = 512;
 
 /// The interval between attempts to corrupt a running server's disk.
-const INTERVAL: Duration = Duration::from_millis(250);
+pub(crate) const INTERVAL: Duration = Duration::from_millis(250);
 
 /// A corrupted byte range in a file.
 pub(crate) struct Corruption {
@@ -126,42 +128,66 @@ fn batches(files: &mut dyn ReadFiles) -> Vec<Batch> {
     batches
 }
 
-impl World {
+const DAMAGE: Key<Damage> = Key::new();
+
+/// Corrupts disks.
+pub(crate) struct Damage {
+    rng: Rng,
+}
+
+impl Extension for Damage {
+    fn before_start(&mut self, world: &mut World, server: usize) -> Checked {
+        self.damage_before_start(world, server);
+        Ok(())
+    }
+
+    fn notify(&mut self, world: &mut World, server: usize, notice: &Notice<'_>) {
+        if let Notice::Reading { file, part } = notice {
+            self.damage_before_read(world, server, file, part.clone());
+        }
+    }
+
+    fn check(&mut self, world: &mut World, server: usize, output: &Output<'_>) -> Checked {
+        match *output {
+            Output::Message { group, message } => check_damaged(world, server, group, message),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Damage {
+    pub(crate) fn new(rng: Rng) -> Self {
+        Self { rng }
+    }
+
     /// In some runs, corrupts the disk of a server that is about to start.
-    pub(crate) fn damage_before_start(&mut self, server: usize) {
+    fn damage_before_start(&mut self, world: &mut World, server: usize) {
         // A recovery from quorum loss that has not been reported yet may be torn, and has already been checked.
-        let is_recovering = self.remedies.recovering == Some(server);
-        if self.phase == Phase::Faults && !is_recovering && self.damage_rng.u8(..16) < self.profile.flipped_bits {
-            for _ in 0..self.damage_rng.u8(1..=3) {
-                self.damage_disk(server);
+        let is_recovering = world.servers[server].has_unreported_recovery;
+        if world.phase == Phase::Faults && !is_recovering && self.rng.u8(..16) < world.profile.flipped_bits {
+            for _ in 0..self.rng.u8(1..=3) {
+                self.damage_disk(world, server);
             }
         }
     }
 
-    /// Schedules the next attempt to corrupt a running server's disk.
-    pub(crate) fn schedule_damage(&mut self) {
-        if self.profile.rots && self.phase == Phase::Faults {
-            self.queue.after(INTERVAL, Scheduled::Damage);
-        }
-    }
-
-    /// In some runs, corrupts the disk of a running server.
-    pub(crate) fn rot(&mut self) {
-        self.schedule_damage();
-        let server = self.damage_rng.usize(..self.profile.servers);
-        let is_ready = self.servers[server].process.as_ref().is_some_and(|process| process.is_ready);
-        if self.phase == Phase::Faults && is_ready && self.damage_rng.u8(..24) < self.profile.flipped_bits {
-            self.damage_disk(server);
+    /// May corrupt the disk of a running server.
+    fn damage_running(&mut self, world: &mut World) {
+        let server = self.rng.usize(..world.profile.servers);
+        let is_ready = world.servers[server].process.as_ref().is_some_and(|process| process.is_ready);
+        if is_ready && self.rng.u8(..24) < world.profile.flipped_bits {
+            self.damage_disk(world, server);
         }
     }
 
     /// Called before a server reads part of a file in order to use it. May corrupt that part if the file is a snapshot.
-    pub(crate) fn damage_before_read(&mut self, server: usize, file: &FileName, part: Range<usize>) {
-        let is_due = self.profile.damaged_reads > 0 && self.volumes.is_none() && is_snapshot(&file.0);
-        if is_due && !part.is_empty() && self.damage_rng.u8(..4) == 0 {
-            self.profile.damaged_reads -= 1;
-            let offset = self.damage_rng.usize(part);
-            self.inject_corruption(
+    fn damage_before_read(&mut self, world: &mut World, server: usize, file: &FileName, part: Range<usize>) {
+        let is_due = world.profile.damaged_reads > 0 && !world.profile.has_names() && is_snapshot(&file.0);
+        if is_due && !part.is_empty() && self.rng.u8(..4) == 0 {
+            world.profile.damaged_reads -= 1;
+            let offset = self.rng.usize(part);
+            inject_corruption(
+                world,
                 server,
                 Corruption { file: file.clone(), range: offset..offset + 1, batch: None },
                 &[1],
@@ -171,9 +197,9 @@ impl World {
 
     /// Injects one instance of corruption. Because most runs must keep a quorum, corruption that may make a directory
     /// unusable is rare. Named servers lose their directories in `volumes.rs` instead.
-    fn damage_disk(&mut self, server: usize) {
-        let Some((corruption, bits)) = self.draw_corruption(server) else { return };
-        let corruptions = &mut self.servers[server].corruptions;
+    fn damage_disk(&mut self, world: &mut World, server: usize) {
+        let Some((corruption, bits)) = self.draw_corruption(world, server) else { return };
+        let corruptions = &mut world.servers[server].corruptions;
         // If earlier corruption destroyed the header of the affected batch, scanning the file no longer finds that
         // batch, so also search the batches that were recorded with earlier corruption in this file.
         let hidden = corruptions.iter().filter(|it| it.file == corruption.file).filter_map(|it| it.batch.as_ref());
@@ -184,34 +210,16 @@ impl World {
         let is_fatal = may_be_refused(corruptions, &file.0, offset);
         let corruption = corruptions.pop().expect("the element was just pushed");
 
-        let one_in = if self.remedies.has_lost_a_server() { 32 } else { 4 };
-        if !is_fatal || (self.volumes.is_none() && self.damage_rng.u8(..one_in) == 0) {
-            self.inject_corruption(server, corruption, &bits);
+        let one_in = if world.extensions[REMEDIES].has_lost_a_server() { 32 } else { 4 };
+        if !is_fatal || (!world.profile.has_names() && self.rng.u8(..one_in) == 0) {
+            inject_corruption(world, server, corruption, &bits);
         }
-    }
-
-    fn inject_corruption(&mut self, server: usize, corruption: Corruption, bits: &[u8]) {
-        self.note(server, Kind::Damage, [corruption.range.start as u64, bits.len() as u64]);
-        self.comment(server, format_args!("    {}", corruption.file.0));
-        let this = &mut self.servers[server];
-        this.disk.flip_bits(&corruption.file, corruption.range.start as u64, bits);
-        this.corruptions.push(corruption);
-
-        let count = match &mut this.process {
-            Some(process) => {
-                process.may_have_damage = true;
-                &mut self.coverage.damage_while_running
-            }
-            None if bits.len() > 1 => &mut self.coverage.starts_with_a_lost_block,
-            None => &mut self.coverage.starts_with_a_flipped_bit,
-        };
-        *count += 1;
     }
 
     /// Picks a bit or block to corrupt, usually in a batch and often in one of the latest. Returns the location and the
     /// bits to flip.
-    fn draw_corruption(&mut self, server: usize) -> Option<(Corruption, Vec<u8>)> {
-        let (this, rng) = (&mut self.servers[server], &mut self.damage_rng);
+    fn draw_corruption(&mut self, world: &mut World, server: usize) -> Option<(Corruption, Vec<u8>)> {
+        let (this, rng) = (&mut world.servers[server], &mut self.rng);
         let loses_block = rng.u8(..3) == 0;
         let batches = if loses_block { batches(&mut SyncedFiles(&this.disk)) } else { batches(&mut this.disk) };
 
@@ -241,110 +249,137 @@ impl World {
         let bits = block.iter().map(|&byte| if is_zeroed { byte } else { rng.u8(..) }).collect();
         Some((Corruption { file, range: offset..offset + block.len(), batch }, bits))
     }
+}
 
-    /// Whether a server rejected its directory because of corruption that was actually injected, and for which the disk
-    /// format permits rejection.
-    pub(crate) fn is_rightly_refused(&self, server: usize, error: &OpenError) -> bool {
-        let text = error.beyond_repair().unwrap_or_default();
-        let Some((file, rest)) = text.split_once(" at offset ") else { return false };
-        let offset = rest.split(':').next().and_then(|offset| offset.parse().ok());
-        offset.is_some_and(|offset| may_be_refused(&self.servers[server].corruptions, file, offset))
+/// Corrupts the disks of running servers from time to time, until fault injection ends.
+pub(crate) fn rot(world: &mut World) {
+    if world.phase == Phase::Faults {
+        world.queue.after(INTERVAL, Scheduled::action(rot));
+        world.with_extension(DAMAGE, Damage::damage_running);
+    }
+}
+
+fn inject_corruption(world: &mut World, server: usize, corruption: Corruption, bits: &[u8]) {
+    world.note(server, Kind::Damage, [corruption.range.start as u64, bits.len() as u64]);
+    world.comment(server, format_args!("    {}", corruption.file.0));
+    let this = &mut world.servers[server];
+    this.disk.flip_bits(&corruption.file, corruption.range.start as u64, bits);
+    this.corruptions.push(corruption);
+
+    let count = match &mut this.process {
+        Some(process) => {
+            process.may_have_damage = true;
+            &mut world.coverage.damage_while_running
+        }
+        None if bits.len() > 1 => &mut world.coverage.starts_with_a_lost_block,
+        None => &mut world.coverage.starts_with_a_flipped_bit,
+    };
+    *count += 1;
+}
+
+/// Whether a server rejected its directory because of corruption that was actually injected, and for which the disk
+/// format permits rejection.
+pub(crate) fn is_rightly_refused(world: &World, server: usize, error: &OpenError) -> bool {
+    let text = error.beyond_repair().unwrap_or_default();
+    let Some((file, rest)) = text.split_once(" at offset ") else { return false };
+    let offset = rest.split(':').next().and_then(|offset| offset.parse().ok());
+    offset.is_some_and(|offset| may_be_refused(&world.servers[server].corruptions, file, offset))
+}
+
+/// Whether this snapshot was corrupted after its server verified it.
+pub(crate) fn has_rotted(world: &World, server: usize, file: &FileName, crc: u32) -> bool {
+    let this = &world.servers[server];
+    let is_hit = this.corruptions.iter().any(|corruption| corruption.file == *file);
+    is_hit && this.disk.content(file).is_some_and(|bytes| crc32c::crc32c(bytes) != crc)
+}
+
+/// Checks that a server with corrupt entries does not campaign, and does not acknowledge the entry that blocks it
+/// or any later one. The check is skipped if the disk was corrupted while the server was running, because the
+/// message may predate the corruption.
+pub(crate) fn check_damaged(world: &World, server: usize, group: usize, message: &Message) -> Checked {
+    let process = world.servers[server].process.as_ref().filter(|process| !process.may_have_damage);
+    let Some((damaged, blocked)) = process.and_then(|it| it.endpoint.observe_damage(group_id(group))) else {
+        return Ok(());
+    };
+
+    let is_wrong = match *message {
+        Message::PreVote { .. } | Message::Vote { .. } => !damaged.is_empty(),
+        Message::AppendReply { outcome: AppendOutcome::Matched { through }, .. } => {
+            blocked.is_some_and(|blocked: Index| through >= blocked)
+        }
+        _ => false,
+    };
+    let what = || format!("server {server} sent {message:?} although entries {damaged:?} are corrupt");
+    if is_wrong { Err(Violation::new("a corrupted server does not lead or acknowledge", what())) } else { Ok(()) }
+}
+
+/// Describes any corruption that a member has yet to find or repair. A member must automatically repair all
+/// corruption that it knows about and, if it rereads its files, must find all corrupt entries and snapshots.
+pub(crate) fn unrepaired(world: &mut World, server: usize, group: usize) -> Option<String> {
+    let (this, id) = (&mut world.servers[server], group_id(group));
+    let process = this.process.as_ref()?;
+    if let Some(damage) = process.endpoint.group_status(id)?.damage {
+        return Some(format!("group {group}: {damage}"));
+    }
+    if !process.may_have_damage || !world.profile.rots {
+        return None;
     }
 
-    /// Whether this snapshot was corrupted after its server verified it.
-    pub(crate) fn has_rotted(&self, server: usize, file: &FileName, crc: u32) -> bool {
-        let this = &self.servers[server];
-        let is_hit = this.corruptions.iter().any(|corruption| corruption.file == *file);
-        is_hit && this.disk.content(file).is_some_and(|bytes| crc32c::crc32c(bytes) != crc)
-    }
+    let is_left = match inspect_in(&mut this.disk, Format::TRIAL) {
+        Ok(report) => report.groups.iter().any(|it| it.group == id && it.entries_after_corruption > 0),
+        Err(refusal) => refusal.to_string().contains(&format!("snapshot-{id}-")),
+    };
+    is_left.then(|| format!("group {group}: server {server} has not detected its corruption"))
+}
 
-    /// Checks that a server with corrupt entries does not campaign, and does not acknowledge the entry that blocks it
-    /// or any later one. The check is skipped if the disk was corrupted while the server was running, because the
-    /// message may predate the corruption.
-    pub(crate) fn check_damaged(&self, server: usize, group: usize, message: &Message) -> Checked {
-        let process = self.servers[server].process.as_ref().filter(|process| !process.may_have_damage);
-        let Some((damaged, blocked)) = process.and_then(|it| it.endpoint.observe_damage(group_id(group))) else {
+/// Stops injecting corruption and restarts the servers that were corrupted while running, because startup repairs
+/// tables and detects unrepairable corruption. Returns whether any server was restarted.
+pub(crate) fn restart_damaged(world: &mut World) -> bool {
+    world.profile.damaged_reads = 0;
+    let is_damaged = |server: &usize| world.servers[*server].process.as_ref().is_some_and(|it| it.may_have_damage);
+    let damaged = Vec::from_iter((0..world.profile.servers).filter(is_damaged));
+    for &server in &damaged {
+        world.kill(server);
+    }
+    world.exemptions.grant(Exemption::TablesRepairedAtStart, !damaged.is_empty())
+}
+
+/// Executes the remaining disk work of a closing server. Sometimes stops early to simulate the process being
+/// killed.
+pub(crate) fn close_log(world: &mut World, server: usize) -> Checked {
+    let rng = &mut world.extensions[DAMAGE].rng;
+    let mut left = if rng.u8(..4) == 0 { rng.u32(..8) } else { u32::MAX };
+    let now = world.queue.now();
+    loop {
+        let this = &mut world.servers[server];
+        let Some(process) = &mut this.process else { return Ok(()) };
+        if process.endpoint.is_log_closed() {
+            world.coverage.logs_closed += 1;
             return Ok(());
-        };
-
-        let is_wrong = match *message {
-            Message::PreVote { .. } | Message::Vote { .. } => !damaged.is_empty(),
-            Message::AppendReply { outcome: AppendOutcome::Matched { through }, .. } => {
-                blocked.is_some_and(|blocked: Index| through >= blocked)
-            }
-            _ => false,
-        };
-        let what = || format!("server {server} sent {message:?} although entries {damaged:?} are corrupt");
-        if is_wrong { Err(Violation::new("a corrupted server does not lead or acknowledge", what())) } else { Ok(()) }
-    }
-
-    /// Describes any corruption that a member has yet to find or repair. A member must automatically repair all
-    /// corruption that it knows about and, if it rereads its files, must find all corrupt entries and snapshots.
-    pub(crate) fn unrepaired(&mut self, server: usize, group: usize) -> Option<String> {
-        let (this, id) = (&mut self.servers[server], group_id(group));
-        let process = this.process.as_ref()?;
-        if let Some(damage) = process.endpoint.group_status(id)?.damage {
-            return Some(format!("group {group}: {damage}"));
         }
-        if !process.may_have_damage || !self.profile.rots {
-            return None;
+        if left == 0 {
+            return Ok(());
         }
+        left -= 1;
 
-        let is_left = match inspect_in(&mut this.disk, Format::TRIAL) {
-            Ok(report) => report.groups.iter().any(|it| it.group == id && it.entries_after_corruption > 0),
-            Err(refusal) => refusal.to_string().contains(&format!("snapshot-{id}-")),
-        };
-        is_left.then(|| format!("group {group}: server {server} has not detected its corruption"))
-    }
-
-    /// Stops injecting corruption and restarts the servers that were corrupted while running, because startup repairs
-    /// tables and detects unrepairable corruption. Returns whether any server was restarted.
-    pub(crate) fn restart_damaged(&mut self) -> bool {
-        self.profile.damaged_reads = 0;
-        let is_damaged = |server: &usize| self.servers[*server].process.as_ref().is_some_and(|it| it.may_have_damage);
-        let damaged = Vec::from_iter((0..self.profile.servers).filter(is_damaged));
-        for &server in &damaged {
-            self.kill(server);
-        }
-        self.exemptions.grant(Exemption::TablesRepairedAtStart, !damaged.is_empty())
-    }
-
-    /// Executes the remaining disk work of a closing server. Sometimes stops early to simulate the process being
-    /// killed.
-    pub(crate) fn close_log(&mut self, server: usize) -> Checked {
-        let mut left = if self.damage_rng.u8(..4) == 0 { self.damage_rng.u32(..8) } else { u32::MAX };
-        let now = self.queue.now();
-        loop {
-            let this = &mut self.servers[server];
-            let Some(process) = &mut this.process else { return Ok(()) };
-            if process.endpoint.is_log_closed() {
-                self.coverage.logs_closed += 1;
-                return Ok(());
-            }
-            if left == 0 {
-                return Ok(());
-            }
-            left -= 1;
-
-            let completed = match this.io_queues.complete_log_write(&mut this.disk, &mut self.damage_rng) {
-                Some(completed) => Some(completed),
-                None => match this.io_queues.step_job(&mut this.disk) {
-                    Some((id, _, end)) => end.map(|result| (id, result)),
-                    None => {
-                        let what = format!("server {server} has no pending disk work, but its log is not closed");
-                        return Err(Violation::new("closing a server completes", what));
-                    }
-                },
-            };
-            let Some((id, result)) = completed else { continue };
-
-            let clock = process.clock(now);
-            process.endpoint.handle(clock, Event::Disk { id, result });
-            process.endpoint.flush(clock);
-            for effect in process.endpoint.take_effects() {
-                if let Effect::Disk { id, work } = effect {
-                    this.io_queues.submit(&this.disk, id, work);
+        let completed = match this.io_queues.complete_log_write(&mut this.disk, rng) {
+            Some(completed) => Some(completed),
+            None => match this.io_queues.step_job(&mut this.disk) {
+                Some((id, _, end)) => end.map(|result| (id, result)),
+                None => {
+                    let what = format!("server {server} has no pending disk work, but its log is not closed");
+                    return Err(Violation::new("closing a server completes", what));
                 }
+            },
+        };
+        let Some((id, result)) = completed else { continue };
+
+        let clock = process.clock(now);
+        process.endpoint.handle(clock, Event::Disk { id, result });
+        process.endpoint.flush(clock);
+        for effect in process.endpoint.take_effects() {
+            if let Effect::Disk { id, work } = effect {
+                this.io_queues.submit(&this.disk, id, work);
             }
         }
     }

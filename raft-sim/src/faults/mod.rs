@@ -3,11 +3,11 @@
 //! `schedule` and `moments` derive the faults from the seed, and the other modules inject them. A simulated fault
 //! affects only what a real one could, and never modifies a server's internal state.
 
-mod attacks;
+pub(crate) mod attacks;
 pub(crate) mod damage;
 pub(crate) mod forgery;
 pub(crate) mod full_disks;
-mod injection;
+pub(crate) mod injection;
 pub(crate) mod moments;
 pub(crate) mod schedule;
 pub(crate) mod unknown_peers;

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use raft_proto::endpoint::{ConnectionId, Event, answer_challenge, frame_of};
 
 use super::forgery::forge;
+use crate::cluster::extensions::{Extension, Key, Notice};
 use crate::cluster::scheduled::Scheduled;
 use crate::cluster::{Checked, World, group_id, server_id};
 use crate::random::Rng;
@@ -23,23 +24,23 @@ const CONNECTIONS: usize = 16;
 /// The kind of frame that announces a group's lineage (docs/internals/wire-format.md).
 const LINEAGE: u8 = 0x10;
 
+pub(crate) const INTRUDERS: Key<Intruders> = Key::new();
+
 /// The confused member and the unknown peers of a run.
 pub(crate) struct Intruders {
     pub(crate) rng: Rng,
     /// The traffic captured by unknown peers: the first frames of connections that servers dialed.
     connections: VecDeque<((usize, u32, ConnectionId), Vec<Bytes>)>,
-    /// Whether the intruders have already sent the maximum values.
-    pub(crate) has_exhausted: bool,
 }
 
 impl Intruders {
     pub(crate) fn new(rng: Rng) -> Self {
-        Self { rng, connections: VecDeque::new(), has_exhausted: false }
+        Self { rng, connections: VecDeque::new() }
     }
 
     /// Captures a frame that a server sent. Only frames that the network may lose or duplicate anyway are kept for
     /// replay, along with the setup frames that precede them.
-    pub(crate) fn overhear(&mut self, from: (usize, u32, ConnectionId), frame: &Bytes, is_raft: bool) {
+    fn overhear(&mut self, from: (usize, u32, ConnectionId), frame: &Bytes, is_raft: bool) {
         let was_dialed = from.2.0.is_multiple_of(2);
         let known = self.connections.iter_mut().find(|(connection, _)| *connection == from);
         match known {
@@ -57,92 +58,98 @@ impl Intruders {
     }
 }
 
-impl World {
-    /// Sends a message from the confused member, or connects an unknown peer.
-    pub(crate) fn intrude(&mut self) -> Checked {
-        let Some(interval) = self.profile.attacks.intrusion_interval else { return Ok(()) };
-        self.queue.after(self.intruders.rng.delay(interval), Scheduled::Intrude);
-        let to = self.intruders.rng.usize(..self.profile.servers);
-        let is_up = self.servers[to].process.is_some() && self.servers[to].paused_until <= self.queue.now();
-        match self.intruders.rng.u8(..4) {
-            _ if !is_up => Ok(()),
-            0 => self.meet_unknown_peer(to),
-            _ => self.confuse(to),
+impl Extension for Intruders {
+    fn notify(&mut self, world: &mut World, server: usize, notice: &Notice<'_>) {
+        if let Notice::FrameSent { connection, bytes, is_raft } = *notice {
+            self.overhear((server, world.servers[server].epoch, connection), bytes, is_raft);
         }
     }
+}
 
-    /// Sends `to` a forged message from the confused member, which is the same server throughout a run.
-    fn confuse(&mut self, to: usize) -> Checked {
-        let (confused, group) = (self.profile.initial - 1, self.intruders.rng.usize(..self.profile.groups));
-        let Some(place) = self.network.dialed(confused, to) else { return Ok(()) };
-        let Some(process) = self.process(to, place.epoch) else { return Ok(()) };
-        let Some(observed) = process.endpoint.observe(group_id(group)) else { return Ok(()) };
-
-        let committed = process.endpoint.observe_entry(group_id(group), observed.commit).map_or(0, |(term, _)| term);
-        let has_majority = self.profile.initial > 2 && !self.profile.has_operator();
-        let message = forge(server_id(confused), &observed, committed, has_majority, &mut self.intruders.rng);
-        self.coverage.messages_forged += 1;
-        self.note(to, Kind::Forged, [confused as u64 + 1, place.connection.0]);
-        self.comment(to, format_args!("    {message:?}"));
-        let bytes = frame_of(group_id(group), &message).to_bytes();
-        self.feed(to, Event::Received { connection: place.connection, bytes })
+/// Sends a message from the confused member, or connects an unknown peer.
+pub(crate) fn intrude(world: &mut World) -> Checked {
+    let Some(interval) = world.profile.attacks.intrusion_interval else { return Ok(()) };
+    world.queue.after(world.extensions[INTRUDERS].rng.delay(interval), Scheduled::fault(intrude));
+    let to = world.extensions[INTRUDERS].rng.usize(..world.profile.servers);
+    let is_up = world.servers[to].process.is_some() && world.servers[to].paused_until <= world.queue.now();
+    match world.extensions[INTRUDERS].rng.u8(..4) {
+        _ if !is_up => Ok(()),
+        0 => meet_unknown_peer(world, to),
+        _ => confuse(world, to),
     }
+}
 
-    /// Connects an unknown peer, which replays captured frames and then either disconnects or goes silent.
-    fn meet_unknown_peer(&mut self, to: usize) -> Checked {
-        let Some(mut frames) = self.overheard_frames() else { return Ok(()) };
+/// Sends `to` a forged message from the confused member, which is the same server throughout a run.
+fn confuse(world: &mut World, to: usize) -> Checked {
+    let (confused, group) = (world.profile.initial - 1, world.extensions[INTRUDERS].rng.usize(..world.profile.groups));
+    let Some(place) = world.network.dialed(confused, to) else { return Ok(()) };
+    let Some(process) = world.process(to, place.epoch) else { return Ok(()) };
+    let Some(observed) = process.endpoint.observe(group_id(group)) else { return Ok(()) };
 
-        let rng = &mut self.intruders.rng;
-        frames.truncate(rng.usize(..=frames.len()));
-        match rng.u8(..4) {
-            0 => rng.shuffle(&mut frames),
-            1 => frames.extend(frames.clone()),
-            2 => {
-                for frame in &mut frames {
-                    let mut bytes = frame.to_vec();
-                    let changed = rng.usize(..bytes.len());
-                    bytes[changed] ^= if rng.u8(..4) == 0 { 1 << rng.u8(..8) } else { 0 };
-                    *frame = bytes.into();
-                }
+    let committed = process.endpoint.observe_entry(group_id(group), observed.commit).map_or(0, |(term, _)| term);
+    let has_majority = world.profile.initial > 2 && !world.profile.has_operator();
+    let message = forge(server_id(confused), &observed, committed, has_majority, &mut world.extensions[INTRUDERS].rng);
+    world.coverage.messages_forged += 1;
+    world.note(to, Kind::Forged, [confused as u64 + 1, place.connection.0]);
+    world.comment(to, format_args!("    {message:?}"));
+    let bytes = frame_of(group_id(group), &message).to_bytes();
+    world.feed(to, Event::Received { connection: place.connection, bytes })
+}
+
+/// Connects an unknown peer, which replays captured frames and then either disconnects or goes silent.
+fn meet_unknown_peer(world: &mut World, to: usize) -> Checked {
+    let Some(mut frames) = overheard_frames(world) else { return Ok(()) };
+
+    let rng = &mut world.extensions[INTRUDERS].rng;
+    frames.truncate(rng.usize(..=frames.len()));
+    match rng.u8(..4) {
+        0 => rng.shuffle(&mut frames),
+        1 => frames.extend(frames.clone()),
+        2 => {
+            for frame in &mut frames {
+                let mut bytes = frame.to_vec();
+                let changed = rng.usize(..bytes.len());
+                bytes[changed] ^= if rng.u8(..4) == 0 { 1 << rng.u8(..8) } else { 0 };
+                *frame = bytes.into();
             }
-            _ => {}
         }
-
-        let is_silent = rng.bool();
-        // Most peers answer the server's challenge. The others cannot complete the handshake.
-        let listens = rng.u8(..8) != 0;
-        self.replay(to, frames, listens, is_silent)
+        _ => {}
     }
 
-    /// Connects an unknown peer that impersonates a member by replaying its frames, and then sends `message`.
-    pub(crate) fn pose_as_a_member(&mut self, to: usize, message: Bytes) -> Checked {
-        let Some(mut frames) = self.overheard_frames() else { return Ok(()) };
-        frames.push(message);
-        self.replay(to, frames, true, false)
-    }
+    let is_silent = rng.bool();
+    // Most peers answer the server's challenge. The others cannot complete the handshake.
+    let listens = rng.u8(..8) != 0;
+    replay(world, to, frames, listens, is_silent)
+}
 
-    /// The captured frames of a random connection.
-    fn overheard_frames(&mut self) -> Option<Vec<Bytes>> {
-        let Intruders { rng, connections, .. } = &mut self.intruders;
-        let at = (!connections.is_empty()).then(|| rng.usize(..connections.len()))?;
-        Some(connections[at].1.clone())
-    }
+/// Connects an unknown peer that impersonates a member by replaying its frames, and then sends `message`.
+pub(crate) fn pose_as_a_member(world: &mut World, to: usize, message: Bytes) -> Checked {
+    let Some(mut frames) = overheard_frames(world) else { return Ok(()) };
+    frames.push(message);
+    replay(world, to, frames, true, false)
+}
 
-    fn replay(&mut self, to: usize, frames: Vec<Bytes>, listens: bool, is_silent: bool) -> Checked {
-        let Some(process) = &mut self.servers[to].process else { return Ok(()) };
-        let own = process.endpoint.server_status().incarnation;
-        let connection = ConnectionId(process.next_accepted);
-        process.next_accepted += 2;
-        self.coverage.unknown_peers += 1;
-        self.note(to, Kind::UnknownPeer, [connection.0, frames.len() as u64]);
+/// The captured frames of a random connection.
+fn overheard_frames(world: &mut World) -> Option<Vec<Bytes>> {
+    let Intruders { rng, connections, .. } = &mut world.extensions[INTRUDERS];
+    let at = (!connections.is_empty()).then(|| rng.usize(..connections.len()))?;
+    Some(connections[at].1.clone())
+}
 
-        self.feed(to, Event::Accepted { connection, authenticated: None })?;
-        for mut bytes in frames {
-            if listens {
-                bytes = answer_challenge(own, connection, bytes);
-            }
-            self.feed(to, Event::Received { connection, bytes })?;
+fn replay(world: &mut World, to: usize, frames: Vec<Bytes>, listens: bool, is_silent: bool) -> Checked {
+    let Some(process) = &mut world.servers[to].process else { return Ok(()) };
+    let own = process.endpoint.server_status().incarnation;
+    let connection = ConnectionId(process.next_accepted);
+    process.next_accepted += 2;
+    world.coverage.unknown_peers += 1;
+    world.note(to, Kind::UnknownPeer, [connection.0, frames.len() as u64]);
+
+    world.feed(to, Event::Accepted { connection, authenticated: None })?;
+    for mut bytes in frames {
+        if listens {
+            bytes = answer_challenge(own, connection, bytes);
         }
-        if is_silent { Ok(()) } else { self.feed(to, Event::Closed { connection, refused: false }) }
+        world.feed(to, Event::Received { connection, bytes })?;
     }
+    if is_silent { Ok(()) } else { world.feed(to, Event::Closed { connection, refused: false }) }
 }

@@ -12,6 +12,7 @@ use raft_proto::types::{Entry, EntryKind, Revision, Term, Time, WallTime};
 use super::moments::Clocks;
 use crate::checkers::invariants::at as server_at;
 use crate::checkers::violation::Violation;
+use crate::cluster::extensions::{Extension, Notice, Output};
 use crate::cluster::{Checked, World, group_id};
 use crate::exemptions::Exemption;
 use crate::network::Network;
@@ -55,16 +56,6 @@ pub(crate) struct WallClocks {
     wrong: Wrong,
     were_right: bool,
     faults_end: Time,
-    /// The wall time of each command, by group, term and revision.
-    seen: BTreeMap<(usize, Term, Revision), WallTime>,
-    /// The proposal time of each command entry, by payload CRC. Kept until a server applies the entry.
-    proposed: BTreeMap<u32, Proposed>,
-    /// When a proposal last found the leader of each group quiescent.
-    woken_at: BTreeMap<usize, Time>,
-    /// For each group, the proposal time of the latest entry with an accurate wall time.
-    accurate_at: BTreeMap<usize, Time>,
-    /// The groups in which the server with the wrong clock was the only voter.
-    misled: BTreeSet<usize>,
 }
 
 impl WallClocks {
@@ -80,18 +71,7 @@ impl WallClocks {
         };
 
         let faults_end = Time(0) + profile.faults_end;
-        Self {
-            seed,
-            begin: BEGIN,
-            wrong,
-            were_right: wrong == Wrong::None,
-            faults_end,
-            seen: BTreeMap::new(),
-            proposed: BTreeMap::new(),
-            woken_at: BTreeMap::new(),
-            accurate_at: BTreeMap::new(),
-            misled: BTreeSet::new(),
-        }
+        Self { seed, begin: BEGIN, wrong, were_right: wrong == Wrong::None, faults_end }
     }
 
     /// Makes this world start `after` the start of an earlier world, with correct clocks.
@@ -136,45 +116,76 @@ impl WallClocks {
     }
 }
 
-impl World {
-    /// Records that a command entry is being proposed now.
-    pub(crate) fn note_proposal_time(&mut self, group: usize, payload_crc: u32) {
-        let (at, leader) = (self.queue.now(), self.leaders[group].and_then(|leader| self.endpoint(leader)));
-        if leader.is_some_and(|it| it.observe_quiescence(group_id(group))) {
-            self.wall_clocks.woken_at.insert(group, at);
+/// Checks the wall times that state machines receive.
+#[derive(Default)]
+pub(crate) struct WallTimes {
+    /// The wall time of each command, by group, term and revision.
+    seen: BTreeMap<(usize, Term, Revision), WallTime>,
+    /// The proposal time of each command entry, by payload CRC. Kept until a server applies the entry.
+    proposed: BTreeMap<u32, Proposed>,
+    /// When a proposal last found the leader of each group quiescent.
+    woken_at: BTreeMap<usize, Time>,
+    /// For each group, the proposal time of the latest entry with an accurate wall time.
+    accurate_at: BTreeMap<usize, Time>,
+    /// The groups in which the server with the wrong clock was the only voter.
+    misled: BTreeSet<usize>,
+}
+
+impl Extension for WallTimes {
+    fn notify(&mut self, world: &mut World, _: usize, notice: &Notice<'_>) {
+        if let Notice::Proposing { group, payload_crc } = *notice {
+            self.note_proposal_time(world, group, payload_crc);
         }
-        let follows_quiescence = self.wall_clocks.woken_at.get(&group).is_some_and(|&it| at <= it + REPORT_INTERVAL);
-        self.wall_clocks.proposed.insert(payload_crc, Proposed { at, follows_quiescence });
+    }
+
+    fn check(&mut self, world: &mut World, server: usize, output: &Output<'_>) -> Checked {
+        match *output {
+            Output::Batch { group, batch, before } => self.check_wall_times(world, server, group, before, batch),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl WallTimes {
+    /// Records that a command entry is being proposed now.
+    fn note_proposal_time(&mut self, world: &World, group: usize, payload_crc: u32) {
+        let (at, leader) = (world.queue.now(), world.leaders[group].and_then(|leader| world.endpoint(leader)));
+        if leader.is_some_and(|it| it.observe_quiescence(group_id(group))) {
+            self.woken_at.insert(group, at);
+        }
+        let follows_quiescence = self.woken_at.get(&group).is_some_and(|&it| at <= it + REPORT_INTERVAL);
+        self.proposed.insert(payload_crc, Proposed { at, follows_quiescence });
     }
 
     /// Checks the wall times of a batch. `before` is the wall time of the last command in the server's state.
-    pub(crate) fn check_wall_times(
+    fn check_wall_times(
         &mut self,
+        world: &mut World,
         server: usize,
         group: usize,
         mut before: WallTime,
         batch: &Batch,
     ) -> Checked {
-        let clocks = &mut self.wall_clocks;
-        if let (Wrong::One(wrong), Some(process)) = (clocks.wrong, &self.servers[server].process) {
+        let clocks = &world.wall_clocks;
+        if let (Wrong::One(wrong), Some(process)) = (clocks.wrong, &world.servers[server].process) {
             let configurations = process.endpoint.observe_configurations(group_id(group));
             // A group that has since been stopped does not report any configurations.
             let has_recovered = server == wrong && batch.entries().iter().any(|it| it.kind == EntryKind::Recovery);
             if has_recovered || configurations.iter().any(|(_, it)| it.voters().map(server_at).eq([wrong])) {
-                clocks.misled.insert(group);
+                self.misled.insert(group);
             }
         }
-        if !self.invariants[group].takes_part(server) {
+        if !world.invariants[group].takes_part(server) {
             return Ok(());
         }
 
         // Monotonic clocks may be fast, and forged heartbeats move the log time by hours.
-        let (now, has_intruders) = (self.queue.now().0, self.profile.attacks.intrusion_interval.is_some());
+        let (now, has_intruders) = (world.queue.now().0, world.profile.attacks.intrusion_interval.is_some());
         let latest = WallTime(clocks.begin.0 + 2 * now + if has_intruders { 400 * HOUR } else { 2 * SKEW });
-        let has_right_quorum = clocks.wrong != Wrong::All && !clocks.misled.contains(&group);
+        let has_right_quorum = clocks.wrong != Wrong::All && !self.misled.contains(&group);
         for command in (0..batch.len()).map(|at| batch.command(at)) {
             let time = command.wall_time;
-            let first = *clocks.seen.entry((group, command.term, command.revision)).or_insert(time);
+            let first = *self.seen.entry((group, command.term, command.revision)).or_insert(time);
             let rule = match () {
                 () if time != first => "a command has the same wall time on every server",
                 () if time < before => "the wall time never decreases",
@@ -194,7 +205,7 @@ impl World {
             ));
         }
 
-        self.coverage.wall_times_ahead += u64::from(before > latest);
+        world.coverage.wall_times_ahead += u64::from(before > latest);
         if !has_right_quorum || has_intruders {
             return Ok(());
         }
@@ -203,37 +214,37 @@ impl World {
         let mut of_entries = commands.filter_map(|command| {
             Some((entries.get(entries.partition_point(|it| it.last_revision < command.revision))?, command.wall_time))
         });
-        of_entries.try_for_each(|(entry, time)| self.check_accuracy(group, entry, time))
+        of_entries.try_for_each(|(entry, time)| self.check_accuracy(world, group, entry, time))
     }
 
     /// Checks that an entry's wall time lies between when it was proposed and when it was first applied, because it was
     /// appended in that interval.
-    fn check_accuracy(&mut self, group: usize, entry: &Entry, time: WallTime) -> Checked {
-        let Some(proposed) = self.wall_clocks.proposed.remove(&entry.payload_crc) else { return Ok(()) };
+    fn check_accuracy(&mut self, world: &World, group: usize, entry: &Entry, time: WallTime) -> Checked {
+        let Some(proposed) = self.proposed.remove(&entry.payload_crc) else { return Ok(()) };
         let Proposed { at: proposed_at, follows_quiescence } = proposed;
-        let (clocks, now) = (&self.wall_clocks, self.queue.now());
+        let (clocks, now) = (&world.wall_clocks, world.queue.now());
         let (behind, ahead) =
             (clocks.right(proposed_at).saturating_sub(time.0), time.0.saturating_sub(clocks.right(now)));
         let error = behind.max(ahead);
 
         // Monotonic clock rates are off by less than one sixteenth.
-        let may_drift = self.profile.attacks.clocks != Clocks::Alike && error <= ACCURACY + now.0 / 16;
-        let is_unchecked = clocks.wrong != Wrong::None || self.profile.client_pause.is_some();
+        let may_drift = world.profile.attacks.clocks != Clocks::Alike && error <= ACCURACY + now.0 / 16;
+        let is_unchecked = clocks.wrong != Wrong::None || world.profile.client_pause.is_some();
         let explains = |&(at, delay): &(Time, Duration)| {
             proposed_at <= at + REPORT_INTERVAL && (1..=delay.as_nanos() as u64 + SKEW).contains(&behind)
         };
 
-        let accurate_at = clocks.accurate_at.get(&group).copied().unwrap_or(Time(0));
+        let accurate_at = self.accurate_at.get(&group).copied().unwrap_or(Time(0));
         if error <= ACCURACY {
-            self.wall_clocks.accurate_at.insert(group, accurate_at.max(proposed_at));
+            self.accurate_at.insert(group, accurate_at.max(proposed_at));
             return Ok(());
         }
 
         let has_not_caught_up = follows_quiescence && behind > 0 && clocks.was_one_behind(accurate_at, proposed_at);
-        if self.exemptions.grant(Exemption::ClockBehind, behind > 0 && clocks.was_one_behind(proposed_at, now))
-            || self.exemptions.grant(Exemption::ClockBehindBeforeQuiescence, has_not_caught_up)
-            || self.exemptions.grant(Exemption::WallTimeDrifts, may_drift && is_unchecked)
-            || self.exemptions.grant(Exemption::SlowClockReport, self.network.slow_frames.iter().any(explains))
+        if world.exemptions.grant(Exemption::ClockBehind, behind > 0 && clocks.was_one_behind(proposed_at, now))
+            || world.exemptions.grant(Exemption::ClockBehindBeforeQuiescence, has_not_caught_up)
+            || world.exemptions.grant(Exemption::WallTimeDrifts, may_drift && is_unchecked)
+            || world.exemptions.grant(Exemption::SlowClockReport, world.network.slow_frames.iter().any(explains))
         {
             return Ok(());
         }

@@ -29,7 +29,10 @@ use crate::checkers::invariants::at as server_at;
 use crate::checkers::violation::Violation;
 use crate::cluster::scheduled::Scheduled;
 use crate::cluster::{Checked, Phase, World};
+use crate::random::Rng;
 use crate::run::options::Options;
+use crate::run::profile::Profile;
+use crate::run::script;
 
 /// Number of trailing trace lines shown for a failed run.
 const TAIL_LINES: usize = 40;
@@ -55,7 +58,7 @@ impl InteractiveRun {
     ///
     /// Fails if the group does not exist.
     pub fn of_seed(options: &Options, group: usize) -> Result<Self, String> {
-        let world = World::new(options, TAIL_LINES);
+        let world = script::world_of(options, TAIL_LINES);
         if group >= world.profile.groups {
             return Err(format!("seed {} only has groups 1 to {}", options.seed, world.profile.groups));
         }
@@ -72,8 +75,10 @@ impl InteractiveRun {
         if !(1..=MAX_INITIAL_SERVERS).contains(&servers) {
             return Err(format!("a cluster must have 1 to {MAX_INITIAL_SERVERS} servers, not {servers}"));
         }
-        let options = Options { seed, by_hand: Some(servers), ..Options::default() };
-        let mut world = World::without_script(&options, TAIL_LINES);
+        let (options, mut rng) = (Options { seed, ..Options::default() }, Rng::with_seed(seed));
+        // Start from the same point in the random stream as a seeded run.
+        Profile::new(&mut rng);
+        let mut world = World::new(&options, Profile::by_hand(servers), [rng.clone(), rng], TAIL_LINES);
         world.wall_clocks.set_right();
         world.invariants[0].waits_for_harm = true;
         let mut interactive = Self::new(world, 0, true);

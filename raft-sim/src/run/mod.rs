@@ -5,5 +5,6 @@ pub(crate) mod options;
 pub(crate) mod panics;
 pub(crate) mod profile;
 pub(crate) mod report;
+pub(crate) mod script;
 pub(crate) mod shrink;
 pub(crate) mod trace;

@@ -22,7 +22,4 @@ pub struct Options {
     pub records_calls: bool,
     /// The run includes a workload, and the group may lose its quorum.
     pub has_workload: bool,
-    /// Start this many servers under manual control, without automatic faults, clients or operators. See
-    /// [`crate::InteractiveRun::act`].
-    pub by_hand: Option<usize>,
 }

@@ -106,6 +106,11 @@ pub(crate) struct Profile {
     pub(crate) gather_eighths: u8,
     /// One server is initially started with a different member list than the others.
     pub(crate) other_members: bool,
+    /// Whether servers may legitimately be rejected, because a directory was wiped or a server started with a different
+    /// member list.
+    pub(crate) may_refuse: bool,
+    /// Snapshots are padded to at least this size.
+    pub(crate) min_snapshot_bytes: usize,
     /// How many clients use sessions.
     pub(crate) session_clients: usize,
     /// Faults at chosen moments and partitions of known shapes.
@@ -564,6 +569,11 @@ impl Profile {
             ..Attacks::default()
         };
         self
+    }
+
+    /// Whether the servers are named, and may lose their volumes.
+    pub(crate) fn has_names(&self) -> bool {
+        self.attacks.volume_interval.is_some()
     }
 
     /// Whether there is an operator.

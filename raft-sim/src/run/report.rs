@@ -10,8 +10,11 @@ use super::profile::Scale;
 use super::shrink::{self, Reduction};
 use crate::calls::Calls;
 use crate::checkers::violation::Violation;
-use crate::cluster::{Guest, World};
+use crate::cluster::World;
+use crate::cluster::workload::Guest;
 use crate::exemptions::Exemption;
+use crate::run::script;
+use crate::scenarios::lineages;
 use crate::workload::Workload;
 
 /// Number of trailing trace lines printed for a failed run.
@@ -102,7 +105,7 @@ pub fn shrink(report: &Report) -> Option<Failure> {
 /// Fails if the run violates a rule, which indicates a bug in the engine or the simulator.
 pub fn record(seed: u64) -> Result<Calls, Box<Failure>> {
     let options = Options { seed, records_calls: true, ..Options::default() };
-    let mut world = World::new(&options, 0);
+    let mut world = script::world_of(&options, 0);
     let report = run_world(&options, &mut world, None);
     match report.failure {
         None => Ok(world.calls.take().unwrap_or_default()),
@@ -114,13 +117,13 @@ pub fn record(seed: u64) -> Result<Calls, Box<Failure>> {
 /// loss.
 pub fn run_workload(seed: u64, workload: &mut dyn Workload) -> Report {
     let options = Options { seed, records_calls: true, has_workload: true, ..Options::default() };
-    run_world(&options, &mut World::new(&options, 0), Some(Guest::new(workload)))
+    run_world(&options, &mut script::world_of(&options, 0), Some(Guest::new(workload)))
 }
 
 fn run_once(options: &Options, keep: usize) -> Report {
-    let mut world = World::new(options, keep);
+    let mut world = script::world_of(options, keep);
     let mut report = run_world(options, &mut world, None);
-    if let Some(mut sequel) = world.sequel(options, keep).filter(|_| report.failure.is_none()) {
+    if let Some(mut sequel) = lineages::sequel(world, options, keep).filter(|_| report.failure.is_none()) {
         let Report { coverage, exemptions, failure, .. } = run_world(options, &mut sequel, None);
         report.coverage.add(&coverage);
         report.exemptions.retain(|exemption| !exemptions.contains(exemption));
@@ -133,7 +136,7 @@ fn run_once(options: &Options, keep: usize) -> Report {
 fn run_world(options: &Options, world: &mut World, guest: Option<Guest<'_>>) -> Report {
     let Options { seed, reductions, .. } = options;
     let seed = *seed;
-    let what = match catching(|| world.run(guest)) {
+    let what = match catching(|| script::run(world, guest)) {
         Ok(Ok(())) => None,
         Ok(Err(violation)) => Some(Violation::to_string(&violation)),
         Err(panic) => Some(panic),

@@ -8,10 +8,14 @@ use raft_proto::endpoint::Settings;
 use raft_proto::types::{Revision, Time};
 
 use crate::checkers::invariants::Limits;
+use crate::checkers::liveness;
+use crate::cluster::extensions::{Arguments, Extension};
 use crate::cluster::scheduled::Scheduled;
-use crate::cluster::{Checked, Phase, World};
+use crate::cluster::{Checked, World};
+use crate::random::Rng;
 use crate::run::profile::Profile;
 use crate::run::trace::Kind;
+use crate::scenarios::{Progress, Scenario};
 
 const GROUP: usize = 0;
 /// Size of the large command, in bytes. It exceeds the lowest entry limit by more than 1 MiB, because a message may be
@@ -22,7 +26,7 @@ const TRY_AGAIN_AFTER: Duration = Duration::from_millis(500);
 
 /// Which limits the servers have.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Change {
+enum Change {
     /// The profile's limits.
     Usual,
     /// Higher limits, identical on all servers.
@@ -68,20 +72,17 @@ fn raised(usual: &Settings) -> Settings {
     settings
 }
 
-impl World {
-    /// Returns the settings for a server that is starting now.
-    pub(crate) fn startup_settings(&mut self) -> Settings {
-        let highest = self.profile.server_settings();
-        if self.limits != Change::Drawn {
-            return highest;
-        }
+/// Picks random limits for each server that starts.
+struct RandomLimits(Rng);
 
-        let rng = &mut self.limit_rng;
+impl Extension for RandomLimits {
+    fn configure(&mut self, _: &mut World, _: usize, Arguments { settings, .. }: &mut Arguments) {
+        let highest = settings.clone();
+        let rng = &mut self.0;
         let mut draw =
             |lowest: usize, highest: usize| [lowest, lowest + (highest - lowest) / 16, highest][rng.usize(..3)];
         let segment_bytes = draw(64 << 10, 2 << 20) as u64 & !4_095;
 
-        let mut settings = highest.clone();
         settings.max_entry_bytes = draw(300, highest.max_entry_bytes);
         settings.in_flight_bytes = draw(4_096, highest.in_flight_bytes);
         settings.uncommitted_bytes = draw(4_096, highest.uncommitted_bytes);
@@ -92,61 +93,79 @@ impl World {
         settings.segment_bytes = segment_bytes;
         settings.log_target_bytes = segment_bytes * draw(2, 64) as u64;
         settings.snapshot_log_bytes = draw(4_000, 32 << 20) as u64;
-        settings
+    }
+}
+
+/// The progress of the scenario.
+pub(crate) struct ChangedLimits {
+    rng: Rng,
+    limits: Change,
+    /// The last command acknowledged before the large command.
+    before: Revision,
+    /// When the large command was last proposed.
+    proposed_at: Option<Time>,
+}
+
+impl ChangedLimits {
+    pub(crate) fn new(rng: Rng) -> Self {
+        Self { rng, limits: Change::Usual, before: 0, proposed_at: None }
     }
 
+    /// Restarts every server, with these limits.
+    fn restart_with(&mut self, world: &mut World, limits: Change) {
+        self.limits = limits;
+        world.note(None, Kind::Limits, []);
+        for server in 0..world.profile.servers {
+            world.kill(server);
+            let epoch = world.servers[server].epoch;
+            world.queue.after(Duration::from_millis(1), Scheduled::Start { server, epoch });
+        }
+
+        liveness::check_after(world, Duration::from_millis(100));
+    }
+}
+
+impl Scenario for ChangedLimits {
     /// After all servers have converged, performs the next step of changing the limits, if this run includes the
-    /// scenario. Returns whether there was a step to perform.
-    pub(crate) fn change_limits(&mut self) -> bool {
+    /// scenario.
+    fn begin(&mut self, world: &mut World) -> Checked<Progress> {
         match self.limits {
-            Change::Usual if self.profile.attacks.changed_limits => {
-                self.profile.settings = raised(&self.profile.settings);
-                let limits = memory_limits(&self.profile);
-                for group in &mut self.invariants {
+            Change::Usual if world.profile.attacks.changed_limits => {
+                world.profile.settings = raised(&world.profile.settings);
+                let limits = memory_limits(&world.profile);
+                for group in &mut world.invariants {
                     group.set_limits(limits);
                 }
-                self.restart_with(Change::Raised);
-                true
+                self.restart_with(world, Change::Raised);
+                Ok(Progress::Finished)
             }
             Change::Raised => {
-                let Some(away) = self.spare_server(GROUP) else { return false };
-                self.stop_for_now(away);
-                let before = self.history.acknowledged(GROUP);
-                self.phase = Phase::Limiting { before, proposed_at: None };
-                self.queue.after(Duration::ZERO, Scheduled::CheckConvergence);
-                true
+                let Some(away) = super::spare_server(world, GROUP) else { return Ok(Progress::Skipped) };
+                world.stop_for_now(away);
+                self.before = world.history.acknowledged(GROUP);
+                liveness::check_after(world, Duration::ZERO);
+                Ok(Progress::Running)
             }
-            Change::Usual | Change::Drawn => false,
+            Change::Usual | Change::Drawn => Ok(Progress::Skipped),
         }
     }
 
     /// Proposes a large command while one server is down. Once it is acknowledged, restarts every server with random
     /// limits.
-    pub(crate) fn check_long_command(&mut self, before: Revision, proposed_at: Option<Time>) -> Checked {
-        if self.history.acknowledged(GROUP) > before {
-            self.coverage.limits_lowered += 1;
-            self.restart_with(Change::Drawn);
-            return Ok(());
+    fn advance(&mut self, world: &mut World) -> Checked<Progress> {
+        if world.history.acknowledged(GROUP) > self.before {
+            world.coverage.limits_lowered += 1;
+            world.extensions.add(RandomLimits(self.rng.clone()));
+            self.restart_with(world, Change::Drawn);
+            return Ok(Progress::Finished);
         }
 
-        let now = self.queue.now();
-        self.queue.after(Duration::from_millis(50), Scheduled::CheckConvergence);
-        let is_due = proposed_at.is_none_or(|at| now.since(at) > TRY_AGAIN_AFTER);
-        let Some(leader) = self.leader(GROUP).filter(|_| is_due) else { return Ok(()) };
-        self.phase = Phase::Limiting { before, proposed_at: Some(now) };
-        self.propose_long(leader, GROUP, LONG_BYTES)
-    }
-
-    /// Restarts every server, with these limits.
-    fn restart_with(&mut self, limits: Change) {
-        self.limits = limits;
-        self.note(None, Kind::Limits, []);
-        for server in 0..self.profile.servers {
-            self.kill(server);
-            let epoch = self.servers[server].epoch;
-            self.queue.after(Duration::from_millis(1), Scheduled::Start { server, epoch });
-        }
-        self.expect_convergence();
-        self.queue.after(Duration::from_millis(100), Scheduled::CheckConvergence);
+        let now = world.queue.now();
+        liveness::check_after(world, Duration::from_millis(50));
+        let is_due = self.proposed_at.is_none_or(|at| now.since(at) > TRY_AGAIN_AFTER);
+        let Some(leader) = world.leader(GROUP).filter(|_| is_due) else { return Ok(Progress::Running) };
+        self.proposed_at = Some(now);
+        world.propose_long(leader, GROUP, LONG_BYTES)?;
+        Ok(Progress::Running)
     }
 }

@@ -11,75 +11,86 @@ use raft_proto::types::{MemberChange, MemberRole, Priority, phrases};
 
 use super::volumes::address;
 use crate::checkers::history::Request;
-use crate::cluster::scheduled::Scheduled;
+use crate::checkers::liveness;
 use crate::cluster::{Checked, World};
 use crate::exemptions::Exemption;
 use crate::network::MAX_SERVERS;
+use crate::scenarios::remedies::REMEDIES;
+use crate::scenarios::volumes::VOLUMES;
+use crate::scenarios::{Progress, Scenario};
 
-impl World {
-    /// Makes one of these mistakes, at most once per run and only with named servers. Returns whether it did.
-    pub(crate) fn misuse_names(&mut self) -> Checked<bool> {
-        let (Some((leader, voters)), new) = (self.leader_and_voters(), self.profile.servers) else { return Ok(false) };
+/// Makes one of these mistakes.
+pub(crate) struct Misuse;
+
+impl Scenario for Misuse {
+    /// Makes one of these mistakes, at most once per run and only with named servers.
+    fn begin(&mut self, world: &mut World) -> Checked<Progress> {
+        let (Some((leader, voters)), new) = (super::leader_and_voters(world), world.profile.servers) else {
+            return Ok(Progress::Skipped);
+        };
         // A recovered group has no other member that could reject a clone.
-        let is_eligible = new < MAX_SERVERS && self.remedies.recovered.is_empty();
-        let Some(volumes) = self.volumes.as_mut().filter(|state| state.misused.is_none() && is_eligible) else {
-            return Ok(false);
+        let is_eligible = new < MAX_SERVERS && world.extensions[REMEDIES].recovered.is_empty();
+        let Some(volumes) = world.extensions.get_mut(VOLUMES).filter(|state| state.misused.is_none() && is_eligible)
+        else {
+            return Ok(Progress::Skipped);
         };
 
         let original = volumes.rng.bool().then(|| voters[volumes.rng.usize(..voters.len())]);
-        let is_apart = original.is_some_and(|original| voters.iter().any(|&voter| !self.is_connected(voter, original)));
-        let is_excused = self.exemptions.grant(Exemption::CloneCountedFirst, is_apart);
-        let Some(volumes) = self.volumes.as_mut().filter(|_| !is_excused) else { return Ok(false) };
+        let is_apart =
+            original.is_some_and(|original| voters.iter().any(|&voter| !is_connected(world, voter, original)));
+        let is_excused = world.exemptions.grant(Exemption::CloneCountedFirst, is_apart);
+        let Some(volumes) = world.extensions.get_mut(VOLUMES).filter(|_| !is_excused) else {
+            return Ok(Progress::Skipped);
+        };
 
-        let place = original.map_or(self.profile.initial, |original| volumes.places[original]);
-        volumes.places.push(place);
+        let place = original.map_or(world.profile.initial, |original| world.servers[original].place);
+        world.servers[new].place = place;
         volumes.misused = Some(new);
         volumes.clone_has_address = volumes.rng.bool();
-        self.profile.servers += 1;
+        world.profile.servers += 1;
         // A member that cannot reach the original in time would accept the clone.
-        self.network.profile.slow_permille = 0;
+        world.network.profile.slow_permille = 0;
         if let Some(original) = original {
-            self.coverage.clones += 1;
-            self.servers[new].disk = self.servers[original].disk.clone();
-            self.servers[new].saved = self.servers[original].saved.clone();
-            for group in &mut self.invariants {
+            world.coverage.clones += 1;
+            world.servers[new].disk = world.servers[original].disk.clone();
+            world.servers[new].saved = world.servers[original].saved.clone();
+            for group in &mut world.invariants {
                 group.cloned(original, new);
             }
         }
 
-        self.start(new, self.servers[new].epoch)?;
+        world.start(new, world.servers[new].epoch)?;
         if original.is_some() {
-            self.expect_stop(new, None, phrases::DIRECTORY_IS_COPY);
+            world.expect_stop(new, None, phrases::DIRECTORY_IS_COPY);
             // The clone is never restarted.
-            self.servers[new].is_gone = true;
-        } else if let Some((_, request_id)) = self.begin_operation(leader, 0, Request::Change) {
-            self.coverage.outsiders += 1;
-            let (id, role, address, metadata) = (self.id_of(new), MemberRole::Voter, address(place), Vec::new());
+            world.servers[new].is_gone = true;
+        } else if let Some((_, request_id)) = world.begin_operation(leader, 0, Request::Change) {
+            world.coverage.outsiders += 1;
+            let (id, role, address, metadata) = (world.id_of(new), MemberRole::Voter, address(place), Vec::new());
             let changes = vec![MemberChange::Add { id, role, priority: Priority::DEFAULT, address, metadata }];
-            self.ask(leader, 0, request_id, EndpointRequest::ChangeMembers { changes }, Some(Duration::from_secs(6)))?;
+            world.ask(
+                leader,
+                0,
+                request_id,
+                EndpointRequest::ChangeMembers { changes },
+                Some(Duration::from_secs(6)),
+            )?;
         }
 
-        self.expect_convergence();
-        self.queue.after(Duration::from_millis(100), Scheduled::CheckConvergence);
-        Ok(true)
+        liveness::check_after(world, Duration::from_millis(100));
+        Ok(Progress::Finished)
     }
+}
 
-    /// Whether `server` can send messages to `other`, or they are the same server.
-    fn is_connected(&self, server: usize, other: usize) -> bool {
-        let id = self.id_of(other);
-        server == other
-            || self.endpoint(server).is_some_and(|endpoint| endpoint.server_status().connected_peers.contains(&id))
-    }
+/// Whether `server` can send messages to `other`, or they are the same server.
+fn is_connected(world: &World, server: usize, other: usize) -> bool {
+    let id = world.id_of(other);
+    server == other
+        || world.endpoint(server).is_some_and(|endpoint| endpoint.server_status().connected_peers.contains(&id))
+}
 
-    /// Returns the clone if this place's address currently points to it.
-    pub(crate) fn clone_at(&self, place: usize) -> Option<usize> {
-        let volumes = self.volumes.as_ref().filter(|volumes| volumes.clone_has_address)?;
-        self.running_clone().filter(|&clone| volumes.places[clone] == place)
-    }
-
-    /// Returns the clone if it is still running.
-    pub(crate) fn running_clone(&self) -> Option<usize> {
-        let misused = self.volumes.as_ref()?.misused;
-        misused.filter(|&server| self.servers[server].is_gone && self.servers[server].process.is_some())
-    }
+/// Returns the clone if it is still running.
+pub(crate) fn running_clone(world: &World) -> Option<usize> {
+    let misused = world.extensions.get(VOLUMES)?.misused;
+    misused.filter(|&server| world.servers[server].is_gone && world.servers[server].process.is_some())
 }

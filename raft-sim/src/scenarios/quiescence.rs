@@ -8,9 +8,10 @@ use raft_proto::endpoint::Role;
 use raft_proto::types::Time;
 
 use crate::checkers::violation::Violation;
-use crate::cluster::scheduled::Scheduled;
-use crate::cluster::{Checked, Phase, World, group_id};
+use crate::checkers::{convergence, liveness};
+use crate::cluster::{Checked, World, group_id};
 use crate::faults::schedule::cut_off_masks;
+use crate::scenarios::{Progress, Scenario};
 
 /// Time limit for an idle group to quiesce, and again for its leader to be replaced. A single operation on a slow disk
 /// can take seconds.
@@ -19,50 +20,45 @@ const WITHIN: Duration = Duration::from_secs(12);
 const INTERVAL: Duration = Duration::from_millis(50);
 
 /// The progress of the scenario.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Cut {
+#[derive(Default)]
+pub(crate) struct QuiescentCut {
     since: Time,
     /// The leader, once it is cut off.
     leader: Option<usize>,
 }
 
-impl World {
-    /// Returns the remaining duration of the clients' pause, if they are paused.
-    pub(crate) fn remaining_client_pause(&self) -> Option<Duration> {
-        let (now, pause) = (self.queue.now(), self.profile.client_pause.filter(|_| self.phase == Phase::Faults)?);
-        let left = now.next_multiple(2 * pause).since(now);
-        let ends_in_time = now + left < Time(0) + self.profile.faults_end;
-        (left <= pause && ends_in_time).then_some(left)
-    }
-
+impl Scenario for QuiescentCut {
     /// Starts the scenario after all servers have converged, if the group can quiesce and tolerate the loss of its
-    /// leader. Returns whether it started.
-    pub(crate) fn let_quiesce(&mut self) -> bool {
-        let (Some(_), Some((leader, voters))) = (self.profile.client_pause.take(), self.leader_and_voters()) else {
-            return false;
+    /// leader.
+    fn begin(&mut self, world: &mut World) -> Checked<Progress> {
+        let (Some(_), Some((leader, voters))) = (world.profile.client_pause.take(), super::leader_and_voters(world))
+        else {
+            return Ok(Progress::Skipped);
         };
-        if voters.len() < 3 || !self.stable_configuration(0, leader).is_ok_and(|config| config.settings.lease.is_zero())
+        if voters.len() < 3
+            || !convergence::stable_configuration(world, 0, leader).is_ok_and(|config| config.settings.lease.is_zero())
         {
-            return false;
+            return Ok(Progress::Skipped);
         }
-        self.phase = Phase::Quiescent(Cut { since: self.queue.now(), leader: None });
-        self.queue.after(INTERVAL, Scheduled::CheckConvergence);
-        true
+        self.since = world.queue.now();
+        world.network.is_partition_lasting = true;
+        liveness::check_after(world, INTERVAL);
+        Ok(Progress::Running)
     }
 
     /// Cuts the leader off as soon as it quiesces, and heals the links when it is replaced.
-    pub(crate) fn check_quiescence(&mut self, cut: Cut) -> Checked {
-        self.queue.after(INTERVAL, Scheduled::CheckConvergence);
+    fn advance(&mut self, world: &mut World) -> Checked<Progress> {
+        liveness::check_after(world, INTERVAL);
 
-        let leads = |server| self.invariants[0].view(server).is_some_and(|view| view.role == Role::Leader);
-        let quiesces = |server| self.endpoint(server).is_some_and(|endpoint| endpoint.observe_quiescence(group_id(0)));
-        match (cut.leader, self.leader(0)) {
-            (None, Some(leader)) if quiesces(leader) => self.cut_off_quiescent(leader),
+        let leads = |server| world.invariants[0].view(server).is_some_and(|view| view.role == Role::Leader);
+        let quiesces = |server| world.endpoint(server).is_some_and(|endpoint| endpoint.observe_quiescence(group_id(0)));
+        match (self.leader, world.leader(0)) {
+            (None, Some(leader)) if quiesces(leader) => self.cut_off_quiescent(world, leader),
             (Some(former), Some(leader)) if leader != former && !leads(former) => {
-                self.expect_convergence();
-                self.heal();
+                world.heal();
+                return Ok(Progress::Finished);
             }
-            _ if self.queue.now() < cut.since + WITHIN => {}
+            _ if world.queue.now() < self.since + WITHIN => {}
             (None, leader) => {
                 return Err(Violation::new("an idle group quiesces", format!("leader {leader:?} is still active")));
             }
@@ -74,13 +70,15 @@ impl World {
                 ));
             }
         }
-        Ok(())
+        Ok(Progress::Running)
     }
+}
 
-    fn cut_off_quiescent(&mut self, leader: usize) {
-        let (sends, hears) = [(false, false), (false, true), (true, false)][self.attack_rng.usize(..3)];
-        self.block(cut_off_masks(self.profile.servers, leader, sends, hears));
-        self.coverage.quiesces_cut += 1;
-        self.phase = Phase::Quiescent(Cut { since: self.queue.now(), leader: Some(leader) });
+impl QuiescentCut {
+    fn cut_off_quiescent(&mut self, world: &mut World, leader: usize) {
+        let (sends, hears) = [(false, false), (false, true), (true, false)][world.attack_rng.usize(..3)];
+        world.block(cut_off_masks(world.profile.servers, leader, sends, hears));
+        world.coverage.quiesces_cut += 1;
+        (self.since, self.leader) = (world.queue.now(), Some(leader));
     }
 }

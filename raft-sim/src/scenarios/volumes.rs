@@ -9,17 +9,20 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raft_proto::endpoint::{Endpoint, InitialMember, LocalServer, Role, Settings};
+use raft_proto::endpoint::{Endpoint, InitialMember, Role};
 use raft_proto::types::{Configuration, Index, Member, MemberRole, ServerId, ServerName, Term, Time};
 
 use crate::checkers::invariants::{SERVER_BITS, at as server_at, is_quorum};
 use crate::checkers::violation::Violation;
+use crate::cluster::extensions::{Arguments, Extension, Key, Notice, Output};
 use crate::cluster::scheduled::Scheduled;
 use crate::cluster::{Checked, Phase, World, group_id, server_id};
 use crate::exemptions::Exemption;
 use crate::network::MAX_SERVERS;
 use crate::random::Rng;
 use crate::run::trace::Kind;
+use crate::scenarios::misuse;
+use crate::scenarios::remedies::REMEDIES;
 
 /// A group that has not converged this long after fault injection ends may need operator intervention.
 const NEEDS_OPERATOR_AFTER: Duration = Duration::from_secs(3);
@@ -27,11 +30,12 @@ const NEEDS_OPERATOR_AFTER: Duration = Duration::from_secs(3);
 /// The place of the bootstrap coordinator, which has the first name.
 const COORDINATOR: usize = 0;
 
+pub(crate) const VOLUMES: Key<Volumes> = Key::new();
+
 /// The places of a run with named servers.
 pub(crate) struct Volumes {
     pub(crate) rng: Rng,
-    /// The place of each server so far.
-    pub(crate) places: Vec<usize>,
+
     /// The server that holds each place.
     holders: Vec<usize>,
     /// The place that keeps its volume.
@@ -70,7 +74,7 @@ impl Volumes {
         let is_coordinator_doomed = kept != COORDINATOR && rng.u8(..3) == 0;
         Self {
             rng,
-            places: all.clone(),
+
             holders: all,
             kept,
             is_bootstrapped: false,
@@ -82,11 +86,6 @@ impl Volumes {
             iterations,
         }
     }
-
-    /// Returns the server that a place's address points to.
-    pub(crate) fn holder(&self, place: usize) -> Option<usize> {
-        self.holders.get(place).copied().or(self.misused.filter(|&server| self.places[server] == place))
-    }
 }
 
 fn name(place: usize) -> ServerName {
@@ -97,213 +96,173 @@ pub(crate) fn address(place: usize) -> String {
     format!("s{place}:1")
 }
 
-impl World {
-    /// Returns the settings and identity to open a server with. A new directory gets a random ID.
-    pub(crate) fn arguments(&mut self, server: usize, mut settings: Settings) -> (Settings, LocalServer) {
-        let Some(volumes) = &mut self.volumes else { return (settings, Self::me(server)) };
-        let drawn = ServerId(volumes.rng.u64(..4) << SERVER_BITS | server_id(server).0);
-        let id = Endpoint::id_in(&mut self.servers[server].disk).ok().flatten().unwrap_or(drawn);
+impl Extension for Volumes {
+    /// Names the server. A new directory gets a random ID.
+    fn configure(&mut self, world: &mut World, server: usize, Arguments { settings, me, .. }: &mut Arguments) {
+        let drawn = ServerId(self.rng.u64(..4) << SERVER_BITS | server_id(server).0);
+        me.id = Endpoint::id_in(&mut world.servers[server].disk).ok().flatten().unwrap_or(drawn);
+
         let initial_member = |place| InitialMember::new(name(place), address(place), Vec::new());
-        settings.initial_members = (0..volumes.holders.len()).map(initial_member).collect();
-        settings.name = Some(name(volumes.places[server]));
-        (settings, LocalServer { id, ..Self::me(server) })
+        settings.initial_members = (0..self.holders.len()).map(initial_member).collect();
+        settings.name = Some(name(world.servers[server].place));
     }
 
-    /// The id under which a server runs.
-    pub(crate) fn id_of(&self, server: usize) -> ServerId {
-        let endpoint = self.endpoint(server).filter(|_| self.volumes.is_some());
-        endpoint.map_or(server_id(server), |endpoint| endpoint.server_status().id)
+    /// Returns the server that a place's address points to.
+    fn resolve(&self, world: &World, place: usize) -> Option<usize> {
+        let misused = self.misused.filter(|&server| world.servers[server].place == place);
+        let clone = misused.filter(|_| self.clone_has_address && misuse::running_clone(world).is_some());
+        clone.or(self.holders.get(place).copied()).or(misused)
     }
 
-    // ---- faults ----
+    fn notify(&mut self, world: &mut World, server: usize, notice: &Notice<'_>) {
+        if let Notice::IterationEnded = notice {
+            self.ambush_the_coordinator(world, server);
+        }
+    }
 
+    fn check(&mut self, world: &mut World, server: usize, output: &Output<'_>) -> Checked {
+        match *output {
+            Output::Iteration { .. } => self.check_replacements(world, server),
+            _ => Ok(()),
+        }
+    }
+
+    fn end_faults(&mut self, world: &mut World) {
+        self.kill_displaced_servers(world);
+    }
+}
+
+impl Volumes {
     /// Gives a random place a new or previously lost volume, and schedules the next such fault.
-    pub(crate) fn lose_volume(&mut self) {
-        let Some(mean) = self.profile.attacks.volume_interval else { return };
-        let Some(mut volumes) = self.volumes.take() else { return };
-        let mean = if volumes.rng.u8(..3) == 0 { mean / 8 } else { mean };
-        self.queue.after(mean * volumes.rng.u32(..200) / 100, Scheduled::LoseVolume);
+    fn lose_one(&mut self, world: &mut World) {
+        let Some(mean) = world.profile.attacks.volume_interval else { return };
 
-        let place = volumes.rng.usize(..volumes.holders.len());
-        if let Some(old) = self.reassign_place(&mut volumes, place) {
-            match volumes.rng.u8(..6) {
+        let mean = if self.rng.u8(..3) == 0 { mean / 8 } else { mean };
+        world.queue.after(mean * self.rng.u32(..200) / 100, Scheduled::fault(lose_volume));
+
+        let place = self.rng.usize(..self.holders.len());
+        if let Some(old) = self.reassign_place(world, place) {
+            match self.rng.u8(..6) {
                 // The old server keeps running with its existing connections.
                 0 => {}
                 // The old server pauses, and resumes at about the time it is replaced.
                 1 | 2 => {
-                    let after = self.profile.settings.replace_after.unwrap_or_default();
-                    self.pause(old, after + Duration::from_millis(volumes.rng.u64(..500)));
+                    let after = world.profile.settings.replace_after.unwrap_or_default();
+                    world.pause(old, after + Duration::from_millis(self.rng.u64(..500)));
                 }
                 how => {
-                    self.servers[old].is_gone = true;
-                    if how == 3 { self.power_cut(old) } else { self.kill(old) }
+                    world.servers[old].is_gone = true;
+                    if how == 3 { world.power_cut(old) } else { world.kill(old) }
                 }
             }
         }
-        self.volumes = Some(volumes);
     }
 
     /// Once an initial member has received the bootstrap entry that another still lacks, kills all processes and takes
     /// away the bootstrap coordinator's volume.
-    pub(crate) fn ambush_the_coordinator(&mut self, server: usize) {
-        let has_it = |server: usize| self.invariants[0].has_bootstrap_entry(server);
-        let is_due = |volumes: &mut Volumes| {
-            volumes.is_coordinator_doomed && volumes.places[server] != COORDINATOR && has_it(server)
-        };
-        let Some(mut volumes) = self.volumes.take_if(is_due) else { return };
-        volumes.is_coordinator_doomed = false;
+    fn ambush_the_coordinator(&mut self, world: &mut World, server: usize) {
+        let has_entry = world.invariants[0].has_bootstrap_entry(server);
+        if !self.is_coordinator_doomed || world.servers[server].place == COORDINATOR || !has_entry {
+            return;
+        }
+        self.is_coordinator_doomed = false;
 
-        if self.phase == Phase::Faults
-            && let Some(old) = self.reassign_place(&mut volumes, COORDINATOR)
+        if world.phase == Phase::Faults
+            && let Some(old) = self.reassign_place(world, COORDINATOR)
         {
-            self.coverage.coordinators_lost += 1;
-            self.servers[old].is_gone = true;
-            for server in 0..self.profile.servers {
-                self.kill(server);
+            world.coverage.coordinators_lost += 1;
+            world.servers[old].is_gone = true;
+            for server in 0..world.profile.servers {
+                world.kill(server);
             }
         }
-        self.volumes = Some(volumes);
     }
 
     /// Reassigns a place to another server and schedules that server's start. Returns the previous holder.
-    fn reassign_place(&mut self, volumes: &mut Volumes, place: usize) -> Option<usize> {
-        let server = self.draw_holder(volumes, place)?;
-        let old = std::mem::replace(&mut volumes.holders[place], server);
-        self.note(server, Kind::TakesPlace, [old as u64 + 1]);
-        self.servers[server].is_gone = false;
-        let start = Scheduled::Start { server, epoch: self.servers[server].epoch };
-        self.queue.after(Duration::from_millis(volumes.rng.u64(..300)), start);
+    fn reassign_place(&mut self, world: &mut World, place: usize) -> Option<usize> {
+        let server = self.draw_holder(world, place)?;
+        let old = std::mem::replace(&mut self.holders[place], server);
+        world.note(server, Kind::TakesPlace, [old as u64 + 1]);
+        world.servers[server].is_gone = false;
+        let start = Scheduled::Start { server, epoch: world.servers[server].epoch };
+        world.queue.after(Duration::from_millis(self.rng.u64(..300)), start);
         Some(old)
     }
 
     /// Picks the next holder of a place. A change that would cost a group its majority is only rarely allowed.
-    fn draw_holder(&mut self, volumes: &mut Volumes, place: usize) -> Option<usize> {
-        let has_all = |&server: &usize| self.invariants.iter().all(|group| group.has_bootstrap_entry(server));
-        volumes.is_bootstrapped |= volumes.holders.iter().all(has_all);
+    fn draw_holder(&mut self, world: &mut World, place: usize) -> Option<usize> {
+        let has_all = |&server: &usize| world.invariants.iter().all(|group| group.has_bootstrap_entry(server));
+        self.is_bootstrapped |= self.holders.iter().all(has_all);
 
-        let others: Vec<_> = volumes.holders.iter().copied().filter(|&other| other != volumes.holders[place]).collect();
-        let is_safe = (0..self.profile.groups).all(|group| self.have_quorum(&others, group) != Some(false));
-        if !is_safe && volumes.rng.u8(..16) > 0 {
+        let others: Vec<_> = self.holders.iter().copied().filter(|&other| other != self.holders[place]).collect();
+        let is_safe = (0..world.profile.groups).all(|group| have_quorum(world, &others, group) != Some(false));
+        if !is_safe && self.rng.u8(..16) > 0 {
             return None;
         }
-        let is_kept =
-            place == volumes.kept || !volumes.is_bootstrapped && *volumes.lost_early.get_or_insert(place) != place;
-        if self.exemptions.grant(Exemption::AllInitialMembersLost, is_kept) {
+        let is_kept = place == self.kept || !self.is_bootstrapped && *self.lost_early.get_or_insert(place) != place;
+        if world.exemptions.grant(Exemption::AllInitialMembersLost, is_kept) {
             return None;
         }
 
-        let earlier = (0..self.profile.servers)
-            .rfind(|&server| volumes.places[server] == place && server != volumes.holders[place]);
-        if let Some(earlier) = earlier.filter(|_| volumes.rng.u8(..3) == 0) {
-            self.coverage.volumes_returned += 1;
+        let earlier = (0..world.profile.servers)
+            .rfind(|&server| world.servers[server].place == place && server != self.holders[place]);
+        if let Some(earlier) = earlier.filter(|_| self.rng.u8(..3) == 0) {
+            world.coverage.volumes_returned += 1;
             return Some(earlier);
         }
 
-        let new = Some(self.profile.servers).filter(|&new| new < MAX_SERVERS)?;
-        self.profile.servers += 1;
-        volumes.places.push(place);
-        self.coverage.volumes_lost += 1;
-        self.coverage.volumes_lost_while_bootstrapping += u64::from(!volumes.is_bootstrapped);
+        let new = Some(world.profile.servers).filter(|&new| new < MAX_SERVERS)?;
+        world.profile.servers += 1;
+        world.servers[new].place = place;
+        world.coverage.volumes_lost += 1;
+        world.coverage.volumes_lost_while_bootstrapping += u64::from(!self.is_bootstrapped);
         Some(new)
     }
 
-    /// Whether these servers form a quorum in the latest configurations of the longest log among them. Returns `None`
-    /// if none of them has the group.
-    fn have_quorum(&self, servers: &[usize], group: usize) -> Option<bool> {
-        let logs = servers.iter().filter_map(|&server| self.observed(server, group).zip(self.endpoint(server)));
-        let (observed, longest) = logs.max_by_key(|(observed, _)| observed.last)?;
-        let configurations = longest.observe_configurations(group_id(group));
-        let committed = configurations.iter().rposition(|(index, _)| *index <= observed.commit).unwrap_or(0);
-        let is_there = |id| servers.contains(&server_at(id));
-        Some(configurations[committed..].iter().all(|(_, configuration)| is_quorum(configuration, is_there)))
-    }
-
     /// Kills the servers that do not hold a place when fault injection ends.
-    pub(crate) fn kill_displaced_servers(&mut self) {
-        let Some(volumes) = &self.volumes else { return };
-        let unplaced: Vec<_> = (0..self.profile.servers).filter(|server| !volumes.holders.contains(server)).collect();
+    fn kill_displaced_servers(&mut self, world: &mut World) {
+        let unplaced: Vec<_> = (0..world.profile.servers).filter(|server| !self.holders.contains(server)).collect();
         for server in unplaced {
-            self.exemptions.grant(Exemption::PredecessorRuns, self.servers[server].process.is_some());
-            self.servers[server].is_gone = true;
-            self.kill(server);
-            for group in &mut self.invariants {
+            world.exemptions.grant(Exemption::PredecessorRuns, world.servers[server].process.is_some());
+            world.servers[server].is_gone = true;
+            world.kill(server);
+            for group in &mut world.invariants {
                 group.not_named(server);
             }
         }
     }
 
-    // ---- checks at the end of a run ----
-
-    /// Whether a group needs an operator because it has lost its majority, or has lost its bootstrap coordinator at a
-    /// point where the others cannot continue.
-    pub(crate) fn needs_operator(&self, group: usize, passed: Duration) -> bool {
-        let Some(volumes) = self.volumes.as_ref().filter(|_| passed > NEEDS_OPERATOR_AFTER) else { return false };
-        let last = |place: usize| self.status_of(volumes.holders[place], group).map_or(0, |status| status.last_index);
-        let places = || 0..volumes.holders.len();
-        let knows_of_majority =
-            |place| last(place) > 1 || last(place) == 1 && place != COORDINATOR && places().len() <= 3;
-        let is_torn = volumes.lost_early == Some(COORDINATOR)
-            && (places().any(|place| last(place) == 1) || self.remedies.has_emptied_early)
-            && !places().any(knows_of_majority);
-        self.exemptions.grant(Exemption::CoordinatorLostWhileBootstrapping, is_torn)
-            || self
-                .exemptions
-                .grant(Exemption::MajorityOfVolumesLost, self.have_quorum(&volumes.holders, group) == Some(false))
-    }
-
-    /// Every holder must become a voter, and a clone must stop.
-    pub(crate) fn are_all_placed(&self, group: usize, configuration: &Configuration) -> Result<(), String> {
-        if let Some(clone) = self.running_clone() {
-            return Err(format!("server {clone} is a clone but is still running"));
-        }
-        for &server in self.volumes.iter().flat_map(|volumes| &volumes.holders) {
-            let id = self.id_of(server);
-            let is_foreign = self.invariants[group].has_other_bootstrap_entry(server);
-            if !configuration.is_voter(id) && !self.exemptions.grant(Exemption::OtherLineage, is_foreign) {
-                let why = self.status_of(server, group).and_then(|status| status.not_bootstrapped);
-                return Err(format!(
-                    "group {group}: server {server} with ID {id} is not a voter: {why:?}, {configuration:?}"
-                ));
-            }
-        }
-        Ok(())
-    }
-
-    // ---- checks after every iteration ----
-
     /// Checks the configurations that a server has appended as a leader.
-    pub(crate) fn check_replacements(&mut self, server: usize) -> Checked {
-        let now = self.queue.now();
-        let Some(volumes) = &mut self.volumes else { return Ok(()) };
-        let since = std::mem::replace(&mut volumes.iterations[server], now);
-        for group in 0..self.profile.groups {
-            let status = self.status_of(server, group).filter(|status| status.role == Role::Leader);
-            let (Some(status), Some(volumes), Some(process)) =
-                (status, &mut self.volumes, &self.servers[server].process)
-            else {
+    fn check_replacements(&mut self, world: &mut World, server: usize) -> Checked {
+        let now = world.queue.now();
+
+        let since = std::mem::replace(&mut self.iterations[server], now);
+        for group in 0..world.profile.groups {
+            let status = world.status_of(server, group).filter(|status| status.role == Role::Leader);
+            let (Some(status), Some(process)) = (status, &world.servers[server].process) else {
                 continue;
             };
 
             let configurations = process.endpoint.observe_configurations(group_id(group));
             let latest = configurations.last().map_or(0, |(index, _)| *index);
-            let known = volumes.heard.remove(&(server, group)).filter(|heard| heard.term == status.term);
+            let known = self.heard.remove(&(server, group)).filter(|heard| heard.term == status.term);
             let mut heard =
                 known.unwrap_or(Heard { term: status.term, since, checked: latest, signs: BTreeMap::new() });
 
             // Clocks may run up to 10% fast.
-            let min_silence = self.profile.settings.replace_after.unwrap_or_default() * 85 / 100;
+            let min_silence = world.profile.settings.replace_after.unwrap_or_default() * 85 / 100;
             for pair in configurations.windows(2).filter(|pair| pair[1].0 > heard.checked) {
                 let (before, after) = (&pair[0].1, &pair[1].1);
                 let silence = |id| now.since(heard.signs.get(&id).map_or(heard.since, |(_, at)| *at));
                 check_step(before, after, |id| silence(id) >= min_silence)
                     .map_err(|rule| Violation::new(rule, format!("server {server}: {after:?} after {before:?}")))?;
 
-                self.coverage.replacements += u64::from(after.is_joint());
-                self.coverage.replacements_cancelled +=
+                world.coverage.replacements += u64::from(after.is_joint());
+                world.coverage.replacements_cancelled +=
                     u64::from(!before.is_joint() && after.members.len() < before.members.len());
                 let mut added = after.members.iter().filter(|member| before.member(member.id).is_none());
-                self.coverage.readmissions +=
-                    u64::from(added.any(|member| self.invariants[group].has_bootstrap_entry(server_at(member.id))));
+                world.coverage.readmissions +=
+                    u64::from(added.any(|member| world.invariants[group].has_bootstrap_entry(server_at(member.id))));
             }
             heard.checked = latest;
 
@@ -313,10 +272,61 @@ impl World {
                     *sign = (index, since);
                 }
             }
-            volumes.heard.insert((server, group), heard);
+            self.heard.insert((server, group), heard);
         }
         Ok(())
     }
+}
+
+pub(crate) fn lose_volume(world: &mut World) {
+    world.with_extension(VOLUMES, Volumes::lose_one);
+}
+
+/// Whether these servers form a quorum in the latest configurations of the longest log among them. Returns `None`
+/// if none of them has the group.
+fn have_quorum(world: &World, servers: &[usize], group: usize) -> Option<bool> {
+    let logs = servers.iter().filter_map(|&server| world.observed(server, group).zip(world.endpoint(server)));
+    let (observed, longest) = logs.max_by_key(|(observed, _)| observed.last)?;
+    let configurations = longest.observe_configurations(group_id(group));
+    let committed = configurations.iter().rposition(|(index, _)| *index <= observed.commit).unwrap_or(0);
+    let is_there = |id| servers.contains(&server_at(id));
+    Some(configurations[committed..].iter().all(|(_, configuration)| is_quorum(configuration, is_there)))
+}
+
+// ---- checks at the end of a run ----
+
+/// Whether a group needs an operator because it has lost its majority, or has lost its bootstrap coordinator at a
+/// point where the others cannot continue.
+pub(crate) fn needs_operator(world: &World, group: usize, passed: Duration) -> bool {
+    let Some(volumes) = world.extensions.get(VOLUMES).filter(|_| passed > NEEDS_OPERATOR_AFTER) else { return false };
+    let last = |place: usize| world.status_of(volumes.holders[place], group).map_or(0, |status| status.last_index);
+    let places = || 0..volumes.holders.len();
+    let knows_of_majority = |place| last(place) > 1 || last(place) == 1 && place != COORDINATOR && places().len() <= 3;
+    let is_torn = volumes.lost_early == Some(COORDINATOR)
+        && (places().any(|place| last(place) == 1) || world.extensions[REMEDIES].has_emptied_early)
+        && !places().any(knows_of_majority);
+    world.exemptions.grant(Exemption::CoordinatorLostWhileBootstrapping, is_torn)
+        || world
+            .exemptions
+            .grant(Exemption::MajorityOfVolumesLost, have_quorum(world, &volumes.holders, group) == Some(false))
+}
+
+/// Every holder must become a voter, and a clone must stop.
+pub(crate) fn are_all_placed(world: &World, group: usize, configuration: &Configuration) -> Result<(), String> {
+    if let Some(clone) = misuse::running_clone(world) {
+        return Err(format!("server {clone} is a clone but is still running"));
+    }
+    for &server in world.extensions.get(VOLUMES).iter().flat_map(|volumes| &volumes.holders) {
+        let id = world.id_of(server);
+        let is_foreign = world.invariants[group].has_other_bootstrap_entry(server);
+        if !configuration.is_voter(id) && !world.exemptions.grant(Exemption::OtherLineage, is_foreign) {
+            let why = world.status_of(server, group).and_then(|status| status.not_bootstrapped);
+            return Err(format!(
+                "group {group}: server {server} with ID {id} is not a voter: {why:?}, {configuration:?}"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Checks one configuration change by a leader, and returns the violated rule, if any. `is_silent` reports whether the

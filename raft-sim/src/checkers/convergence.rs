@@ -1,0 +1,243 @@
+//! Decides whether a group has converged: it has a leader, applies new commands, and all members that participate have
+//! the same log and state and no pending requests.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_proto::types::{Configuration, Deadline, Priority, Revision, ServerId, Time};
+
+use crate::checkers::invariants::at as server_at;
+use crate::checkers::violation::Violation;
+use crate::checkers::witnesses;
+use crate::cluster::{Checked, World};
+use crate::exemptions::Exemption;
+use crate::faults::{damage, full_disks};
+use crate::scenarios::remedies::REMEDIES;
+use crate::scenarios::{administration, digests, remedies, volumes};
+
+/// Time limit for a connected majority to elect a leader: ten times the maximum election timeout, plus time to connect.
+const LEADER_WITHIN: Duration = Duration::from_secs(8);
+/// Time limit for all servers to converge.
+const CONVERGED_WITHIN: Duration = Duration::from_secs(30);
+
+/// Progress since the start of the current convergence period.
+#[derive(Default)]
+pub(crate) struct Convergence {
+    since: Time,
+    /// Each group's last acknowledged command at the time it first had a leader. Acknowledging a later command proves
+    /// that the group is making progress.
+    proofs: BTreeMap<usize, Revision>,
+    /// The number of dials before this period.
+    earlier_dials: u64,
+    /// For each group, the elapsed time at which a leader was last seen.
+    leader_seen: BTreeMap<usize, Duration>,
+}
+
+impl Convergence {
+    /// Starts a period within which all servers must converge.
+    pub(crate) fn new(world: &World) -> Self {
+        Self { since: world.queue.now(), earlier_dials: world.network.dials, ..Self::default() }
+    }
+
+    /// The groups that are known to apply commands.
+    pub(crate) fn working_groups(&self) -> Vec<usize> {
+        self.proofs.keys().copied().collect()
+    }
+
+    /// Returns whether all groups have converged. Fails if they are out of time.
+    pub(crate) fn check(&mut self, world: &mut World) -> Checked<bool> {
+        let (since, dials) = (self.since, world.network.dials - self.earlier_dials);
+        let passed = world.queue.now().since(since);
+        // A running peer is either connected, or rejects the connection and is rarely redialed. Servers that keep
+        // dialing each other indicate a bug.
+        let pairs = world.profile.servers * world.profile.servers;
+        let max_dials = pairs as u64 * (20 + passed.as_millis() as u64 / 20);
+        if dials > max_dials {
+            let what = format!("{dials} dials in {passed:?}");
+            return Err(Violation::new("after faults end, connections stabilize", what));
+        }
+
+        full_disks::enlarge_exhausted_disks(world, passed);
+        let mut missing = None;
+        for group in 0..world.profile.groups {
+            // The operator may have restarted all servers for an earlier group.
+            if self.since == since
+                && let Err(why) = self
+                    .converged(world, group, passed)?
+                    .and_then(|()| world.extensions.iter().try_for_each(|it| it.converged(world, group)))
+            {
+                missing.get_or_insert(why);
+            }
+        }
+
+        let Some(missing) = missing else { return Ok(true) };
+
+        // A group that cannot bootstrap is exempted only at the time limit, and a slow stream may depose a leader at
+        // just that moment.
+        let is_not_bootstrapped = world.invariants[..world.profile.groups].iter().any(|group| !group.is_bootstrapped());
+        if passed > CONVERGED_WITHIN + if is_not_bootstrapped { LEADER_WITHIN } else { Duration::ZERO } {
+            return Err(Violation::new("after faults end, all servers converge in bounded time", missing));
+        }
+        Ok(false)
+    }
+
+    /// Checks whether a group has converged, and returns the reason if not. Proposes a command until one is applied.
+    fn converged(&mut self, world: &mut World, group: usize, passed: Duration) -> Checked<Result<(), String>> {
+        let takes_part: Vec<usize> =
+            (0..world.profile.servers).filter(|&server| world.invariants[group].takes_part(server)).collect();
+        if let Some(is_deleted) = administration::is_deleted_everywhere(world, group) {
+            return Ok(is_deleted);
+        }
+        if remedies::rebuild_diverged(world, group) {
+            return Ok(Err(format!("group {group}: a diverged replica is restarting")));
+        }
+        if world.extensions[REMEDIES].lost.contains(&group)
+            || digests::lost_its_majority(world, group)
+            || volumes::needs_operator(world, group, passed)
+        {
+            return Ok(Ok(()));
+        }
+        if passed > remedies::WAIT && digests::lacks_state_to_copy(world, group) {
+            return Ok(Ok(()));
+        }
+
+        if !world.invariants[group].is_bootstrapped() {
+            if passed > remedies::WAIT && remedies::bootstrap_again_if_stuck(world, group) {
+                *self = Self::new(world);
+            }
+            // Wipes can leave two versions of the bootstrap entry, each on a minority, in which case the group must not
+            // bootstrap. In addition, a server that was wiped after another group bootstrapped with it is rejected by
+            // all its peers, so its remaining groups never bootstrap.
+            let is_split = world.invariants[group].first_entries() > 1 && world.coverage.wipes_while_bootstrapping > 0;
+            let is_out =
+                |server| world.invariants.iter().any(|other| other.is_bootstrapped() && !other.takes_part(server));
+            let is_hopeless = (is_split || (0..world.profile.servers).any(is_out)) && !world.profile.has_names();
+            if world.exemptions.grant(Exemption::WipedWhileBootstrapping, is_hopeless && passed > CONVERGED_WITHIN) {
+                return Ok(Ok(()));
+            }
+            return Ok(Err(format!("group {group} is not bootstrapped")));
+        }
+
+        let Some(leader) = world.leader(group) else {
+            // A slow stream can depose a leader at any time, so each election gets the same time limit as the first.
+            let seen = self.leader_seen.get(&group).copied().unwrap_or_default();
+            if passed > seen + LEADER_WITHIN {
+                let what = format!("group {group} has had no leader for {:?}", passed - seen);
+                return Err(Violation::new("a connected majority has a leader within ten election timeouts", what));
+            }
+            if passed > seen + remedies::WAIT && remedies::recover_if_stuck(world, group)? {
+                *self = Self::new(world);
+            }
+            return Ok(Err(format!("group {group} has no leader")));
+        };
+        self.leader_seen.insert(group, passed);
+
+        let configuration = match stable_configuration(world, group, leader) {
+            Ok(configuration) => configuration,
+            Err(why) => return Ok(Err(why)),
+        };
+        if remedies::replace_refused(world, leader, group, &configuration)? {
+            return Ok(Err(format!("group {group} has a member that does not start")));
+        }
+        let is_recovered =
+            world.exemptions.grant(Exemption::OldGroup, world.extensions[REMEDIES].recovered.contains(&group));
+        if !is_recovered && let Err(why) = volumes::are_all_placed(world, group, &configuration) {
+            return Ok(Err(why));
+        }
+
+        let takes_part: Vec<usize> = (takes_part.into_iter())
+            .filter(|&server| configuration.member(world.id_of(server)).is_some())
+            .filter(|&server| !world.exemptions.grant(Exemption::DivergedReplica, world.has_diverged(server, group)))
+            .collect();
+        if let Some(why) = takes_part.iter().find_map(|&server| damage::unrepaired(world, server, group)) {
+            return Ok(Err(why));
+        }
+        if let Some(preferred) = preferred(world, leader, group) {
+            return Ok(Err(format!("group {group}: the leader is server {leader} instead of {preferred}")));
+        }
+
+        let acknowledged = world.history.acknowledged(group);
+        if acknowledged <= *self.proofs.entry(group).or_insert(acknowledged) {
+            world.propose(leader, group, 1)?;
+            return Ok(Err(format!("group {group} has not applied a new command")));
+        }
+
+        if let Err(why) = digests::last_comparison(world, leader, group)? {
+            return Ok(Err(why));
+        }
+        let deadline = world.servers[leader].process.as_ref().map(|it| it.hosts[group].state.timers.deadline());
+        if deadline != Some(Deadline::NEVER) {
+            return Ok(Err(format!("group {group} still has a pending timer: {deadline:?}")));
+        }
+
+        let (last, digest) = world.state(leader, group);
+        for &server in &takes_part {
+            if world.is_witness(server) {
+                let may_keep = !witnesses::need_no_witness(world, group, &configuration);
+                match witnesses::witness_converged(world, server, group, last, may_keep) {
+                    Ok(()) => continue,
+                    Err(why) => return Ok(Err(why)),
+                }
+            }
+
+            let (applied, other) = world.state(server, group);
+            let view = world.invariants[group].view(server);
+            let is_equal = view.is_some_and(|view| view.last.index == last && view.commit == last) && applied == last;
+            if !is_equal {
+                return Ok(Err(format!("group {group}: server {server} is at {applied} of {last}: {view:?}")));
+            }
+            if digest != other {
+                let what = format!("servers {leader} and {server} differ at {applied}");
+                return Err(Violation::new("equal logs produce equal states", what));
+            }
+
+            let epoch = world.servers[server].epoch;
+            // Only members must respond. A request to a removed server can stay pending forever.
+            if let Some(open) = world.history.first_open(server, epoch, Some(group)) {
+                return Ok(Err(format!("{open:?} at server {server} is still pending")));
+            }
+        }
+        Ok(Ok(()))
+    }
+}
+
+/// The group's configuration, provided that no change is in progress and every removed server that could campaign
+/// knows it was removed.
+pub(crate) fn stable_configuration(world: &World, group: usize, leader: usize) -> Result<Arc<Configuration>, String> {
+    let status = |server: usize| world.status_of(server, group);
+    let of_leader = status(leader).ok_or_else(|| format!("server {leader} is down"))?;
+    let configuration = of_leader.configuration.ok_or_else(|| format!("group {group} is not bootstrapped"))?;
+    if configuration.change.is_some() || of_leader.transferring_to.is_some() {
+        return Err(format!("group {group}: a change is in progress"));
+    }
+
+    for server in 0..world.profile.servers {
+        let id = world.id_of(server);
+        let Some(status) = status(server).filter(|_| configuration.member(id).is_none()) else {
+            continue;
+        };
+
+        // A removed server learns of its removal only from members, and it contacts only voters. If none of the
+        // voters it knows is still a member, it requests votes forever.
+        let is_member = |id: ServerId| configuration.member(id).is_some();
+        let Some(own) = status.configuration.filter(|own| own.member(id).is_some()) else {
+            continue;
+        };
+        let is_unaware = world.invariants[group].takes_part(server) && status.removed.is_none();
+        let can_learn = own.is_voter(id) && own.voters().any(is_member);
+        if is_unaware && !world.exemptions.grant(Exemption::RemovedUnawares, !can_learn) {
+            return Err(format!("group {group}: server {server} does not know that it was removed"));
+        }
+    }
+    Ok(configuration)
+}
+
+/// A higher-priority voter to which the leader must transfer leadership.
+pub(crate) fn preferred(world: &World, leader: usize, group: usize) -> Option<usize> {
+    let configuration = world.configuration_of(leader, group)?;
+    let priority = |id| configuration.member(id).filter(|it| !it.is_witness).map_or(Priority::LAST, |it| it.priority);
+    let higher = configuration.voters().filter(|&id| priority(id) > priority(world.id_of(leader)));
+    let runs = |&server: &usize| world.invariants[group].takes_part(server) && !world.has_diverged(server, group);
+    higher.map(server_at).find(runs).filter(|_| world.profile.settings.return_leadership_after.is_some())
+}
