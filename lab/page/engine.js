@@ -33,7 +33,7 @@ export class Engine {
   }
 
   /**
-   * Starts a run at time 0: `{seed, scale, without, group}` as in raft-sim, or `{seed, servers}` for manual control.
+   * Starts a run at time 0: `{seed, with, without, group}` as in raft-sim, or `{seed, servers}` for manual control.
    */
   open(opening) {
     const text = (address, length) => new TextDecoder().decode(this.#bytes(address, length));

@@ -1,4 +1,4 @@
-// Plays a simulator seed: `?seed=N`. Also accepts `&scale=` and `&without=` as printed by raft-sim, `&group=N` and
+// Plays a simulator seed: `?seed=N`. Also accepts `&with=` and `&without=` as printed by raft-sim, `&group=N` and
 // `&mutant=NAME`.
 
 import { html } from '../draw/dom.js';
@@ -85,10 +85,10 @@ function form({ go, query }, groups) {
 export async function playSeed(page) {
   const { player, query } = page;
   const mutant = mutantOf(query, 'mutant');
-  const [seed, scale, without] = ['seed', 'scale', 'without'].map((name) => query.get(name));
+  const [seed, forced, without] = ['seed', 'with', 'without'].map((name) => query.get(name));
   const run = new Run(await Engine.load(mutant ?? 'seeds'), {
     seed,
-    scale,
+    with: forced,
     without,
     group: Number(query.get('group') ?? 1),
   });

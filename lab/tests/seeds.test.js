@@ -31,7 +31,7 @@ async function compare(page, ...words) {
 labTest(`the URLs that raft-sim prints reproduce its trace hashes for ${SEEDS} seeds`, async (t) => {
   const page = await openLab(t, '');
   for (let seed = 0; seed < SEEDS; seed++) await compare(page, '--seed', String(seed));
-  await compare(page, '--seed', String(2n ** 64n - 1n), '--long-links', '--without', 'groups,network');
+  await compare(page, '--seed', String(2n ** 64n - 1n), '--long-links', '--upgrades', '--without', 'groups,network');
   await shown(page);
   await checkLayout(page, 'seed');
 });
@@ -60,8 +60,8 @@ labTest('an invalid URL produces an error that lists the valid values', async (t
   const page = await openLab(t, '');
   for (const [query, text] of Object.entries({
     'seed=<b>': /whole number below 2\^64, not "<b>"/,
-    'seed=1&group=9': /only has groups 1 to/,
-    'seed=1&scale=huge': /many-groups or long-links/,
+    'seed=1&group=999': /only has groups 1 to/,
+    'seed=1&with=huge': /the features are many-groups, groups, long-links/,
     'seed=1&mutant=../x': /rules to break are/,
     'tour=99': /steps 1 to 13/,
     'play=2': /3 to 7 servers/,

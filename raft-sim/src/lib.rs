@@ -14,7 +14,7 @@
 //! | `faults`, `scenarios` | Injected faults and operator actions |
 //! | `checkers` | Safety and liveness checks |
 //! | `exemptions` | Known limitations that the checkers tolerate |
-//! | `run` | A seed's profile, trace and report |
+//! | `run` | A seed's features, profile, trace and report |
 //! | `calls` | Records state machine calls, for testing an application's state machine |
 //! | `workload` | Lets an application propose its own commands |
 //! | `interactive` | Lets a user watch and control a run (docs/internals/lab.md) |
@@ -47,9 +47,9 @@ pub use exemptions::Exemption;
 pub use faults::schedule::Fault;
 pub use interactive::{Act, InteractiveRun, Scene};
 pub use run::coverage::Coverage;
+pub use run::features::{Feature, Features, Pairs};
 pub use run::options::Options;
 pub use run::panics::catching;
-pub use run::profile::Scale;
 pub use run::report::{Failure, Report, address, record, run, run_workload, shrink};
 pub use run::shrink::Reduction;
 pub use workload::{Observation, Workload};

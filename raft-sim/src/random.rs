@@ -3,7 +3,7 @@
 //! `fastrand` generates a `usize` differently on 32-bit and 64-bit targets. Because a seed must produce the same run in
 //! WebAssembly, this wrapper always generates 64 bits.
 
-use std::ops::{Deref, DerefMut, RangeBounds};
+use std::ops::{Deref, DerefMut, Range, RangeBounds};
 use std::time::Duration;
 
 /// A wrapper around `fastrand::Rng` that overrides the methods that depend on the width of `usize`.
@@ -30,6 +30,11 @@ impl Rng {
     pub(crate) fn choice<I: ExactSizeIterator>(&mut self, mut items: I) -> Option<I::Item> {
         let length = Some(items.len()).filter(|length| *length > 0)?;
         items.nth(self.usize(..length))
+    }
+
+    /// Returns a random duration in this range of milliseconds.
+    pub(crate) fn millis(&mut self, range: Range<u64>) -> Duration {
+        Duration::from_millis(self.0.u64(range))
     }
 
     /// Returns a random delay of less than twice `mean`, in whole microseconds.

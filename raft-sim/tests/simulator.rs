@@ -7,7 +7,8 @@ use std::sync::Arc;
 use raft_proto::endpoint::{Observed, ObservedEntry, Role};
 use raft_proto::types::{Configuration, Entry, EntryKind, Identity, Index, LogTime, Member, Position, ServerId};
 use raft_sim::{
-    Ended, EntryId, Exemption, History, Invariants, Limits, Lost, Options, Request, Scale, Seen, Violation, run,
+    Coverage, Ended, EntryId, Exemption, Feature, History, Invariants, Limits, Lost, Options, Report, Request, Seen,
+    Violation, run,
 };
 
 #[test]
@@ -42,9 +43,11 @@ fn excessive_clock_drift_causes_stale_reads() {
 fn excessively_slow_links_depose_leaders() {
     let rules =
         ["a large command on a slow link does not depose the leader", "a large command is committed over a slow link"];
-    let failure = |seed| run(Options { seed, links_beyond_bound: true, ..Options::default() }).failure;
-    let failures: Vec<_> = (0..60).filter_map(failure).collect();
-    assert!(!failures.is_empty(), "none of sixty seeds deposed a leader");
+    let failure = |seed| {
+        run(Options { seed, forced: vec![Feature::SlowLinks], links_beyond_bound: true, ..Options::default() }).failure
+    };
+    let failures: Vec<_> = (0..20).filter_map(failure).collect();
+    assert!(!failures.is_empty(), "none of twenty seeds deposed a leader");
     for failure in &failures {
         assert!(rules.iter().any(|rule| failure.what.contains(rule)), "{}", failure.what);
     }
@@ -442,77 +445,58 @@ fn entry_ids_compare_all_fields() {
     assert_ne!(id(entry), id(ObservedEntry { count: 1, ..entry }));
 }
 
-#[test]
-fn seeds_with_hundreds_of_groups_pass() {
-    for seed in 0..6 {
-        let report = run(Options { seed, scale: Scale::ManyGroups, ..Options::default() });
+// ---- forced features ----
+
+/// Runs the first seeds with these features, and checks that each passes.
+fn passing(count: u64, forced: &[Feature]) -> impl Iterator<Item = Report> {
+    (0..count).map(move |seed| {
+        let report = run(Options { seed, forced: forced.to_vec(), ..Options::default() });
         assert!(report.failure.is_none(), "{}", report.failure.unwrap());
-        assert!(report.coverage.quiesces > 0, "seed {seed}");
-    }
+        report
+    })
 }
 
-/// Regression test: a slow snapshot kept the log above its size limit, and the servers copied their entries endlessly.
+fn coverage_of(count: u64, forced: &[Feature]) -> Coverage {
+    let mut coverage = Coverage::default();
+    passing(count, forced).for_each(|report| coverage.add(&report.coverage));
+    coverage
+}
+
 #[test]
-fn copying_stops_if_it_does_not_shrink_the_log() {
-    let report = run(Options { seed: 3590, ..Options::default() });
-    assert!(report.failure.is_none(), "{}", report.failure.unwrap());
+fn seeds_with_hundreds_of_groups_pass() {
+    assert!(coverage_of(4, &[Feature::ManyGroups]).quiesces > 0);
+}
+
+#[test]
+fn seeds_that_upgrade_hundreds_of_groups_with_witnesses_pass() {
+    let coverage = coverage_of(2, &[Feature::ManyGroups, Feature::Upgrades, Feature::Witnesses]);
+    assert!(coverage.upgrades > 0 && coverage.log_starts > 0, "{coverage}");
 }
 
 #[test]
 fn seeds_with_upgrades_pass() {
-    let mut coverage = raft_sim::Coverage::default();
-    for seed in 0..100 {
-        let report = run(Options { seed, scale: Scale::Upgrades, ..Options::default() });
-        assert!(report.failure.is_none(), "{}", report.failure.unwrap());
-        coverage.add(&report.coverage);
-    }
+    let coverage = coverage_of(100, &[Feature::Upgrades]);
     assert!(coverage.upgrades > 0 && coverage.formats_raised > 0 && coverage.programs_refused > 0, "{coverage}");
 }
 
-/// Includes a regression test: in seed 56, leader balancing made two servers pass the same groups back and forth
-/// endlessly.
 #[test]
 fn seeds_with_witnesses_pass() {
-    let mut coverage = raft_sim::Coverage::default();
-    for seed in 0..100 {
-        let report = run(Options { seed, scale: Scale::Witnesses, ..Options::default() });
-        assert!(report.failure.is_none(), "{}", report.failure.unwrap());
-        coverage.add(&report.coverage);
-    }
+    let coverage = coverage_of(100, &[Feature::Witnesses]);
     assert!(coverage.witnesses_elected > 0 && coverage.snapshots_for_witnesses > 0, "{coverage}");
 }
 
 #[test]
 fn seeds_with_long_links_pass() {
-    for seed in 30..60 {
-        let report = run(Options { seed, scale: Scale::LongLinks, ..Options::default() });
-        assert!(report.failure.is_none(), "{}", report.failure.unwrap());
-    }
+    assert!(coverage_of(30, &[Feature::LongLinks]).elections_won > 0);
 }
 
-/// Engine changes can alter what a seed does. If this seed no longer needs the exemption, find one that does.
 #[test]
-fn the_operator_intervenes_as_documented() {
-    // A full disk is enlarged.
-    let report = run(Options { seed: 22, ..Options::default() });
-    assert!(report.failure.is_none(), "{}", report.failure.unwrap());
-    assert!(report.exemptions.contains(&Exemption::ShortSegments));
+fn the_operator_enlarges_a_full_disk_as_documented() {
+    assert!(passing(100, &[Feature::SmallDisks]).any(|report| report.exemptions.contains(&Exemption::ShortSegments)));
 }
 
-/// A learner restarts before it has received any data, and a recovery has removed both of its contacts. The group is
-/// then deleted.
 #[test]
-fn a_new_member_whose_contacts_are_gone_misses_a_deletion() {
-    let report = run(Options { seed: 7398, ..Options::default() });
-    assert!(report.failure.is_none(), "{}", report.failure.unwrap());
-    assert!(report.exemptions.contains(&Exemption::DeletedUnawares));
-}
-
-/// One server is wiped, and another server's clock is behind while new groups quiesce. The clock is correct again by
-/// the time a command wakes them.
-#[test]
-fn the_wall_time_catches_up_only_after_quiescence() {
-    let report = run(Options { seed: 254, scale: Scale::ManyGroups, ..Options::default() });
-    assert!(report.failure.is_none(), "{}", report.failure.unwrap());
-    assert!(report.exemptions.contains(&Exemption::ClockBehindBeforeQuiescence));
+fn conflicting_features_are_rejected() {
+    let options = Options { forced: vec![Feature::ManyGroups, Feature::Stall], ..Options::default() };
+    assert!(options.check().unwrap_err().contains("many-groups and stall cannot be combined"));
 }

@@ -9,7 +9,7 @@
 use std::cell::RefCell;
 
 use raft_proto::types::Time;
-use raft_sim::{Act, InteractiveRun, Options, Scale, Scene};
+use raft_sim::{Act, InteractiveRun, Options, Scene};
 use serde::Deserialize;
 
 #[link(wasm_import_module = "page")]
@@ -37,7 +37,7 @@ enum Request {
 #[derive(Deserialize)]
 struct Opening {
     seed: String,
-    scale: Option<String>,
+    with: Option<String>,
     without: Option<String>,
     servers: Option<usize>,
     group: Option<usize>,
@@ -57,20 +57,10 @@ impl Opening {
     }
 
     fn of_seed(self, seed: u64) -> Result<InteractiveRun, String> {
-        let scale = match self.scale.as_deref() {
-            None => Scale::Usual,
-            Some("many-groups") => Scale::ManyGroups,
-            Some("long-links") => Scale::LongLinks,
-            Some("witnesses") => Scale::Witnesses,
-            Some("upgrades") => Scale::Upgrades,
-            Some(other) => {
-                return Err(format!("the scale must be upgrades, witnesses, many-groups or long-links, not {other:?}"));
-            }
-        };
-
+        let forced = self.with.iter().flat_map(|list| list.split(',')).map(str::parse).collect::<Result<_, _>>()?;
         let names = self.without.iter().flat_map(|list| list.split(','));
         let reductions = names.map(str::parse).collect::<Result<_, _>>()?;
-        let options = Options { seed, scale, reductions, ..Options::default() };
+        let options = Options { seed, forced, reductions, ..Options::default() };
         InteractiveRun::of_seed(&options, self.group.unwrap_or(1).wrapping_sub(1))
     }
 }

@@ -4,14 +4,15 @@
 //!   rerunning them without the features that the failure does not depend on.
 //! - `raft-sim --seed X [--trace] [--without FEATURE,...]` runs one seed. `--trace` prints every step.
 //!
-//! Both forms accept `--many-groups`, `--long-links`, `--witnesses` or `--upgrades`.
+//! Each seed picks a random subset of the features. In both forms, `--FEATURE` forces one on: for example,
+//! `--witnesses --upgrades --many-groups`.
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use raft_sim::{Coverage, Exemption, Options, Report, Scale, address, run, shrink};
+use raft_sim::{Coverage, Exemption, Feature, Options, Pairs, Report, address, run, shrink};
 
 /// The parsed command line.
 struct Arguments {
@@ -30,13 +31,13 @@ fn main() -> ExitCode {
             eprintln!(
                 "usage: raft-sim --seeds N [--from S] [--threads T] | raft-sim --seed X [--trace] [--without FEATURE,...]"
             );
-            eprintln!("       both forms accept --many-groups, --long-links, --witnesses or --upgrades");
+            eprintln!("       both forms accept --FEATURE to force a feature on, such as --witnesses --upgrades");
             return ExitCode::from(2);
         }
     };
 
     if arguments.is_single {
-        let Options { seed, scale, reductions, .. } = &arguments.options;
+        let Options { seed, forced, reductions, .. } = &arguments.options;
         let report = run(arguments.options.clone());
         println!("seed {seed}: {} steps, trace hash {:016x}", report.steps, report.trace_hash);
         if let Some(failure) = &report.failure {
@@ -45,8 +46,9 @@ fn main() -> ExitCode {
         }
 
         print!("{}", report.coverage);
+        println!("features: {:?}", report.features);
         println!("exemptions: {:?}", report.exemptions);
-        println!("to view this run, start `make lab` and open {}", address(*seed, *scale, reductions));
+        println!("to view this run, start `make lab` and open {}", address(*seed, forced, reductions));
         return ExitCode::SUCCESS;
     }
 
@@ -74,14 +76,16 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
                 arguments.options.seed = number()?;
                 arguments.is_single = true;
             }
-            "--many-groups" => arguments.options.scale = Scale::ManyGroups,
-            "--long-links" => arguments.options.scale = Scale::LongLinks,
-            "--upgrades" => arguments.options.scale = Scale::Upgrades,
-            "--witnesses" => arguments.options.scale = Scale::Witnesses,
+
             "--trace" => arguments.options.trace = true,
-            other => return Err(format!("unknown argument {other}")),
+            other => {
+                let name = other.strip_prefix("--").ok_or_else(|| format!("unknown argument {other}"))?;
+                arguments.options.forced.push(name.parse()?);
+            }
         }
     }
+
+    arguments.options.check()?;
     Ok(arguments)
 }
 
@@ -89,11 +93,12 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
 #[allow(clippy::disallowed_methods, reason = "measures throughput; the simulation never sees this clock")]
 fn many(arguments: &Arguments) -> ExitCode {
     let begin = Instant::now();
-    let Options { seed: first, scale, .. } = arguments.options;
+    let first = arguments.options.seed;
     let end = first.saturating_add(arguments.count);
     let next = AtomicU64::new(first);
     let (reports, received) = mpsc::channel::<Report>();
     let (mut coverage, mut steps, mut done, mut failed) = (Coverage::default(), 0, 0_u64, Vec::new());
+    let mut pairs = Pairs::default();
     let mut simulated = Duration::ZERO;
     let mut exempted = vec![Vec::new(); Exemption::ALL.len()];
 
@@ -103,7 +108,7 @@ fn many(arguments: &Arguments) -> ExitCode {
             scope.spawn(move || {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= end || reports.send(run(Options { seed, scale, ..Options::default() })).is_err() {
+                    if seed >= end || reports.send(run(Options { seed, ..arguments.options.clone() })).is_err() {
                         return;
                     }
                 }
@@ -113,6 +118,7 @@ fn many(arguments: &Arguments) -> ExitCode {
 
         for report in received {
             coverage.add(&report.coverage);
+            pairs.add(report.features);
             for &exemption in &report.exemptions {
                 exempted[exemption as usize].push(report.seed);
             }
@@ -140,6 +146,7 @@ fn many(arguments: &Arguments) -> ExitCode {
     for never in coverage.never() {
         println!("NEVER REACHED: {never}");
     }
+    print_missing(&pairs);
     for (exemption, seeds) in Exemption::ALL.iter().zip(exempted) {
         let rare = if (1..=5).contains(&seeds.len()) { format!(": {seeds:?}") } else { String::new() };
         println!(
@@ -162,6 +169,19 @@ fn many(arguments: &Arguments) -> ExitCode {
     failed.sort_unstable();
     println!("{} failed: {failed:?}", failed.len());
     ExitCode::FAILURE
+}
+
+/// Lists the pairs of features that never ran together, separating those that cannot from those that could have.
+fn print_missing(pairs: &Pairs) {
+    for (label, is_conflict) in [("cannot be combined", true), ("NEVER TOGETHER", false)] {
+        for &feature in Feature::ALL {
+            let others = pairs.missing(feature).filter(|&other| feature.conflicts_with(other) == is_conflict);
+            let names = Vec::from_iter(others.map(|other| other.to_string()));
+            if !names.is_empty() {
+                println!("{label}: {feature} with {}", names.join(", "));
+            }
+        }
+    }
 }
 
 fn rate(steps: u64, begin: Instant) -> f64 {

@@ -17,7 +17,7 @@ use crate::cluster::{Checked, World, group_at, group_id, server_id};
 use crate::exemptions::Exemption;
 use crate::faults::damage;
 use crate::faults::moments::Moment;
-use crate::run::profile::Scale;
+use crate::run::features::Feature;
 use crate::run::trace::Kind;
 use crate::scenarios::upgrades::ALL_VERSIONS;
 
@@ -55,7 +55,7 @@ pub(crate) fn check_observed(world: &mut World, server: usize, was_ready: bool) 
     if let Some(process) = &mut world.servers[server].process {
         process.endpoint.take_changed(&mut changed);
     }
-    if world.profile.scale != Scale::ManyGroups || !was_ready {
+    if !world.profile.features.has(Feature::ManyGroups) || !was_ready {
         changed = (0..world.profile.groups).map(group_id).collect();
     }
 
@@ -226,7 +226,7 @@ pub(crate) fn check_message(world: &mut World, server: usize, to: usize, group: 
         return Ok(());
     }
     // Only sample this check, because it reads the entire log of all groups.
-    if world.profile.scale == Scale::ManyGroups && world.rng.usize(..world.profile.groups) > 0 {
+    if world.profile.features.has(Feature::ManyGroups) && world.rng.usize(..world.profile.groups) > 0 {
         return Ok(());
     }
     check_synced(world, server, group, term, is_vote, through)

@@ -2,7 +2,7 @@
 //! time, and some cancel one. The remaining timers expire only on ticks.
 //!
 //! Because timers are part of the state, all replicas must expire the same timers on the same tick. In addition, ticks
-//! must never arrive early, and no timers may remain after fault injection stops (see `checkers/liveness.rs`).
+//! must never arrive early, and no timers may remain after fault injection stops (see `checkers/convergence.rs`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -170,28 +170,6 @@ pub(crate) struct SmallDisks {
 }
 
 impl Attacks {
-    /// Generates the attacks for a seed.
-    pub(crate) fn new(rng: &mut Rng, faults_end: Duration) -> Self {
-        let one_in = |rng: &mut Rng, of: u8| rng.u8(..of) == 0;
-        let until = u64::try_from(faults_end.as_millis()).unwrap_or(u64::MAX);
-        // Use a copy of the generator so that the seed's other random values are unchanged.
-        let mut mistakes = rng.clone().fork();
-        let mistake = [Mistake::RemoveLiving, Mistake::DemoteLiving, Mistake::TransferToDead][mistakes.usize(..3)];
-
-        Self {
-            clocks: if one_in(rng, 2) { Clocks::WithinBound } else { Clocks::Alike },
-            lease_interval: one_in(rng, 2).then(|| Duration::from_millis(rng.u64(2..30))),
-            shape_interval: one_in(rng, 4).then(|| Duration::from_millis(rng.u64(400..3_000))),
-            ambushes: if one_in(rng, 2) { rng.u8(1..12) } else { 0 },
-            quorum_loss_at: one_in(rng, 2).then(|| Duration::from_millis(rng.u64(1_500..until.max(1_600)))),
-            stall: one_in(rng, 4).then(|| if rng.bool() { Shape::Star } else { Shape::Chain }),
-            mistake: one_in(&mut mistakes, 4).then_some(mistake),
-            // Use a copy of the generator so that the seed's other random values are unchanged.
-            careless_clients: one_in(&mut rng.clone().fork(), 2),
-            ..Self::default()
-        }
-    }
-
     /// Picks the ambush for a moment, if any.
     pub(crate) fn ambush(&self, moment: Moment, rng: &mut Rng) -> Option<Ambush> {
         // Recovery is the most frequent moment. If every recovery crashed, servers would never reach any other moment.

@@ -56,8 +56,9 @@ impl InteractiveRun {
     ///
     /// # Errors
     ///
-    /// Fails if the group does not exist.
+    /// Fails if the forced features conflict, or if the group does not exist.
     pub fn of_seed(options: &Options, group: usize) -> Result<Self, String> {
+        options.check()?;
         let world = script::world_of(options, TAIL_LINES);
         if group >= world.profile.groups {
             return Err(format!("seed {} only has groups 1 to {}", options.seed, world.profile.groups));
@@ -75,9 +76,7 @@ impl InteractiveRun {
         if !(1..=MAX_INITIAL_SERVERS).contains(&servers) {
             return Err(format!("a cluster must have 1 to {MAX_INITIAL_SERVERS} servers, not {servers}"));
         }
-        let (options, mut rng) = (Options { seed, ..Options::default() }, Rng::with_seed(seed));
-        // Start from the same point in the random stream as a seeded run.
-        Profile::new(&mut rng);
+        let (options, rng) = (Options { seed, ..Options::default() }, Rng::with_seed(seed));
         let mut world = World::new(&options, Profile::by_hand(servers), [rng.clone(), rng], TAIL_LINES);
         world.wall_clocks.set_right();
         world.invariants[0].waits_for_harm = true;

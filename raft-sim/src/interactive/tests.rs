@@ -95,6 +95,6 @@ fn an_invalid_action_is_rejected_with_a_reason() {
     assert!(interactive.act(Act::Kill { server: 0 }).unwrap_err().contains("ID must be between 1 and 8"));
     assert!(interactive.act(Act::Pause { server: 4 }).unwrap_err().contains("is not running"));
     assert!(InteractiveRun::of_seed(&Options::default(), 0).unwrap().act(write(1, 1)).is_err());
-    assert!(InteractiveRun::of_seed(&Options::default(), 5).is_err());
+    assert!(InteractiveRun::of_seed(&Options::default(), 300).is_err());
     assert!(InteractiveRun::by_hand(0, 8).is_err());
 }

@@ -1,6 +1,6 @@
 //! Options for a simulator run.
 
-use super::profile::Scale;
+use super::features::Feature;
 use super::shrink::Reduction;
 
 /// What to run, and how much to print.
@@ -8,8 +8,8 @@ use super::shrink::Reduction;
 pub struct Options {
     /// The seed, which determines every random choice in the run.
     pub seed: u64,
-    /// The kind of cluster to simulate.
-    pub scale: Scale,
+    /// The features to enable, in addition to those that the seed picks.
+    pub forced: Vec<Feature>,
     /// The features to disable.
     pub reductions: Vec<Reduction>,
     /// Print every step as it happens.
@@ -22,4 +22,20 @@ pub struct Options {
     pub records_calls: bool,
     /// The run includes a workload, and the group may lose its quorum.
     pub has_workload: bool,
+}
+
+impl Options {
+    /// Checks that a run can include all forced features.
+    ///
+    /// # Errors
+    ///
+    /// Fails if two of them conflict.
+    pub fn check(&self) -> Result<(), String> {
+        for (at, one) in self.forced.iter().enumerate() {
+            if let Some(other) = self.forced[at..].iter().find(|other| one.conflicts_with(**other)) {
+                return Err(format!("{one} and {other} cannot be combined in one run; force only one of them"));
+            }
+        }
+        Ok(())
+    }
 }

@@ -6,13 +6,13 @@ use std::time::Duration;
 use super::coverage::Coverage;
 use super::options::Options;
 use super::panics::catching;
-use super::profile::Scale;
 use super::shrink::{self, Reduction};
 use crate::calls::Calls;
 use crate::checkers::violation::Violation;
 use crate::cluster::World;
 use crate::cluster::workload::Guest;
 use crate::exemptions::Exemption;
+use crate::run::features::{Feature, Features};
 use crate::run::script;
 use crate::scenarios::lineages;
 use crate::workload::Workload;
@@ -31,6 +31,8 @@ pub struct Report {
     pub simulated: Duration,
     /// A hash of all steps. It is the same for every run of the seed.
     pub trace_hash: u64,
+    /// The features that the run included, except for those whose scenario never took place.
+    pub features: Features,
     /// How often rare events happened.
     pub coverage: Coverage,
     /// The known limitations that the run encountered.
@@ -40,11 +42,14 @@ pub struct Report {
 }
 
 /// Returns the URL at which the web page served by `make lab` replays a run.
-pub fn address(seed: u64, scale: Scale, reductions: &[Reduction]) -> String {
-    let scale = scale.argument().replace(" --", "&scale=");
-    let names: Vec<_> = reductions.iter().map(Reduction::to_string).collect();
-    let without = if names.is_empty() { String::new() } else { format!("&without={}", names.join(",")) };
-    format!("http://localhost:8000/?seed={seed}{scale}{without}")
+pub fn address(seed: u64, forced: &[Feature], reductions: &[Reduction]) -> String {
+    format!("http://localhost:8000/?seed={seed}{}{}", list("&with=", ",", forced), list("&without=", ",", reductions))
+}
+
+/// Joins `items` after a prefix. The result is empty if there are no items.
+fn list(prefix: &str, separator: &str, items: &[impl ToString]) -> String {
+    let names = Vec::from_iter(items.iter().map(ToString::to_string));
+    if names.is_empty() { String::new() } else { format!("{prefix}{}", names.join(separator)) }
 }
 
 /// A seed that failed.
@@ -52,8 +57,8 @@ pub fn address(seed: u64, scale: Scale, reductions: &[Reduction]) -> String {
 pub struct Failure {
     /// The seed.
     pub seed: u64,
-    /// What kind of cluster the run had.
-    pub scale: Scale,
+    /// The features that were forced.
+    pub forced: Vec<Feature>,
     /// The features that were disabled.
     pub reductions: Vec<Reduction>,
     /// The profile of the run.
@@ -72,11 +77,10 @@ impl fmt::Display for Failure {
         writeln!(
             f,
             "to view this run, start `make lab` and open {}",
-            address(self.seed, self.scale, &self.reductions)
+            address(self.seed, &self.forced, &self.reductions)
         )?;
-        write!(f, "to reproduce with a full trace: raft-sim --seed {}{} --trace", self.seed, self.scale.argument())?;
-        let names: Vec<_> = self.reductions.iter().map(Reduction::to_string).collect();
-        if names.is_empty() { Ok(()) } else { write!(f, " --without {}", names.join(",")) }
+        let (forced, without) = (list(" --", " --", &self.forced), list(" --without ", ",", &self.reductions));
+        write!(f, "to reproduce with a full trace: raft-sim --seed {}{forced}{without} --trace", self.seed)
     }
 }
 
@@ -89,13 +93,21 @@ pub fn run(options: Options) -> Report {
 /// Reruns a failing seed repeatedly, disabling one more feature each time. Returns the failure of the smallest run that
 /// violates the same rule.
 pub fn shrink(report: &Report) -> Option<Failure> {
-    let (seed, failure) = (report.seed, report.failure.as_ref()?);
-    let scale = failure.scale;
-    let kept = shrink::shrink(&failure.what, report.steps, |reductions| {
-        let report = run_once(&Options { seed, scale, reductions: reductions.to_vec(), ..Options::default() }, 0);
+    let failure = report.failure.as_ref()?;
+    let original = Options {
+        seed: report.seed,
+        forced: failure.forced.clone(),
+        reductions: failure.reductions.clone(),
+        ..Options::default()
+    };
+    let reduced =
+        |more: &[Reduction]| Options { reductions: [&original.reductions, more].concat(), ..original.clone() };
+
+    let kept = shrink::shrink(&failure.what, report.steps, Features::choose(&original).iter(), |reductions| {
+        let report = run_once(&reduced(reductions), 0);
         report.failure.map(|failure| (failure.what, report.steps))
     });
-    run(Options { seed, scale, reductions: kept, ..Options::default() }).failure
+    run(reduced(&kept)).failure
 }
 
 /// Runs a single-group cluster and returns the state machine calls, for replay against an application's state machine.
@@ -144,7 +156,7 @@ fn run_world(options: &Options, world: &mut World, guest: Option<Guest<'_>>) -> 
 
     let failure = what.map(|what| Failure {
         seed,
-        scale: options.scale,
+        forced: options.forced.clone(),
         reductions: reductions.to_vec(),
         options: format!("{:?}", world.profile),
         what,
@@ -157,8 +169,24 @@ fn run_world(options: &Options, world: &mut World, guest: Option<Guest<'_>>) -> 
         steps: world.steps,
         simulated,
         trace_hash: world.trace.hash(),
+        features: world.profile.features.filter(|feature| took_place(feature, &world.coverage)),
         coverage: world.coverage,
         exemptions: world.exemptions.used(),
         failure,
     }
+}
+
+/// Whether a feature had an effect. A scenario is skipped if the cluster is not suitable when its turn comes.
+fn took_place(feature: Feature, coverage: &Coverage) -> bool {
+    let count = match feature {
+        Feature::QuorumLoss => coverage.quorum_losses,
+        Feature::CorruptState => coverage.states_corrupted,
+        Feature::Stall => coverage.stalls,
+        Feature::Mistake => coverage.mistakes,
+        Feature::Laggard => coverage.servers_left_behind,
+        Feature::SlowLinks => coverage.slow_links,
+        Feature::Limits => coverage.limits_lowered,
+        _ => return true,
+    };
+    count > 0
 }

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use super::profile::{Profile, Scale};
-use super::shrink::Reduction;
+use super::profile::Profile;
 use crate::checkers::invariants::Invariants;
 use crate::checkers::liveness;
 use crate::checkers::liveness::Liveness;
@@ -20,6 +19,7 @@ use crate::faults::unknown_peers::Intruders;
 use crate::faults::wall_clocks::WallTimes;
 use crate::faults::{attacks, damage, full_disks, injection, unknown_peers};
 use crate::random::Rng;
+use crate::run::features::Feature;
 use crate::run::options::Options;
 use crate::scenarios::administration::Administration;
 use crate::scenarios::digests::Digests;
@@ -27,7 +27,7 @@ use crate::scenarios::exhaustion::Exhaustion;
 use crate::scenarios::full_voter::FullVoter;
 use crate::scenarios::laggard::Laggard;
 use crate::scenarios::limits::ChangedLimits;
-use crate::scenarios::lineages::{Lineages, Sequel};
+use crate::scenarios::lineages::Lineages;
 use crate::scenarios::mistakes::OperatorMistake;
 use crate::scenarios::misuse::Misuse;
 use crate::scenarios::quiescence::QuiescentCut;
@@ -41,84 +41,29 @@ use crate::scenarios::{administration, digests, operators, quorum, upgrades, vol
 
 /// Creates the world for a seed and schedules its first events. The trace keeps its last `keep` records.
 pub(crate) fn world_of(options: &Options, keep: usize) -> World {
-    let stream = |name: u64| Rng::with_seed(options.seed ^ name);
+    // Use a different stream than the one that generated the feature's parameters.
+    let stream = |feature: Feature| feature.rng(options.seed.rotate_left(16) ^ 1);
     let mut rng = Rng::with_seed(options.seed);
-    let mut attack_rng = stream(0x6174_7461_636b);
-    let mut witness_rng = stream(0x77_6974_6e65_7373);
-    let has_witnesses = options.scale == Scale::Witnesses || options.scale != Scale::Usual && witness_rng.u8(..3) == 0;
+    let profile = Profile::new(options, &mut rng);
+    let mut world = World::new(options, profile, [rng, stream(Feature::Ambushes)], keep);
 
-    let mut profile = Profile::new(&mut rng);
-    if has_witnesses {
-        profile = profile.with_three_at_least();
-    }
-    profile = profile.with_attacks(&mut attack_rng);
-    profile = profile.with_digests(&mut stream(0x6469_6765_7374));
-    profile = profile.with_extras(stream);
-    let mut damage_rng = stream(0x666c_6970);
-    profile = profile.with_flipped_bits(&mut damage_rng);
-    let mut unknown_peer_rng = stream(0x7374_7261_6e67);
-    profile = profile.with_unknown_peers(&mut unknown_peer_rng);
-    let mut limit_rng = stream(0x6c69_6d69_7473);
-    profile = profile.with_changed_limits(&mut limit_rng);
-    profile = profile.with_deadlines(&mut stream(0x6465_6164));
-    profile = profile.with_quiesces(&mut stream(0x7265_7374));
-    let mut administration_rng = stream(0x61_646d_696e);
-    profile = profile.with_administration(&mut administration_rng);
-    profile = profile.at_scale(options.scale, &mut stream(0x73_6361_6c65));
-    profile = profile.with_rot(&mut damage_rng);
-
-    if options.clocks_beyond_bound {
-        profile = profile.with_clocks_beyond_the_bound();
-    }
-    if options.links_beyond_bound {
-        profile.attacks.link_rate = profile.attacks.link_rate.map(|rate| rate / 16);
-    }
-    if options.records_calls {
-        profile = profile.for_a_state_machine();
-    }
-    if options.has_workload && options.seed % 2 == 1 {
-        profile.attacks.quorum_loss_at = Some(profile.faults_end / 2);
-    }
-
-    let mut volume_rng = stream(0x766f_6c75_6d65);
-    let is_usual = options.scale.is_small() && !options.clocks_beyond_bound && !options.links_beyond_bound;
-    if is_usual && !options.records_calls && !options.reductions.contains(&Reduction::LostVolumes) {
-        profile = profile.with_lost_volumes(&mut volume_rng);
-    }
-    if is_usual && !options.records_calls {
-        profile = profile.with_small_disks(&mut stream(0x73_6d61_6c6c));
-    }
-    if has_witnesses {
-        profile = profile.with_witnesses(&mut witness_rng);
-    }
-
-    for reduction in &options.reductions {
-        reduction.apply(&mut profile);
-    }
-    profile.settings.revision_floor = Sequel::of(options).revision_floor();
-
-    let is_scripted = options.records_calls || options.has_workload;
-    let may_have_clients = is_usual && !is_scripted && !options.reductions.contains(&Reduction::RemoteClients);
-    profile.may_refuse = profile.other_members;
-
-    let mut world = World::new(options, profile, [rng, attack_rng], keep);
     let World { profile, extensions, .. } = &mut world;
     extensions.add(QuorumLoss);
-    extensions.add(Damage::new(damage_rng));
+    extensions.add(Damage::new(stream(Feature::FlippedBits)));
     extensions.add(Ambushes);
     if profile.has_names() {
-        extensions.add(Volumes::new(profile.initial, volume_rng));
+        extensions.add(Volumes::new(profile.initial, stream(Feature::LostVolumes)));
     }
-    if options.scale == Scale::Upgrades {
-        extensions.add(Programs::new(stream(0x7570_6772_6164)));
+    if profile.features.has(Feature::Upgrades) {
+        extensions.add(Programs::new(stream(Feature::Upgrades)));
     }
     if profile.attacks.intrusion_interval.is_some() {
-        extensions.add(Intruders::new(unknown_peer_rng));
+        extensions.add(Intruders::new(stream(Feature::Intruders)));
     }
-    extensions.add(Administration::new(administration_rng));
+    extensions.add(Administration::new(stream(Feature::Administration)));
     extensions.add(Remedies::default());
     extensions.add(SessionClients::new(profile));
-    extensions.add(RemoteClients::new(stream(0x7265_6d6f_7465), may_have_clients));
+    extensions.add(RemoteClients::new(stream(Feature::RemoteClients), profile.features.has(Feature::RemoteClients)));
     extensions.add(Digests::new(profile.groups));
     extensions.add(Lineages::default());
     extensions.add(WallTimes::default());
@@ -130,7 +75,7 @@ pub(crate) fn world_of(options: &Options, keep: usize) -> World {
         Box::new(QuiescentCut::default()),
         Box::new(OperatorMistake::default()),
         Box::new(SlowLinks::default()),
-        Box::new(ChangedLimits::new(limit_rng)),
+        Box::new(ChangedLimits::new(stream(Feature::Limits))),
         Box::new(Exhaustion::default()),
     ]));
 

@@ -6,149 +6,48 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use super::profile::Profile;
-use crate::faults::moments::Clocks;
 use crate::faults::schedule::Fault;
-use crate::network::NetworkProfile;
+use crate::run::features::Feature;
 
-/// A feature that can be disabled in a run.
+/// Something that can be removed from a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reduction {
+    /// A feature, and those that build on it.
+    Feature(Feature),
     /// Faults of one kind.
     Fault(Fault),
-    /// Lost, duplicated, delayed and fragmented messages.
-    Network,
-    /// All groups but the first.
-    Groups,
-    /// Operator requests, and therefore membership changes.
-    Operators,
-    /// Consistency checks, and corrupted states.
-    Digests,
-    /// State machine timers.
-    Timers,
-    /// Stopping and deleting groups, and changing settings.
-    Administration,
-    /// Bit flips on disk.
-    FlippedBits,
-    /// Batching several events into one iteration.
-    Gathering,
-    /// Clock drift.
-    Drift,
-    /// Partitions of known shapes.
-    Shapes,
-    /// Faults at chosen moments.
-    Ambushes,
-    /// Permanent quorum loss.
-    QuorumLoss,
-    /// The partition that persists after fault injection ends.
-    Stall,
-    /// The operator mistake after fault injection ends.
-    Mistake,
-    /// The server that falls behind after fault injection ends.
-    Laggard,
-    /// The slow links at the end.
-    SlowLinks,
-    /// Small disks and the load that fills them.
-    SmallDisks,
-    /// Lease reads at the server that has considered itself leader the longest.
-    LeaseReads,
-    /// Clients that violate the session protocol.
-    CarelessClients,
-    /// Forged messages from a faulty member, and unknown peers.
-    Intruders,
-    /// Changing the limits after fault injection ends.
-    Limits,
-    /// Commands that make the state machine fail.
-    FailingCommands,
-    /// Clients that are not members.
-    RemoteClients,
-    /// Automatic request retries by servers.
-    Deadlines,
-    /// Named servers that lose their volumes. The run uses fixed IDs and other attacks instead.
-    LostVolumes,
     /// Faults later than this many milliseconds.
     After(u64),
 }
 
-/// All reductions except `After`, with their names, in the order in which they are tried.
-const NAMES: &[(Reduction, &str)] = &[
-    (Reduction::Groups, "groups"),
-    (Reduction::Operators, "operators"),
-    (Reduction::Digests, "digests"),
-    (Reduction::Timers, "timers"),
-    (Reduction::Administration, "administration"),
-    (Reduction::Network, "network"),
-    // The attacks. Without them, only random faults are left.
-    (Reduction::FlippedBits, "flipped-bits"),
-    (Reduction::Drift, "drift"),
-    (Reduction::Shapes, "shapes"),
-    (Reduction::Ambushes, "ambushes"),
-    (Reduction::QuorumLoss, "quorum-loss"),
-    (Reduction::Stall, "stall"),
-    (Reduction::Mistake, "mistake"),
-    (Reduction::Laggard, "laggard"),
-    (Reduction::SlowLinks, "slow-links"),
-    (Reduction::SmallDisks, "small-disks"),
-    (Reduction::LeaseReads, "lease-reads"),
-    (Reduction::CarelessClients, "careless-clients"),
-    (Reduction::Intruders, "intruders"),
-    (Reduction::Limits, "limits"),
-    (Reduction::FailingCommands, "failing-commands"),
-    (Reduction::RemoteClients, "remote-clients"),
-    (Reduction::Deadlines, "deadlines"),
-    (Reduction::LostVolumes, "lost-volumes"),
-    (Reduction::Fault(Fault::Kill), "kill"),
-    (Reduction::Fault(Fault::PowerCut), "power-cut"),
-    (Reduction::Fault(Fault::KillThenPowerCut), "kill-then-power-cut"),
-    (Reduction::Fault(Fault::Close), "close"),
-    (Reduction::Fault(Fault::Pause), "pause"),
-    (Reduction::Fault(Fault::Partition), "partition"),
-    (Reduction::Fault(Fault::BreakStream), "break-stream"),
-    (Reduction::Fault(Fault::SlowDisk), "slow-disk"),
-    (Reduction::Fault(Fault::FailWrite), "fail-write"),
-    (Reduction::Fault(Fault::FailSync), "fail-sync"),
-    (Reduction::Fault(Fault::FullDisk), "full-disk"),
-    (Reduction::Fault(Fault::Wipe), "wipe"),
-    (Reduction::Fault(Fault::AllDown), "all-down"),
-    (Reduction::Fault(Fault::NoDescriptors), "no-descriptors"),
-    (Reduction::Gathering, "gathering"),
+/// The random faults and their names, in the order in which they are disabled.
+const FAULTS: &[(Fault, &str)] = &[
+    (Fault::Kill, "kill"),
+    (Fault::PowerCut, "power-cut"),
+    (Fault::KillThenPowerCut, "kill-then-power-cut"),
+    (Fault::Close, "close"),
+    (Fault::Pause, "pause"),
+    (Fault::Partition, "partition"),
+    (Fault::BreakStream, "break-stream"),
+    (Fault::SlowDisk, "slow-disk"),
+    (Fault::FailWrite, "fail-write"),
+    (Fault::FailSync, "fail-sync"),
+    (Fault::FullDisk, "full-disk"),
+    (Fault::Wipe, "wipe"),
+    (Fault::AllDown, "all-down"),
+    (Fault::NoDescriptors, "no-descriptors"),
 ];
 
 /// The earliest time to try ending fault injection, in milliseconds. Groups have bootstrapped by then.
 const EARLIEST_END: u64 = 500;
 
 impl Reduction {
-    /// Disables this feature in a profile.
+    /// Applies this reduction to a profile.
     pub(crate) fn apply(self, profile: &mut Profile) {
         match self {
             Self::Fault(fault) => _ = profile.weights.remove(&fault),
-            Self::Network => {
-                profile.network = NetworkProfile { latency: profile.network.latency, ..Default::default() }
-            }
-            Self::Groups => profile.groups = 1,
-            Self::Operators => profile.operator_interval = None,
-            Self::Timers => profile.has_timers = false,
-            Self::Administration => profile.administration_interval = None,
-            Self::Drift => profile.attacks.clocks = Clocks::Alike,
-            Self::Shapes => profile.attacks.shape_interval = None,
-            Self::Ambushes => profile.attacks.ambushes = 0,
-            Self::QuorumLoss => profile.attacks.quorum_loss_at = None,
-            Self::Stall => profile.attacks.stall = None,
-            Self::Mistake => profile.attacks.mistake = None,
-            Self::Laggard => profile.attacks.snapshot_rate = None,
-            Self::SlowLinks => profile.attacks.link_rate = None,
-            Self::SmallDisks => profile.attacks.small_disks = None,
-            Self::LeaseReads => profile.attacks.lease_interval = None,
-            Self::CarelessClients => profile.attacks.careless_clients = false,
-            Self::Intruders => profile.attacks.intrusion_interval = None,
-            Self::Limits => profile.attacks.changed_limits = false,
-            Self::FailingCommands => profile.attacks.failing_commands = None,
-            // Remote clients are generated by the world and are not part of the profile.
-            Self::RemoteClients => {}
-            Self::Deadlines => profile.attacks.deadline = None,
-            Self::LostVolumes => profile.attacks.volume_interval = None,
-            Self::Digests => profile.remove_digests(),
-            Self::FlippedBits => (profile.flipped_bits, profile.damaged_reads) = (0, 0),
-            Self::Gathering => profile.gather_eighths = 0,
+            // The profile was generated without it.
+            Self::Feature(_) => {}
             Self::After(milliseconds) => {
                 profile.faults_end = profile.faults_end.min(Duration::from_millis(milliseconds));
             }
@@ -160,9 +59,10 @@ impl fmt::Display for Reduction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::After(milliseconds) => write!(f, "after={milliseconds}"),
-            _ => f.write_str(
-                NAMES.iter().find(|(reduction, _)| reduction == self).expect("every reduction has a name").1,
-            ),
+            Self::Feature(feature) => feature.fmt(f),
+            Self::Fault(fault) => {
+                f.write_str(FAULTS.iter().find(|(it, _)| it == fault).expect("every fault has a name").1)
+            }
         }
     }
 }
@@ -171,10 +71,15 @@ impl FromStr for Reduction {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let named = NAMES.iter().find(|(_, name)| *name == text).map(|&(reduction, _)| reduction);
+        let fault = FAULTS.iter().find(|(_, name)| *name == text).map(|&(fault, _)| Self::Fault(fault));
         let after = text.strip_prefix("after=").and_then(|number| number.parse().ok()).map(Self::After);
-        named.or(after).ok_or_else(|| format!("cannot disable `{text}`: unknown feature"))
+        fault.or(after).map_or_else(|| text.parse().map(Self::Feature), Ok)
     }
+}
+
+/// The reductions to try on a run with these features.
+fn candidates(features: impl Iterator<Item = Feature>) -> impl Iterator<Item = Reduction> {
+    features.map(Reduction::Feature).chain(FAULTS.iter().map(|&(fault, _)| Reduction::Fault(fault)))
 }
 
 /// Extracts the rule from a failure message. The rest of the message varies between runs.
@@ -186,10 +91,11 @@ fn rule_of(what: &str) -> &str {
 }
 
 /// Finds the features that a failure does not depend on. `run` runs the seed with the given reductions, and returns the
-/// failure message and step count if it fails. `what` and `steps` describe the original failure.
+/// failure message and step count if it fails. `what`, `steps` and `features` describe the original failure.
 pub(crate) fn shrink(
     what: &str,
     steps: u64,
+    features: impl Iterator<Item = Feature>,
     mut run: impl FnMut(&[Reduction]) -> Option<(String, u64)>,
 ) -> Vec<Reduction> {
     let mut kept: Vec<Reduction> = Vec::new();
@@ -201,7 +107,7 @@ pub(crate) fn shrink(
         steps.is_some()
     };
 
-    for &(candidate, _) in NAMES {
+    for candidate in candidates(features) {
         let with = [&kept[..], &[candidate]].concat();
         if is_smaller(&with) {
             kept = with;
@@ -240,28 +146,30 @@ mod tests {
                 Reduction::After(milliseconds) => Some(*milliseconds),
                 _ => None,
             });
-            if is_without(Reduction::Network) || ends.is_some_and(|end| end < 3_000) {
+            if is_without(Reduction::Feature(Feature::Network)) || ends.is_some_and(|end| end < 3_000) {
                 return None;
             }
             let rule = if is_without(kill) { "another" } else { "one leader a term" };
             Some((format!("violated: {rule}: {reductions:?}"), 1))
         };
 
-        let kept = shrink("violated: one leader a term: servers 1 and 2", 1, run);
-        assert!(!kept.contains(&kill) && !kept.contains(&Reduction::Network));
-        assert!(kept.contains(&Reduction::Groups) && kept.contains(&Reduction::Fault(Fault::Partition)));
+        let kept = shrink("violated: one leader a term: servers 1 and 2", 1, Feature::ALL.iter().copied(), run);
+        assert!(!kept.contains(&kill) && !kept.contains(&Reduction::Feature(Feature::Network)));
+        assert!(
+            kept.contains(&Reduction::Feature(Feature::Groups)) && kept.contains(&Reduction::Fault(Fault::Partition))
+        );
         assert!(matches!(kept.last(), Some(Reduction::After(3_000..=3_100))));
     }
 
     #[test]
     fn a_run_that_fails_later_is_not_smaller() {
         let run = |reductions: &[Reduction]| Some(("violated: a rule: x".to_owned(), 100 + reductions.len() as u64));
-        assert_eq!(shrink("violated: a rule: y", 100, run), []);
+        assert_eq!(shrink("violated: a rule: y", 100, Feature::ALL.iter().copied(), run), []);
     }
 
     #[test]
     fn every_reduction_can_be_printed_and_parsed() {
-        for reduction in NAMES.iter().map(|&(reduction, _)| reduction).chain([Reduction::After(1_234)]) {
+        for reduction in candidates(Feature::ALL.iter().copied()).chain([Reduction::After(1_234)]) {
             assert_eq!(reduction.to_string().parse(), Ok(reduction));
         }
         assert!("everything".parse::<Reduction>().is_err());
@@ -269,9 +177,8 @@ mod tests {
 
     #[test]
     fn disabling_every_fault_leaves_none_to_inject() {
-        let mut profile = Profile::new(&mut crate::random::Rng::with_seed(3));
-        let faults = NAMES.iter().filter(|(reduction, _)| matches!(reduction, Reduction::Fault(_)));
-        for (reduction, _) in faults {
+        let mut profile = Profile::new(&crate::Options::default(), &mut crate::random::Rng::with_seed(3));
+        for reduction in candidates(std::iter::empty()) {
             reduction.apply(&mut profile);
         }
         assert!(crate::faults::schedule::draw(&profile, &mut crate::random::Rng::with_seed(4)).is_none());

@@ -17,7 +17,7 @@ use crate::checkers::violation::Violation;
 use crate::cluster::extensions::{Extension, Key, Notice, Output};
 use crate::cluster::sessions::SESSIONS;
 use crate::cluster::{Checked, World};
-use crate::random::Rng;
+use crate::run::features::Feature;
 use crate::run::options::Options;
 use crate::run::script;
 
@@ -37,31 +37,6 @@ pub(crate) struct Lineages {
     kept: BTreeMap<usize, Revision>,
     /// The revisions that do not correspond to any command in this lineage's log, by group.
     skipped: BTreeMap<usize, Range<Revision>>,
-}
-
-/// What follows a run.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Sequel {
-    None,
-    /// New groups.
-    NewGroups,
-    /// New groups with the same revision floor as the old ones, so that revisions are reused.
-    SameFloor,
-}
-
-impl Sequel {
-    pub(crate) fn of(options: &Options) -> Self {
-        match Rng::with_seed(options.seed ^ 0x7365_7175_656c).u8(..24) {
-            _ if !options.scale.is_small() || options.records_calls => Self::None,
-            0 | 1 => Self::NewGroups,
-            2 => Self::SameFloor,
-            _ => Self::None,
-        }
-    }
-
-    pub(crate) fn revision_floor(self) -> Revision {
-        if self == Self::SameFloor { MAX_REVISION_FLOOR } else { 0 }
-    }
 }
 
 impl Extension for Lineages {
@@ -148,9 +123,13 @@ impl Lineages {
 
 /// Creates the world that follows the loss of all data directories, if this seed includes one.
 pub(crate) fn sequel(mut world: World, options: &Options, keep: usize) -> Option<World> {
-    let sequel = Some(Sequel::of(options)).filter(|sequel| *sequel != Sequel::None)?;
-    let mut next = script::world_of(&Options { seed: !options.seed, ..options.clone() }, keep);
-    next.profile.settings.revision_floor = sequel.revision_floor();
+    if !world.profile.features.has(Feature::NewGroups) {
+        return None;
+    }
+
+    let forced = [&options.forced[..], &[Feature::NewGroups]].concat();
+    let mut next = script::world_of(&Options { seed: !options.seed, forced, ..options.clone() }, keep);
+    next.profile.settings.revision_floor = world.profile.settings.revision_floor;
     next.wall_clocks.follow(&world.wall_clocks, world.queue.now().since(Time(0)) + PAUSE);
     next.coverage.new_groups += 1;
 
@@ -158,7 +137,7 @@ pub(crate) fn sequel(mut world: World, options: &Options, keep: usize) -> Option
     for group in 0..world.profile.groups {
         lineages.end_lineage(&world, group);
     }
-    if sequel == Sequel::SameFloor || !world.wall_clocks.were_right() {
+    if world.profile.settings.revision_floor == MAX_REVISION_FLOOR || !world.wall_clocks.were_right() {
         lineages.kept.clear();
     }
     lineages.skipped = lineages.kept.iter().map(|(&group, &kept)| (group, 1..kept + 1)).collect();

@@ -94,7 +94,7 @@ fn draw_change(world: &mut World, configuration: &Configuration) -> MemberChange
         }
         14 if world.profile.session_clients > 0 => {
             let mut settings = configuration.settings.clone();
-            settings.session_expiry = Duration::from_millis(world.rng.u64(100..5_000));
+            settings.session_expiry = world.rng.millis(100..5_000).max(world.profile.min_session_expiry());
             settings.max_sessions = world.rng.u32(1..10);
             settings.session_reply_bytes = world.rng.u32(..300);
             world.coverage.session_settings_changed += 1;

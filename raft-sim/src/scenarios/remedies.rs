@@ -262,11 +262,12 @@ pub(crate) fn remove_own_state(world: &mut World, server: usize, group: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Options, Reduction};
+    use crate::{Feature, Options, Reduction};
 
     #[test]
     fn the_operator_bootstraps_a_lost_group_again() {
-        let reductions = vec![Reduction::Groups, Reduction::Operators, Reduction::Mistake, Reduction::After(1_000)];
+        let without = [Feature::Groups, Feature::Operators, Feature::Mistake].map(Reduction::Feature);
+        let reductions = [&without[..], &[Reduction::After(1_000)]].concat();
         let worlds = (0..).map(|seed| {
             crate::run::script::world_of(&Options { seed, reductions: reductions.clone(), ..Options::default() }, 0)
         });

@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use raft_proto::types::{Format, Version, VersionRange, phrases};
+use raft_proto::types::{FileName, Format, Version, VersionRange, phrases};
 
 use crate::checkers::invariants::at as server_at;
 use crate::checkers::violation::Violation;
@@ -142,13 +142,12 @@ impl Extension for Programs {
         }
 
         let disk = &world.servers[server].disk;
-        let format_of = |file| disk.content(file).and_then(|bytes| bytes.get(8).copied());
-        if self.appended.0 == Format::TRIAL && world.servers[server].corruptions.is_empty() {
+        let format_of = |file: &FileName| disk.content(file).and_then(|bytes| bytes.get(8).copied());
+        let manifest = FileName("manifest".into());
+        let is_manifest_old = self.appended.0 == Format::TRIAL && format_of(&manifest) < Some(2);
+        if is_manifest_old && world.servers[server].corruptions.is_empty() {
             let names = disk.names();
-            let manifest = names.iter().find(|file| file.0 == "manifest").and_then(format_of);
-            if let Some(newer) = names
-                .iter()
-                .find(|file| file.0.starts_with("snapshot-") && format_of(file) == Some(2) && manifest < Some(2))
+            if let Some(newer) = names.iter().find(|file| file.0.starts_with("snapshot-") && format_of(file) == Some(2))
             {
                 return broken(
                     "the manifest is upgraded before any data is written in a newer format",

@@ -91,7 +91,7 @@ pub(crate) const REMOTE: Key<RemoteClients> = Key::new();
 
 /// All remote clients of a run.
 pub(crate) struct RemoteClients {
-    /// The number of concurrent clients, which is 0 in most runs.
+    /// The number of concurrent clients, which is 0 in runs without them.
     pub(crate) count: usize,
     rng: Rng,
     /// The servers' limits on client connections and client bytes.
@@ -107,9 +107,8 @@ pub(crate) struct RemoteClients {
 }
 
 impl RemoteClients {
-    /// Enables remote clients in half of the runs for which `may_have` is true.
-    pub(crate) fn new(mut rng: Rng, may_have: bool) -> Self {
-        let count = if rng.bool() && may_have { rng.usize(1..=3) } else { 0 };
+    pub(crate) fn new(mut rng: Rng, is_enabled: bool) -> Self {
+        let count = if is_enabled { rng.usize(1..=3) } else { 0 };
         let limits = if rng.u8(..4) == 0 { (rng.usize(1..=2), 64 << 10) } else { (100, 64 << 20) };
         let (has_check, (clients, streams, accepted, closed_at, recoveries)) = (rng.bool(), Default::default());
         Self { count, rng, limits, has_check, clients, streams, accepted, closed_at, recoveries }
