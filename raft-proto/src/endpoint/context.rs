@@ -13,6 +13,7 @@ use super::event::{ConnectionId, Effect, HostEvent};
 use super::event_throttle::{About, Topic};
 use super::log::Log;
 use super::multi::campaigns::Campaigns;
+use super::multi::snapshot_permits::SnapshotPermits;
 use super::peers::Peers;
 use super::requests::outcome::{NotApplied, Outcome, RaftRefusal, RequestId};
 use super::requests::table::Requests;
@@ -237,6 +238,7 @@ pub(super) struct Shared {
     pub(super) log: Log,
     pub(super) peers: Peers,
     pub(super) campaigns: Campaigns,
+    pub(super) snapshot_permits: SnapshotPermits,
     pub(super) effects: Vec<Effect>,
     pub(super) counts: Counts,
 }
@@ -244,7 +246,19 @@ pub(super) struct Shared {
 impl Shared {
     /// Creates the context in which a group handles an event at `now`.
     pub(super) fn context<'a>(&'a mut self, now: Time, common: &'a mut GroupState) -> Context<'a> {
-        let Self { now: _, wall_clock, server, settings, random, log, peers, campaigns, effects, counts } = self;
+        let Self {
+            now: _,
+            wall_clock,
+            server,
+            settings,
+            random,
+            log,
+            peers,
+            campaigns,
+            snapshot_permits,
+            effects,
+            counts,
+        } = self;
         if let Some(bootstrapped) = &mut common.bootstrapped {
             bootstrapped.raft.set_wall_clock(wall_clock.0, wall_clock.1);
         }
@@ -259,6 +273,7 @@ impl Shared {
             log,
             peers,
             campaigns,
+            snapshot_permits,
             effects,
             counts,
         }
@@ -298,6 +313,7 @@ pub(super) struct Context<'a> {
     pub(super) log: &'a mut Log,
     pub(super) peers: &'a mut Peers,
     pub(super) campaigns: &'a mut Campaigns,
+    pub(super) snapshot_permits: &'a mut SnapshotPermits,
     pub(super) effects: &'a mut Vec<Effect>,
     pub(super) counts: &'a mut Counts,
 }

@@ -16,7 +16,7 @@
 //! | `context` | The state that a group component may access |
 //! | `bootstrap/` | Creating or joining a group, and replacing a lost named server |
 //! | `stop`, `deletion` | Stopping a group on this server, and deleting it on all servers |
-//! | `multi/` | Group scheduling, the limit on concurrent campaigns, and leader balancing |
+//! | `multi/` | Group scheduling, the limits on concurrent campaigns and snapshots, and leader balancing |
 //! | `log` | Storage, and the actions that wait for a record to become durable |
 //! | `peers/` | Dialing, handshakes, directory identities, message validation and failure detection |
 //! | `budgets/` | Limits on the entry cache and the log size |
@@ -91,6 +91,7 @@ use self::log::Log;
 use self::multi::balance::Balance;
 use self::multi::campaigns::Campaigns;
 use self::multi::groups::Groups;
+use self::multi::snapshot_permits::{self, SnapshotPermits};
 use self::peers::Peers;
 use self::peers::identity::Identities;
 use self::scrub::Scrub;
@@ -219,6 +220,7 @@ impl Endpoint {
             wall_clock: Default::default(),
             peers: Peers::new(server.me.id, identities, &settings),
             campaigns: Campaigns::new(settings.campaigns, settings.election_timeout),
+            snapshot_permits: SnapshotPermits::default(),
             server,
             random: fastrand::Rng::with_seed(entropy::timeout_seed(seed)),
             log: Log::new(storage),
@@ -393,6 +395,7 @@ impl Endpoint {
         while let Some(id) = self.shared.campaigns.next(now) {
             self.with_group(now, id, |group, cx| cx.campaigns.grant(now, id, &mut group.campaign));
         }
+        snapshot_permits::reassign(now, &mut self.groups, &mut self.shared);
         self.balance.advance(now, &mut self.groups, &mut self.shared);
         self.scrub.advance(now, &mut self.shared);
 
@@ -481,6 +484,7 @@ impl Endpoint {
         self.groups
             .deadline()
             .min(campaigns.deadline())
+            .min(self.shared.snapshot_permits.deadline())
             .min(peers.deadline())
             .min(log.deadline())
             .min(self.scrub.deadline())

@@ -26,14 +26,12 @@ use std::time::Duration;
 
 use crate::endpoint::context::Shared;
 use crate::endpoint::multi::groups::{Groups, Slot};
+use crate::endpoint::multi::snapshot_permits::{MAX_CONCURRENT_SNAPSHOTS, Urgency};
 use crate::storage::{Pinned, Storage};
 use crate::types::{GroupId, Time};
 
 /// The maximum number of groups copied concurrently. Each copy costs a few reads and some records.
 const MAX_CONCURRENT_MOVES: usize = 32;
-
-/// The maximum number of concurrent snapshots taken to shrink the log.
-const MAX_CONCURRENT_SNAPSHOTS: usize = 4;
 
 /// If the log is still too large after this many segments have been freed, copying is considered futile. This can
 /// happen because each write occupies whole blocks and each segment needs a checkpoint. Groups with little data in the
@@ -86,7 +84,7 @@ impl LogLength {
             // These snapshots speed up the next start, which is unnecessary on a witness because it has no state to
             // rebuild.
             if shared.log.storage.group_log_bytes(id) > max_bytes && !shared.settings.is_witness {
-                take_snapshot(now, groups, shared, id);
+                take_snapshot(now, groups, shared, id, Urgency::Routine);
             }
         }
 
@@ -146,11 +144,14 @@ impl LogLength {
     }
 
     /// Returns whether another snapshot may start. On a full disk, each round must finish before the next one starts.
-    fn may_snapshot(&mut self, groups: &Groups, storage: &Storage) -> bool {
+    fn may_snapshot(&mut self, groups: &Groups, shared: &Shared) -> bool {
+        let storage = &shared.log.storage;
         if storage.has_capacity() || !self.is_taking(groups) {
             self.taking.retain(|&id| is_snapshotting(groups, id));
         }
-        self.taking.len() < MAX_CONCURRENT_SNAPSHOTS && !storage.is_probing_capacity()
+        self.taking.len() < MAX_CONCURRENT_SNAPSHOTS
+            && shared.snapshot_permits.is_available(Urgency::Urgent)
+            && !storage.is_probing_capacity()
     }
 
     /// Executes a step. Returns false if the step must wait for other steps.
@@ -166,7 +167,7 @@ impl LogLength {
             }
             Step::Snapshot { group, or_move } => {
                 let is_snapshotting = is_snapshotting(groups, group);
-                let must_wait = is_snapshotting || !self.may_snapshot(groups, &shared.log.storage);
+                let must_wait = is_snapshotting || !self.may_snapshot(groups, shared);
                 if must_wait && !is_overdue(shared) {
                     return is_snapshotting;
                 }
@@ -178,7 +179,7 @@ impl LogLength {
                     return false;
                 }
 
-                if !must_wait && take_snapshot(now, groups, shared, group) {
+                if !must_wait && take_snapshot(now, groups, shared, group, Urgency::Urgent) {
                     self.has_begun = true;
                     self.taking.push(group);
                 } else if or_move {
@@ -214,8 +215,8 @@ fn bytes_in_use(storage: &Storage) -> u64 {
     storage.log_bytes() - storage.freed_bytes()
 }
 
-fn take_snapshot(now: Time, groups: &mut Groups, shared: &mut Shared, id: GroupId) -> bool {
-    groups.enter(shared, now, id).is_some_and(|(group, mut cx)| group.snapshots.take(&mut cx))
+fn take_snapshot(now: Time, groups: &mut Groups, shared: &mut Shared, id: GroupId, urgency: Urgency) -> bool {
+    groups.enter(shared, now, id).is_some_and(|(group, mut cx)| group.snapshots.take(&mut cx, urgency))
 }
 
 fn is_snapshotting(groups: &Groups, id: GroupId) -> bool {

@@ -15,6 +15,7 @@ mod payloads;
 mod peers;
 mod quiescence;
 mod requests;
+mod snapshot_permits;
 mod ticks;
 mod upgrades;
 mod wall_time;

@@ -20,6 +20,7 @@ use self::send::Sending;
 use self::take::Taking;
 use crate::endpoint::context::Context;
 use crate::endpoint::event::ConnectionId;
+use crate::endpoint::multi::snapshot_permits::Urgency;
 use crate::endpoint::requests::outcome::RequestId;
 use crate::storage::{SnapshotError, SnapshotOrigin};
 use crate::types::{Index, Role, ServerId, Time};
@@ -75,8 +76,8 @@ impl Snapshots {
         if self.to_cover.take_if(|index| *index <= self.recorded).is_some() {
             self.compact_all(cx);
         } else if self.to_cover.is_some() || is_damaged(cx) {
-            self.take(cx);
-        } else if self.upgraded_at.is_some_and(|index| index <= self.recorded || self.take(cx)) {
+            self.take(cx, Urgency::Urgent);
+        } else if self.upgraded_at.is_some_and(|index| index <= self.recorded || self.take(cx, Urgency::Routine)) {
             self.upgraded_at = None;
         }
         self.take_periodically(cx);

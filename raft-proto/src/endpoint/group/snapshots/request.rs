@@ -6,6 +6,7 @@
 
 use super::Snapshots;
 use crate::endpoint::context::Context;
+use crate::endpoint::multi::snapshot_permits::Urgency;
 use crate::raft::Raft;
 use crate::transport::PeerMessage;
 use crate::types::{Index, ServerId, Time};
@@ -54,7 +55,7 @@ impl Snapshots {
         if cx.log.storage.snapshot(cx.id()).is_some_and(|(meta, _)| meta.position.index >= through) {
             self.send_for_repair(cx, from);
         } else if raft.delivered_index() >= through {
-            self.take(cx);
+            self.take(cx, Urgency::Urgent);
             self.requested_by = Some(from);
         }
     }

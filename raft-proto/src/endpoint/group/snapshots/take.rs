@@ -11,6 +11,7 @@ use bytes::Bytes;
 use super::{Snapshots, is_damaged};
 use crate::apply::Work;
 use crate::endpoint::context::Context;
+use crate::endpoint::multi::snapshot_permits::{Ticket, Urgency};
 use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId};
 use crate::raft::Raft;
 use crate::storage::{Record, SnapshotHead, SnapshotOrigin};
@@ -18,6 +19,9 @@ use crate::types::{Entry, Index, Lineage, Position, Revision, SnapshotMeta, Snap
 
 /// The delay before the next attempt after a failed one.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// A snapshot loses its permit if the application does not produce any data for this long.
+const HUNG_AFTER: Duration = Duration::from_secs(10);
 
 /// Maximum number of chunks waiting to be written to disk.
 const MAX_UNWRITTEN_CHUNKS: u32 = 4;
@@ -43,6 +47,8 @@ pub(super) struct Taking {
     waiting: Vec<RequestId>,
     /// After a failure, the time of the next attempt.
     retry_at: Option<Time>,
+    /// The position in the queue, while an automatic snapshot waits for a permit.
+    ticket: Option<Ticket>,
 }
 
 /// A snapshot that the application is writing.
@@ -54,6 +60,8 @@ struct Writing {
     is_complete: bool,
     /// The number of chunks waiting to be written to disk.
     unwritten: u32,
+    /// When the file last grew.
+    written_at: Time,
     /// Whether the file has grown larger than one log write. A smaller snapshot is written one chunk at a time and
     /// never pauses.
     is_long: bool,
@@ -98,7 +106,7 @@ impl Snapshots {
         // The retry delay after a failure applies only to automatic snapshots.
         self.taking.retry_at = None;
         match cx.check_open() {
-            Ok(()) if !self.taking.is_in_progress() && self.take(cx) => self.taking.waiting.push(request_id),
+            Ok(()) if !self.taking.is_in_progress() && self.start(cx, None) => self.taking.waiting.push(request_id),
             Ok(()) => cx.refuse([request_id], NotApplied::Busy),
             Err(refusal) => cx.refuse([request_id], refusal),
         }
@@ -119,7 +127,7 @@ impl Snapshots {
     pub(super) fn take_periodically(&mut self, cx: &mut Context<'_>) {
         let Some((index, _)) = self.periodic.take_if(|(_, due_at)| *due_at <= cx.now) else { return };
         let is_needed = cx.settings.snapshot_interval.is_some() && cx.log.storage.marked_index(cx.id()) < index;
-        if is_needed && !self.take(cx) {
+        if is_needed && !self.take(cx, Urgency::Routine) {
             self.periodic = Some((index, cx.now + RETRY_AFTER));
         }
     }
@@ -136,9 +144,29 @@ impl Snapshots {
             && raft.blocked_at().is_none()
     }
 
+    /// Starts an automatic snapshot, and returns whether it did. If it only lacks a permit, it is queued.
+    pub(crate) fn take(&mut self, cx: &mut Context<'_>, urgency: Urgency) -> bool {
+        self.start(cx, Some(urgency))
+    }
+
+    /// Starts the snapshot that was waiting for a permit. If something else prevents it now, its cause will ask again.
+    pub(crate) fn take_in_turn(&mut self, cx: &mut Context<'_>, urgency: Urgency) {
+        // The group has no ticket if it was restarted while it waited.
+        if self.taking.ticket.is_some() {
+            cx.snapshot_permits.dequeue(&mut self.taking.ticket);
+            self.take(cx, urgency);
+        }
+    }
+
+    /// Whether a snapshot is in progress that is not held up by a hung application.
+    pub(crate) fn uses_permit(&self, now: Time) -> bool {
+        let is_active = |it: Writing| it.unwritten > 0 || it.is_complete || now < it.written_at + HUNG_AFTER;
+        self.taking.recording.is_some() || self.taking.writing.is_some_and(is_active)
+    }
+
     /// Starts a snapshot of everything delivered to the state machine so far. Returns false if the snapshot would not
-    /// contain anything new, or cannot start yet.
-    pub(crate) fn take(&mut self, cx: &mut Context<'_>) -> bool {
+    /// contain anything new, or cannot start yet. `urgency` is `None` if the application requested the snapshot.
+    fn start(&mut self, cx: &mut Context<'_>, urgency: Option<Urgency>) -> bool {
         if cx.settings.is_witness {
             return self.request(cx);
         }
@@ -166,6 +194,17 @@ impl Snapshots {
             return false;
         }
 
+        match urgency {
+            Some(urgency) if cx.snapshot_permits.is_available(urgency) => cx.snapshot_permits.acquire(id),
+            Some(urgency) => {
+                cx.snapshot_permits.enqueue(cx.now, id, urgency, &mut self.taking.ticket);
+                return false;
+            }
+            None => {}
+        }
+        cx.snapshot_permits.dequeue(&mut self.taking.ticket);
+        self.upgraded_at.take_if(|upgraded_at| *upgraded_at <= index);
+
         let head = SnapshotHead {
             position: Position { term, index },
             log_time: machine.delivered.log_time,
@@ -179,6 +218,7 @@ impl Snapshots {
             index,
             is_complete: false,
             unwritten: 1,
+            written_at: cx.now,
             is_long: false,
             slice: (cx.now, cx.log.writes()),
             is_paused: false,
@@ -289,6 +329,7 @@ impl Taking {
     pub(super) fn on_progress(&mut self, cx: &Context<'_>, file_bytes: u64) {
         if let Some(writing) = &mut self.writing {
             writing.unwritten -= 1;
+            writing.written_at = cx.now;
             writing.is_long = file_bytes > cx.settings.batch_bytes as u64;
         }
     }

@@ -127,3 +127,20 @@ fn relocation_stops_if_it_does_not_shrink_the_log() {
     assert_eq!(cluster.endpoint(1).observe_rare().relocations, copied);
     assert!(copied > 0 && cluster.snapshots[&GROUP] > 0);
 }
+
+#[test]
+fn futile_relocation_stops_while_a_snapshot_hangs() {
+    let mut cluster =
+        Cluster::with_settings(1, |_, settings| (settings.log_target_bytes, settings.batch_bytes) = (2 << 20, 1));
+    cluster.snapshot_not_ready = Some(0);
+    for _ in 0..420 {
+        cluster.propose_one(1, b"short");
+        cluster.advance(5);
+    }
+    cluster.advance(1_000);
+
+    let copied = cluster.endpoint(1).observe_rare().relocations;
+    cluster.advance(2_000);
+    assert_eq!(cluster.endpoint(1).observe_rare().relocations, copied);
+    assert!(copied > 0 && cluster.snapshots[&GROUP] == 1);
+}

@@ -1,0 +1,101 @@
+//! Limits how many automatic snapshots a server takes concurrently.
+//!
+//! Each snapshot holds a copy of the state and an open file, and its writes compete with the log. Because one cause,
+//! such as an upgrade, can affect every group at the same time, a group must first acquire one of a few *permits*.
+//!
+//! Urgent snapshots are first in the queue, and the last permit is reserved for them. A snapshot that the application
+//! has stopped writing continues without its permit, so that a few hung state machines cannot block all other groups.
+//! Snapshots that the application requests do not need a permit.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::groups::Groups;
+use crate::endpoint::context::Shared;
+use crate::types::{GroupId, Time};
+
+/// The maximum number of concurrent automatic snapshots. Operators reserve disk space for this many.
+pub(crate) const MAX_CONCURRENT_SNAPSHOTS: usize = 4;
+
+/// How often the permit holders are checked for a hung application while other groups are waiting.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How soon an automatic snapshot is needed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Urgency {
+    /// Disk space, a repair or another member depends on the snapshot.
+    Urgent,
+    /// The snapshot only shortens the replay at the next start.
+    Routine,
+}
+
+/// A group's position in the queue: its urgency, and when it began to wait.
+pub(crate) type Ticket = (u8, Time, GroupId);
+
+/// A server's snapshot permits.
+#[derive(Debug, Default)]
+pub(crate) struct SnapshotPermits {
+    holders: Vec<GroupId>,
+    waiting: BTreeSet<Ticket>,
+    checked_at: Time,
+}
+
+impl SnapshotPermits {
+    /// Whether a snapshot could start now.
+    pub(crate) fn is_available(&self, urgency: Urgency) -> bool {
+        let reserved = match urgency {
+            Urgency::Urgent => 0,
+            Urgency::Routine => 1,
+        };
+        self.holders.len() + reserved < MAX_CONCURRENT_SNAPSHOTS
+    }
+
+    /// Gives an available permit to a group that has started a snapshot.
+    pub(crate) fn acquire(&mut self, id: GroupId) {
+        self.holders.retain(|&holder| holder != id);
+        self.holders.push(id);
+    }
+
+    /// Queues a group. If it already has a ticket, it keeps the better of the two positions.
+    pub(crate) fn enqueue(&mut self, now: Time, id: GroupId, urgency: Urgency, ticket: &mut Option<Ticket>) {
+        let new = (urgency as u8, now, id);
+        if ticket.is_none_or(|old| new < old) {
+            self.dequeue(ticket);
+            self.waiting.insert(*ticket.insert(new));
+        }
+    }
+
+    /// Removes a group from the queue, if it is waiting.
+    pub(crate) fn dequeue(&mut self, ticket: &mut Option<Ticket>) {
+        if let Some(ticket) = ticket.take() {
+            self.waiting.remove(&ticket);
+        }
+    }
+
+    /// When [`reassign`] must next be called, even if no event occurs.
+    pub(crate) fn deadline(&self) -> Time {
+        if self.waiting.is_empty() { Time::NEVER } else { self.checked_at + CHECK_INTERVAL }
+    }
+
+    /// Removes the first group from the queue if a permit is available for it.
+    fn next(&mut self) -> Option<(GroupId, Urgency)> {
+        let &(rank, _, id) = self.waiting.first()?;
+        let urgency = if rank == Urgency::Urgent as u8 { Urgency::Urgent } else { Urgency::Routine };
+        self.is_available(urgency).then(|| self.waiting.pop_first()).map(|_| (id, urgency))
+    }
+}
+
+/// Takes back the permits that are no longer in use, and starts the snapshots that were waiting for them.
+pub(crate) fn reassign(now: Time, groups: &mut Groups, shared: &mut Shared) {
+    let permits = &mut shared.snapshot_permits;
+    permits.checked_at = now;
+    permits.holders.retain(|&id| {
+        groups.get(id).is_some_and(|slot| slot.common.active().is_some() && slot.group.snapshots.uses_permit(now))
+    });
+
+    while let Some((id, urgency)) = shared.snapshot_permits.next() {
+        if let Some((group, mut cx)) = groups.enter(shared, now, id) {
+            group.snapshots.take_in_turn(&mut cx, urgency);
+        }
+    }
+}
