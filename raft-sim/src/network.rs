@@ -146,6 +146,8 @@ pub(crate) struct Network {
     pub(crate) profile: NetworkProfile,
     /// Bandwidth of each direction of a stream, or `None` for no limit.
     pub(crate) bytes_per_second: Option<u64>,
+    /// For each server, the latency that is added to every frame that it sends or receives.
+    pub(crate) extra_latency: [Duration; MAX_SERVERS],
     /// Arrival time of the most recently sent frame that was not lost.
     pub(crate) latest_due: Time,
     /// Arrival time and latency of each frame that took longer than [`Network::SLOW`].
@@ -292,7 +294,8 @@ impl Network {
         let is_late = is_raft && chance(self.profile.late_permille, rng);
         let is_doubled = is_raft && chance(self.profile.double_permille, rng);
         let direction = &mut stream.directions[end];
-        let sent_at = direction.carry(queue.now(), bytes.len(), self.bytes_per_second);
+        let extra_latency = self.extra_latency[server].max(self.extra_latency[to]);
+        let sent_at = direction.carry(queue.now(), bytes.len(), self.bytes_per_second) + extra_latency;
         for copy in 0..1 + usize::from(is_doubled) {
             let parcel = direction.next_number;
             direction.next_number += 1;

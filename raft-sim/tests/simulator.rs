@@ -491,6 +491,11 @@ fn seeds_with_long_links_pass() {
 }
 
 #[test]
+fn seeds_with_a_slow_minority_pass() {
+    assert!(coverage_of(30, &[Feature::SlowMinority]).slow_leaders > 0);
+}
+
+#[test]
 fn the_operator_enlarges_a_full_disk_as_documented() {
     assert!(passing(100, &[Feature::SmallDisks]).any(|report| report.exemptions.contains(&Exemption::ShortSegments)));
 }

@@ -28,6 +28,8 @@ pub(crate) struct Convergence {
     /// Each group's last acknowledged command at the time it first had a leader. Acknowledging a later command proves
     /// that the group is making progress.
     proofs: BTreeMap<usize, Revision>,
+    /// For each group, the leader and the tag of the last command that was proposed to prove this.
+    probes: BTreeMap<usize, (usize, u64)>,
     /// The number of dials before this period.
     earlier_dials: u64,
     /// For each group, the elapsed time at which a leader was last seen.
@@ -80,6 +82,18 @@ impl Convergence {
             return Err(Violation::new("after faults end, all servers converge in bounded time", missing));
         }
         Ok(false)
+    }
+
+    /// Proposes a command, unless this leader is still working on the previous one. Commands that arrive at a fixed
+    /// rate would pile up on a slow server.
+    fn probe(&mut self, world: &mut World, leader: usize, group: usize) -> Checked {
+        let is_pending = self.probes.get(&group).is_some_and(|&(at, tag)| at == leader && world.history.is_open(tag));
+        if is_pending || !world.is_up(leader, group) {
+            return Ok(());
+        }
+
+        self.probes.insert(group, (leader, world.history.next_tag()));
+        world.propose(leader, group, 1)
     }
 
     /// Checks whether a group has converged, and returns the reason if not. Proposes a command until one is applied.
@@ -159,7 +173,7 @@ impl Convergence {
 
         let acknowledged = world.history.acknowledged(group);
         if acknowledged <= *self.proofs.entry(group).or_insert(acknowledged) {
-            world.propose(leader, group, 1)?;
+            self.probe(world, leader, group)?;
             return Ok(Err(format!("group {group} has not applied a new command")));
         }
 
@@ -233,11 +247,15 @@ pub(crate) fn stable_configuration(world: &World, group: usize, leader: usize) -
     Ok(configuration)
 }
 
-/// A higher-priority voter to which the leader must transfer leadership.
+/// A higher-priority voter to which the leader must transfer leadership. A slow voter is not entitled to it.
 pub(crate) fn preferred(world: &World, leader: usize, group: usize) -> Option<usize> {
     let configuration = world.configuration_of(leader, group)?;
     let priority = |id| configuration.member(id).filter(|it| !it.is_witness).map_or(Priority::LAST, |it| it.priority);
     let higher = configuration.voters().filter(|&id| priority(id) > priority(world.id_of(leader)));
     let runs = |&server: &usize| world.invariants[group].takes_part(server) && !world.has_diverged(server, group);
-    higher.map(server_at).find(runs).filter(|_| world.profile.settings.return_leadership_after.is_some())
+    higher
+        .map(server_at)
+        .filter(runs)
+        .find(|&server| !world.is_slow(server))
+        .filter(|_| world.profile.settings.return_leadership_after.is_some())
 }

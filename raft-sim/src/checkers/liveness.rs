@@ -24,21 +24,22 @@ const LIVENESS: Key<Liveness> = Key::new();
 pub(crate) struct Liveness {
     convergence: Convergence,
     scenarios: Vec<Box<dyn Scenario>>,
-    /// The index of the running scenario.
-    running: Option<usize>,
+    /// The index of the latest scenario that has begun. Earlier ones have missed their turn.
+    current: usize,
+    is_running: bool,
 }
 
 impl Extension for Liveness {}
 
 impl Liveness {
     pub(crate) fn new(scenarios: Vec<Box<dyn Scenario>>) -> Self {
-        Self { convergence: Convergence::default(), scenarios, running: None }
+        Self { convergence: Convergence::default(), scenarios, current: 0, is_running: false }
     }
 
     fn advance(&mut self, world: &mut World) -> Checked {
-        if let Some(at) = self.running {
-            let progress = self.scenarios[at].advance(world)?;
-            self.record(world, at, progress);
+        if self.is_running {
+            let progress = self.scenarios[self.current].advance(world)?;
+            self.record(world, self.current, progress);
             return Ok(());
         }
 
@@ -54,7 +55,7 @@ impl Liveness {
             return Ok(());
         }
 
-        for at in 0..self.scenarios.len() {
+        for at in self.current..self.scenarios.len() {
             let progress = self.scenarios[at].begin(world)?;
             if progress != Progress::Skipped {
                 self.record(world, at, progress);
@@ -67,7 +68,7 @@ impl Liveness {
     }
 
     fn record(&mut self, world: &World, scenario: usize, progress: Progress) {
-        self.running = (progress == Progress::Running).then_some(scenario);
+        (self.current, self.is_running) = (scenario, progress == Progress::Running);
         if progress == Progress::Finished {
             self.convergence = Convergence::new(world);
         }

@@ -79,7 +79,7 @@ impl World {
             delay += Duration::from_millis(self.attack_rng.u64(..600));
         }
 
-        delay = delay.max(this.hosts_stalled_until.since(self.queue.now()));
+        delay = delay.max(this.hosts_stalled_until.since(self.queue.now())) + this.extra_apply_latency;
         if (host.has_ended || !host.work.is_empty()) && !std::mem::replace(&mut host.is_scheduled, true) {
             self.schedule(server, delay, Due::Host { group });
         }

@@ -106,6 +106,10 @@ pub(crate) struct Server {
     /// Disk work that has been submitted but has not completed.
     pub(crate) io_queues: IoQueues,
     pub(crate) disk_slowdown: u32,
+    /// Added to every disk operation. Unlike `disk_slowdown`, it remains when the disk heals.
+    pub(crate) extra_disk_latency: Duration,
+    /// Added to every work item of the apply threads.
+    pub(crate) extra_apply_latency: Duration,
     pub(crate) paused_until: Time,
     /// The server's apply threads are stalled until this time.
     pub(crate) hosts_stalled_until: Time,

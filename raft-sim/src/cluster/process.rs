@@ -397,8 +397,8 @@ impl World {
         let usual = self.rng.u64(nanos / 8..=nanos);
         let is_rare = self.rng.u8(..100) == 0 && self.network.bytes_per_second.is_none();
         let rare = if is_rare { 20 } else { 1 };
-        Duration::from_nanos(usual * rare)
-            .saturating_mul(self.servers[server].disk_slowdown)
-            .min(Duration::from_secs(3))
+        let this = &self.servers[server];
+        Duration::from_nanos(usual * rare).saturating_mul(this.disk_slowdown).min(Duration::from_secs(3))
+            + this.extra_disk_latency
     }
 }

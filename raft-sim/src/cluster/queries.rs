@@ -48,6 +48,12 @@ impl World {
         self.status_of(server, group).is_some_and(|status| status.divergence.is_some() && status.stopped.is_some())
     }
 
+    /// Whether a server's disk, state machines or links stay slow.
+    pub(crate) fn is_slow(&self, server: usize) -> bool {
+        let this = &self.servers[server];
+        !(this.extra_disk_latency + this.extra_apply_latency + self.network.extra_latency[server]).is_zero()
+    }
+
     /// The leader of the group, ignoring witnesses. If several servers consider themselves leader, returns the one with
     /// the highest term.
     pub(crate) fn leader(&self, group: usize) -> Option<usize> {

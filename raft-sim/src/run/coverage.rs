@@ -200,6 +200,8 @@ counters! {
     servers_behind_the_log = "of these, that need a snapshot",
     commands_failed = "commands on which a state machine failed",
     slow_links = "runs that end with slow links and large commands",
+    slow_minorities = "runs that end with a slow minority",
+    slow_leaders = "of these, where it includes the leader",
     limits_lowered = "limits lowered after a large command that one server is missing",
     standstills = "servers whose applications stall on small disks",
     disks_full_after_faults = "small disks filled by the log when fault injection ends",

@@ -113,6 +113,8 @@ features! {
     SlowLinks = "slow-links", 25;
     /// After convergence, restarts with different limits.
     Limits = "limits", 33;
+    /// After convergence, a minority whose disks, state machines or links stay slow.
+    SlowMinority = "slow-minority", 33;
     /// After the run, the loss of all directories, and new groups for the same clients.
     NewGroups = "new-groups", 12;
 }
@@ -150,7 +152,7 @@ const FOR_A_STATE_MACHINE: &[Feature] = {
 /// The features that runs with unsupported clocks or links omit, so that only the expected rules are violated.
 const NOT_BEYOND_BOUNDS: &[Feature] = {
     use Feature::*;
-    &[ManyGroups, LongLinks, LostVolumes, Witnesses, Upgrades, RemoteClients, SmallDisks]
+    &[ManyGroups, LongLinks, LostVolumes, Witnesses, Upgrades, RemoteClients, SmallDisks, SlowMinority]
 };
 
 impl Feature {

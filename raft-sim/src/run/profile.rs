@@ -215,8 +215,8 @@ impl Profile {
                 attacks.volume_interval = Some(rng.millis(200..2_000));
             }
             Feature::Witnesses => self.add_witnesses(rng),
-            // Their extensions choose their parameters.
-            Feature::Upgrades | Feature::RemoteClients => {}
+            // These choose their own parameters.
+            Feature::Upgrades | Feature::RemoteClients | Feature::SlowMinority => {}
             Feature::Intruders => {
                 attacks.intrusion_interval = Some(rng.millis(10..400));
                 self.require_members(2);

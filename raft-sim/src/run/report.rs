@@ -186,6 +186,7 @@ fn took_place(feature: Feature, coverage: &Coverage) -> bool {
         Feature::Laggard => coverage.servers_left_behind,
         Feature::SlowLinks => coverage.slow_links,
         Feature::Limits => coverage.limits_lowered,
+        Feature::SlowMinority => coverage.slow_minorities,
         _ => return true,
     };
     count > 0

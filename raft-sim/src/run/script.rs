@@ -34,6 +34,7 @@ use crate::scenarios::quiescence::QuiescentCut;
 use crate::scenarios::quorum::QuorumLoss;
 use crate::scenarios::remedies::Remedies;
 use crate::scenarios::slow_links::SlowLinks;
+use crate::scenarios::slow_minority::SlowMinority;
 use crate::scenarios::stall::Stall;
 use crate::scenarios::upgrades::{PROGRAMS, Programs};
 use crate::scenarios::volumes::Volumes;
@@ -77,6 +78,8 @@ pub(crate) fn world_of(options: &Options, keep: usize) -> World {
         Box::new(SlowLinks::default()),
         Box::new(ChangedLimits::new(stream(Feature::Limits))),
         Box::new(Exhaustion::default()),
+        // This one is last because it is never healed.
+        Box::new(SlowMinority::new(stream(Feature::SlowMinority))),
     ]));
 
     schedule_starts(&mut world);

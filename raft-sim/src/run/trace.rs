@@ -115,6 +115,7 @@ kinds! {
     Corrupt = "group {}: the application state is corrupted at {}",
     Diverged = "group {}: the consistency check at {} shows that this replica has diverged",
     Exhaustion = "intruders start sending maximum field values",
+    StaysSlow = "stays slow (0 disk, 1 state machines, 2 links: {}) by {} ms",
 }
 
 /// Maximum number of values in a record.

@@ -120,7 +120,6 @@ impl ChangedLimits {
             let epoch = world.servers[server].epoch;
             world.queue.after(Duration::from_millis(1), Scheduled::Start { server, epoch });
         }
-
         liveness::check_after(world, Duration::from_millis(100));
     }
 }

@@ -68,13 +68,8 @@ impl Scenario for Misuse {
             world.coverage.outsiders += 1;
             let (id, role, address, metadata) = (world.id_of(new), MemberRole::Voter, address(place), Vec::new());
             let changes = vec![MemberChange::Add { id, role, priority: Priority::DEFAULT, address, metadata }];
-            world.ask(
-                leader,
-                0,
-                request_id,
-                EndpointRequest::ChangeMembers { changes },
-                Some(Duration::from_secs(6)),
-            )?;
+            let timeout = Duration::from_secs(6);
+            world.ask(leader, 0, request_id, EndpointRequest::ChangeMembers { changes }, Some(timeout))?;
         }
 
         liveness::check_after(world, Duration::from_millis(100));

@@ -17,6 +17,7 @@ pub(crate) mod quiescence;
 pub(crate) mod quorum;
 pub(crate) mod remedies;
 pub(crate) mod slow_links;
+pub(crate) mod slow_minority;
 pub(crate) mod stall;
 pub(crate) mod upgrades;
 pub(crate) mod volumes;
@@ -33,7 +34,7 @@ use crate::cluster::{Checked, World, server_id};
 ///
 /// [`check_after`]: crate::checkers::liveness::check_after
 pub(crate) trait Scenario {
-    /// Called whenever the cluster has converged and all earlier scenarios were skipped.
+    /// Called whenever the cluster has converged and the earlier scenarios are over, until a later one begins.
     fn begin(&mut self, world: &mut World) -> Checked<Progress>;
 
     /// Called while the scenario is running.
