@@ -409,7 +409,11 @@ impl Progress {
     /// Whether a conflict at `previous` is the reply to a current request rather than a stale one.
     pub(super) fn expects_conflict(&self, request: u64, previous: Index) -> bool {
         match self.state {
-            ProgressState::Probe { outstanding, .. } => outstanding == Some(request),
+            // A probe is repeated after each timeout. If a round trip takes longer than that, only replies to its
+            // earlier copies ever arrive.
+            ProgressState::Probe { outstanding, .. } => {
+                outstanding == Some(request) || (previous > self.matched && previous == self.next - 1)
+            }
             ProgressState::Replicate { .. } => request > self.reset_at_request && previous > self.matched,
             ProgressState::Snapshot { .. } | ProgressState::Standby { .. } | ProgressState::LostData => false,
         }
@@ -591,11 +595,23 @@ mod tests {
     fn stale_conflicts_are_ignored() {
         let mut peer = Progress::new(Time(0), 6, false);
         peer.sent(Time(0), 3, 5, 0, TIMEOUT);
-        assert!(peer.expects_conflict(3, 5) && !peer.expects_conflict(2, 5));
+        assert!(peer.expects_conflict(3, 5) && !peer.expects_conflict(2, 6));
         let mut peer = replicated();
         assert!(peer.expects_conflict(2, 6) && !peer.expects_conflict(2, 5));
         peer.enter_probe(Time(0), 6, 2);
         assert!(!peer.expects_conflict(2, 6));
+    }
+
+    #[test]
+    fn a_conflict_counts_even_if_its_probe_has_been_repeated() {
+        let mut peer = Progress::new(Time(0), 6, false);
+        peer.sent(Time(0), 1, 5, 0, TIMEOUT);
+        peer.retry(Time(0) + TIMEOUT, 1);
+        peer.sent(Time(0) + TIMEOUT, 2, 5, 0, TIMEOUT);
+        assert!(peer.expects_conflict(1, 5));
+
+        peer.enter_probe(Time(0) + TIMEOUT, 3, 2);
+        assert!(!peer.expects_conflict(2, 5), "the reply to the second copy is stale");
     }
 
     #[test]
