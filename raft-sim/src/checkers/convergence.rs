@@ -1,7 +1,7 @@
 //! Decides whether a group has converged: it has a leader, applies new commands, and all members that participate have
 //! the same log and state and no pending requests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use crate::checkers::witnesses;
 use crate::cluster::{Checked, World};
 use crate::exemptions::Exemption;
 use crate::faults::{damage, full_disks};
+use crate::run::features::Feature;
 use crate::scenarios::remedies::REMEDIES;
 use crate::scenarios::{administration, digests, remedies, volumes};
 
@@ -34,6 +35,8 @@ pub(crate) struct Convergence {
     earlier_dials: u64,
     /// For each group, the elapsed time at which a leader was last seen.
     leader_seen: BTreeMap<usize, Duration>,
+    /// The groups that have converged, in runs where they need not all do so at the same instant.
+    finished: BTreeSet<usize>,
 }
 
 impl Convergence {
@@ -61,15 +64,22 @@ impl Convergence {
         }
 
         full_disks::enlarge_exhausted_disks(world, passed);
+        // With drifting clocks, each active group appends a wall time correction every few seconds. Among hundreds of
+        // groups, some correction is always in flight.
+        let is_never_idle =
+            world.profile.features.has(Feature::ManyGroups) && world.profile.features.has(Feature::Drift);
+
         let mut missing = None;
         for group in 0..world.profile.groups {
             // The operator may have restarted all servers for an earlier group.
-            if self.since == since
-                && let Err(why) = self
-                    .converged(world, group, passed)?
-                    .and_then(|()| world.extensions.iter().try_for_each(|it| it.converged(world, group)))
-            {
-                missing.get_or_insert(why);
+            if self.since != since || self.finished.contains(&group) {
+                continue;
+            }
+
+            let converged = self.converged(world, group, passed)?;
+            match converged.and_then(|()| world.extensions.iter().try_for_each(|it| it.converged(world, group))) {
+                Ok(()) => self.finished.extend(is_never_idle.then_some(group)),
+                Err(why) => _ = missing.get_or_insert(why),
             }
         }
 
