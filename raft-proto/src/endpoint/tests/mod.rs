@@ -17,6 +17,7 @@ mod peers;
 mod quiescence;
 mod rejected_witness;
 mod requests;
+mod snapshot_permits;
 mod ticks;
 mod upgrades;
 mod wall_time;

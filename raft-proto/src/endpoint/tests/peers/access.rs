@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::clients::{Dialer, at_client_port, name, propose, query};
-use crate::client::wire::{End, Party, Request};
+use crate::client::wire::{End, Party, Request, Urgency};
 use crate::client::{Heard, Link, OperatorRequest};
 use crate::endpoint::tests::{Cluster, ConnectionId, Event, GROUP, cluster_id};
 use crate::endpoint::{HostEvent, Settings};
@@ -26,7 +26,7 @@ impl Cluster {
     fn greet(&mut self, connection: ConnectionId, subject: Subject, restrictions: Restrictions) -> (Dialer, Heard) {
         let party = match subject {
             Subject::Operator => Party::Operator { server: None },
-            _ => Party::Client { group: GROUP, name: None, writes: true, urgency: crate::client::wire::Urgency::Command },
+            _ => Party::Client { group: GROUP, name: None, writes: true, urgency: Urgency::Command },
         };
         let mut dialer = self.accept(1, connection, Some(subject));
         self.handle(1, Event::Restricted { connection, restrictions });
