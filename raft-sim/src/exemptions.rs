@@ -126,8 +126,7 @@ exemptions! {
          their members with empty directories.";
     /// A removed server does not learn of its removal, and its requests remain pending.
     RemovedUnawares: "operating/membership.md",
-        "It does not learn of its removal if it was a learner with a fixed ID, or if all the voters that it knows have \
-         also been removed. Its requests may then wait until you stop it.";
+        "It cannot learn of its removal if all the voters that it knows have also been removed.";
     /// A new member that has not received any of a group's data misses the group's deletion, because none of its
     /// contacts is a member.
     DeletedUnawares: "operating/membership.md",

@@ -12,8 +12,8 @@ use super::event::ConnectionId;
 use super::peers::challenge;
 use crate::transport::{self, Frame, PeerMessage};
 use crate::types::{
-    Configuration, Entry, EntryKind, GroupId, Incarnation, Index, LogTime, Message, Position, Revision, Role, ServerId,
-    Term, Time,
+    Configuration, Entry, EntryKind, GroupId, Incarnation, Index, LogTime, MemberHealth, Message, Position, Revision,
+    Role, ServerId, Term, Time,
 };
 
 /// The state of one group between two events.
@@ -80,6 +80,12 @@ impl Endpoint {
     /// The counters of rare events.
     pub fn observe_rare(&self) -> RareCounts {
         self.shared.counts.rare
+    }
+
+    /// The health that this server reports for a group. This is much cheaper than its full status.
+    pub fn observe_health(&self, id: GroupId) -> Option<MemberHealth> {
+        let slot = self.groups.get(id)?;
+        Some(slot.group.health.get(&self.shared.server, &self.shared.log, &slot.common))
     }
 
     /// The index that a lease read would observe now, or `None` if this server does not hold a lease.

@@ -226,8 +226,8 @@ impl Convergence {
     }
 }
 
-/// The group's configuration, provided that no change is in progress and every removed server that could campaign
-/// knows it was removed.
+/// The group's configuration, provided that no change is in progress and every removed server knows that it
+/// was removed.
 pub(crate) fn stable_configuration(world: &World, group: usize, leader: usize) -> Result<Arc<Configuration>, String> {
     let status = |server: usize| world.status_of(server, group);
     let of_leader = status(leader).ok_or_else(|| format!("server {leader} is down"))?;
@@ -243,13 +243,13 @@ pub(crate) fn stable_configuration(world: &World, group: usize, leader: usize) -
         };
 
         // A removed server learns of its removal only from members, and it contacts only voters. If none of the
-        // voters it knows is still a member, it requests votes forever.
+        // voters it knows is still a member, it keeps asking forever.
         let is_member = |id: ServerId| configuration.member(id).is_some();
         let Some(own) = status.configuration.filter(|own| own.member(id).is_some()) else {
             continue;
         };
         let is_unaware = world.invariants[group].takes_part(server) && status.removed.is_none();
-        let can_learn = own.is_voter(id) && own.voters().any(is_member);
+        let can_learn = own.voters().any(is_member);
         if is_unaware && !world.exemptions.grant(Exemption::RemovedUnawares, !can_learn) {
             return Err(format!("group {group}: server {server} does not know that it was removed"));
         }

@@ -5,6 +5,7 @@
 
 pub(crate) mod convergence;
 pub(crate) mod exactly_once;
+pub(crate) mod health;
 pub(crate) mod history;
 pub(crate) mod invariants;
 pub(crate) mod linearizability;

@@ -87,8 +87,12 @@ impl World {
 
     /// Runs one work item, or the first part of a batch, on the apply thread.
     pub(crate) fn run_apply_thread(&mut self, server: usize, group: usize) -> Checked {
+        self.host(server, group).is_scheduled = false;
+        if self.servers[server].is_application_hung {
+            return Ok(());
+        }
+
         let host = self.host(server, group);
-        host.is_scheduled = false;
         let Some(mut work) = host.work.pop_front() else {
             return if host.has_ended && !host.is_closing { self.release_host(server, group) } else { Ok(()) };
         };
@@ -153,7 +157,12 @@ impl World {
                     self.check_batch(server, group, before, batch)?;
                     self.check(server, &Output::Batch { group, batch, before: wall_time })?;
                     applied = batch.entries().last().cloned();
-                    TaskResult::Apply(self.apply_commands(server, group, batch, (results, queries))?)
+                    let has_commands = !batch.is_empty();
+                    let failure = self.apply_commands(server, group, batch, (results, queries))?;
+                    if has_commands {
+                        executor.add_apply_time(self.servers[server].extra_apply_latency);
+                    }
+                    TaskResult::Apply(failure)
                 }
                 Task::Read { request_id, at, .. } => {
                     if let Some(key) = self.operations[group].key_of(tag_of(request_id)) {

@@ -110,6 +110,8 @@ pub(crate) struct Server {
     pub(crate) extra_disk_latency: Duration,
     /// Added to every work item of the apply threads.
     pub(crate) extra_apply_latency: Duration,
+    /// The apply threads do nothing while this is set.
+    pub(crate) is_application_hung: bool,
     pub(crate) paused_until: Time,
     /// The server's apply threads are stalled until this time.
     pub(crate) hosts_stalled_until: Time,

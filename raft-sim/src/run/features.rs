@@ -103,6 +103,10 @@ features! {
     Shapes = "shapes", 25;
     /// Faults at critical moments.
     Ambushes = "ambushes", 50;
+    /// A low `slow_threshold`, so that random faults cause leaders to hand over.
+    Impatience = "impatience", 33;
+    /// After convergence, a member whose disk or state machine is slow or hangs.
+    AilingMember = "ailing-member", 33;
     /// After convergence, a lasting partial partition.
     Stall = "stall", 25;
     /// After convergence, an operator mistake while a minority is down.
@@ -124,7 +128,7 @@ const CONFLICTS: &[(Feature, &[Feature])] = {
     use Feature::*;
     &[
         // These scenarios follow a single group.
-        (Groups, &[QuorumLoss, Stall, Mistake, Laggard, SlowLinks]),
+        (Groups, &[QuorumLoss, AilingMember, Stall, Mistake, Laggard, SlowLinks]),
         // Hundreds of groups do not fit in tiny logs, and the other features would make such a run too expensive.
         (ManyGroups, &[SmallDisks, Limits, LostVolumes, Rot, NewGroups]),
         // Their rates and time limits assume a low latency.
@@ -152,7 +156,7 @@ const FOR_A_STATE_MACHINE: &[Feature] = {
 /// The features that runs with unsupported clocks or links omit, so that only the expected rules are violated.
 const NOT_BEYOND_BOUNDS: &[Feature] = {
     use Feature::*;
-    &[ManyGroups, LongLinks, LostVolumes, Witnesses, Upgrades, RemoteClients, SmallDisks, SlowMinority]
+    &[ManyGroups, LongLinks, LostVolumes, Witnesses, Upgrades, RemoteClients, SmallDisks, AilingMember, SlowMinority]
 };
 
 impl Feature {

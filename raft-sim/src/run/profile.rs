@@ -216,7 +216,7 @@ impl Profile {
             }
             Feature::Witnesses => self.add_witnesses(rng),
             // These choose their own parameters.
-            Feature::Upgrades | Feature::RemoteClients | Feature::SlowMinority => {}
+            Feature::Upgrades | Feature::RemoteClients | Feature::AilingMember | Feature::SlowMinority => {}
             Feature::Intruders => {
                 attacks.intrusion_interval = Some(rng.millis(10..400));
                 self.require_members(2);
@@ -277,6 +277,7 @@ impl Profile {
             Feature::Drift => attacks.clocks = Clocks::WithinBound,
             Feature::Shapes => attacks.shape_interval = Some(rng.millis(400..3_000)),
             Feature::Ambushes => attacks.ambushes = rng.u8(1..12),
+            Feature::Impatience => settings.slow_threshold = rng.millis(25..60),
             Feature::Stall => attacks.stall = Some(if rng.bool() { Shape::Star } else { Shape::Chain }),
             Feature::Mistake => {
                 attacks.mistake =

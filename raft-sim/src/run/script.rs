@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use super::profile::Profile;
+use crate::checkers::health::ReportedHealth;
 use crate::checkers::invariants::Invariants;
 use crate::checkers::liveness;
 use crate::checkers::liveness::Liveness;
 use crate::checkers::violation::Violation;
-use crate::cluster::remote::{REMOTE, RemoteClients};
+use crate::cluster::remote::{GreedyClients, REMOTE, RemoteClients};
 use crate::cluster::scheduled::Scheduled;
 use crate::cluster::sessions::SessionClients;
 use crate::cluster::workload::Guest;
@@ -22,6 +23,7 @@ use crate::random::Rng;
 use crate::run::features::Feature;
 use crate::run::options::Options;
 use crate::scenarios::administration::Administration;
+use crate::scenarios::ailing_member::AilingMember;
 use crate::scenarios::digests::Digests;
 use crate::scenarios::exhaustion::Exhaustion;
 use crate::scenarios::full_voter::FullVoter;
@@ -68,9 +70,12 @@ pub(crate) fn world_of(options: &Options, keep: usize) -> World {
     extensions.add(Digests::new(profile.groups));
     extensions.add(Lineages::default());
     extensions.add(WallTimes::default());
+    extensions.add(ReportedHealth);
     extensions.add(Liveness::new(vec![
         Box::new(FullVoter::default()),
         Box::new(Misuse),
+        Box::new(GreedyClients::default()),
+        Box::new(AilingMember::new(stream(Feature::AilingMember))),
         Box::new(Laggard::default()),
         Box::new(Stall::default()),
         Box::new(QuiescentCut::default()),

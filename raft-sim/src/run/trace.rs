@@ -115,6 +115,7 @@ kinds! {
     Corrupt = "group {}: the application state is corrupted at {}",
     Diverged = "group {}: the consistency check at {} shows that this replica has diverged",
     Exhaustion = "intruders start sending maximum field values",
+    Ailing = "develops a fault (0 slow disk, 1 slow state machine, 2 hung state machine: {})",
     StaysSlow = "stays slow (0 disk, 1 state machines, 2 links: {}) by {} ms",
 }
 

@@ -4,6 +4,7 @@
 //! The simulated operator can only do what is possible with `raftctl`.
 
 pub(crate) mod administration;
+pub(crate) mod ailing_member;
 pub(crate) mod digests;
 pub(crate) mod exhaustion;
 pub(crate) mod full_voter;

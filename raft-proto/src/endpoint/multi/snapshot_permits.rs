@@ -50,6 +50,11 @@ impl SnapshotPermits {
         self.holders.len() + reserved < MAX_CONCURRENT_SNAPSHOTS
     }
 
+    /// Whether any group is taking an automatic snapshot.
+    pub(crate) fn are_in_use(&self) -> bool {
+        !self.holders.is_empty()
+    }
+
     /// Gives an available permit to a group that has started a snapshot.
     pub(crate) fn acquire(&mut self, id: GroupId) {
         self.holders.retain(|&holder| holder != id);

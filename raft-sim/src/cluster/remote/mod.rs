@@ -9,6 +9,7 @@
 //! - the revisions of a client's commands only increase, even across a recovery;
 //! - once the servers have converged, every client is served, after which the servers hold no client resources.
 
+mod greedy;
 mod streams;
 
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ use raft_proto::client::{Client, Effect, Options, Tag, WAIT_GRACE};
 use raft_proto::endpoint::Event;
 use raft_proto::types::{ClientName, ConnectionId, Consistency, NotApplied, Revision, Time, Unknown};
 
+pub(crate) use self::greedy::GreedyClients;
 use self::streams::Streams;
 use super::host::{State, has_expected_outcome};
 use super::{Checked, Phase, Scheduled, World, group_id, requests};
@@ -36,6 +38,8 @@ const TIMEOUTS_MS: [u64; 4] = [30, 500, 3_000, 8_000];
 /// The call timeout after the servers have converged. It allows for the client contacting members of an earlier lineage
 /// first.
 const LAST_TIMEOUT: Duration = Duration::from_secs(40);
+/// The lowest valid `max_client_bytes`.
+const SMALL_CLIENT_BYTES: usize = 64 << 10;
 /// The first object number in client labels, above the range used by session objects.
 const FIRST_OBJECT: u64 = 1 << 40;
 /// The placeholder server under which the history records client calls.
@@ -109,9 +113,19 @@ pub(crate) struct RemoteClients {
 impl RemoteClients {
     pub(crate) fn new(mut rng: Rng, is_enabled: bool) -> Self {
         let count = if is_enabled { rng.usize(1..=3) } else { 0 };
-        let limits = if rng.u8(..4) == 0 { (rng.usize(1..=2), 64 << 10) } else { (100, 64 << 20) };
+        let limits = match rng.u8(..4) {
+            0 => (rng.usize(1..=2), SMALL_CLIENT_BYTES),
+            1 => (100, SMALL_CLIENT_BYTES),
+            _ => (100, 64 << 20),
+        };
         let (has_check, (clients, streams, accepted, closed_at, recoveries)) = (rng.bool(), Default::default());
         Self { count, rng, limits, has_check, clients, streams, accepted, closed_at, recoveries }
+    }
+
+    /// Returns the server-side ID for a new connection.
+    fn next_connection(&mut self) -> ConnectionId {
+        self.accepted += 1;
+        ConnectionId(ConnectionId::FIRST_CLIENT.0 + 2 * self.accepted)
     }
 }
 
@@ -149,8 +163,11 @@ impl Extension for RemoteClients {
         }
     }
 
-    fn check(&mut self, _: &mut World, _: usize, output: &Output<'_>) -> Checked {
+    fn check(&mut self, world: &mut World, server: usize, output: &Output<'_>) -> Checked {
         match *output {
+            Output::Iteration { .. } if self.count > 0 && self.limits.1 == SMALL_CLIENT_BYTES => {
+                greedy::check_memory(world, server)
+            }
             Output::Command(command) => self.check_client_of(command),
             _ => Ok(()),
         }
@@ -308,7 +325,7 @@ fn client_queries(world: &mut World, client: usize, timeout: Duration) -> Checke
     // Some queries are larger than a connection's reserve.
     let rng = &mut world.extensions[REMOTE].rng;
     let padding = vec![0; if rng.u8(..16) == 0 { rng.usize(..30_000) } else { 0 }];
-    let request = raft_proto::codec::encode(&(key, known, Bytes::from(padding))).into();
+    let request = encode_query(key, known, padding.into(), 0);
     with_client(world, client, |it, _| it.query(Tag::Submitted(tag), request, consistency, deadline, waits))
 }
 
@@ -477,6 +494,11 @@ impl RemoteClients {
     }
 }
 
+/// Encodes a query for a key's value. The response is padded to at least `response_bytes`.
+fn encode_query(key: u16, known: Option<u64>, padding: Bytes, response_bytes: u32) -> Bytes {
+    raft_proto::codec::encode(&(key, known, padding, response_bytes)).into()
+}
+
 /// Answers a query or leaves it pending.
 pub(super) fn answer_query(
     world: &mut World,
@@ -486,7 +508,7 @@ pub(super) fn answer_query(
     at: StateAt,
 ) -> Checked<TaskResult> {
     let request = query.request.as_deref().unwrap_or_default();
-    let (key, known, _): (u16, Option<u64>, Bytes) =
+    let (key, known, _, response_bytes): (u16, Option<u64>, Bytes, u32) =
         raft_proto::codec::decode(request).expect("the client query is valid");
     let value = world.servers[server].process.as_ref().and_then(|process| process.hosts[group].state.value(key));
 
@@ -500,6 +522,10 @@ pub(super) fn answer_query(
     world.coverage.client_waits_woken += u64::from(value != known && query.waited_through > 0);
     Ok(match query.wait_until {
         Some(_) if value == known => TaskResult::Wait(Bytes::copy_from_slice(&key.to_le_bytes())),
-        _ => TaskResult::Read(Ok(raft_proto::codec::encode(&value).into())),
+        _ => {
+            let mut response = raft_proto::codec::encode(&value);
+            response.resize(response.len().max(response_bytes as usize), 0);
+            TaskResult::Read(Ok(response.into()))
+        }
     })
 }

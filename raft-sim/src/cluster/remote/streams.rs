@@ -83,8 +83,7 @@ pub(super) fn client_dial_arrives(
         });
     }
 
-    world.extensions[REMOTE].accepted += 1;
-    let accepted = ConnectionId(ConnectionId::FIRST_CLIENT.0 + 2 * world.extensions[REMOTE].accepted);
+    let accepted = world.extensions[REMOTE].next_connection();
     let place = Place { server, epoch: world.servers[server].epoch, connection: accepted };
     let stream = Stream { client, connection, server: place, parcels: Default::default(), is_closed: [false; 2] };
     world.extensions[REMOTE].streams.insert(accepted, stream);
