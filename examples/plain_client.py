@@ -211,6 +211,7 @@ class Client:
         self._lineage = lineage
 
         view.read(8 * view.number("B"))  # Skip the optional leader ID.
+        view.read(1)  # Skip whether the member is slow.
         for _ in range(view.number()):
             _member = view.number()
             address = view.length_prefixed().decode()

@@ -101,7 +101,8 @@ pub(crate) fn issue_credentials(
     let groups = groups.map(|ids| ids.into_iter().map(GroupId).collect());
     // A negative or infinite period becomes zero, which the engine rejects.
     let valid_for = valid_for.map(|seconds| Duration::try_from_secs_f64(seconds).unwrap_or_default());
-    let issued =
-        raft_engine::issue_credentials(cluster, secret, name, &Permissions { is_read_only, groups, valid_for });
+    let mut permissions = Permissions::default();
+    (permissions.is_read_only, permissions.groups, permissions.valid_for) = (is_read_only, groups, valid_for);
+    let issued = raft_engine::issue_credentials(cluster, secret, name, &permissions);
     issued.map_err(|message| error::config(raft_engine::ConfigError::Credentials { message }))
 }

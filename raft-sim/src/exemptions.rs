@@ -51,7 +51,7 @@ exemptions! {
          segment, and on btrfs or ZFS a restart may need more than the reserve";
     /// Slow state machines speed up when fault injection ends.
     SlowStateMachine: "operating/troubleshooting.md",
-        "If `applied_index` stays far behind `commit_index`, find out what is blocking the state machine.";
+        "or `applied_index` stays far behind `commit_index`, find out what is blocking the state machine.";
     /// The log size limit is raised in runs where a server must catch up under a steady write load.
     LogForCatchingUp: "operating/performance-tuning.md",
         "set `log_target_bytes` to at least four times the amount that all groups write while one snapshot is being \

@@ -96,7 +96,8 @@ fn execute(Arguments { command, target, .. }: Arguments, output: Output) -> Resu
         Command::Secret { file } => secret::secret(file.as_deref(), output),
         Command::Credentials { name, file, client_secret_file, read_only, groups, valid_for } => {
             let groups = groups.map(|ids| ids.into_iter().map(GroupId).collect());
-            let permissions = Permissions { is_read_only: read_only, groups, valid_for };
+            let mut permissions = Permissions::default();
+            (permissions.is_read_only, permissions.groups, permissions.valid_for) = (read_only, groups, valid_for);
             secret::credentials(&target, &name, &permissions, &client_secret_file, file.as_deref(), output)
         }
         Command::Completions { shell } => manual::completions(shell, output),

@@ -248,7 +248,9 @@ pub(crate) fn stable_configuration(world: &World, group: usize, leader: usize) -
         let Some(own) = status.configuration.filter(|own| own.member(id).is_some()) else {
             continue;
         };
-        let is_unaware = world.invariants[group].takes_part(server) && status.removed.is_none();
+        // A learner whose addition was never committed has not been removed, and can still be added.
+        let was_member = own.is_voter(id) || configuration.removed.contains(&id);
+        let is_unaware = was_member && world.invariants[group].takes_part(server) && status.removed.is_none();
         let can_learn = own.voters().any(is_member);
         if is_unaware && !world.exemptions.grant(Exemption::RemovedUnawares, !can_learn) {
             return Err(format!("group {group}: server {server} does not know that it was removed"));

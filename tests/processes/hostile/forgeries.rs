@@ -243,7 +243,7 @@ fn impossible(term: u64) -> Vec<PeerMessage> {
                 log_time: LogTime(0),
                 health: Default::default()
             };
-            3_000
+            2_000
         ]),
         PeerMessage::HeartbeatReplies(vec![HeartbeatReplyRow {
             group,

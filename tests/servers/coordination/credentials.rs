@@ -25,7 +25,15 @@ fn replace(file: &Path, contents: &str) {
 }
 
 fn valid_for(seconds: u64) -> Permissions {
-    Permissions { valid_for: Some(Duration::from_secs(seconds)), ..Permissions::default() }
+    let mut permissions = Permissions::default();
+    permissions.valid_for = Some(Duration::from_secs(seconds));
+    permissions
+}
+
+fn only(groups: &[GroupId]) -> Permissions {
+    let mut permissions = Permissions::default();
+    permissions.groups = Some(groups.into());
+    permissions
 }
 
 #[track_caller]
@@ -66,7 +74,6 @@ impl Secured {
 #[test]
 fn scoped_credentials_are_rejected_by_other_groups() {
     let secured = Secured::start(1);
-    let only = |groups: &[GroupId]| Permissions { groups: Some(groups.into()), ..Permissions::default() };
     put(&secured.connect("web", &only(&[GroupId(9), GROUP])), "k", b"");
     assert_denied(secured.connect("batch", &only(&[GroupId(9)])).get("k", BOUND), "do not cover group 1");
     assert!(issue_credentials("test", &secured.secret, "web", &only(&[])).is_err());

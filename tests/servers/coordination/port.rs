@@ -14,7 +14,8 @@ use crate::{BOUND, poll, retry, until};
 
 fn credentials(cluster: &str, secret: &str, is_read_only: bool) -> NamedTempFile {
     let file = NamedTempFile::new().unwrap();
-    let permissions = Permissions { is_read_only, ..Permissions::default() };
+    let mut permissions = Permissions::default();
+    permissions.is_read_only = is_read_only;
     std::fs::write(&file, issue_credentials(cluster, secret, "shop", &permissions).unwrap()).unwrap();
     file
 }

@@ -42,6 +42,7 @@ pub fn generate_secret() -> std::io::Result<String> {
 
 /// What a client's credentials allow. The default allows commands and queries in every group, and never expires.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
 pub struct Permissions {
     /// Restricts the client to queries.
     pub is_read_only: bool,

@@ -280,7 +280,8 @@ impl Health {
         let thresholds = if is_excused { THRESHOLDS_TO_GIVE_UP } else { THRESHOLDS_TO_CONFIRM };
         let confirm_at = cx.now + (threshold * thresholds).max(3 * cx.settings.heartbeat_interval);
         self.outpaced = symptom.map(|symptom| match self.outpaced {
-            Some(outpaced) => Outpaced { symptom, ..outpaced },
+            // The excuse ends with the snapshot.
+            Some(outpaced) => Outpaced { symptom, confirm_at: outpaced.confirm_at.min(confirm_at), ..outpaced },
             None => Outpaced { symptom, confirm_at, is_confirmed: false },
         });
     }

@@ -221,6 +221,21 @@ fn nothing_moves_for_a_slow_digest_or_snapshot() {
 }
 
 #[test]
+fn a_snapshot_excuses_a_slow_leader_only_while_it_lasts() {
+    let mut cluster = Cluster::new(3);
+    let (slow, ..) = cluster.roles();
+    cluster.load(100);
+    cluster.snapshot_not_ready = Some(0);
+    cluster.submit(slow, Request::Snapshot);
+    cluster.slow_down(slow, SLOW_DISK);
+    cluster.assert_nothing_moves(|cluster| cluster.load(4_000));
+
+    cluster.snapshot_not_ready = None;
+    cluster.load(5_000);
+    assert_ne!(cluster.leader(), Some(slow));
+}
+
+#[test]
 fn large_writes_are_not_mistaken_for_a_slow_disk() {
     let mut cluster = Cluster::new(3);
     let (leader, lagging, _) = cluster.roles();

@@ -218,7 +218,7 @@ fn a_leader_with_a_slow_clock_does_not_append_an_extra_entry_on_each_wakeup() {
     set_day(&mut cluster, 1);
     cluster.endpoint(leader).set_wall_clock(now, slow);
     for _ in 0..100 {
-        cluster.read(leader);
+        cluster.read(follower);
         cluster.advance(5);
     }
     cluster.advance(1_000);
