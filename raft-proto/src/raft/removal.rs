@@ -92,7 +92,9 @@ impl Raft {
     /// answers like any other but can neither grant nor yield to.
     pub(super) fn ask_if_removed(&mut self) {
         let (id, configuration) = (self.replica.id, self.configuration());
-        if configuration.member(id).is_some() && !configuration.is_voter(id) && self.removed().is_none() {
+        let is_learner = configuration.member(id).is_some() && !configuration.is_voter(id);
+        // A server with corrupted entries gets the same answer to its repair requests.
+        if is_learner && self.removed().is_none() && self.replica.damaged.is_empty() {
             let campaign_term = self.replica.hard_state.term.max(1);
             self.send_to_voters(&Message::PreVote { campaign_term, last: Position { term: 0, index: 0 } });
         }

@@ -19,8 +19,7 @@ use crate::scenarios::{Progress, Scenario};
 const GROUP: usize = 0;
 /// The time between two checks.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// The added latency of a slow disk or state machine. It is above every run's `slow_threshold`, and below its
-/// `disk_stall_timeout`.
+/// The added latency of a slow disk or state machine. It is above every run's `slow_threshold`.
 const DELAY: Duration = Duration::from_millis(200);
 /// The number of commands that must commit under a healthy leader.
 const COMMANDS: u32 = 8;
@@ -38,7 +37,8 @@ enum Ailment {
 impl Ailment {
     fn is_described_by(self, health: MemberHealth) -> bool {
         match self {
-            Self::SlowDisk => health == MemberHealth::SlowDisk,
+            // Starting a new segment takes several operations, which together can exceed `disk_stall_timeout`.
+            Self::SlowDisk => matches!(health, MemberHealth::SlowDisk | MemberHealth::DiskStalled),
             Self::SlowApply => health == MemberHealth::SlowStateMachine,
             Self::HungApply => health == MemberHealth::StateMachineStalled,
         }
