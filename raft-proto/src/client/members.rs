@@ -126,7 +126,9 @@ impl Members {
     /// Returns the leader's address, unless the leader is `current` or has failed recently.
     pub(super) fn other_leader(&self, now: Time, current: ServerId) -> Option<String> {
         let address = self.address_of(self.view.as_ref()?.leader.filter(|leader| *leader != current)?)?;
-        self.failed_at.get(address).is_none_or(|at| now >= *at + AVOIDED_FOR).then(|| address.clone())
+        // Staying with a slow member costs more than another failed dial.
+        let avoided_for = if self.is_slow() { DIAL_TIME } else { AVOIDED_FOR };
+        self.failed_at.get(address).is_none_or(|at| now >= *at + avoided_for).then(|| address.clone())
     }
 
     /// Returns whether the current member has reported that it is slow.

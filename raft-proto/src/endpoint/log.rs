@@ -91,7 +91,8 @@ pub(super) struct Log {
     write_began: Option<(Time, Duration)>,
     /// When the last write completed.
     written_at: Time,
-    /// The latest write latencies, less the allowance for their size, so that catching up does not look like a slow disk.
+    /// The latest write latencies, less the allowance for their size, so that catching up does not look like a slow
+    /// disk.
     latencies: Latencies,
     /// Moving average of the write latency.
     sync_time: Duration,

@@ -88,8 +88,8 @@ impl Raft {
         was_reported && reports.is_certain
     }
 
-    /// Asks the voters whether this learner has been removed. The question is a pre-vote for an empty log, which a voter
-    /// answers like any other but can neither grant nor yield to.
+    /// Asks the voters whether this learner has been removed. The question is a pre-vote for an empty log, which a
+    /// voter answers like any other but can neither grant nor yield to.
     pub(super) fn ask_if_removed(&mut self) {
         let (id, configuration) = (self.replica.id, self.configuration());
         let is_learner = configuration.member(id).is_some() && !configuration.is_voter(id);

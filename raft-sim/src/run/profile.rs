@@ -299,7 +299,8 @@ impl Profile {
     fn add_network_faults(&mut self, rng: &mut Rng) {
         let is_lossy = rng.u8(..4) != 0;
         let mut permille = |is_possible: bool, max: u32| if rng.bool() && is_possible { rng.u32(..max) } else { 0 };
-        // A frame that takes 100 times as long stalls its stream, which on a large scale leaves no time for an election.
+        // A frame that takes 100 times as long stalls its stream, which on a large scale leaves no time for an
+        // election.
         let is_large = self.features.has(Feature::ManyGroups) || self.features.has(Feature::LongLinks);
         self.network = NetworkProfile {
             latency: self.network.latency,

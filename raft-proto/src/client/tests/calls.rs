@@ -377,6 +377,20 @@ fn a_client_declares_only_the_urgency_of_its_pending_calls() {
 }
 
 #[test]
+fn a_client_leaves_a_slow_member_even_if_the_leader_failed_recently() {
+    for is_slow in [false, true] {
+        let mut scene = Scene::new();
+        scene.after(0);
+        scene.client.closed(scene.now, scene.connection, false, "reset");
+        scene.greet(welcome(2, Some(View { is_slow, ..view() })));
+        scene.after(1_000);
+        scene.propose(1);
+        scene.after(0);
+        assert_eq!(scene.address, if is_slow { "a:1" } else { "b:2" });
+    }
+}
+
+#[test]
 fn a_client_behind_a_load_balancer_redials_it_first() {
     let mut scene = Scene::through("balancer:1", 2);
     for _ in 0..5 {

@@ -73,8 +73,8 @@ impl ApplySpeed {
         self.progressed(cx, None);
     }
 
-    /// Notes whether the state machine has unfinished work, and pings it if it was given reads. Called after the work of
-    /// an iteration has been delivered.
+    /// Notes whether the state machine has unfinished work, and pings it if it was given reads. Called after the work
+    /// of an iteration has been delivered.
     pub(super) fn watch(&mut self, cx: &mut Context<'_>) {
         match self.ping {
             Ping::Idle if cx.common.machine.has_new_reads => {

@@ -8,9 +8,9 @@
 //! 2. A peer that does the same work reports being [`SPEED_FACTOR`] times as fast (`raft/fitness.rs`).
 //! 3. Both have held without interruption for long enough to rule out stale reports and brief disturbances.
 //!
-//! An outpaced leader transfers leadership to such a peer. An outpaced follower reports itself as unfit, so that neither
-//! priorities nor balancing return leadership to it. Most durations are multiples of the `slow_threshold` setting; the
-//! comments give their values for the default of 100 ms.
+//! An outpaced leader transfers leadership to such a peer. An outpaced follower reports itself as unfit, so that
+//! neither priorities nor balancing return leadership to it. Most durations are multiples of the `slow_threshold`
+//! setting; the comments give their values for the default of 100 ms.
 
 use std::time::Duration;
 

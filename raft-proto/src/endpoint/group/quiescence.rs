@@ -58,8 +58,8 @@ impl Quiescence {
     }
 
     /// Decides at the end of an iteration whether the group quiesces, and updates this server's idle announcements.
-    /// `may_sleep` is false if another component needs heartbeats. `is_time_behind` is true if the last clock reading is
-    /// far ahead of the group's wall time.
+    /// `may_sleep` is false if another component needs heartbeats. `is_time_behind` is true if the last clock reading
+    /// is far ahead of the group's wall time.
     pub(crate) fn decide(&mut self, cx: &mut Context<'_>, may_sleep: bool, is_time_behind: bool) {
         let announced_before = std::mem::take(&mut self.announced_to);
         let idle = self.idle.take();

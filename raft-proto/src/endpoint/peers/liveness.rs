@@ -224,8 +224,8 @@ impl Peers {
         }
     }
 
-    /// Asks the peers not to balance any leadership onto this server until `until`. Its disk and its callback thread are
-    /// shared, so an idle group would turn out to be slow as well.
+    /// Asks the peers not to balance any leadership onto this server until `until`. Its disk and its callback thread
+    /// are shared, so an idle group would turn out to be slow as well.
     pub(crate) fn decline_leadership(&mut self, until: Time) {
         if let Some(liveness) = &mut self.liveness {
             liveness.declines_until = until;
