@@ -181,6 +181,7 @@ fn took_place(feature: Feature, coverage: &Coverage) -> bool {
     let count = match feature {
         Feature::QuorumLoss => coverage.quorum_losses,
         Feature::CorruptState => coverage.states_corrupted,
+        Feature::AilingMember => coverage.ailing_members,
         Feature::Stall => coverage.stalls,
         Feature::Mistake => coverage.mistakes,
         Feature::Laggard => coverage.servers_left_behind,
