@@ -116,6 +116,8 @@ pub enum Report {
     Applied(Reached, AppliedTime, Option<Duration>),
     /// The response to [`Work::Ping`].
     Pong,
+    /// The state machine has spent this long on a part of a batch, and has not finished the batch yet.
+    Progressed(Duration),
     /// The state at log index `index` needs a tick at log time `due`, if set. `is_stuck` means that the deadline is
     /// still in the past after many consecutive ticks. `needs_log_time` means that it has a deadline in log time.
     Deadline { index: Index, due: Option<LogTime>, is_stuck: bool, needs_log_time: bool },
@@ -203,12 +205,17 @@ pub struct Executor {
     /// The most recently reported split.
     dispute: Option<Arc<ConsistencyCheck>>,
     ticks: Ticks,
-    /// The time that the application has spent on the current batch.
+    /// The time that the application has spent on the current batch, except for what has already been reported.
     apply_time: Option<Duration>,
+    /// The time that the application has spent on the current call of `apply`.
+    call_time: Duration,
 }
 
 /// The responses to one connection are reported together until its turn ends, but at most this many.
 const ANSWERS_PER_REPORT: usize = 128;
+
+/// A batch that takes several calls reports its progress after it has taken this long.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Results of this size are passed on immediately, in bytes.
 const LARGE_RESULT_BYTES: usize = 64 << 10;
@@ -235,6 +242,7 @@ impl Executor {
             dispute: None,
             ticks: Ticks::default(),
             apply_time: None,
+            call_time: Duration::ZERO,
         }
     }
 
@@ -248,6 +256,7 @@ impl Executor {
     /// measures it before completing the batch.
     pub fn add_apply_time(&mut self, time: Duration) {
         *self.apply_time.get_or_insert_default() += time;
+        self.call_time += time;
     }
 
     /// Sets the maximum size of a retained result, in bytes.
@@ -533,8 +542,13 @@ impl Executor {
     /// If the running task is not [`Task::Apply`].
     pub fn applied_part(&mut self, commands: usize, recipient: &mut dyn Recipient) {
         let Some(Running::Apply(batch)) = &mut self.running else { panic!("there is no batch to apply") };
-        self.pace.record(commands - batch.applied, std::mem::take(&mut self.results.produced_bytes));
+        let took = std::mem::take(&mut self.call_time);
+        self.pace.record(commands - batch.applied, std::mem::take(&mut self.results.produced_bytes), took);
         batch.applied = commands;
+
+        if let Some(took) = self.apply_time.take_if(|time| *time >= PROGRESS_INTERVAL) {
+            recipient.report(Report::Progressed(took));
+        }
 
         if self.results.held_bytes() >= LARGE_RESULT_BYTES {
             batch.release_results(&mut self.applier.sessions, &mut self.results, &mut self.answered);
@@ -619,7 +633,8 @@ impl Executor {
     }
 
     fn applied(&mut self, batch: Batch, failure: Option<Failure>, recipient: &mut dyn Recipient) {
-        self.pace.record(batch.len() - batch.applied, std::mem::take(&mut self.results.produced_bytes));
+        let took = std::mem::take(&mut self.call_time);
+        self.pace.record(batch.len() - batch.applied, std::mem::take(&mut self.results.produced_bytes), took);
         let answered = batch.answered;
         if batch.upgrade().is_some() {
             self.queries.wake_all();

@@ -1,17 +1,24 @@
-//! Limits the number of commands per call of `apply`, so that their results fit in memory.
+//! Limits the number of commands per call of `apply`, so that their results fit in memory and the call ends soon.
 //!
 //! The size of a result is unknown until the command has been applied, and an application may collect all results of a
 //! call before it passes them on. The number of commands is therefore the only thing that the engine can control. It
 //! starts low, and then follows the size of the results that the previous call produced.
 //!
+//! It also follows the duration of the previous call. The engine sees no progress during a call, so a member that
+//! applied a backlog of expensive commands all at once would appear to be stalled.
+//!
 //! The limit differs between servers, which is safe because batch boundaries never affect the replicated state.
+
+use std::time::Duration;
 
 use super::Proposed;
 use crate::types::{Commands, Entry, EntryKind};
 
 /// The total size of the results that one call should produce, in bytes.
 const TARGET_BYTES: usize = 4 << 20;
-/// The limit for the first call.
+/// The time that one call should take at most. It is long, because some applications have a high fixed cost per call.
+const TARGET_TIME: Duration = Duration::from_secs(1);
+/// The limit for the first call. Slow calls never push the limit below this.
 const FIRST_COMMANDS: usize = 16;
 /// The highest limit, which bounds the results of a call in which they suddenly become large.
 const MAX_COMMANDS: usize = 4096;
@@ -37,11 +44,13 @@ impl Pace {
         if has_sessions { self.commands.min(MAX_SESSION_COMMANDS) } else { self.commands }
     }
 
-    /// Records that a call with this many commands produced this many bytes of results.
-    pub(super) fn record(&mut self, commands: usize, result_bytes: usize) {
+    /// Records that a call with this many commands produced this many bytes of results, and took this long.
+    pub(super) fn record(&mut self, commands: usize, result_bytes: usize, took: Duration) {
         if commands > 0 {
             let fitting = TARGET_BYTES / result_bytes.div_ceil(commands).max(1);
-            self.commands = fitting.min(self.commands.max(2 * commands)).clamp(1, MAX_COMMANDS);
+            let in_time = (TARGET_TIME.as_micros() as u64 * commands as u64 / (took.as_micros() as u64).max(1))
+                .clamp(FIRST_COMMANDS as u64, MAX_COMMANDS as u64);
+            self.commands = fitting.min(in_time as usize).min(self.commands.max(2 * commands)).clamp(1, MAX_COMMANDS);
         }
     }
 
@@ -70,5 +79,28 @@ impl Pace {
             proposed.entry -= kept as u32;
         }
         Some((entries.split_off(kept), later))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn expensive_commands_are_applied_a_second_at_a_time() {
+        let mut pace = Pace { commands: MAX_COMMANDS };
+        pace.record(1, 0, Duration::from_millis(10));
+        assert_eq!(pace.max_commands(false), 100);
+        pace.record(1, 0, Duration::from_secs(10));
+        assert_eq!(pace.max_commands(false), FIRST_COMMANDS);
+    }
+
+    #[test]
+    fn a_fixed_cost_per_call_does_not_keep_batches_small() {
+        let mut pace = Pace::default();
+        for _ in 0..10 {
+            pace.record(pace.max_commands(false), 0, Duration::from_millis(300));
+        }
+        assert_eq!(pace.max_commands(false), MAX_COMMANDS);
     }
 }

@@ -508,7 +508,9 @@ impl Client {
             Some(current) if !self.is_stranded(now) => {
                 let is_delayed = self.members.is_slow() && !self.queries.is_empty();
                 let wants_leader = self.needs_leader || !self.commands.is_empty() || is_delayed;
-                wants_leader.then(|| self.members.other_leader(now, current.server)).flatten()
+                (wants_leader && !self.progress.is_busy())
+                    .then(|| self.members.other_leader(now, current.server))
+                    .flatten()
             }
             _ if now < self.members.dial_at(self.has_calls()) => None,
             current => {

@@ -30,6 +30,8 @@ struct Due {
     since: Time,
     probe_at: Time,
     leave_at: Time,
+    /// Whether the member has reported that it is running one of this client's queries.
+    is_busy: bool,
 }
 
 #[derive(Debug, Default)]
@@ -48,7 +50,7 @@ impl Progress {
         let time =
             deadline.map_or(PROGRESS_TIMEOUT, |at| (at.since(now) / 2).clamp(MIN_PROGRESS_TIMEOUT, PROGRESS_TIMEOUT));
         let (probe_at, leave_at) = (now + time / 2, now + time * (1 << self.doublings));
-        let due = self.due.get_or_insert(Due { since: now, probe_at, leave_at });
+        let due = self.due.get_or_insert(Due { since: now, probe_at, leave_at, is_busy: false });
         if deadline.is_some() {
             (due.probe_at, due.leave_at) = (due.probe_at.min(probe_at), due.leave_at.min(leave_at));
         }
@@ -66,8 +68,13 @@ impl Progress {
     /// so it does not get more time.
     pub(super) fn record_busy(&mut self, now: Time) {
         if let Some(due) = self.due.as_mut().filter(|_| !self.has_refused) {
-            due.leave_at = due.leave_at.max(now + PROGRESS_TIMEOUT);
+            (due.leave_at, due.is_busy) = (due.leave_at.max(now + PROGRESS_TIMEOUT), true);
         }
+    }
+
+    /// Returns whether moving to another member would repeat a query that is taking long.
+    pub(super) fn is_busy(&self) -> bool {
+        self.due.is_some_and(|due| due.is_busy) && !self.has_refused
     }
 
     /// Records that the member rejected a call. `is_hopeless` indicates that waiting for the member will not help.

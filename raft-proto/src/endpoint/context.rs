@@ -14,6 +14,7 @@ use super::event_throttle::{About, Topic};
 use super::log::Log;
 use super::multi::campaigns::Campaigns;
 use super::multi::snapshot_permits::SnapshotPermits;
+use super::multi::stalls::Stalls;
 use super::peers::Peers;
 use super::requests::outcome::{NotApplied, Outcome, RaftRefusal, RequestId};
 use super::requests::table::Requests;
@@ -100,8 +101,8 @@ pub(super) struct Machine {
     pub(super) delivered: Delivered,
     /// Whether the state machine is being restored from a snapshot.
     pub(super) is_restoring: bool,
-    /// Whether the state machine has been given reads since it was last pinged (`group/apply_speed.rs`).
-    pub(super) has_new_reads: bool,
+    /// Whether the state machine should be pinged, usually because it was given reads (`group/apply_speed.rs`).
+    pub(super) needs_ping: bool,
     /// Whether the apply backlog is so large that the group temporarily rejects new entries (`budgets/backlog.rs`).
     pub(super) is_far_behind: bool,
     /// Where the lineage of the current state began.
@@ -243,6 +244,7 @@ pub(super) struct Shared {
     pub(super) peers: Peers,
     pub(super) campaigns: Campaigns,
     pub(super) snapshot_permits: SnapshotPermits,
+    pub(super) stalls: Stalls,
     pub(super) effects: Vec<Effect>,
     pub(super) counts: Counts,
 }
@@ -260,6 +262,7 @@ impl Shared {
             peers,
             campaigns,
             snapshot_permits,
+            stalls,
             effects,
             counts,
         } = self;
@@ -280,6 +283,7 @@ impl Shared {
             peers,
             campaigns,
             snapshot_permits,
+            stalls,
             effects,
             counts,
         }
@@ -320,6 +324,7 @@ pub(super) struct Context<'a> {
     pub(super) peers: &'a mut Peers,
     pub(super) campaigns: &'a mut Campaigns,
     pub(super) snapshot_permits: &'a mut SnapshotPermits,
+    pub(super) stalls: &'a mut Stalls,
     pub(super) effects: &'a mut Vec<Effect>,
     pub(super) counts: &'a mut Counts,
 }
@@ -428,7 +433,7 @@ impl Context<'_> {
     /// Passes work to the state machine. Does nothing on a witness, which does not have one.
     pub(super) fn execute(&mut self, work: Work) {
         if !self.settings.is_witness {
-            self.common.machine.has_new_reads |= matches!(work, Work::Read { .. });
+            self.common.machine.needs_ping |= matches!(work, Work::Read { .. });
             self.effects.push(Effect::Execute { group: self.common.id, work });
         }
     }

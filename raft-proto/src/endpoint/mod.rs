@@ -94,6 +94,7 @@ use self::multi::balance::Balance;
 use self::multi::campaigns::Campaigns;
 use self::multi::groups::Groups;
 use self::multi::snapshot_permits::{self, SnapshotPermits};
+use self::multi::stalls::{self, Stalls};
 use self::peers::Peers;
 use self::peers::identity::Identities;
 use self::scrub::Scrub;
@@ -223,6 +224,7 @@ impl Endpoint {
             peers: Peers::new(server.me.id, identities, &settings),
             campaigns: Campaigns::new(settings.campaigns, settings.election_timeout),
             snapshot_permits: SnapshotPermits::default(),
+            stalls: Stalls::default(),
             server,
             random: fastrand::Rng::with_seed(entropy::timeout_seed(seed)),
             log: Log::new(storage),
@@ -403,6 +405,7 @@ impl Endpoint {
             self.with_group(now, id, |group, cx| cx.campaigns.grant(now, id, &mut group.campaign));
         }
         snapshot_permits::reassign(now, &mut self.groups, &mut self.shared);
+        stalls::ping_groups(now, &mut self.groups, &mut self.shared);
         self.balance.advance(now, &mut self.groups, &mut self.shared);
         self.scrub.advance(now, &mut self.shared);
 

@@ -94,7 +94,7 @@ impl Raft {
         let (id, configuration) = (self.replica.id, self.configuration());
         let is_learner = configuration.member(id).is_some() && !configuration.is_voter(id);
         // A server with corrupted entries gets the same answer to its repair requests.
-        if is_learner && self.removed().is_none() && self.replica.damaged.is_empty() {
+        if self.replica.damaged.is_empty() && is_learner && self.removed().is_none() {
             let campaign_term = self.replica.hard_state.term.max(1);
             self.send_to_voters(&Message::PreVote { campaign_term, last: Position { term: 0, index: 0 } });
         }

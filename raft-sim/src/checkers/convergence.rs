@@ -65,9 +65,10 @@ impl Convergence {
 
         full_disks::enlarge_exhausted_disks(world, passed);
         // With drifting clocks, each active group appends a wall time correction every few seconds. Among hundreds of
-        // groups, some correction is always in flight.
-        let is_never_idle =
-            world.profile.features.has(Feature::ManyGroups) && world.profile.features.has(Feature::Drift);
+        // groups, or if a server is slow, some group's correction is always in flight.
+        let is_slow = (0..world.profile.servers).any(|server| world.is_slow(server));
+        let features = world.profile.features;
+        let is_never_idle = features.has(Feature::Drift) && (features.has(Feature::ManyGroups) || is_slow);
 
         let mut missing = None;
         for group in 0..world.profile.groups {

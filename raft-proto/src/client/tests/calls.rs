@@ -10,7 +10,7 @@ use crate::client::wire::{
     Call, End, FrameSplitter, Greeting, Hello, Party, Reply, Request, Urgency, View, read_frame,
 };
 use crate::client::{Client, Effect, Options, Tag};
-use crate::types::{ConnectionId, Consistency, Lineage, NotApplied, SessionId, Time, Unknown};
+use crate::types::{ConnectionId, Consistency, Lineage, NotApplied, ServerId, SessionId, Time, Unknown};
 
 const SESSION: SessionId = SessionId(9);
 
@@ -288,6 +288,20 @@ fn a_client_stays_with_a_busy_member_unless_it_rejects_calls() {
         }
         assert_eq!(scene.address, address);
     }
+}
+
+#[test]
+fn a_client_does_not_take_a_long_query_to_the_leader() {
+    let mut scene = Scene::new();
+    scene.client.query(Tag::Submitted(1), "x".into(), Consistency::Stale, Time::NEVER, false);
+    scene.after(0);
+    let view = View { leader: Some(ServerId(2)), is_slow: true, ..view() };
+    for reply in [Reply::Busy, Reply::View(view)] {
+        scene.client.received(scene.now, scene.connection, frame(&reply));
+    }
+    scene.propose(2);
+    scene.after(500);
+    assert_eq!(scene.address, "a:1");
 }
 
 #[test]

@@ -147,8 +147,8 @@ impl Clients {
     }
 
     /// Tells each client whose query is running that the member is busy, because a callback that takes long would
-    /// otherwise make the member look dead. Also forgets what the accounts no longer need.
-    fn sweep_accounts(&mut self) {
+    /// otherwise make the member look dead. Returns their connections. Also forgets what the accounts no longer need.
+    fn sweep_accounts(&mut self) -> Vec<ConnectionId> {
         self.name_meters.retain(|_, meter| Arc::strong_count(meter) > 1);
 
         let mut busy = Vec::new();
@@ -160,9 +160,10 @@ impl Clients {
                 busy.push(account.connection);
             }
         }
-        for id in busy {
+        for &id in &busy {
             self.change(id, |connection| write_frame(&Reply::Busy, &mut connection.output));
         }
+        busy
     }
 
     /// Assigns a request ID to work that a group or its executor will complete.
@@ -321,10 +322,11 @@ impl Endpoint {
     /// group no longer runs on this server.
     fn sweep(&mut self, now: Time) {
         self.clients.budget.limit.set(self.shared.settings.max_client_bytes);
-        self.clients.sweep_accounts();
+        let busy = self.clients.sweep_accounts();
 
         let mut served = std::mem::take(&mut self.clients.served);
         served.retain(|group, served| self.refresh(*group, served));
+        let blocked = BTreeSet::from_iter(served.keys().copied().filter(|&group| self.blockage(group).is_some()));
 
         let (mut next, mut expired, mut outdated) = (self.sweep_credentials(now), Vec::new(), Vec::new());
         for (&id, connection) in &self.clients.connections {
@@ -332,6 +334,8 @@ impl Endpoint {
             if let Party::Client(client) = &connection.party {
                 next = next.min(now + SWEEP_INTERVAL);
                 match served.get_mut(&client.group) {
+                    // A client whose query is the cause stays, because it would block the next member too.
+                    Some(_) if blocked.contains(&client.group) && !busy.contains(&id) => deadline = now,
                     Some(served) => outdated.extend(served.lacks_addresses(client).then_some(id)),
                     None => deadline = now,
                 }

@@ -66,10 +66,6 @@ impl Endpoint {
         if bootstrapped.raft.last().index <= FIRST_INDEX {
             return Err("the member has not received any entries from a leader yet".into());
         }
-        let health = slot.group.health.get(&self.shared.server, &self.shared.log, &slot.common);
-        if matches!(health, MemberHealth::Restoring | MemberHealth::StateMachineStalled) {
-            return Err(format!("the member cannot serve requests ({health})"));
-        }
         let first_revision = slot.common.machine.beginning.of(bootstrapped.lineage);
         let first_revision = first_revision.ok_or("the member is still catching up with its group")?;
 
@@ -92,12 +88,22 @@ impl Endpoint {
         })
     }
 
+    /// Returns the group's health if its state machine cannot take on any more work.
+    pub(super) fn blockage(&self, group: GroupId) -> Option<MemberHealth> {
+        let slot = self.groups.get(group)?;
+        let health = slot.group.health.get(&self.shared.server, &self.shared.log, &slot.common);
+        matches!(health, MemberHealth::Restoring | MemberHealth::StateMachineStalled).then_some(health)
+    }
+
     fn is_removed(&self, group: GroupId) -> bool {
         self.groups.raft(group).is_some_and(|raft| raft.removed().is_some())
     }
 
     /// Returns the view for a new client, together with its versions.
     pub(in crate::endpoint) fn view_for_welcome(&mut self, group: GroupId) -> Result<(View, (u64, u64)), String> {
+        if let Some(health) = self.blockage(group) {
+            return Err(format!("the member cannot serve requests ({health})"));
+        }
         let view = self.view(group)?;
         if self.is_removed(group) {
             return Err(format!("this server has been removed from group {group}"));

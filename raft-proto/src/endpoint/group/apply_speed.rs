@@ -77,11 +77,11 @@ impl ApplySpeed {
     /// of an iteration has been delivered.
     pub(super) fn watch(&mut self, cx: &mut Context<'_>) {
         match self.ping {
-            Ping::Idle if cx.common.machine.has_new_reads => {
+            Ping::Idle if cx.common.machine.needs_ping => {
                 self.ping = Ping::Due(cx.now.next_multiple(cx.settings.health_interval()));
             }
             Ping::Due(at) if at <= cx.now => {
-                (self.ping, cx.common.machine.has_new_reads) = (Ping::Sent, false);
+                (self.ping, cx.common.machine.needs_ping) = (Ping::Sent, false);
                 cx.execute(Work::Ping);
             }
             _ => {}

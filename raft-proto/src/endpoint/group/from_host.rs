@@ -219,6 +219,7 @@ impl Group {
     pub(crate) fn report(&mut self, cx: &mut Context<'_>, report: Report) {
         match report {
             Report::Pong => self.health.speed.ping_answered(cx),
+            Report::Progressed(took) => self.health.speed.progressed(cx, Some(took)),
             Report::Applied(reached, time, took) => {
                 self.health.speed.progressed(cx, took);
                 self.apply.applied(cx, reached);

@@ -266,8 +266,11 @@ impl Health {
 
         // Without a report, as during an election, the last conclusion stands.
         let (peers, before) = (raft.comparable_reports(cx.now), self.outpaced.map(|outpaced| outpaced.symptom));
-        let is_outpaced = |symptom: Symptom| {
-            if peers.is_empty() { before == Some(symptom) } else { peers.iter().any(|it| symptom.is_outpaced(own, it)) }
+        let is_outpaced = |symptom: Symptom| match symptom {
+            // Only progress ends a stall, even if the peers get stuck too.
+            Symptom::Stalled if self.confirmed() == Some(symptom) => true,
+            _ if peers.is_empty() => before == Some(symptom),
+            _ => peers.iter().any(|it| symptom.is_outpaced(own, it)),
         };
         let symptom = Symptom::ALL.into_iter().find(|&symptom| self.has(symptom, cx) && is_outpaced(symptom));
 
@@ -299,6 +302,9 @@ impl Health {
             Symptom::SlowApply => self.speed.batches.was_slow_since(outpaced.confirm_at),
         };
         if outpaced.is_confirmed {
+            if outpaced.symptom == Symptom::Stalled {
+                cx.stalls.report(cx.now, cx.settings.slow_threshold * THRESHOLDS_TO_GIVE_UP);
+            }
             let (me, cause) = (cx.me(), outpaced.symptom.describe());
             cx.warn_about(me, Topic::Slow, format_args!("server {me} avoids leadership, because {cause}"));
         }

@@ -36,6 +36,8 @@ pub(crate) type Ticket = (u8, Time, GroupId);
 #[derive(Debug, Default)]
 pub(crate) struct SnapshotPermits {
     holders: Vec<GroupId>,
+    /// The groups that have started a snapshot without a permit. Only the last one is known to be still taking it.
+    requested: Vec<GroupId>,
     waiting: BTreeSet<Ticket>,
     checked_at: Time,
 }
@@ -50,9 +52,16 @@ impl SnapshotPermits {
         self.holders.len() + reserved < MAX_CONCURRENT_SNAPSHOTS
     }
 
-    /// Whether any group is taking an automatic snapshot.
-    pub(crate) fn are_in_use(&self) -> bool {
-        !self.holders.is_empty()
+    /// Whether any group is taking a snapshot, with or without a permit.
+    pub(crate) fn is_any_snapshot_running(&self) -> bool {
+        !self.holders.is_empty() || !self.requested.is_empty()
+    }
+
+    /// Records that a group has started a snapshot that the application requested.
+    pub(crate) fn bypass(&mut self, id: GroupId) {
+        if self.requested.last() != Some(&id) {
+            self.requested.push(id);
+        }
     }
 
     /// Gives an available permit to a group that has started a snapshot.
@@ -94,9 +103,12 @@ impl SnapshotPermits {
 pub(crate) fn reassign(now: Time, groups: &mut Groups, shared: &mut Shared) {
     let permits = &mut shared.snapshot_permits;
     permits.checked_at = now;
-    permits.holders.retain(|&id| {
-        groups.get(id).is_some_and(|slot| slot.common.active().is_some() && slot.group.snapshots.uses_permit(now))
-    });
+    let is_running =
+        |id| groups.get(id).is_some_and(|slot| slot.common.active().is_some() && slot.group.snapshots.uses_permit(now));
+    permits.holders.retain(|&id| is_running(id));
+    while permits.requested.last().is_some_and(|&id| !is_running(id)) {
+        permits.requested.pop();
+    }
 
     while let Some((id, urgency)) = shared.snapshot_permits.next() {
         if let Some((group, mut cx)) = groups.enter(shared, now, id) {

@@ -321,6 +321,46 @@ fn a_hang_in_a_read_is_detected_in_a_quiescent_group() {
 }
 
 #[test]
+fn a_stall_lasts_even_if_the_other_members_get_stuck_too() {
+    let mut cluster = Cluster::new(3);
+    let (hung, ..) = cluster.roles();
+    cluster.stalled_machine = Some((hung, Vec::new()));
+    cluster.load(4_000);
+    assert_eq!(cluster.health(hung), MemberHealth::StateMachineStalled);
+
+    cluster.slow_down_all(|delays| delays.apply_ms = 60_000);
+    cluster.load(8_000);
+    assert_eq!(cluster.health(hung), MemberHealth::StateMachineStalled);
+}
+
+#[test]
+fn idle_groups_hand_over_if_they_share_a_hung_thread() {
+    let mut cluster = Cluster::with_groups(3, 21, |_, _| {});
+    cluster.advance(5_000);
+    let (hung, ..) = cluster.roles();
+    assert!(led_by(&cluster, hung).len() > 1);
+    cluster.stalled_machine = Some((hung, Vec::new()));
+    cluster.propose_one(hung, b"x");
+    cluster.advance(9_000);
+    assert_eq!(led_by(&cluster, hung).len(), 0);
+}
+
+#[test]
+fn a_snapshot_of_one_group_does_not_move_another() {
+    let mut cluster = Cluster::with_groups(3, 2, |_, _| {});
+    let (leader, ..) = cluster.roles();
+    let other = cluster.group_ids()[1];
+    cluster.propose_in(other, cluster.leader_of(other).expect("a leader"), &[b"x"]);
+    cluster.advance(200);
+    cluster.slow_down(leader, |delays| delays.snapshot_ms = 6_000);
+    cluster.assert_nothing_moves(|cluster| {
+        let (request_id, request) = (RequestId(cluster.next_tag()), Request::Snapshot);
+        cluster.handle(leader, Event::Request { group: other, request_id, request, deadline: None });
+        cluster.load(8_000);
+    });
+}
+
+#[test]
 fn a_hang_without_a_faster_peer_is_reported_as_slow_and_then_as_stalled() {
     let mut cluster = Cluster::new(1);
     cluster.stalled_machine = Some((1, Vec::new()));

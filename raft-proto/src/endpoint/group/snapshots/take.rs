@@ -200,7 +200,7 @@ impl Snapshots {
                 cx.snapshot_permits.enqueue(cx.now, id, urgency, &mut self.taking.ticket);
                 return false;
             }
-            None => {}
+            None => cx.snapshot_permits.bypass(id),
         }
         cx.snapshot_permits.dequeue(&mut self.taking.ticket);
         self.upgraded_at.take_if(|upgraded_at| *upgraded_at <= index);

@@ -98,6 +98,19 @@ fn the_queries_of_a_closed_connection_do_not_run() {
 }
 
 #[test]
+fn a_stalled_member_keeps_only_the_client_whose_query_blocks_it() {
+    let mut cluster = Cluster::new(1);
+    let [mut client, mut other] = [0, 1].map(|number| cluster.reader(number));
+    let mut executor = executor_with(cluster.call_while_busy(&client, [query(1, 0)]));
+    assert!(executor.next(cluster.now, cluster.server(1)).is_some());
+
+    cluster.stalled_machine = Some((1, Vec::new()));
+    cluster.advance(33_000);
+    assert_eq!(cluster.replies(&mut other).last(), Some(&None));
+    assert!(!cluster.replies(&mut client).contains(&None));
+}
+
+#[test]
 fn a_client_hears_that_its_query_is_running() {
     let mut cluster = Cluster::new(1);
     let [mut client, mut other] = [0, 1].map(|number| cluster.reader(number));
