@@ -37,7 +37,8 @@ def issue_credentials(
     Args:
         cluster: The cluster name.
         secret: The contents of the members' `client_secret_file`.
-        name: The client name that the state machine sees: 1 to 63 letters, digits, `.`, `_` or `-`.
+        name: The client name that the state machine sees: 1 to 63 lowercase letters, digits, `.` or `-`, beginning with
+            a letter.
         read_only: Whether to restrict the client to queries.
         groups: The IDs of the groups that the client may use, or None for all groups.
         valid_for: The number of seconds until the credentials expire, or None if they never do.

@@ -37,10 +37,12 @@ _BATCH_TAGS = 2 * MAX_BATCH
 _FAILURES: dict[str, Callable[[Any], errors.RequestError]] = {
     "not_leader": errors.NotLeaderError,
     "overloaded": lambda _: errors.OverloadedError(
-        "too much data is uncommitted (uncommitted_bytes) or waiting for a leader (forward_bytes)"
+        "too much data is uncommitted (uncommitted_bytes), waiting for a leader (forward_bytes) "
+        "or held for clients (max_client_bytes)"
     ),
     "too_large": lambda _: errors.TooLargeError(
-        "the request exceeds the leader's size limit (max_entry_bytes) or the client memory limit (max_client_bytes)"
+        "the request exceeds the leader's size limit (max_entry_bytes), "
+        "or the request or its response exceeds the client memory limit (max_client_bytes)"
     ),
     "disk_full": lambda _: errors.DiskFullError(
         "the log cannot grow: the disk is full, or there is another cause (check the server's warnings)"

@@ -47,7 +47,7 @@ pub(crate) struct Budget {
 
 impl Budget {
     /// Returns the memory that the connections of one name may use together, in bytes.
-    fn name_share_bytes(&self) -> usize {
+    pub(crate) fn name_share_bytes(&self) -> usize {
         self.limit.get() / 4 * 3
     }
 

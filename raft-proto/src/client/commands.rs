@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::window::Window;
 use super::wire::{End, Request, timeout_ms};
 use super::{Backoff, CALL_BYTES, Ended, Explain, Link, Tag};
 use crate::apply::{Completion, Outcome};
@@ -74,6 +75,7 @@ pub(super) struct Commands {
     last_sent: Option<u64>,
     /// The number of in-flight attempts and their total size in bytes.
     sent: (usize, usize),
+    window: Window,
     /// Whether to restart from the first pending command once the in-flight attempts have completed.
     must_rewind: bool,
     backoff: Backoff,
@@ -145,7 +147,7 @@ impl Commands {
             let is_too_late =
                 self.refusal.is_some() && command.sequence.is_some() && now + RETRY_MARGIN > command.deadline;
             let is_full = sequence - lowest_outstanding >= SessionKey::WINDOW || self.sent.1 >= WINDOW_BYTES;
-            if !is_next || is_too_late || is_full {
+            if !is_next || is_too_late || is_full || !self.window.has_room(self.sent.0) {
                 break;
             }
 
@@ -168,7 +170,7 @@ impl Commands {
         }
         self.open.retain(|_, command| command.tag.is_some());
         (self.sent, self.attachment, self.must_rewind) = ((0, 0), Attachment::None, true);
-        self.backoff = Backoff::default();
+        (self.backoff, self.window) = Default::default();
     }
 
     /// Handles the response to a call. Returns false if the response was unexpected.
@@ -178,6 +180,7 @@ impl Commands {
         }
 
         let Some(command) = self.open.get_mut(&id).filter(|command| command.is_sent) else { return false };
+        self.window.record(&end);
         let (may_be_applied, has_session_ended) = (command.may_be_applied, end == End::SessionEnded);
         let completion = match end {
             End::Done { revision, term, result } => Some(applied(Outcome::Applied, revision, term, result)),

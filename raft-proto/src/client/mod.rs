@@ -25,6 +25,7 @@ mod progress;
 mod queries;
 #[cfg(test)]
 mod tests;
+pub(crate) mod window;
 pub mod wire;
 
 use std::time::Duration;

@@ -63,6 +63,8 @@ pub enum Topic {
     ClientEvicted,
     /// A client was rejected at the connection limit.
     ClientRejected,
+    /// A call was rejected in order to free client memory.
+    ClientMemory,
     /// A group evicted a session.
     SessionLimit,
 }
@@ -85,6 +87,7 @@ impl Topic {
             | Self::Slow
             | Self::ClientEvicted
             | Self::ClientRejected
+            | Self::ClientMemory
             | Self::SessionLimit => None,
         }
     }

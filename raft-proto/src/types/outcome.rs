@@ -206,11 +206,12 @@ impl fmt::Display for NotApplied {
             Self::NotLeader { leader: None } => "this server is not the leader, and no leader is known",
             Self::Removed => "this server was removed from the group",
             Self::Overloaded => {
-                "too much data is uncommitted (uncommitted_bytes) or waiting for a leader (forward_bytes)"
+                "too much data is uncommitted (uncommitted_bytes), waiting for a leader (forward_bytes) or held for \
+                 clients (max_client_bytes)"
             }
             Self::TooLarge => {
-                "the request exceeds the leader's size limit (max_entry_bytes) or the client memory limit \
-                 (max_client_bytes)"
+                "the request exceeds the leader's size limit (max_entry_bytes), or the request or its response \
+                 exceeds the client memory limit (max_client_bytes)"
             }
             Self::DiskFull => {
                 "the log cannot grow: the disk is full, or there is another cause (check the server's warnings)"

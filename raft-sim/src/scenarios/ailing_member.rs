@@ -40,7 +40,8 @@ impl Ailment {
             // Starting a new segment takes several operations, which together can exceed `disk_stall_timeout`.
             Self::SlowDisk => matches!(health, MemberHealth::SlowDisk | MemberHealth::DiskStalled),
             Self::SlowApply => health == MemberHealth::SlowStateMachine,
-            Self::HungApply => health == MemberHealth::StateMachineStalled,
+            // A member that has fallen far behind is sent a snapshot, whose restore then hangs too.
+            Self::HungApply => matches!(health, MemberHealth::StateMachineStalled | MemberHealth::Restoring),
         }
     }
 }

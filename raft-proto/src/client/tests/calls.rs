@@ -305,6 +305,21 @@ fn a_client_does_not_take_a_long_query_to_the_leader() {
 }
 
 #[test]
+fn the_pipeline_follows_the_size_of_the_results() {
+    for (result_bytes, next_commands) in [(10, 32), (1 << 20, 4)] {
+        let mut scene = Scene::new();
+        (1..=100).for_each(|tag| scene.propose(tag));
+        let sent = scene.attach(None);
+        assert_eq!(sent.len(), 16);
+
+        for (revision, call) in (1..).zip(&sent) {
+            scene.answer(call, End::Done { revision, term: 1, result: vec![0; result_bytes].into() });
+        }
+        assert_eq!(scene.after(0).len(), next_commands);
+    }
+}
+
+#[test]
 fn canceling_an_ordinary_query_notifies_the_member() {
     let mut scene = Scene::new();
     scene.client.query(Tag::Submitted(1), "x".into(), Consistency::Stale, Time::NEVER, false);

@@ -76,6 +76,15 @@ impl Clients {
         self.answer(caller, end);
     }
 
+    /// Rejects a partially received call, and discards its remaining bytes as they arrive.
+    pub(super) fn reject_unfinished(&mut self, id: ConnectionId, call: u64, reason: NotApplied) {
+        self.change(id, |connection| {
+            connection.arriving_bytes = 0;
+            connection.splitter.skip();
+        });
+        self.refuse(id, call, reason.into());
+    }
+
     /// Removes a read whose state is now fresh enough, and returns those of its queries that have not been canceled.
     pub(super) fn take_queries(&mut self, read: RequestId) -> Vec<PendingQuery> {
         let Some(Pending::Read(mut queries)) = self.pending.remove(&read) else { return Vec::new() };
@@ -179,10 +188,7 @@ impl Endpoint {
         };
         match room {
             Ok(()) => _ = self.clients.change(id, |connection| connection.arriving_bytes = arrived_bytes),
-            Err(reason) => {
-                self.clients.change(id, |connection| connection.splitter.skip());
-                self.clients.refuse(id, call, reason.into());
-            }
+            Err(reason) => self.clients.reject_unfinished(id, call, reason),
         }
     }
 
@@ -192,6 +198,7 @@ impl Endpoint {
         self.clients.budget.held.change(std::mem::take(&mut connection.arriving_bytes), 0);
         connection.record();
         let open = [Kind::Query, Kind::Wait, Kind::Other].map(|kind| connection.open(kind));
+        let is_in_window = connection.window.has_room(connection.open(Kind::Command));
         let client = connection.client_mut().expect("the connection was admitted as a client");
         let (group, name, session) = (client.group, client.name, client.session);
 
@@ -216,7 +223,7 @@ impl Endpoint {
                 self.clients.refuse(id, call, denied.into());
                 return Ok(());
             }
-            wire::Request::Propose { command, .. } => (Kind::Command, command.len(), true),
+            wire::Request::Propose { command, .. } => (Kind::Command, command.len(), is_in_window),
             wire::Request::Session(_) | wire::Request::CloseSession => {
                 client.writes = true;
                 (Kind::Other, 0, open[2] == 0)

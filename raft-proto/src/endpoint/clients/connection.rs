@@ -12,6 +12,7 @@ use bytes::{Buf, Bytes};
 
 use crate::apply::account::{Account, RESERVE_BYTES};
 use crate::client::OperatorRequest;
+use crate::client::window::Window;
 use crate::client::wire::{FrameSplitter, MAX_FRAME_BYTES, MAX_HELLO_BYTES, PREFACE, Urgency, Violation};
 use crate::types::{ClientName, ConnectionId, GroupId, RequestId, Restrictions, SessionId, Subject, Time};
 
@@ -23,6 +24,8 @@ const WAIT_BYTES: usize = 1 << 10;
 const HELLO_TIME: Duration = Duration::from_secs(2);
 /// How long the transfer of a frame may stall, in either direction.
 const STALL_TIME: Duration = Duration::from_secs(10);
+/// How long a large call may take to arrive while client memory is short.
+const TRICKLE_TIME: Duration = Duration::from_secs(2);
 /// How long an operator may be idle between calls.
 pub(super) const IDLE_TIME: Duration = Duration::from_secs(60);
 
@@ -96,6 +99,9 @@ pub(super) struct Connection {
     recorded_bytes: (usize, usize),
     /// The memory charged so far for the partially received call, in bytes.
     pub(super) arriving_bytes: usize,
+    /// When the partially received frame began to arrive.
+    frame_began_at: Time,
+    pub(super) window: Window,
     /// The number of unanswered calls and their memory use, per [`Kind`].
     open: [(usize, usize); 4],
     /// The buffered outgoing frames, and how many of them are responses.
@@ -121,6 +127,8 @@ impl Connection {
             account: None,
             recorded_bytes: (0, 0),
             arriving_bytes,
+            frame_began_at: now,
+            window: Window::default(),
             open,
             output,
             answers,
@@ -158,7 +166,16 @@ impl Connection {
         };
 
         self.heard_at = now;
+        if !self.splitter.is_inside_frame() {
+            self.frame_began_at = now;
+        }
         self.splitter.next(bytes, limit)
+    }
+
+    /// Returns the ID of a call that is holding shared memory while it arrives slowly.
+    pub(super) fn trickling_call(&self, now: Time) -> Option<u64> {
+        let is_trickling = self.arriving_bytes > RESERVE_BYTES && now >= self.frame_began_at + TRICKLE_TIME;
+        self.splitter.unfinished_call().filter(|_| is_trickling).map(|(_, call)| call)
     }
 
     /// Returns the number of calls whose responses the operating system has not accepted yet.

@@ -36,7 +36,7 @@ use bytes::Bytes;
 use self::access::Expiries;
 pub use self::admission::SLOTS_WHILE_SCARCE;
 use self::calls::{Gathered, Pending};
-use self::connection::{Caller, Connection, Party};
+use self::connection::{Caller, Connection, Kind, Party};
 use self::views::Served;
 use super::Endpoint;
 use super::event::{Effect, HostEvent};
@@ -142,6 +142,9 @@ impl Clients {
         self.counts.refused_calls += u64::from(matches!(end, End::Retry(NotApplied::Overloaded)));
         self.change(caller.connection, |connection| {
             connection.end(&caller);
+            if caller.kind == Kind::Command {
+                connection.window.record(&end);
+            }
             write_frame(&Reply::Answer { id: caller.id, end }, &mut connection.output);
         });
     }
@@ -323,6 +326,7 @@ impl Endpoint {
     fn sweep(&mut self, now: Time) {
         self.clients.budget.limit.set(self.shared.settings.max_client_bytes);
         let busy = self.clients.sweep_accounts();
+        self.reject_trickling_calls(now);
 
         let mut served = std::mem::take(&mut self.clients.served);
         served.retain(|group, served| self.refresh(*group, served));
@@ -357,6 +361,21 @@ impl Endpoint {
         for id in expired {
             self.add_last_view(id);
             self.clients.close(now, id, &mut self.shared.effects);
+        }
+    }
+
+    /// Rejects the calls that are arriving slowly, if clients hold more memory than one name can. Otherwise, two names
+    /// could hold all of it indefinitely. Nothing is lost, because a client can retry a rejected call.
+    fn reject_trickling_calls(&mut self, now: Time) {
+        if self.clients.budget.held.get() <= self.clients.budget.name_share_bytes() {
+            return;
+        }
+
+        let connections = self.clients.connections.iter();
+        for (id, call) in Vec::from_iter(connections.filter_map(|(id, it)| Some((*id, it.trickling_call(now)?)))) {
+            self.clients.reject_unfinished(id, call, NotApplied::Overloaded);
+            let text = "rejected a large call that was arriving slowly, because `max_client_bytes` is almost used up";
+            self.shared.warn_about(now, About::UnknownPeer, Topic::ClientMemory, text);
         }
     }
 

@@ -57,6 +57,32 @@ fn a_call_is_charged_as_its_bytes_arrive() {
 }
 
 #[test]
+fn a_new_connection_gets_few_commands_into_the_log() {
+    let mut cluster = Cluster::new(1);
+    let (mut client, _) = cluster.writer(1, 0, "shop");
+    cluster.call(&client, (1..=100).map(|sequence| propose(sequence, "x")));
+    cluster.advance(100);
+    let ends = cluster.ends(&mut client);
+    assert_eq!((ends.len(), ends.iter().filter(|(_, end)| matches!(end, End::Done { .. })).count()), (100, 16));
+}
+
+#[test]
+fn two_names_cannot_hold_all_memory_with_unfinished_calls() {
+    let mut cluster = Cluster::with_settings(1, |_, settings| settings.max_client_bytes = LIMIT_BYTES);
+    let (mut other, _) = cluster.writer(1, 0, "shop");
+    let unfinished = frames([propose(1, vec![0; 60_000])]).slice(..50_000);
+    for number in 1..=40 {
+        let client = cluster.client(1, number, Subject::Reader(name(["one", "two"][number as usize % 2])), false);
+        cluster.send_bytes(&client, unfinished.clone());
+    }
+
+    cluster.advance(3_100);
+    cluster.call(&other, [propose(1, vec![0; 200_000])]);
+    cluster.advance(100);
+    assert!(matches!(cluster.ends(&mut other)[..], [(1, End::Done { .. })]));
+}
+
+#[test]
 fn the_connections_of_one_name_leave_memory_for_other_names() {
     let mut cluster = Cluster::with_settings(1, |_, settings| settings.max_client_bytes = LIMIT_BYTES);
     let unfinished = frames([propose(1, vec![0; 60_000])]).slice(..50_000);
