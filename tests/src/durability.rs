@@ -292,7 +292,7 @@ const APPEND_REPLY: u8 = 0x25;
 const WITH_DURABLE_TERM: &[u8] = &[0x21, 0x22, VOTE_REPLY, 0x24, APPEND_REPLY];
 /// Heartbeats and HeartbeatReplies: a row count, then rows that each start with a group ID and the sender's term.
 const WITH_DURABLE_TERMS: &[u8] = &[0x26, 0x27];
-const HEARTBEAT_ROW_BYTES: usize = 40;
+const HEARTBEAT_ROW_BYTES: usize = 60;
 /// The variant of an AppendReply that acknowledges entries.
 const MATCHED: u32 = 0;
 
