@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_proto::types::{Configuration, Deadline, Priority, Revision, ServerId, Time};
+use raft_proto::types::{Configuration, Deadline, Index, Priority, Revision, ServerId, Time};
 
 use crate::checkers::invariants::at as server_at;
 use crate::checkers::violation::Violation;
@@ -31,6 +31,8 @@ pub(crate) struct Convergence {
     proofs: BTreeMap<usize, Revision>,
     /// For each group, the leader and the tag of the last command that was proposed to prove this.
     probes: BTreeMap<usize, (usize, u64)>,
+    /// For each group, the entry that its slow servers must reach.
+    goals: BTreeMap<usize, Index>,
     /// The number of dials before this period.
     earlier_dials: u64,
     /// For each group, the elapsed time at which a leader was last seen.
@@ -65,10 +67,9 @@ impl Convergence {
 
         full_disks::enlarge_exhausted_disks(world, passed);
         // With drifting clocks, each active group appends a wall time correction every few seconds. Among hundreds of
-        // groups, or if a server is slow, some group's correction is always in flight.
-        let is_slow = (0..world.profile.servers).any(|server| world.is_slow(server));
-        let features = world.profile.features;
-        let is_never_idle = features.has(Feature::Drift) && (features.has(Feature::ManyGroups) || is_slow);
+        // groups, some correction is always in flight.
+        let is_never_idle =
+            world.profile.features.has(Feature::ManyGroups) && world.profile.features.has(Feature::Drift);
 
         let mut missing = None;
         for group in 0..world.profile.groups {
@@ -197,6 +198,7 @@ impl Convergence {
         }
 
         let (last, digest) = world.state(leader, group);
+        let goal = *self.goals.entry(group).or_insert(last);
         for &server in &takes_part {
             if world.is_witness(server) {
                 let may_keep = !witnesses::need_no_witness(world, group, &configuration);
@@ -209,10 +211,12 @@ impl Convergence {
             let (applied, other) = world.state(server, group);
             let view = world.invariants[group].view(server);
             let is_equal = view.is_some_and(|view| view.last.index == last && view.commit == last) && applied == last;
-            if !is_equal {
+            // Periodic entries keep a server that stays slow from ever reaching the end of the log. It must instead
+            // reach the command that proved the group to be working. Its state is still checked at every entry.
+            if !(is_equal || world.is_slow(server) && applied >= goal) {
                 return Ok(Err(format!("group {group}: server {server} is at {applied} of {last}: {view:?}")));
             }
-            if digest != other {
+            if is_equal && digest != other {
                 let what = format!("servers {leader} and {server} differ at {applied}");
                 return Err(Violation::new("equal logs produce equal states", what));
             }

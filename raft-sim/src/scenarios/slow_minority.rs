@@ -41,15 +41,24 @@ impl SlowMinority {
     fn pick_minority(&mut self, world: &World) -> Option<Vec<usize>> {
         let leader = world.leader(GROUP)?;
         let configuration = convergence::stable_configuration(world, GROUP, leader).ok()?;
-        let works = |&server: &usize| world.invariants[GROUP].takes_part(server) && !world.has_diverged(server, GROUP);
-        let mut healthy = Vec::from_iter(configuration.voters().map(server_at).filter(works));
+        let mut healthy = Vec::from_iter(configuration.voters().map(server_at).filter(|&it| works(world, it, GROUP)));
         self.rng.shuffle(&mut healthy);
 
         let can_serve = |servers: &[usize]| {
             is_quorum(&configuration, |id| servers.contains(&server_at(id)))
                 && servers.iter().any(|&server| !world.is_witness(server))
         };
-        let count = (1..healthy.len()).rfind(|&count| can_serve(&healthy[count..]))?;
+        // The other groups may have different voters. An election over a slow link can fail every time.
+        let others = Vec::from_iter((1..world.profile.groups).filter_map(|group| {
+            world.leader(group).and_then(|leader| world.configuration_of(leader, group)).map(|it| (group, it))
+        }));
+        let is_minority = |slow: &[usize]| {
+            others.iter().all(|(group, configuration)| {
+                is_quorum(configuration, |id| !slow.contains(&server_at(id)) && works(world, server_at(id), *group))
+            })
+        };
+        let count =
+            (1..healthy.len()).rfind(|&count| can_serve(&healthy[count..]) && is_minority(&healthy[..count]))?;
         healthy.truncate(count);
         Some(healthy)
     }
@@ -65,6 +74,10 @@ impl SlowMinority {
             _ => world.network.extra_latency[server] = delay / 2,
         }
     }
+}
+
+fn works(world: &World, server: usize, group: usize) -> bool {
+    world.invariants[group].takes_part(server) && !world.has_diverged(server, group)
 }
 
 impl Scenario for SlowMinority {
