@@ -66,6 +66,8 @@ impl SlowMinority {
     /// Slows down a server's disk, state machines or links.
     fn slow_down(&mut self, world: &mut World, server: usize) {
         let (part, delay) = (self.rng.u8(..3), self.rng.millis(20..300));
+        // With tiny segments, a slower disk would spend all its time on rotating them.
+        let delay = if part == 0 { delay / 3 } else { delay };
         world.note(server, Kind::StaysSlow, [part.into(), delay.as_millis() as u64]);
         match part {
             0 => world.servers[server].extra_disk_latency = delay,
