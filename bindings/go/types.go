@@ -184,36 +184,36 @@ type MemberHealth uint32
 
 const (
 	// The member serves requests at normal speed.
-	Healthy MemberHealth = C.RAFT_HEALTH_HEALTHY
+	HealthHealthy MemberHealth = C.RAFT_HEALTH_HEALTHY
 	// The member serves requests, but its state machine is much slower than a peer's, has been busy for seconds, or has
 	// a large backlog.
-	SlowStateMachine MemberHealth = C.RAFT_HEALTH_SLOW_STATE_MACHINE
+	HealthSlowStateMachine MemberHealth = C.RAFT_HEALTH_SLOW_STATE_MACHINE
 	// The member serves requests, but its log writes are much slower than a peer's.
-	SlowDisk MemberHealth = C.RAFT_HEALTH_SLOW_DISK
+	HealthSlowDisk MemberHealth = C.RAFT_HEALTH_SLOW_DISK
 	// The state machine has not yet applied the entries that were committed before it was started or restored.
-	CatchingUp MemberHealth = C.RAFT_HEALTH_CATCHING_UP
+	HealthCatchingUp MemberHealth = C.RAFT_HEALTH_CATCHING_UP
 	// The member does not know of a leader.
-	NoLeader MemberHealth = C.RAFT_HEALTH_NO_LEADER
+	HealthNoLeader MemberHealth = C.RAFT_HEALTH_NO_LEADER
 	// The state machine has stopped making progress.
-	StateMachineStalled MemberHealth = C.RAFT_HEALTH_STATE_MACHINE_STALLED
+	HealthStateMachineStalled MemberHealth = C.RAFT_HEALTH_STATE_MACHINE_STALLED
 	// The state machine is being restored from a snapshot.
-	Restoring MemberHealth = C.RAFT_HEALTH_RESTORING
+	HealthRestoring MemberHealth = C.RAFT_HEALTH_RESTORING
 	// The log has made no progress for `disk_stall_timeout_ms`.
-	DiskStalled MemberHealth = C.RAFT_HEALTH_DISK_STALLED
+	HealthDiskStalled MemberHealth = C.RAFT_HEALTH_DISK_STALLED
 	// The log cannot grow.
-	DiskFull MemberHealth = C.RAFT_HEALTH_DISK_FULL
+	HealthDiskFull MemberHealth = C.RAFT_HEALTH_DISK_FULL
 	// The next entry to apply is corrupt, and has not been repaired yet.
-	Corrupt MemberHealth = C.RAFT_HEALTH_CORRUPT
+	HealthCorrupt MemberHealth = C.RAFT_HEALTH_CORRUPT
 	// The member's software does not support the group's format or version.
-	Outdated MemberHealth = C.RAFT_HEALTH_OUTDATED
+	HealthOutdated MemberHealth = C.RAFT_HEALTH_OUTDATED
 	// The state has diverged, and is waiting to be replaced by a snapshot.
-	Diverged MemberHealth = C.RAFT_HEALTH_DIVERGED
+	HealthDiverged MemberHealth = C.RAFT_HEALTH_DIVERGED
 	// The server has been removed from the group.
-	Removed MemberHealth = C.RAFT_HEALTH_REMOVED
+	HealthRemoved MemberHealth = C.RAFT_HEALTH_REMOVED
 	// The log has not been recovered yet, or the group is not bootstrapped or has not added this server yet.
-	Starting MemberHealth = C.RAFT_HEALTH_STARTING
+	HealthStarting MemberHealth = C.RAFT_HEALTH_STARTING
 	// The group or the server has stopped, or the server is closed.
-	Stopped MemberHealth = C.RAFT_HEALTH_STOPPED
+	HealthStopped MemberHealth = C.RAFT_HEALTH_STOPPED
 )
 
 func (v MemberHealth) String() string {

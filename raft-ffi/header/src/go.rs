@@ -22,6 +22,7 @@ import (
 /// Returns the Go name of a constant. Both status codes and outcomes are errors in Go.
 fn constant(family: &str, name: &str) -> String {
     let prefix = match family {
+        "HEALTH" => "Health",
         "OUTCOME" if name == "UNKNOWN" => "ErrOutcome",
         "ERR" | "OUTCOME" => "Err",
         "EVENT" => "Event",

@@ -76,7 +76,8 @@ const HEADERS: [Header; 8] = [
         sections: &[
             (
                 "Clients",
-                "client client_connect client_propose client_query client_lineage client_credentials_expiry client_close client_free",
+                "client client_connect client_propose client_query client_lineage client_credentials_expiry \
+                 client_close client_free",
             ),
             (
                 "Asynchronous requests",
