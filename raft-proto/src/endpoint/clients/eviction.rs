@@ -101,7 +101,7 @@ impl Endpoint {
             Some(_) => (Topic::ClientEvicted, "evicted a client to admit"),
             None => (Topic::ClientRejected, "rejected"),
         };
-        let text = format_args!("{action} client {name}, because this server has no free client slot ({reason})");
+        let text = &format!("{action} client {name}, because this server has no free client slot ({reason})");
         self.shared.warn_about(now, About::UnknownPeer, topic, text);
 
         let displaced = displaced.ok_or_else(|| format!("the member cannot accept another client ({reason})"))?;
@@ -117,7 +117,7 @@ impl Endpoint {
         }
 
         self.clients.counts.evicted_sessions += count;
-        let text = format_args!(
+        let text = &format!(
             "group {group} evicted a session to open another, because it has max_sessions sessions: close clients and \
              sessions when they are no longer needed, or raise that group setting"
         );
