@@ -314,6 +314,7 @@ const TRUNCATE: u32 = 3;
 fn terms_of(kind: u8, group: u64, metadata: &[u8]) -> Vec<(u64, u64)> {
     if WITH_DURABLE_TERMS.contains(&kind) {
         let rows = metadata[8..].chunks_exact(HEARTBEAT_ROW_BYTES);
+        assert!(rows.remainder().is_empty(), "the size of a heartbeat row has changed: update HEARTBEAT_ROW_BYTES");
         rows.map(|row| (u64_at(row, 0), u64_at(row, 8))).collect()
     } else if WITH_DURABLE_TERM.contains(&kind) {
         vec![(group, u64_at(metadata, 0))]
@@ -559,7 +560,8 @@ mod tests {
 
         for (term, is_durable) in [(5, true), (6, false)] {
             let mut trace = TraceBuilder::new("O_RDWR|O_DSYNC");
-            let heartbeat = [1, 1, term, 3, 0, 0].map(u64::to_le_bytes).concat();
+            let mut heartbeat = [1, 1, term].map(u64::to_le_bytes).concat();
+            heartbeat.resize(8 + HEARTBEAT_ROW_BYTES, 0);
             trace.write(2, &batch(&[], Some((5, 2)))).left(2, 8192).send(3, &frame(0x26, &heartbeat));
             assert_eq!(trace.checked().is_ok(), is_durable, "a leader's heartbeat in term {term}");
         }

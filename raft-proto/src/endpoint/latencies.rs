@@ -25,6 +25,12 @@ impl Latencies {
         }
     }
 
+    /// Records the first operation as if all earlier ones had taken as long, so that a disk that was slow before a
+    /// restart is suspected without waiting for more writes.
+    pub(super) fn begin_with(&mut self, latency: Duration) {
+        self.samples_ms = [milliseconds(latency); SAMPLES];
+    }
+
     /// Whether at least half of the latest operations were slow. An isolated outlier therefore does not count, however
     /// long it took.
     pub(super) fn are_slow(&self, threshold: Duration) -> bool {

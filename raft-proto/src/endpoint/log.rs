@@ -256,7 +256,11 @@ impl Log {
         (self.stalls_at, self.durable) = (Time::NEVER, through);
         if let Some((began, allowance)) = self.write_began.take() {
             self.sync_time = (3 * self.sync_time + now.since(began)) / 4;
-            self.latencies.add(now, now.since(began).saturating_sub(allowance), settings.slow_threshold);
+            let latency = now.since(began).saturating_sub(allowance);
+            if self.writes == 1 {
+                self.latencies.begin_with(latency);
+            }
+            self.latencies.add(now, latency, settings.slow_threshold);
             self.written_at = now;
         }
 

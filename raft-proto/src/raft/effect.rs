@@ -114,6 +114,8 @@ pub enum TransferEnd {
     TimedOut,
     /// The target has not responded for an election timeout.
     Silent,
+    /// The target has reported for an election timeout that it cannot serve requests.
+    NotReady,
     /// The target is no longer a voter.
     NotVoter,
     /// The operator canceled the transfer.

@@ -5,8 +5,9 @@
 //! though the leader is alive.
 //!
 //! The leader aborts the transfer if the deadline passes or an operator cancels it. It also aborts if the target is
-//! unresponsive for an election timeout, stops being a voter, or fails to take over. The leader then resumes normal
-//! operation; there is nothing to undo, because transfers are not recorded in the log.
+//! unresponsive for an election timeout, is still not ready after an election timeout, stops being a voter, or fails to
+//! take over. The leader then resumes normal operation; there is nothing to undo, because transfers are not recorded in
+//! the log.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use super::effect::TransferEnd;
 use super::progress::Progress;
 use super::replica::Replica;
 use super::{Effect, Leader, Raft, RoleState, StepDown, quorum};
-use crate::types::{FIRST_INDEX, Index, Message, Priority, ServerId, Term, Time};
+use crate::types::{FIRST_INDEX, Fitness, Index, Message, Priority, ServerId, Term, Time};
 
 /// The number of election timeouts that an unfit leader waits before retrying a failed transfer.
 const TIMEOUTS_AFTER_FAILURE: u32 = 10;
@@ -69,10 +70,18 @@ pub(super) struct Transfer {
     pub(super) to: ServerId,
     /// When the leader aborts the transfer.
     pub(super) deadline: Time,
+    /// If set, the target must report by this time that it is ready, and is not told to campaign until it has.
+    pub(super) ready_by: Option<Time>,
     /// Whether the target was sent `TimeoutNow` since the last heartbeat.
     pub(super) is_notified: bool,
     /// When `TimeoutNow` was first sent.
     pub(super) notified_at: Option<Time>,
+}
+
+impl Transfer {
+    fn new(to: ServerId, deadline: Time) -> Self {
+        Self { to, deadline, ready_by: None, is_notified: false, notified_at: None }
+    }
 }
 
 impl Raft {
@@ -90,6 +99,11 @@ impl Raft {
             return Err(TransferRefusal::InProgress);
         }
 
+        // A target that cannot serve would only hand over again. Without a choice of target, the leader is about to stop
+        // or is unready itself, so that any successor is better than none.
+        let needs_ready_target = to.is_some() && replica.health.fitness != Fitness::Unready;
+        let ready_by = needs_ready_target.then(|| now + replica.options.election_timeout);
+
         let to = match to {
             Some(to) if to == replica.id => return Err(TransferRefusal::IsLeader(to)),
             Some(to) if !replica.configuration().voters().any(|id| id == to) => {
@@ -104,7 +118,8 @@ impl Raft {
             None => leader.best_successor(replica, now).ok_or(TransferRefusal::NoTarget)?,
         };
 
-        leader.begin_transfer(replica, now, to, abort_after);
+        leader.transfer = Some(Transfer { ready_by, ..Transfer::new(to, now + abort_after) });
+        leader.advance_transfer(replica, now);
         Ok(to)
     }
 
@@ -211,7 +226,7 @@ impl Leader {
     }
 
     pub(super) fn begin_transfer(&mut self, replica: &mut Replica, now: Time, to: ServerId, abort_after: Duration) {
-        self.transfer = Some(Transfer { to, deadline: now + abort_after, is_notified: false, notified_at: None });
+        self.transfer = Some(Transfer::new(to, now + abort_after));
         self.advance_transfer(replica, now);
     }
 
@@ -234,9 +249,16 @@ impl Leader {
             Some(TransferEnd::TimedOut)
         } else if !replica.configuration().voters().any(|id| id == transfer.to) {
             Some(TransferEnd::NotVoter)
+        } else if !self.is_responsive(replica, now, transfer.to) {
+            Some(TransferEnd::Silent)
         } else {
-            (!self.is_responsive(replica, now, transfer.to)).then_some(TransferEnd::Silent)
+            self.awaits_readiness_until(transfer).filter(|until| now >= *until).map(|_| TransferEnd::NotReady)
         }
+    }
+
+    /// The time by which the target must become ready, if the transfer is waiting for that.
+    fn awaits_readiness_until(&self, transfer: &Transfer) -> Option<Time> {
+        transfer.ready_by.filter(|_| transfer.notified_at.is_none() && self.fitness_of(transfer.to) == Fitness::Unready)
     }
 
     /// Tells the target to campaign as soon as it has the whole log, or aborts the transfer.
@@ -245,7 +267,8 @@ impl Leader {
         if let Some(end) = self.transfer_failed(replica, now, &transfer) {
             return self.end_transfer(replica, now, end);
         }
-        if !transfer.is_notified && self.has_whole_log(replica, transfer.to) {
+        let is_prepared = self.has_whole_log(replica, transfer.to) && self.awaits_readiness_until(&transfer).is_none();
+        if !transfer.is_notified && is_prepared {
             self.transfer =
                 Some(Transfer { is_notified: true, notified_at: transfer.notified_at.or(Some(now)), ..transfer });
             self.is_lease_void = true;

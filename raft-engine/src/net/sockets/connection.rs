@@ -256,8 +256,9 @@ impl Connection {
         self.queue.is_empty() && self.small.is_empty() && is_session_written
     }
 
-    /// Writes as much as the socket accepts. Returns the number of frame bytes written, even if a later write failed.
-    pub(super) fn write(&mut self) -> (usize, io::Result<()>) {
+    /// Writes until the socket would block, or at least `budget_bytes` have been written. Returns the number of frame
+    /// bytes written, even if a later write failed.
+    pub(super) fn write(&mut self, budget_bytes: usize) -> (usize, io::Result<()>) {
         if self.is_broken {
             return (0, Ok(()));
         }
@@ -265,8 +266,8 @@ impl Connection {
         self.end_small();
         let mut stream = NoSigpipe(&self.stream);
         let (total, result) = match &mut self.layer {
-            Layer::Plain => write_plain(&mut self.queue, &mut stream),
-            Layer::Tls(session) => session.write(&mut self.queue, &mut stream),
+            Layer::Plain => write_plain(&mut self.queue, &mut stream, budget_bytes),
+            Layer::Tls(session) => session.write_up_to(&mut self.queue, &mut stream, budget_bytes),
             Layer::Awaited { .. } => (0, Ok(())),
         };
 
@@ -340,16 +341,20 @@ impl Connection {
     }
 }
 
-/// Writes queued buffers until the queue is empty or the socket would block.
-fn write_plain(queue: &mut VecDeque<Bytes>, stream: &mut NoSigpipe<'_>) -> (usize, io::Result<()>) {
+/// Writes queued buffers until the queue is empty, the socket would block or `budget_bytes` have been written.
+fn write_plain(
+    queue: &mut VecDeque<Bytes>,
+    stream: &mut NoSigpipe<'_>,
+    budget_bytes: usize,
+) -> (usize, io::Result<()>) {
     let mut total = 0;
-    while !queue.is_empty() {
+    while !queue.is_empty() && total < budget_bytes {
         let mut slices = [IoSlice::new(&[]); MAX_IO_SLICES];
-        let count = queue.len().min(MAX_IO_SLICES);
+        let (count, mut offered) = (queue.len().min(MAX_IO_SLICES), 0);
         for (slice, piece) in slices.iter_mut().zip(&*queue) {
-            *slice = IoSlice::new(piece);
+            *slice = IoSlice::new(&piece[..piece.len().min(budget_bytes - total - offered)]);
+            offered += slice.len();
         }
-        let offered: usize = slices[..count].iter().map(|slice| slice.len()).sum();
 
         match stream.write_vectored(&slices[..count]) {
             Ok(bytes) => {

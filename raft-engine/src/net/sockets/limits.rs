@@ -35,10 +35,12 @@ pub(crate) struct Limits {
     pub(super) buffer_bytes: usize,
     /// Read budget per connection and iteration. A connection that has used it up waits for the next iteration.
     pub(super) share_bytes: usize,
+    /// Write budget per connection and iteration. Members do not have one, because Raft limits what is sent to them.
+    pub(super) write_share_bytes: usize,
     /// Maximum number of connections read per iteration, and likewise written. The rest wait so that heartbeats are not
     /// delayed.
     pub(super) turns: usize,
-    /// Total read budget per iteration. Once it is used up, no more connections are read.
+    /// Total read budget per iteration, and likewise the write budget. Once it is used up, the other connections wait.
     pub(super) iteration_bytes: usize,
     /// A connection is dropped if the peer does not acknowledge data for this long.
     pub(super) user_timeout: Duration,
@@ -60,6 +62,7 @@ impl Limits {
             batches_floods: true,
             buffer_bytes: crate::os::RECEIVE_BUFFER_BYTES,
             share_bytes: 1 << 20,
+            write_share_bytes: usize::MAX,
             turns: usize::MAX,
             iteration_bytes: usize::MAX,
             user_timeout,
@@ -78,6 +81,7 @@ impl Limits {
             handshake_time: Duration::from_millis(250),
             batches_floods: false,
             share_bytes: 64 << 10,
+            write_share_bytes: 64 << 10,
             turns: 256,
             iteration_bytes: 2 << 20,
             ..Self::of_servers(Duration::from_secs(60))

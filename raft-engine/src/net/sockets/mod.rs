@@ -532,12 +532,19 @@ impl Sockets {
         }
     }
 
-    /// Writes queued data to the sockets.
+    /// Writes queued data to the sockets. The connections take turns, so that large responses to some clients delay
+    /// neither the other clients nor the rest of the event loop.
     pub(crate) fn write(&mut self, now: Time, events: &mut Vec<Event>) {
-        let later = self.to_write.split_off(self.limits.turns.min(self.to_write.len()));
-        let mut slots = std::mem::replace(&mut self.to_write, later);
+        let mut slots = std::mem::take(&mut self.to_write);
 
-        for slot in slots.drain(..) {
+        // Connections that are skipped now are written first in the next iteration.
+        let (mut total_bytes, mut again) = (0, Vec::new());
+        for (turn, slot) in slots.drain(..).enumerate() {
+            if turn >= self.limits.turns || total_bytes >= self.limits.iteration_bytes {
+                self.to_write.push(slot);
+                continue;
+            }
+
             let Some(connection) = &mut self.connections[slot] else { continue };
             connection.is_to_write = false;
             if matches!(connection.state, State::Connecting { .. }) {
@@ -548,7 +555,12 @@ impl Sockets {
                 continue;
             }
 
-            let (bytes, result) = connection.write();
+            let (bytes, result) = connection.write(self.limits.write_share_bytes);
+            total_bytes += bytes;
+            if bytes >= self.limits.write_share_bytes && !connection.is_all_written() {
+                connection.is_to_write = true;
+                again.push(slot);
+            }
             if bytes > 0 && connection.is_known_to_endpoint() {
                 events.push(Event::Sent { connection: connection.id, bytes });
             }
@@ -576,6 +588,7 @@ impl Sockets {
             }
         }
 
+        self.to_write.append(&mut again);
         reuse_allocation(&mut self.to_write, slots);
     }
 

@@ -113,6 +113,16 @@ impl Session {
     /// Encrypts and writes queued buffers until the queue is empty or `stream` would block. Returns the number of
     /// plaintext bytes written, even if a later write failed.
     pub(crate) fn write(&mut self, queue: &mut VecDeque<Bytes>, stream: &mut dyn Write) -> (usize, io::Result<()>) {
+        self.write_up_to(queue, stream, usize::MAX)
+    }
+
+    /// Like [`Session::write`], but encrypts nothing more once `budget_bytes` have been written.
+    pub(crate) fn write_up_to(
+        &mut self,
+        queue: &mut VecDeque<Bytes>,
+        stream: &mut dyn Write,
+        budget_bytes: usize,
+    ) -> (usize, io::Result<()>) {
         let mut written = 0;
         loop {
             while self.tls.wants_write() {
@@ -125,7 +135,7 @@ impl Session {
             }
 
             written += std::mem::take(&mut self.unwritten);
-            if queue.is_empty() || self.tls.is_handshaking() {
+            if queue.is_empty() || written >= budget_bytes || self.tls.is_handshaking() {
                 return (written, Ok(()));
             }
 

@@ -313,6 +313,9 @@ impl Membership {
         let reason = match end {
             TransferEnd::TimedOut => NotApplied::Aborted(format!("server {to} {TRANSFER_TIMED_OUT}")),
             TransferEnd::Silent => NotApplied::Aborted(format!("server {to} stopped responding")),
+            TransferEnd::NotReady => NotApplied::Aborted(format!(
+                "server {to} is not ready to serve requests: `raftctl status` shows why. Wait, or choose another server"
+            )),
             TransferEnd::NotVoter => NotApplied::Aborted(format!("server {to} is no longer a voter of the group")),
             TransferEnd::Cancelled => NotApplied::Cancelled,
         };

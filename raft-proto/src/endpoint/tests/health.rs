@@ -394,7 +394,7 @@ fn a_restarted_member_is_not_ready_until_it_has_restored_and_replayed() {
 #[test]
 fn a_leader_that_is_still_restoring_hands_over() {
     let mut cluster = Cluster::new(3);
-    let (leader, restoring, _) = cluster.roles();
+    let (leader, restoring, third) = cluster.roles();
     cluster.load(200);
     cluster.submit(restoring, Request::Snapshot);
     cluster.advance(200);
@@ -403,11 +403,61 @@ fn a_leader_that_is_still_restoring_hands_over() {
     cluster.start(restoring);
     cluster.advance(500);
 
-    cluster.submit(leader, transfer_to(restoring));
-    cluster.advance(200);
+    // Only the restoring server has the last entry, so only it can win the election.
+    cluster.kill(third);
+    cluster.propose_one(leader, b"x");
+    cluster.advance(50);
+    cluster.kill(leader);
+    cluster.start(third);
+    while cluster.leader().is_none() {
+        cluster.advance(10);
+    }
     assert_eq!(cluster.leader(), Some(restoring));
     cluster.advance(1_500);
-    assert!(cluster.leader().is_some_and(|leader| leader != restoring));
+    assert_eq!(cluster.leader(), Some(third));
+}
+
+#[test]
+fn a_transfer_waits_briefly_for_its_target_to_become_ready() {
+    for (restore_ms, is_transferred) in [(150, true), (60_000, false)] {
+        let mut cluster = Cluster::new(3);
+        let (leader, target, _) = cluster.roles();
+        cluster.load(200);
+        cluster.submit(target, Request::Snapshot);
+        cluster.advance(200);
+        cluster.kill(target);
+        cluster.slow_down(target, |delays| delays.restore_ms = restore_ms);
+        cluster.start(target);
+        cluster.advance(120);
+        assert_eq!(cluster.health(target), MemberHealth::Restoring);
+
+        let term = cluster.observed(leader).term;
+        let transfer = cluster.submit(leader, transfer_to(target));
+        cluster.advance(2_000);
+        let outcome = format!("{:?}", cluster.result_of(leader, transfer));
+        if is_transferred {
+            assert_eq!(cluster.leader(), Some(target), "{outcome}");
+        } else {
+            assert_eq!((cluster.leader(), cluster.observed(leader).term), (Some(leader), term));
+            assert!(outcome.contains("is not ready"), "{outcome}");
+        }
+    }
+}
+
+#[test]
+fn a_restart_does_not_return_leadership_to_a_slow_disk() {
+    let mut cluster = Cluster::new(3);
+    let (slow, ..) = cluster.roles();
+    cluster.set_priority(slow, Priority(200));
+    cluster.slow_down(slow, SLOW_DISK);
+    cluster.load(4_000);
+    cluster.kill(slow);
+    cluster.start(slow);
+
+    let (leader, term) = (cluster.leader(), cluster.observed(cluster.leader().expect("a leader")).term);
+    cluster.advance(30_000);
+    assert_eq!((cluster.leader(), cluster.observed(slow).term), (leader, term));
+    assert_eq!(cluster.health(slow), MemberHealth::SlowDisk);
 }
 
 #[test]

@@ -217,6 +217,30 @@ fn the_accepting_side_resumes_writing_after_the_peer_reads() {
 }
 
 #[test]
+fn large_responses_take_turns_with_a_small_one() {
+    const SHARE_BYTES: usize = 4 << 10;
+    let mut listening = Side::new();
+    listening.sockets.set_limits(Limits { write_share_bytes: SHARE_BYTES, iteration_bytes: 2 * SHARE_BYTES, ..LIMITS });
+    let mut dialing = Side::new();
+    let accepted = [1, 3, 5, 7].map(ConnectionId);
+    for id in accepted {
+        dialing.dial(ConnectionId(id.0 + 1), listening.address);
+        wait_until(&mut [&mut listening, &mut dialing], |sides| sides[0].has_accepted(id));
+    }
+
+    let sizes = [1 << 20, 1 << 20, 1 << 20, 10];
+    for (id, size) in accepted.into_iter().zip(sizes) {
+        listening.send(id, vec![5; size]);
+    }
+    listening.sockets.write(Time(0), &mut listening.events);
+    assert_eq!(accepted.map(|id| listening.sent(id)), [SHARE_BYTES, SHARE_BYTES, 0, 0]);
+    listening.sockets.write(Time(0), &mut listening.events);
+    assert_eq!(accepted.map(|id| listening.sent(id)), [2 * SHARE_BYTES, SHARE_BYTES, SHARE_BYTES, 10]);
+
+    wait_until(&mut [&mut listening, &mut dialing], |sides| accepted.map(|id| sides[0].sent(id)) == sizes);
+}
+
+#[test]
 fn a_close_sends_the_queued_frames_first() {
     let (mut listening, mut dialling) = pair();
     // Data from the peer is still unread. This must not turn the close into a reset.

@@ -46,6 +46,8 @@ fn a_transfer_starts_only_after_the_previous_one_has_completed() {
 fn a_new_leader_defers_a_membership_change_until_its_first_commit() {
     let mut cluster = Cluster::new(3);
     let (old, target, removed) = cluster.roles();
+    // Let the target report that it is ready, so that the transfer does not need a timer.
+    cluster.advance(200);
     cluster.submit(old, transfer_to(target));
     while cluster.leader() != Some(target) {
         assert!(cluster.deliver_one(), "the transfer completes");
