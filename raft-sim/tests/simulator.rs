@@ -464,7 +464,10 @@ fn coverage_of(count: u64, forced: &[Feature]) -> Coverage {
 
 #[test]
 fn seeds_with_hundreds_of_groups_pass() {
-    assert!(coverage_of(4, &[Feature::ManyGroups]).quiesces > 0);
+    for report in passing(6, &[Feature::ManyGroups]) {
+        // Leases keep a group awake.
+        assert!(report.coverage.quiesces > 0 || report.features.has(Feature::Leases), "seed {}", report.seed);
+    }
 }
 
 #[test]

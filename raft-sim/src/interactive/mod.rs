@@ -29,6 +29,7 @@ use crate::checkers::invariants::at as server_at;
 use crate::checkers::violation::Violation;
 use crate::cluster::scheduled::Scheduled;
 use crate::cluster::{Checked, Phase, World};
+use crate::faults::wall_clocks::WallTimes;
 use crate::random::Rng;
 use crate::run::options::Options;
 use crate::run::profile::Profile;
@@ -79,6 +80,7 @@ impl InteractiveRun {
         let (options, rng) = (Options { seed, ..Options::default() }, Rng::with_seed(seed));
         let mut world = World::new(&options, Profile::by_hand(servers), [rng.clone(), rng], TAIL_LINES);
         world.wall_clocks.set_right();
+        world.extensions.add(WallTimes::default());
         world.invariants[0].waits_for_harm = true;
         let mut interactive = Self::new(world, 0, true);
         (1..=servers).try_for_each(|server| interactive.act(Act::Start { server }))?;

@@ -160,9 +160,9 @@ const NOT_BEYOND_BOUNDS: &[Feature] = {
 };
 
 impl Feature {
-    /// This feature and the one that it builds on, if any.
-    fn with_prerequisite(self) -> Features {
-        let prerequisite = match self {
+    /// The feature that this one builds on, or else this one.
+    fn prerequisite(self) -> Self {
+        match self {
             Self::ManyGroups => Self::Groups,
             Self::QuorumLoss => Self::Operators,
             Self::CorruptState => Self::Digests,
@@ -170,8 +170,11 @@ impl Feature {
             Self::CarelessClients => Self::Sessions,
             Self::Rot => Self::FlippedBits,
             _ => self,
-        };
-        Features(1 << self as u32 | 1 << prerequisite as u32)
+        }
+    }
+
+    fn with_prerequisite(self) -> Features {
+        Features(1 << self as u32 | 1 << self.prerequisite() as u32)
     }
 
     /// Whether no run can include both features.
@@ -215,7 +218,9 @@ impl Features {
             _ => !(options.clocks_beyond_bound || options.links_beyond_bound) || !NOT_BEYOND_BOUNDS.contains(feature),
         };
         let is_picked = |feature: &Feature| feature.rng(options.seed).fork().u8(..100) < feature.percent();
-        let picked = Feature::ALL.iter().copied().filter(is_picked).filter(is_allowed);
+        let picked = Feature::ALL.iter().copied().filter(is_picked);
+        // A feature that this kind of run omits still contributes its prerequisite.
+        let picked = picked.filter_map(|it| [it, it.prerequisite()].into_iter().find(is_allowed));
 
         let mut chosen = Self::default();
         for feature in options.forced.iter().copied().chain(picked) {

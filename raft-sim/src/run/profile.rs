@@ -110,7 +110,7 @@ impl Profile {
             profile.attacks.link_rate = profile.attacks.link_rate.map(|rate| rate / 16);
         }
         if options.records_calls {
-            profile.adapt_to_a_state_machine();
+            profile.adapt_to_a_state_machine(rng);
         }
         if options.has_workload && options.seed % 2 == 1 {
             profile.attacks.quorum_loss_at = Some(profile.faults_end / 2);
@@ -171,7 +171,8 @@ impl Profile {
             (Fault::NoDescriptors, weight(rng, 5)),
         ]);
 
-        let servers = [3, 3, 3, 3, 3, 3, 5, 5, 4, 2, 1][rng.usize(..11)];
+        // Several features enlarge a single server, which is therefore picked more often than it occurs.
+        let servers = [3, 3, 3, 3, 3, 5, 5, 4, 2, 1, 1][rng.usize(..11)];
         Self {
             servers,
             initial: servers,
@@ -345,7 +346,8 @@ impl Profile {
 
     /// Sessions expire, get evicted and lose replies, but rarely all in the same run, so that some retries succeed.
     fn add_sessions(&mut self, rng: &mut Rng) {
-        self.session_clients = rng.usize(1..=6) * self.groups;
+        // Among hundreds of clients, most would get no further than opening their session.
+        self.session_clients = rng.usize(1..=6) * self.groups.min(5);
         let expiry = Duration::from_millis([200, 1_000, 4_000, 60_000][rng.usize(..4)]);
         self.group_settings.session_expiry = expiry.max(self.min_session_expiry());
         let settings = &mut self.group_settings;
@@ -370,9 +372,13 @@ impl Profile {
 
     /// Adapts the profile for testing an application's state machine: many crashes, partitions and snapshots, and a few
     /// hundred commands.
-    fn adapt_to_a_state_machine(&mut self) {
+    fn adapt_to_a_state_machine(&mut self, rng: &mut Rng) {
         self.client_pause = None;
         self.max_command_bytes = self.max_command_bytes.min(800);
+        if rng.u8(..6) == 0 {
+            // A leader with little capacity rejects some commands.
+            self.settings.uncommitted_bytes = 4_096;
+        }
         self.max_batch = self.max_batch.min(4);
         self.request_interval = self.request_interval.max(Duration::from_millis(10));
         self.settings.snapshot_log_bytes = self.settings.snapshot_log_bytes.min(160_000);

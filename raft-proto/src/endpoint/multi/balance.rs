@@ -113,3 +113,19 @@ fn can_take(slot: &Slot, to: ServerId) -> bool {
         && !configuration.is_witness(to)
         && priority(to) >= priority(raft.id()).max(Priority::DEFAULT)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_is_never_handed_straight_back() {
+        let loads = || (1..=12).flat_map(|votes| (0..=votes).map(move |leads| Load { leads, votes }));
+        for (own, peer) in loads().flat_map(|own| loads().map(move |peer| (own, peer))) {
+            if !targets(own, vec![(ServerId(2), peer)]).is_empty() {
+                let (own, peer) = (Load { leads: own.leads - 1, ..own }, Load { leads: peer.leads + 1, ..peer });
+                assert_eq!(targets(peer, vec![(ServerId(1), own)]), [], "{own:?} and {peer:?}");
+            }
+        }
+    }
+}
