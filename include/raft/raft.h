@@ -647,8 +647,8 @@ typedef struct raft_snapshot_reader raft_snapshot_reader;
  * If `dispatch` is set to "host", all callbacks run one at a time inside raft_server_dispatch and raft_server_close.
  *
  * A callback can call any non-blocking function, so it can submit requests. It must not exit through longjmp or an
- * exception. A slow callback delays commands but does not cause a loss of leadership, because heartbeats and disk I/O
- * run on separate threads.
+ * exception. A slow callback delays commands but not heartbeats or disk I/O, which run on separate threads. A leader
+ * whose callbacks hang, or are much slower than another member's, hands over its leadership.
  *
  * Commands, results and snapshots are sent to other machines, so use a portable encoding rather than the in-memory
  * representation of integers or structs.

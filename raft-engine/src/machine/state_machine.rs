@@ -32,8 +32,8 @@ use crate::requests::table::{Open, OpenRequests};
 /// which may differ from call to call. With [`Dispatch::Host`](crate::Dispatch::Host), they run inside
 /// [`Server::dispatch`](crate::Server::dispatch).
 ///
-/// A method may submit requests, but must not wait for them. A slow method delays commands, but does not cause the
-/// server to lose leadership.
+/// A method may submit requests, but must not wait for them. A slow method delays commands, but not heartbeats. A
+/// leader whose methods hang, or are much slower than another member's, hands over its leadership.
 ///
 /// # Examples
 ///

@@ -71,7 +71,7 @@ pub(crate) struct Account {
     /// The room that the last response needed, whether or not it fit. The size of the next response is unknown until it
     /// has been computed, so no query runs without this much room.
     pub(crate) expected: Meter,
-    /// The request ID of the query that the state machine is running, or 0.
+    /// The request ID of the query or validation that the state machine is running, or 0.
     running: AtomicU64,
 }
 
@@ -102,13 +102,13 @@ impl Account {
         }
     }
 
-    /// Returns the client's query that the state machine is running, if any.
+    /// Returns the client's query or validation that the state machine is running, if any.
     pub(crate) fn running(&self) -> Option<RequestId> {
         Some(RequestId(self.running.load(Relaxed))).filter(|it| it.0 != 0)
     }
 }
 
-/// Links a client's query to its connection. The endpoint and the executor each hold a copy.
+/// Links a query or a validation to a client's connection. For a query, the endpoint and the executor each hold a copy.
 #[derive(Clone, Debug)]
 pub struct Ticket(Arc<TicketState>);
 
@@ -148,11 +148,16 @@ impl Ticket {
             return Err(NotApplied::Overloaded);
         }
 
-        account.running.store(request_id.0, Relaxed);
+        self.run(request_id);
         Ok(())
     }
 
-    /// Records that the query no longer runs.
+    /// Records that the callback for this request starts to run.
+    pub(super) fn run(&self, request_id: RequestId) {
+        self.account().running.store(request_id.0, Relaxed);
+    }
+
+    /// Records that the callback no longer runs.
     pub(super) fn end(&self) {
         self.account().running.store(0, Relaxed);
     }

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 
-use super::{Completion, Report};
+use super::{Completion, Report, Ticket};
 use crate::types::{ClientName, NotApplied, RequestId};
 
 /// A client command that has not been appended to the log yet.
@@ -25,6 +25,8 @@ pub struct Candidate {
 pub(super) struct Checks {
     request_id: RequestId,
     commands: Vec<Candidate>,
+    /// One for each connection that the commands came from.
+    tickets: Vec<Ticket>,
     /// The number of commands validated so far.
     checked: usize,
     /// Set after validation of the whole batch has failed. The commands are then validated individually.
@@ -33,8 +35,17 @@ pub(super) struct Checks {
 }
 
 impl Checks {
-    pub(super) fn new(request_id: RequestId, commands: Vec<Candidate>) -> Self {
-        Self { request_id, commands, checked: 0, is_one_by_one: false, has_check: true }
+    pub(super) fn new(request_id: RequestId, commands: Vec<Candidate>, tickets: Vec<Ticket>) -> Self {
+        Self { request_id, commands, tickets, checked: 0, is_one_by_one: false, has_check: true }
+    }
+
+    /// Records that the application starts to validate, so that the endpoint can ask the clients to wait.
+    pub(super) fn begin_callback(&self) {
+        self.tickets.iter().for_each(|ticket| ticket.run(self.request_id));
+    }
+
+    pub(super) fn end_callback(&self) {
+        self.tickets.iter().for_each(Ticket::end);
     }
 
     /// Returns the commands to pass to the application next.

@@ -15,7 +15,7 @@ use super::pace::Pace;
 use super::ticks::Ticks;
 use super::{
     Applier, Batch, Beginning, Candidate, Completion, DigestRequest, EntryOutcomes, Failure, FrozenSessions,
-    HaltReason, OnMismatch, Outcome, PendingQuery, Proposed, Queries, Results, Sessions, StateAt, Stop, Turn,
+    HaltReason, OnMismatch, Outcome, PendingQuery, Proposed, Queries, Results, Sessions, StateAt, Stop, Ticket, Turn,
 };
 use crate::types::{
     AppliedTime, ConnectionId, ConsistencyCheck, Deadline, Divergence, Entry, EntryKind, FileName, HostDigest, Index,
@@ -41,8 +41,9 @@ pub enum Work {
     ExpireWaits { now: Time },
     /// Fail these queries if they are still waiting. `None` selects all waiting queries.
     EndWaits { request_ids: Option<Vec<RequestId>>, reason: NotApplied },
-    /// Have the application validate client commands, then send [`Report::Checked`].
-    Check { request_id: RequestId, commands: Vec<Candidate> },
+    /// Have the application validate client commands, then send [`Report::Checked`]. `tickets` identifies the
+    /// connections that the commands came from.
+    Check { request_id: RequestId, commands: Vec<Candidate>, tickets: Vec<Ticket> },
     /// Begin a snapshot. Earlier work has advanced the state exactly to `index`.
     BeginSnapshot { index: Index },
     /// Write the next part of the snapshot.
@@ -382,8 +383,8 @@ impl Executor {
                 self.refuse(ended, &reason, recipient);
                 return None;
             }
-            Work::Check { request_id, commands } => {
-                return self.begin_check(Checks::new(request_id, commands), recipient);
+            Work::Check { request_id, commands, tickets } => {
+                return self.begin_check(Checks::new(request_id, commands, tickets), recipient);
             }
             Work::BeginSnapshot { .. } | Work::WriteSnapshot if self.applier.is_suspended() => {
                 recipient.report(Report::SnapshotFailed { message: "the replica has diverged".into() });
@@ -445,6 +446,7 @@ impl Executor {
             recipient.report(checks.into_report());
             return None;
         }
+        checks.begin_callback();
         self.running = Some(Running::Check(checks));
         Some(Task::Check)
     }
@@ -626,8 +628,10 @@ impl Executor {
     }
 
     fn take_running(&mut self) -> Option<Running> {
-        if let Some(Running::Query(PendingQuery { ticket: Some(ticket), .. })) = &self.running {
-            ticket.end();
+        match &self.running {
+            Some(Running::Query(PendingQuery { ticket: Some(ticket), .. })) => ticket.end(),
+            Some(Running::Check(checks)) => checks.end_callback(),
+            _ => {}
         }
         self.running.take()
     }

@@ -509,7 +509,7 @@ impl Client {
             Some(current) if !self.is_stranded(now) => {
                 let is_delayed = self.members.is_slow() && !self.queries.is_empty();
                 let wants_leader = self.needs_leader || !self.commands.is_empty() || is_delayed;
-                (wants_leader && !self.progress.is_busy())
+                (wants_leader && !self.progress.is_busy(now))
                     .then(|| self.members.other_leader(now, current.server))
                     .flatten()
             }

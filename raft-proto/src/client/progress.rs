@@ -5,9 +5,9 @@
 //! response. If no call provides one, the client sends a *probe*, which is a linearizable read. A client without
 //! pending calls sends nothing.
 //!
-//! A member answers a probe ahead of the queries that are queued, but not during a callback. If that callback is one of
-//! this client's queries, the member reports that it is *busy*, and the client stays, because another member would only
-//! have to compute the same query again.
+//! A member answers a probe ahead of the queries that are queued, but not during a callback. If that callback runs one
+//! of this client's queries or validates one of its commands, the member reports that it is *busy*. The client then
+//! stays, because another member would only have to do the same work again.
 
 use std::time::Duration;
 
@@ -21,6 +21,8 @@ const MIN_PROGRESS_TIMEOUT: Duration = Duration::from_millis(250);
 /// The maximum number of times that the progress timeout doubles. It doubles whenever the client abandons an
 /// unresponsive member, because the state machine may just be slow.
 const MAX_DOUBLINGS: u32 = 4;
+/// How long a member counts as busy after it has said so. It does that every second, except during an election.
+const BUSY_TIME: Duration = Duration::from_secs(3);
 /// The delay between a rejected probe and the next probe.
 const PROBE_PAUSE: Duration = Duration::from_millis(100);
 
@@ -30,8 +32,6 @@ struct Due {
     since: Time,
     probe_at: Time,
     leave_at: Time,
-    /// Whether the member has reported that it is running one of this client's queries.
-    is_busy: bool,
 }
 
 #[derive(Debug, Default)]
@@ -41,6 +41,8 @@ pub(super) struct Progress {
     doublings: u32,
     /// Whether the member has rejected a call since it last showed progress, which proves that it is not merely slow.
     has_refused: bool,
+    /// The member counts as busy until this time. A response does not end that, because the next call may be running.
+    busy_until: Time,
 }
 
 impl Progress {
@@ -50,7 +52,7 @@ impl Progress {
         let time =
             deadline.map_or(PROGRESS_TIMEOUT, |at| (at.since(now) / 2).clamp(MIN_PROGRESS_TIMEOUT, PROGRESS_TIMEOUT));
         let (probe_at, leave_at) = (now + time / 2, now + time * (1 << self.doublings));
-        let due = self.due.get_or_insert(Due { since: now, probe_at, leave_at, is_busy: false });
+        let due = self.due.get_or_insert(Due { since: now, probe_at, leave_at });
         if deadline.is_some() {
             (due.probe_at, due.leave_at) = (due.probe_at.min(probe_at), due.leave_at.min(leave_at));
         }
@@ -64,17 +66,17 @@ impl Progress {
         self.has_refused = false;
     }
 
-    /// Records that the member is running one of this client's queries. A member that rejects calls may be partitioned,
-    /// so it does not get more time.
+    /// Records that the member is running a callback for one of this client's calls.
     pub(super) fn record_busy(&mut self, now: Time) {
-        if let Some(due) = self.due.as_mut().filter(|_| !self.has_refused) {
-            (due.leave_at, due.is_busy) = (due.leave_at.max(now + PROGRESS_TIMEOUT), true);
+        self.busy_until = now + BUSY_TIME;
+        if let Some(due) = &mut self.due {
+            due.leave_at = due.leave_at.max(self.busy_until);
         }
     }
 
-    /// Returns whether moving to another member would repeat a query that is taking long.
-    pub(super) fn is_busy(&self) -> bool {
-        self.due.is_some_and(|due| due.is_busy) && !self.has_refused
+    /// Returns whether moving to another member would repeat a callback that is taking long.
+    pub(super) fn is_busy(&self, now: Time) -> bool {
+        now < self.busy_until
     }
 
     /// Records that the member rejected a call. `is_hopeless` indicates that waiting for the member will not help.
@@ -118,7 +120,7 @@ impl Progress {
 
     /// Returns the first timer that expires after `now`.
     pub(super) fn deadline(&self, now: Time) -> Time {
-        let times = self.due.iter().flat_map(|due| [due.probe_at, due.leave_at]);
+        let times = self.due.iter().flat_map(|due| [due.probe_at, due.leave_at, self.busy_until]);
         times.filter(|at| *at > now).min().unwrap_or(Time::NEVER)
     }
 }

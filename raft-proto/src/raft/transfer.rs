@@ -70,6 +70,8 @@ pub(super) struct Transfer {
     pub(super) to: ServerId,
     /// When the leader aborts the transfer.
     pub(super) deadline: Time,
+    /// Whether the caller requested the transfer. Its failure then does not delay the transfers that Raft needs.
+    pub(super) is_requested: bool,
     /// If set, the target must report by this time that it is ready, and is not told to campaign until it has.
     pub(super) ready_by: Option<Time>,
     /// Whether the target was sent `TimeoutNow` since the last heartbeat.
@@ -80,7 +82,7 @@ pub(super) struct Transfer {
 
 impl Transfer {
     fn new(to: ServerId, deadline: Time) -> Self {
-        Self { to, deadline, ready_by: None, is_notified: false, notified_at: None }
+        Self { to, deadline, is_requested: false, ready_by: None, is_notified: false, notified_at: None }
     }
 }
 
@@ -118,7 +120,7 @@ impl Raft {
             None => leader.best_successor(replica, now).ok_or(TransferRefusal::NoTarget)?,
         };
 
-        leader.transfer = Some(Transfer { ready_by, ..Transfer::new(to, now + abort_after) });
+        leader.transfer = Some(Transfer { is_requested: true, ready_by, ..Transfer::new(to, now + abort_after) });
         leader.advance_transfer(replica, now);
         Ok(to)
     }
@@ -232,12 +234,14 @@ impl Leader {
 
     /// Aborts the transfer in progress.
     fn end_transfer(&mut self, replica: &mut Replica, now: Time, end: TransferEnd) {
-        if let Some(Transfer { to, notified_at, .. }) = self.transfer.take() {
+        if let Some(Transfer { to, is_requested, notified_at, .. }) = self.transfer.take() {
             self.failed_transfers += 1;
             if notified_at.is_some() && end == TransferEnd::TimedOut {
                 self.failed_target = Some(to);
             }
-            self.no_transfer_before = now + replica.options.election_timeout * TIMEOUTS_AFTER_FAILURE;
+            if !is_requested {
+                self.no_transfer_before = now + replica.options.election_timeout * TIMEOUTS_AFTER_FAILURE;
+            }
             replica.effects.push(Effect::TransferEnded { to, end });
         }
     }

@@ -271,23 +271,37 @@ fn waiting_query_fails_over_from_stalled_member() {
 }
 
 #[test]
-fn a_client_stays_with_a_busy_member_unless_it_rejects_calls() {
-    for (rejects, address) in [(false, "a:1"), (true, "b:2")] {
-        let mut scene = Scene::new();
-        scene.client.query(Tag::Submitted(1), "x".into(), Consistency::Stale, Time::NEVER, false);
-        scene.after(0);
-        let probe = scene.after(1_000).remove(0);
-        if rejects {
-            scene.answer(&probe, End::Retry(NotApplied::NotLeader { leader: None }));
-        }
+fn a_client_stays_for_as_long_as_its_member_is_busy() {
+    let mut scene = Scene::new();
+    scene.client.query(Tag::Submitted(1), "x".into(), Consistency::Stale, Time::NEVER, false);
+    scene.after(0);
+    // An election is no reason to compute the query again.
+    let probe = scene.after(1_000).remove(0);
+    scene.answer(&probe, End::Retry(NotApplied::NotLeader { leader: None }));
 
-        let connection = scene.connection;
-        for _ in 0..if rejects { 1 } else { 10 } {
-            scene.client.received(scene.now, connection, frame(&Reply::Busy));
-            scene.after(1_000);
-        }
-        assert_eq!(scene.address, address);
+    for pause_ms in [1_000, 2_100, 1_000, 1_000] {
+        scene.client.received(scene.now, scene.connection, frame(&Reply::Busy));
+        scene.after(pause_ms);
     }
+    assert_eq!(scene.address, "a:1");
+    scene.after(2_000);
+    assert_eq!(scene.address, "b:2");
+}
+
+#[test]
+fn a_client_does_not_leave_between_two_long_queries() {
+    let mut scene = Scene::new();
+    for tag in [1, 2] {
+        scene.client.query(Tag::Submitted(tag), "x".into(), Consistency::Linearizable, Time::NEVER, false);
+    }
+    let first = scene.after(0).remove(0);
+    let view = View { leader: Some(ServerId(2)), is_slow: true, ..view() };
+    for reply in [Reply::Busy, Reply::View(view)] {
+        scene.client.received(scene.now, scene.connection, frame(&reply));
+    }
+    scene.answer(&first, End::Done { revision: 1, term: 1, result: Bytes::new() });
+    scene.after(1_000);
+    assert_eq!(scene.address, "a:1");
 }
 
 #[test]

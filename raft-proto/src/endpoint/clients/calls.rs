@@ -85,6 +85,13 @@ impl Clients {
         self.refuse(id, call, reason.into());
     }
 
+    /// Returns a ticket for each connection that these commands came from.
+    fn tickets_for(&self, commands: &[CommandCall]) -> Vec<Ticket> {
+        let by_connection = commands.chunk_by(|one, next| one.0.connection == next.0.connection);
+        let accounts = by_connection.filter_map(|calls| self.connections.get(&calls[0].0.connection)?.account.clone());
+        accounts.map(|account| Ticket::new(account, 0)).collect()
+    }
+
     /// Removes a read whose state is now fresh enough, and returns those of its queries that have not been canceled.
     pub(super) fn take_queries(&mut self, read: RequestId) -> Vec<PendingQuery> {
         let Some(Pending::Read(mut queries)) = self.pending.remove(&read) else { return Vec::new() };
@@ -332,10 +339,11 @@ impl Endpoint {
                 continue;
             }
 
+            let tickets = self.clients.tickets_for(&commands);
             let request_id = self.clients.begin(Pending::Check(commands));
             match self.check_state_is_recent(group) {
                 Ok(()) => {
-                    let work = Work::Check { request_id, commands: candidates };
+                    let work = Work::Check { request_id, commands: candidates, tickets };
                     self.shared.effects.push(Effect::Execute { group, work });
                 }
                 Err(reason) => self.clients.end(request_id, &reason.into()),

@@ -149,8 +149,7 @@ impl Clients {
         });
     }
 
-    /// Tells each client whose query is running that the member is busy, because a callback that takes long would
-    /// otherwise make the member look dead. Returns their connections. Also forgets what the accounts no longer need.
+    /// Forgets what the accounts no longer need, and returns the connections for which a callback is running.
     fn sweep_accounts(&mut self) -> Vec<ConnectionId> {
         self.name_meters.retain(|_, meter| Arc::strong_count(meter) > 1);
 
@@ -158,13 +157,11 @@ impl Clients {
         for account in self.connections.values().filter_map(|connection| connection.account.as_ref()) {
             // One large response must not block the client's small queries for as long as memory is short.
             account.expected.set(0);
-            let running = account.running().and_then(|request_id| self.pending.get(&request_id));
-            if matches!(running, Some(Pending::Query(_, ticket)) if !ticket.is_cancelled()) {
-                busy.push(account.connection);
+            match account.running().and_then(|request_id| self.pending.get(&request_id)) {
+                Some(Pending::Query(_, ticket)) if ticket.is_cancelled() => {}
+                Some(_) => busy.push(account.connection),
+                None => {}
             }
-        }
-        for &id in &busy {
-            self.change(id, |connection| write_frame(&Reply::Busy, &mut connection.output));
         }
         busy
     }
@@ -321,11 +318,12 @@ impl Endpoint {
         }
     }
 
-    /// Notifies clients of member changes and running queries, and closes the connections that have timed out or whose
+    /// Notifies clients of member changes and long callbacks, and closes the connections that have timed out or whose
     /// group no longer runs on this server.
     fn sweep(&mut self, now: Time) {
         self.clients.budget.limit.set(self.shared.settings.max_client_bytes);
         let busy = self.clients.sweep_accounts();
+        self.report_busy(&busy);
         self.reject_trickling_calls(now);
 
         let mut served = std::mem::take(&mut self.clients.served);
@@ -338,7 +336,7 @@ impl Endpoint {
             if let Party::Client(client) = &connection.party {
                 next = next.min(now + SWEEP_INTERVAL);
                 match served.get_mut(&client.group) {
-                    // A client whose query is the cause stays, because it would block the next member too.
+                    // A client whose call is the cause stays, because it would block the next member too.
                     Some(_) if blocked.contains(&client.group) && !busy.contains(&id) => deadline = now,
                     Some(served) => outdated.extend(served.lacks_addresses(client).then_some(id)),
                     None => deadline = now,
@@ -361,6 +359,17 @@ impl Endpoint {
         for id in expired {
             self.add_last_view(id);
             self.clients.close(now, id, &mut self.shared.effects);
+        }
+    }
+
+    /// Tells clients that the member is busy with their calls, because a callback that takes long would otherwise make
+    /// it look dead. A member without a leader may be cut off from its group, so it lets its clients leave.
+    fn report_busy(&mut self, connections: &[ConnectionId]) {
+        for &id in connections {
+            let client = self.clients.connections.get(&id).and_then(Connection::client);
+            if client.and_then(|client| self.groups.raft(client.group)?.leader()).is_some() {
+                self.clients.change(id, |connection| write_frame(&Reply::Busy, &mut connection.output));
+            }
         }
     }
 
@@ -388,8 +397,8 @@ impl Endpoint {
 
         self.clients.change(id, |connection| connection.output.clear());
         self.clients.close(now, id, &mut self.shared.effects);
-        let text = "closed the connection of a client that was not reading its responses: client memory use exceeded \
-                    twice `max_client_bytes`";
+        let text = "closed the connection of a client that was not reading its responses as fast as they were \
+                    produced: client memory use exceeded twice `max_client_bytes`";
         self.shared.warn_about(now, About::UnknownPeer, Topic::Violation, text);
         true
     }

@@ -90,9 +90,10 @@ impl Endpoint {
 
     /// Returns the group's health if its state machine cannot take on any more work.
     pub(super) fn blockage(&self, group: GroupId) -> Option<MemberHealth> {
+        use MemberHealth::{Corrupt, Diverged, Outdated, Restoring, StateMachineStalled};
         let slot = self.groups.get(group)?;
         let health = slot.group.health.get(&self.shared.server, &self.shared.log, &slot.common);
-        matches!(health, MemberHealth::Restoring | MemberHealth::StateMachineStalled).then_some(health)
+        matches!(health, Restoring | StateMachineStalled | Corrupt | Outdated | Diverged).then_some(health)
     }
 
     fn is_removed(&self, group: GroupId) -> bool {

@@ -197,9 +197,11 @@ impl Health {
         self.confirm(cx);
         self.was_apply_slow |= self.confirmed() == Some(Symptom::SlowApply);
 
+        // A mere suspicion does not cost a leader its role, but it keeps a follower from being given that role.
+        let is_suspect = self.outpaced.is_some() && cx.common.role() != Role::Leader;
         if !self.ignoring_leader(cx.server, cx.log, cx.common).is_ready() {
             own.fitness = Fitness::Unready;
-        } else if self.is_outpaced() || self.was_apply_slow {
+        } else if self.is_outpaced() || self.was_apply_slow || is_suspect {
             own.fitness = Fitness::Slow;
         }
         cx.common.run(|raft| *raft.health_mut() = own);

@@ -52,9 +52,9 @@ impl SnapshotPermits {
         self.holders.len() + reserved < MAX_CONCURRENT_SNAPSHOTS
     }
 
-    /// Whether any group is taking a snapshot, with or without a permit.
-    pub(crate) fn is_any_snapshot_running(&self) -> bool {
-        !self.holders.is_empty() || !self.requested.is_empty()
+    /// Whether any group other than `id` is taking a snapshot, with or without a permit.
+    pub(crate) fn is_another_running(&self, id: GroupId) -> bool {
+        self.holders.iter().chain(&self.requested).any(|&other| other != id)
     }
 
     /// Records that a group has started a snapshot that the application requested.

@@ -309,6 +309,33 @@ fn a_leader_whose_state_machine_hangs_is_replaced_and_timers_fire() {
 }
 
 #[test]
+fn a_snapshot_that_is_queued_behind_a_hung_command_is_no_excuse() {
+    let mut cluster = Cluster::new(3);
+    let (hung, follower, _) = cluster.roles();
+    cluster.stalled_machine = Some((hung, Vec::new()));
+    cluster.propose_one(follower, b"x");
+    cluster.advance(100);
+    cluster.snapshot_not_ready = Some(0);
+    cluster.submit(hung, Request::Snapshot);
+    cluster.advance(3_500);
+    assert_ne!(cluster.leader(), Some(hung));
+}
+
+#[test]
+fn a_failed_explicit_transfer_does_not_delay_a_handover() {
+    let mut cluster = Cluster::with_settings(3, |_, settings| settings.election_timeout = Duration::from_secs(1));
+    let (hung, follower, dead) = cluster.roles();
+    cluster.kill(dead);
+    cluster.submit(hung, transfer_to(dead));
+    cluster.advance(1_500);
+
+    cluster.stalled_machine = Some((hung, Vec::new()));
+    cluster.propose_one(follower, b"x");
+    cluster.advance(3_500);
+    assert_eq!(cluster.leader(), Some(follower));
+}
+
+#[test]
 fn a_hang_in_a_read_is_detected_in_a_quiescent_group() {
     let mut cluster = Cluster::with_groups(3, 20, |_, settings| settings.balance_leaders = false);
     cluster.advance(1_000);
@@ -446,7 +473,8 @@ fn a_transfer_waits_briefly_for_its_target_to_become_ready() {
 
 #[test]
 fn a_restart_does_not_return_leadership_to_a_slow_disk() {
-    let mut cluster = Cluster::new(3);
+    let return_after = Some(Duration::from_millis(500));
+    let mut cluster = Cluster::with_settings(3, |_, settings| settings.return_leadership_after = return_after);
     let (slow, ..) = cluster.roles();
     cluster.set_priority(slow, Priority(200));
     cluster.slow_down(slow, SLOW_DISK);

@@ -301,6 +301,9 @@ fn a_downgraded_member_rejects_an_upgrade_and_reports_it() {
             Some(End::Ended(Outcome::NotApplied(NotApplied::Unavailable(_))))
         ));
         cluster.assert_applies(1, b"without 3", 100);
+
+        let refusal = cluster.endpoint(3).view_for_welcome(GROUP).unwrap_err();
+        assert!(refusal.contains("outdated"), "clients must try another member: {refusal}");
     }
 }
 

@@ -138,8 +138,8 @@ impl Snapshots {
     }
 
     /// Whether a snapshot is being taken or sent, which competes with entries for the state machine and the disk.
-    pub(crate) fn is_busy(&self) -> bool {
-        self.taking.is_in_progress() || self.sending.is_in_progress()
+    pub(crate) fn is_busy(&self, cx: &Context<'_>) -> bool {
+        self.taking.has_begun(cx.common.machine.applied.index) || self.sending.is_in_progress()
     }
 
     /// Whether an attempt to take a snapshot failed recently.

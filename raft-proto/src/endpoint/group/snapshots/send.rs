@@ -96,7 +96,10 @@ impl Snapshots {
             cx.common.run(|raft| raft.note_no_snapshot(cx.now));
         }
         let term = cx.common.raft().map(|raft| raft.hard_state().term);
-        let (Some(meta), Some(address), Some(term)) = (meta, cx.peers.address_of(to), term) else {
+        // Only the connection for messages has a backoff. Without it, each group would keep dialing a peer that is
+        // down.
+        let address = cx.peers.peer(to).and(cx.peers.address_of(to));
+        let (Some(meta), Some(address), Some(term)) = (meta, address, term) else {
             return self.sending.failed(cx, to);
         };
 

@@ -301,6 +301,11 @@ impl Taking {
         self.writing.is_some() || self.is_asked || self.recording.is_some()
     }
 
+    /// Whether a snapshot is in progress, and is not merely queued behind entries after `applied`.
+    pub(super) fn has_begun(&self, applied: Index) -> bool {
+        self.is_in_progress() && self.writing.is_none_or(|writing| writing.index <= applied)
+    }
+
     /// When a failed snapshot may be retried, or [`Time::NEVER`] if none failed.
     pub(super) fn retry_at(&self) -> Time {
         self.retry_at.unwrap_or(Time::NEVER)

@@ -296,6 +296,20 @@ fn snapshots_for_stopped_groups_leave_capacity_for_others() {
 }
 
 #[test]
+fn snapshots_for_an_unreachable_server_do_not_bypass_the_dial_backoff() {
+    let mut cluster = with_many_groups_left_behind(20 << 10);
+    cluster.advance(1_000);
+    cluster.kill(3);
+    cluster.advance(2_000);
+
+    let dials = |cluster: &Cluster| cluster.servers[&1].dialed.len() + cluster.servers[&2].dialed.len();
+    let before = dials(&cluster);
+    cluster.advance(10_000);
+    let added = dials(&cluster) - before;
+    assert!(added <= 2 * 40, "each server waits at least 250 ms between dials, but they dialed {added} times");
+}
+
+#[test]
 fn snapshot_transfers_of_many_groups_do_not_abort_each_other() {
     let mut cluster = with_many_groups_left_behind(400 << 10);
     cluster.advance(10_000);

@@ -34,6 +34,10 @@ impl Cluster {
     }
 }
 
+fn busy_notices(cluster: &mut Cluster, dialer: &mut Dialer) -> usize {
+    cluster.replies(dialer).into_iter().filter(|heard| *heard == Some(Heard::Reply(Reply::Busy))).count()
+}
+
 /// Passes the work in `effects` to a new executor.
 fn executor_with(effects: Vec<Effect>) -> Executor {
     let mut executor = Executor::new(0, 0);
@@ -143,13 +147,38 @@ fn a_client_hears_that_its_query_is_running() {
     let mut executor = executor_with(cluster.call_while_busy(&client, [query(1, 0)]));
     assert!(executor.next(cluster.now, cluster.server(1)).is_some());
 
-    let notices = |cluster: &mut Cluster, dialer: &mut Dialer| {
-        cluster.replies(dialer).into_iter().filter(|heard| *heard == Some(Heard::Reply(Reply::Busy))).count()
-    };
     cluster.advance(3_000);
-    assert_eq!((notices(&mut cluster, &mut client), notices(&mut cluster, &mut other)), (3, 0));
+    assert_eq!((busy_notices(&mut cluster, &mut client), busy_notices(&mut cluster, &mut other)), (3, 0));
 
     cluster.call(&client, [(1, Request::Cancel)]);
     cluster.advance(3_000);
-    assert_eq!(notices(&mut cluster, &mut client), 0);
+    assert_eq!(busy_notices(&mut cluster, &mut client), 0);
+}
+
+#[test]
+fn a_client_hears_that_its_command_is_being_validated() {
+    let mut cluster = Cluster::new(1);
+    let (mut client, _) = cluster.writer(1, 0, "shop");
+    let mut executor = executor_with(cluster.call_while_busy(&client, [propose(1, "x")]));
+    cluster.advance(2_000);
+    assert_eq!(busy_notices(&mut cluster, &mut client), 0);
+
+    assert!(executor.next(cluster.now, cluster.server(1)).is_some());
+    cluster.advance(3_000);
+    assert_eq!(busy_notices(&mut cluster, &mut client), 3);
+}
+
+#[test]
+fn a_member_without_a_leader_does_not_ask_its_client_to_stay() {
+    let mut cluster = Cluster::new(3);
+    let mut client = cluster.reader(0);
+    let mut executor = executor_with(cluster.call_while_busy(&client, [query(1, 0)]));
+    assert!(executor.next(cluster.now, cluster.server(1)).is_some());
+    cluster.kill(2);
+    cluster.kill(3);
+    cluster.advance(1_000);
+    cluster.replies(&mut client);
+
+    cluster.advance(3_000);
+    assert_eq!(busy_notices(&mut cluster, &mut client), 0);
 }

@@ -315,11 +315,11 @@ impl Words<'_> {
         self.put([*first_of_term, *freed_through, distance(*check_quorum_at, server.clock)]);
         match transfer {
             None => self.put([0]),
-            Some(Transfer { to, deadline, is_notified, notified_at: _, ready_by: _ }) => {
+            Some(Transfer { to, deadline, is_requested, is_notified, notified_at: _, ready_by: _ }) => {
                 // `notified_at` is irrelevant, because the deadline expires before the takeover timeout. So is
                 // `ready_by`, because the model has no state machines that could be unready.
                 self.put_id(Some(*to));
-                self.put([distance(*deadline, server.clock), u64::from(*is_notified)]);
+                self.put([distance(*deadline, server.clock), u64::from(*is_requested), u64::from(*is_notified)]);
             }
         }
 
