@@ -328,6 +328,8 @@ fn a_group_bootstraps_although_messages_were_lost() {
 fn no_heartbeat_is_answered_before_its_term_is_durable() {
     let mut cluster = Cluster::new(3);
     let (leader, follower, next) = cluster.roles();
+    // Let the target report that it is ready.
+    cluster.advance(200);
     cluster.slow_log = Some((follower, Vec::new()));
     cluster.submit(leader, transfer_to(next));
     cluster.advance(100);
