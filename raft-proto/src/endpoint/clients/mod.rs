@@ -322,7 +322,8 @@ impl Endpoint {
     /// group no longer runs on this server.
     fn sweep(&mut self, now: Time) {
         self.clients.budget.limit.set(self.shared.settings.max_client_bytes);
-        let busy = self.clients.sweep_accounts();
+        let mut busy = self.clients.sweep_accounts();
+        busy.retain(|&id| !self.give_up_on_callback(id));
         self.report_busy(&busy);
         self.reject_trickling_calls(now);
 
@@ -360,6 +361,27 @@ impl Endpoint {
             self.add_last_view(id);
             self.clients.close(now, id, &mut self.shared.effects);
         }
+    }
+
+    /// Returns whether the client must move on although its callback is still running, because that callback has hung
+    /// and is holding up the client's other calls. A query then fails, so that it does not block the next member too.
+    fn give_up_on_callback(&mut self, id: ConnectionId) -> bool {
+        let Some(connection) = self.clients.connections.get(&id) else { return false };
+        let slot = connection.client().and_then(|client| self.groups.get(client.group));
+        // The running call and the client's probe do not count.
+        let has_other_calls = connection.calls() > 2;
+        if !has_other_calls || !slot.is_some_and(|slot| slot.group.health.is_hung()) {
+            return false;
+        }
+
+        let running = connection.account.as_ref().and_then(|account| self.clients.pending.get(&account.running()?));
+        if let Some(Pending::Query(caller, _)) = running {
+            let text = "the query has stalled the member's state machine, and was abandoned so that this client's \
+                        other calls can move to another member. Find out what blocks it, or give it its own client";
+            let reply = Reply::Answer { id: caller.id, end: End::Failed(NotApplied::Aborted(text.into())) };
+            self.clients.change(id, |connection| write_frame(&reply, &mut connection.output));
+        }
+        true
     }
 
     /// Tells clients that the member is busy with their calls, because a callback that takes long would otherwise make

@@ -153,7 +153,12 @@ impl Health {
     }
 
     fn is_stalled(&self) -> bool {
-        self.confirmed() == Some(Symptom::Stalled) || self.waited_thresholds >= THRESHOLDS_TO_GIVE_UP
+        self.confirmed() == Some(Symptom::Stalled) || self.is_hung()
+    }
+
+    /// Whether the state machine has made no progress for longer than any operation is excused.
+    pub(crate) fn is_hung(&self) -> bool {
+        self.waited_thresholds >= THRESHOLDS_TO_GIVE_UP
     }
 
     fn confirmed(&self) -> Option<Symptom> {

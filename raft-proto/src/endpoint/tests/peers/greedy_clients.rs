@@ -141,6 +141,23 @@ fn a_stalled_member_keeps_only_the_client_whose_query_blocks_it() {
 }
 
 #[test]
+fn a_hung_query_fails_if_it_keeps_its_clients_other_calls_waiting() {
+    let mut cluster = Cluster::new(1);
+    let mut client = cluster.reader(0);
+    let mut executor = executor_with(cluster.call_while_busy(&client, (1..=3).map(|id| query(id, 0))));
+    assert!(executor.next(cluster.now, cluster.server(1)).is_some());
+
+    cluster.stalled_machine = Some((1, Vec::new()));
+    cluster.advance(25_000);
+    assert!(!cluster.replies(&mut client).contains(&None));
+
+    cluster.advance(8_000);
+    let replies = cluster.replies(&mut client);
+    let is_failure = |heard: &_| matches!(heard, Some(Heard::Reply(Reply::Answer { id: 1, end: End::Failed(_) })));
+    assert!(replies.iter().any(is_failure) && replies.last() == Some(&None), "{replies:?}");
+}
+
+#[test]
 fn a_client_hears_that_its_query_is_running() {
     let mut cluster = Cluster::new(1);
     let [mut client, mut other] = [0, 1].map(|number| cluster.reader(number));
