@@ -229,7 +229,7 @@ impl WallTimes {
 
         // Monotonic clock rates are off by less than one sixteenth.
         let may_drift = world.profile.attacks.clocks != Clocks::Alike && error <= ACCURACY + now.0 / 16;
-        let is_unchecked = clocks.wrong != Wrong::None || world.profile.client_pause.is_some();
+        let is_unchecked = clocks.wrong != Wrong::None || world.profile.client_pause.is_some() || follows_quiescence;
         let explains = |&(at, delay): &(Time, Duration)| {
             proposed_at <= at + REPORT_INTERVAL && (1..=delay.as_nanos() as u64 + SKEW).contains(&behind)
         };

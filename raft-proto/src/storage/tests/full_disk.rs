@@ -268,3 +268,20 @@ fn spare_file_without_a_header_is_removed_to_free_space() {
     assert!(!world.storage.has_capacity());
     assert!(takes_snapshot(&mut world, 3, b"small"));
 }
+
+/// A copy-on-write file system may not reuse the space of a removed file until the removal is durable.
+#[test]
+fn recovery_gets_the_space_of_a_spare_file_that_a_killed_process_removed() {
+    let mut world = ready(Disk::default(), 1);
+    write(&mut world, 1, 3, 1, 100);
+    let mut disk = world.disk.clone();
+    disk.copies_on_write = true;
+    disk.set_capacity(Some(0));
+    for file in disk.names().into_iter().filter(|file| file.0.starts_with("spare-")) {
+        disk.step(&DiskStep::Remove { file }).unwrap();
+    }
+
+    let mut world = World::open(disk, 2).unwrap();
+    advance_time(&mut world);
+    assert!(world.is_ready);
+}

@@ -98,6 +98,10 @@ impl Storage {
         } else if *purpose == Purpose::Segment && self.shorten_segment(&lacking) {
             // A smaller segment has been submitted, which may fit.
         } else if purpose.may_wait() {
+            if *purpose == Purpose::Recovery && lacking.what == ResourceShortage::Space {
+                // The previous process may have removed files whose space is released only when that becomes durable.
+                self.work.submit(DiskWork::Job(vec![DiskStep::SyncDirectory]), Purpose::CleanUp);
+            }
             self.postpone(lacking, purpose.clone());
         } else {
             return Err(lacking.error);
