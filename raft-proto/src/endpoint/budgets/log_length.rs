@@ -38,8 +38,8 @@ const MAX_CONCURRENT_MOVES: usize = 32;
 /// oldest segment are then snapshotted as well.
 const MAX_FUTILE_SEGMENTS: u32 = 64;
 
-/// Once copying is futile, the maximum number of bytes copied per newly appended byte for a group whose snapshot is in
-/// progress.
+/// Once copying is futile, the maximum number of bytes copied per newly appended byte for a group that cannot be
+/// snapshotted in time.
 const MAX_FUTILE_COPY_RATIO: u64 = 4;
 
 /// The delay before retrying when no step could be started.
@@ -171,19 +171,16 @@ impl LogLength {
                 if must_wait && !is_overdue(shared) {
                     return is_snapshotting;
                 }
-                if is_snapshotting
-                    && or_move
-                    && self.is_copying_futile
-                    && !self.pay_for_copy(&shared.log.storage, group)
-                {
-                    return false;
-                }
 
                 if !must_wait && take_snapshot(now, groups, shared, group, Urgency::Urgent) {
                     self.has_begun = true;
                     self.taking.push(group);
                 } else if or_move {
-                    // The group is stopped or not started, or the application cannot write a snapshot in time.
+                    // The group is stopped or not started, its entries are not committed, or the application cannot
+                    // write a snapshot in time.
+                    if self.is_copying_futile && !self.pay_for_copy(&shared.log.storage, group) {
+                        return false;
+                    }
                     self.relocate(shared, group);
                 }
             }
@@ -192,7 +189,7 @@ impl LogLength {
     }
 
     /// Returns whether enough new entries have been appended to pay for the last copy and, if so, charges for the next
-    /// one. Without this, a slow snapshot would cause the log to be copied endlessly.
+    /// one. Without this, a slow or impossible snapshot would cause the log to be copied endlessly.
     fn pay_for_copy(&mut self, storage: &Storage, group: GroupId) -> bool {
         let is_paid = storage.appended_bytes() >= self.paid_at;
         if is_paid {

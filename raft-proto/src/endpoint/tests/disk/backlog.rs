@@ -144,3 +144,25 @@ fn futile_relocation_stops_while_a_snapshot_hangs() {
     assert_eq!(cluster.endpoint(1).observe_rare().relocations, copied);
     assert!(copied > 0 && cluster.snapshots[&GROUP] == 1);
 }
+
+#[test]
+fn futile_relocation_stops_if_no_snapshot_is_possible() {
+    let mut cluster = Cluster::with_settings(3, |_, settings| {
+        (settings.log_target_bytes, settings.batch_bytes) = (2 << 20, 1);
+        settings.election_timeout = Duration::from_secs(3);
+    });
+    // The entries never commit, so no snapshot can cover them.
+    let (leader, second, third) = cluster.roles();
+    cluster.kill(second);
+    cluster.kill(third);
+    for _ in 0..420 {
+        cluster.propose_one(leader, b"short");
+        cluster.advance(5);
+    }
+    cluster.advance(1_000);
+
+    let copied = cluster.endpoint(leader).observe_rare().relocations;
+    cluster.advance(2_000);
+    assert_eq!(cluster.endpoint(leader).observe_rare().relocations, copied);
+    assert!(copied > 0);
+}
