@@ -101,8 +101,8 @@ impl Raft {
             return Err(TransferRefusal::InProgress);
         }
 
-        // A target that cannot serve would only hand over again. Without a choice of target, the leader is about to stop
-        // or is unready itself, so that any successor is better than none.
+        // A target that cannot serve would only hand over again. Without a choice of target, the leader is about to
+        // stop or is unready itself, so that any successor is better than none.
         let needs_ready_target = to.is_some() && replica.health.fitness != Fitness::Unready;
         let ready_by = needs_ready_target.then(|| now + replica.options.election_timeout);
 
