@@ -51,8 +51,19 @@ impl Replica {
     }
 
     pub(super) fn set_log_time(&mut self, now: Time, log_time: LogTime) {
-        self.group_time = (log_time, now);
+        (self.group_time, self.group_time_term) = ((log_time, now), self.hard_state.term);
         self.knows_time_since.get_or_insert(self.hard_state.term);
+    }
+
+    /// Restarts the estimate from the last entry if that entry comes from a newer leader than the estimate does.
+    ///
+    /// A leader that has just restarted is behind the estimates of its followers. If one of them missed its heartbeats
+    /// and then succeeded it, log time would otherwise jump forward, and take the wall time with it.
+    pub(super) fn follow_last_entry(&mut self, now: Time) {
+        let term = self.log.last().term;
+        if term > self.group_time_term {
+            (self.group_time, self.group_time_term) = ((self.log.last_log_time(), now), term);
+        }
     }
 }
 

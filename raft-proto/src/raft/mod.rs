@@ -244,6 +244,7 @@ impl Raft {
             compacted: log.base().index,
             truncations: 0,
             group_time: (restored.last_log_time, now),
+            group_time_term: log.last().term,
             knows_time_since: None,
             started_at: now,
             next_tick: None,
@@ -312,6 +313,7 @@ impl Raft {
             Message::VoteReply { term, granted, clock } => self.on_vote_reply(now, from, term, granted, clock),
             Message::Append { term, number, previous, commit, entries } => {
                 self.on_append(now, from, term, number, previous, commit, entries);
+                self.replica.follow_last_entry(now);
             }
             Message::LogStart { term, number, start } => self.on_log_start(now, from, (term, number), *start),
             Message::AppendReply { term, number, outcome } => {

@@ -40,6 +40,8 @@ pub(super) struct Replica {
     pub(super) configurations: Vec<(Index, Arc<Configuration>)>,
     /// The log time last reported by a leader, paired with the local monotonic time of the report.
     pub(super) group_time: (LogTime, Time),
+    /// The term whose leader `group_time` comes from.
+    pub(super) group_time_term: Term,
     /// The first term since startup in which a leader reported the log time.
     pub(super) knows_time_since: Option<Term>,
     /// When the group was started on this server.

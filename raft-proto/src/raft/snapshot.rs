@@ -172,6 +172,7 @@ impl Raft {
             assert!(!is_leader, "a leader holds every committed entry");
             replica.replace_log(meta);
         }
+        replica.follow_last_entry(now);
 
         if is_current {
             self.hear_leader(now, from);

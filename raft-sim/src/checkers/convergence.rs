@@ -136,9 +136,8 @@ impl Convergence {
             // bootstrap. In addition, a server that was wiped after another group bootstrapped with it is rejected by
             // all its peers, so its remaining groups never bootstrap.
             let is_split = world.invariants[group].first_entries() > 1 && world.coverage.wipes_while_bootstrapping > 0;
-            let is_out =
-                |server| world.invariants.iter().any(|other| other.is_bootstrapped() && !other.takes_part(server));
-            let is_hopeless = (is_split || (0..world.profile.servers).any(is_out)) && !world.profile.has_names();
+            let has_rejected = (0..world.profile.servers).any(|server| is_out_of_any_group(world, server));
+            let is_hopeless = (is_split || has_rejected) && !world.profile.has_names();
             if world.exemptions.grant(Exemption::WipedWhileBootstrapping, is_hopeless && passed > CONVERGED_WITHIN) {
                 return Ok(Ok(()));
             }
@@ -174,6 +173,7 @@ impl Convergence {
 
         let takes_part: Vec<usize> = (takes_part.into_iter())
             .filter(|&server| configuration.member(world.id_of(server)).is_some())
+            .filter(|&server| !world.exemptions.grant(Exemption::WipedFixedId, is_rejected_after_wipe(world, server)))
             .filter(|&server| !world.exemptions.grant(Exemption::DivergedReplica, world.has_diverged(server, group)))
             .collect();
         if let Some(why) = takes_part.iter().find_map(|&server| damage::unrepaired(world, server, group)) {
@@ -229,6 +229,17 @@ impl Convergence {
         }
         Ok(Ok(()))
     }
+}
+
+/// Whether some group has bootstrapped with another data directory under this server's ID.
+fn is_out_of_any_group(world: &World, server: usize) -> bool {
+    world.invariants.iter().any(|group| group.is_bootstrapped() && !group.takes_part(server))
+}
+
+/// Whether the peers reject a wiped server because one group knows its old directory. They reject its connections, so
+/// it also misses the groups that have bootstrapped with its new directory.
+fn is_rejected_after_wipe(world: &World, server: usize) -> bool {
+    !world.profile.has_names() && world.servers[server].was_wiped && is_out_of_any_group(world, server)
 }
 
 /// The group's configuration, provided that no change is in progress and every removed server knows that it

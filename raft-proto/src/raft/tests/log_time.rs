@@ -47,6 +47,23 @@ fn an_idle_leader_appends_an_entry_once_an_hour() {
     assert!(passed.abs_diff(Duration::from_millis(5 * HOUR + HOUR / 2)) < Duration::from_secs(5), "{passed:?}");
 }
 
+/// A leader that has just restarted continues from its last entry, which is behind its followers' estimates.
+#[test]
+fn entries_from_a_new_term_replace_the_estimate_even_if_its_heartbeats_are_lost() {
+    let mut cluster = Cluster::elected(3);
+    let start = cluster.time_at(1);
+    cluster.pass(60_000);
+
+    let (previous, term) = (cluster.raft(2).last(), cluster.raft(2).last().term + 1);
+    let entries = vec![Entry::new(Position { term, index: previous.index + 1 }, start, EntryKind::NoOp, Bytes::new())];
+    cluster.deliver(3, 2, Message::Append { term, number: 1, previous, commit: 0, entries });
+    cluster.isolate(1);
+    cluster.now = cluster.now + Duration::from_secs(2);
+    cluster.elect(2);
+
+    assert_eq!(cluster.time_at(2).since(start), Duration::from_secs(2), "log time must not outrun real time");
+}
+
 #[test]
 fn a_heartbeat_moves_the_log_time_by_hours_at_most() {
     let mut cluster = Cluster::elected(3);

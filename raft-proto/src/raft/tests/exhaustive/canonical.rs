@@ -226,6 +226,7 @@ impl Words<'_> {
             compacted,
             truncations: _, // Raft itself never reads it.
             knows_time_since: _,
+            group_time_term: _,
             started_at: _,
             next_tick: _,
             group_time: _,         // Irrelevant, because all entries have the same time.
