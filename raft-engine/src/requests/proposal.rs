@@ -13,6 +13,9 @@ use super::responder::{Waiter, WaiterSlot};
 /// never stalls.
 const MAX_SESSION_COMMANDS: u64 = SessionKey::WINDOW / 4;
 
+/// An entry that receives its second command from a separate call reserves space for this many more.
+const BURST_COMMANDS: usize = 128;
+
 /// A command to append to a group's log. The blocking and async methods also accept plain bytes; see [`AsProposal`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
@@ -179,6 +182,11 @@ impl OpenEntry {
             }
 
             let last = entries.last_mut().expect("there is at least one entry");
+            // A second call usually starts a burst, so skip the first few doublings of the buffers.
+            if last.responders.len() == 1 && more == 1 && bytes * BURST_COMMANDS <= CommandsBuilder::MAX_BYTES {
+                last.commands.reserve(BURST_COMMANDS, bytes * BURST_COMMANDS);
+                last.responders.tags.reserve(BURST_COMMANDS);
+            }
             last.commands.push(key, proposal.data);
             last.responders.tags.push(proposal.tag);
             more -= 1;

@@ -58,6 +58,7 @@ impl Batch {
     ///
     /// # Panics
     /// If `at` is not less than [`Batch::len`].
+    #[inline]
     pub fn command(&self, at: usize) -> Command<'_> {
         self.admitted.command(at)
     }

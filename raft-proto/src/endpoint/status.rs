@@ -58,7 +58,7 @@ impl Endpoint {
             first_index: raft.compacted_index() + 1,
             last_index: raft.last().index,
             durable_index: raft.durable_index(),
-            snapshot_index: self.shared.log.storage.snapshot(id).map_or(0, |(meta, _)| meta.position.index),
+            snapshot_index: self.shared.log.storage.snapshot(id).map_or(0, |meta| meta.position.index),
             stopped: None,
             not_bootstrapped,
             configuration: Some(raft.configuration().clone()),

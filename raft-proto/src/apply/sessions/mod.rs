@@ -215,6 +215,7 @@ impl Admitted {
     ///
     /// # Panics
     /// If `at` is not less than [`Admitted::len`].
+    #[inline(always)]
     pub fn command(&self, at: usize) -> Command<'_> {
         let place = &self.commands[at];
         let entry = &self.entries[place.entry as usize];

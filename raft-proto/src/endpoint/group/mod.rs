@@ -429,7 +429,7 @@ impl Group {
             leader: raft.leader(),
             configuration_index: raft.configuration_at(Index::MAX).0,
             removed: raft.removed(),
-            snapshot: cx.log.storage.snapshot(cx.common.id).map_or(0, |(meta, _)| meta.last_revision),
+            snapshot: cx.log.storage.snapshot(cx.common.id).map_or(0, |meta| meta.last_revision),
         };
         let group = cx.common.id;
         let before = std::mem::replace(&mut self.notified, current);

@@ -110,19 +110,19 @@ impl Storage {
     /// by a snapshot at the same index.
     pub fn damaged_snapshot(&self, group: GroupId) -> Option<FileName> {
         let key = self.snapshots.damaged.get(&group)?;
-        self.snapshot(group).filter(|(meta, _)| *key == (*meta).into()).map(|(_, file)| file)
+        self.snapshot(group).filter(|meta| *key == (*meta).into()).and(self.snapshot_file(group))
     }
 
     /// Creates a check for the group's latest snapshot, unless the snapshot is already known to be corrupt.
     fn begin_check(&self, group: GroupId) -> Option<SnapshotCheck> {
-        let (meta, _) = self.snapshot(group).filter(|_| self.damaged_snapshot(group).is_none())?;
+        let meta = self.snapshot(group).filter(|_| self.damaged_snapshot(group).is_none())?;
         Some(SnapshotCheck { group, key: meta.into(), left_bytes: meta.file_bytes, offset: 0, crc: 0 })
     }
 
     /// Processes the next piece of a snapshot. Returns the updated check, or `None` if the check has finished.
     fn continue_check(&mut self, mut check: SnapshotCheck, result: Result<Bytes, DiskError>) -> Option<SnapshotCheck> {
         let SnapshotCheck { group, key, .. } = check;
-        let (_, file) = self.snapshot(group).filter(|(latest, _)| key == (*latest).into())?;
+        let file = self.snapshot(group).filter(|latest| key == (*latest).into()).and(self.snapshot_file(group))?;
 
         let bytes = result.unwrap_or_default();
         check.crc = crc32c::crc32c_append(check.crc, &bytes);

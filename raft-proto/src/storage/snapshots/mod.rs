@@ -255,11 +255,15 @@ impl Storage {
         self.work.submit(read, Purpose::SnapshotRead { token, group, key, offset });
     }
 
-    /// The metadata and file of the group's latest snapshot whose mark has been included in a write. Returns `None` if
-    /// a log start has replaced it.
-    pub fn snapshot(&self, group: GroupId) -> Option<(&SnapshotMeta, FileName)> {
-        let meta = self.state.groups.get(&group)?.snapshot.as_ref().filter(|meta| meta.has_file())?;
-        Some((meta, snapshot_name(group, meta.into())))
+    /// The group's latest snapshot whose mark has been included in a write. Returns `None` if a log start has replaced
+    /// it.
+    pub fn snapshot(&self, group: GroupId) -> Option<&SnapshotMeta> {
+        self.state.groups.get(&group)?.snapshot.as_ref().filter(|meta| meta.has_file())
+    }
+
+    /// The file of [`Storage::snapshot`].
+    pub(crate) fn snapshot_file(&self, group: GroupId) -> Option<FileName> {
+        self.snapshot(group).map(|meta| snapshot_name(group, meta.into()))
     }
 
     /// The last index covered by the group's latest snapshot mark or log start, or 0 if there is none.
@@ -271,7 +275,7 @@ impl Storage {
     /// removes older snapshot files, except those in `kept`. The next open removes all entries and files that the
     /// snapshot supersedes.
     pub fn compact(&mut self, group: GroupId, through: Index, kept: &[SnapshotMeta]) {
-        let latest = self.snapshot(group).map(|(meta, _)| SnapshotKey::from(meta));
+        let latest = self.snapshot(group).map(SnapshotKey::from);
         let Some(log) = self.groups.get_mut(&group) else { return };
         let Some(marked) = log.marked else { return };
 

@@ -12,7 +12,7 @@ use crate::types::{DiskStep, DiskWork, SnapshotMeta, SnapshotSection};
 
 /// The bytes of the snapshot file that was marked last.
 fn read_snapshot(world: &mut World) -> Vec<u8> {
-    let meta = world.storage.snapshot(GROUP).unwrap().0.clone();
+    let meta = world.storage.snapshot(GROUP).unwrap().clone();
     let mut file = Vec::new();
     while (file.len() as u64) < meta.file_bytes {
         world.storage.read_snapshot(ReadToken(3), GROUP, &meta, file.len() as u64, 700);
@@ -28,7 +28,7 @@ fn snapshot_of_leader(index: u64, data: &[u8]) -> (SnapshotMeta, Vec<u8>) {
     let mut leader = ready(Disk::default(), 1);
     write(&mut leader, 1, 20, 1, 100);
     leader.mark_snapshot(GROUP, index, data);
-    (leader.storage.snapshot(GROUP).unwrap().0.clone(), read_snapshot(&mut leader))
+    (leader.storage.snapshot(GROUP).unwrap().clone(), read_snapshot(&mut leader))
 }
 
 /// A server with three entries that has begun to receive this snapshot.
@@ -57,7 +57,7 @@ fn a_server_receives_a_snapshot_in_checked_chunks() {
     source.mark_stored();
     source.settle_all();
     let bytes = read_snapshot(&mut source);
-    let meta = source.storage.snapshot(GROUP).unwrap().0.clone();
+    let meta = source.storage.snapshot(GROUP).unwrap().clone();
 
     let mut target = receiver(&meta);
     let chunks: Vec<Bytes> = bytes.chunks(900).map(Bytes::copy_from_slice).collect();
@@ -231,7 +231,7 @@ fn replacement_for_a_corrupt_snapshot_is_kept_until_it_is_marked() {
     let mut world = ready(Disk::default(), 1);
     write(&mut world, 1, 5, 1, 100);
     world.mark_snapshot(GROUP, 5, b"first");
-    let (meta, damaged) = world.storage.snapshot(GROUP).unwrap();
+    let (meta, damaged) = world.storage.snapshot(GROUP).zip(world.storage.snapshot_file(GROUP)).unwrap();
     let key = meta.into();
     world.storage.snapshots.damaged.insert(GROUP, key);
 

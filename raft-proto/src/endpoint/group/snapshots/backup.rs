@@ -23,7 +23,7 @@ impl Snapshots {
     /// Retains the latest snapshot if it includes the entry at `through`.
     pub(crate) fn hold(&mut self, cx: &mut Context<'_>, through: Index) -> Result<OperatorAnswer, NotApplied> {
         cx.check_open()?;
-        let latest = cx.log.storage.snapshot(cx.id()).map(|(meta, _)| meta.clone());
+        let latest = cx.log.storage.snapshot(cx.id()).cloned();
         let latest = latest.filter(|meta| meta.position.index >= through && is_fit_to_send(cx));
         let (meta, bootstrapped) = latest.zip(cx.common.active()).ok_or(NotApplied::Busy)?;
         let answer = OperatorAnswer::Held { lineage: bootstrapped.lineage, bytes: meta.file_bytes, crc: meta.file_crc };

@@ -52,7 +52,7 @@ impl Snapshots {
     /// snapshot first, it sends it once it is complete.
     pub(crate) fn on_request(&mut self, cx: &mut Context<'_>, from: ServerId, through: Index) {
         let Some(raft) = cx.common.raft().filter(|raft| raft.configuration().member(from).is_some()) else { return };
-        if cx.log.storage.snapshot(cx.id()).is_some_and(|(meta, _)| meta.position.index >= through) {
+        if cx.log.storage.snapshot(cx.id()).is_some_and(|meta| meta.position.index >= through) {
             self.send_for_repair(cx, from);
         } else if raft.delivered_index() >= through {
             self.take(cx, Urgency::Urgent);

@@ -108,7 +108,7 @@ impl Snapshots {
     /// latest snapshot is corrupt or the replica has diverged.
     pub(super) fn choose_for(&mut self, cx: &mut Context<'_>, to: ServerId) -> Option<SnapshotMeta> {
         let (now, hung_after) = (cx.now, hung_after(cx.settings));
-        let latest = cx.log.storage.snapshot(cx.common.id).filter(|_| is_fit_to_send(cx))?.0.clone();
+        let latest = cx.log.storage.snapshot(cx.common.id).filter(|_| is_fit_to_send(cx))?.clone();
         let compacted = cx.common.raft()?.compacted_index();
 
         let assigned = &mut self.retained.assigned;

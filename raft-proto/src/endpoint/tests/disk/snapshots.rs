@@ -212,7 +212,7 @@ fn with_a_slow_restore() -> Busy {
 #[test]
 fn a_snapshot_is_not_replaced_while_the_application_reads_it() {
     let mut busy = with_a_slow_restore();
-    let (_, file) = busy.cluster.endpoint(busy.slow).shared.log.storage.snapshot(GROUP).expect("a snapshot");
+    let file = busy.cluster.endpoint(busy.slow).shared.log.storage.snapshot_file(GROUP).expect("a snapshot");
     busy.cluster.advance(2_000);
     assert!(busy.cluster.files[&busy.slow].names().contains(&file));
     busy.cluster.resume_machine();
