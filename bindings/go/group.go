@@ -141,8 +141,8 @@ func (g *Group) Snapshot(ctx context.Context) (uint64, error) {
 }
 
 // Backup writes a backup of the group to a new file, like `raftctl backup`. The backup includes every command
-// acknowledged before the call. The context's deadline applies only to catching up with the leader; writing the file
-// has no time limit and cannot be canceled.
+// acknowledged before the call. The time until the context's deadline limits catching up with the leader, and how long
+// the snapshot may go without progress; writing the file has no time limit and cannot be canceled.
 func (g *Group) Backup(ctx context.Context, path string) error {
 	if err := checkContext(ctx); err != nil {
 		return err

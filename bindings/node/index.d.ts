@@ -280,8 +280,8 @@ export class Node {
   snapshot(): Promise<number>;
   /**
    * Writes a backup of the group to a new file, like `raftctl backup`. The backup includes every command acknowledged
-   * before the call. `timeoutMs` (one minute by default) applies only to catching up with the leader; writing the file
-   * has no time limit. The call occupies one thread of the libuv pool.
+   * before the call. `timeoutMs` (one minute by default) limits catching up with the leader, and how long the snapshot
+   * may go without progress; writing the file has no time limit. The call occupies one thread of the libuv pool.
    */
   backup(path: string, options?: { timeoutMs?: number }): Promise<void>;
   /**

@@ -19,7 +19,6 @@ spec:
               # The pod name starts with the job name, which includes a timestamp.
               args: [
                 backup, /backups/$(POD_NAME),
-                --all-groups,
                 --cluster, shop,
                 --address, "shop-2.shop:7000,shop-1.shop:7000,shop-0.shop:7000",
                 --secret-file, /etc/shop/secret,

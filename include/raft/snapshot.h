@@ -137,7 +137,8 @@ uint64_t raft_snapshot_reader_term(const raft_snapshot_reader *reader);
  * acknowledged before the call. The file is verified, and appears at `path` only once it is durable.
  *
  * - `path`: the file to create, which must not exist. It is readable only by its owner.
- * - `timeout_ms`: limits the time spent contacting the leader and catching up, but not writing the file.
+ * - `timeout_ms`: limits the time spent contacting the leader and catching up, and how long the snapshot may go
+ *   without progress. It does not limit writing the file.
  *
  * Errors: those of raft_group_snapshot, and RAFT_ERR_IO. No file is created on failure.
  */

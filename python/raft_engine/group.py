@@ -178,8 +178,8 @@ class Group(ProcessLocal):
         """Write a backup to a new file, like `raftctl backup`, and return the group's revision as of the backup.
 
         The backup includes every command acknowledged before this call. `timeout` covers contacting the leader and
-        catching up with it. Writing the file has no time limit and cannot be interrupted by a signal. In asyncio code,
-        use `asyncio.to_thread`.
+        catching up with it, and then limits how long the snapshot may go without progress. Writing the file has no time
+        limit and cannot be interrupted by a signal. In asyncio code, use `asyncio.to_thread`.
 
         Raises `OSError` if the file exists or cannot be written, as well as any exception that `read_barrier` raises.
         No new file is left behind on failure.

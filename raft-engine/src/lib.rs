@@ -259,12 +259,16 @@ pub mod operator {
 /// `docs/operating/backups.md` in the repository for a guide.
 pub mod backup {
     #[doc(inline)]
+    pub use raft_proto::client::backup::IncompleteBackup;
+    #[doc(inline)]
     pub use raft_proto::endpoint::{BackupGroup, BackupReport, InvalidBackup, RestoreRefusal, RestoredGroup};
 
     #[doc(inline)]
     pub use crate::api::backup::{BackupError, NewFile, Progress, verify, write};
     #[doc(inline)]
     pub use crate::api::restore::{RestoreOptions, Restored, restore};
+    #[doc(inline)]
+    pub use crate::client::operator::backup::{BackupOptions, take};
 }
 
 /// Helpers for libraries, such as `libraft-coordination`, that build on this crate and give the application the same

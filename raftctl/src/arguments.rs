@@ -42,14 +42,22 @@ impl Arguments {
         let matches = command.try_get_matches_from_mut(words)?;
 
         // Ignoring this global option would produce credentials for every group.
-        if matches.subcommand_name() == Some("credentials")
-            && matches.value_source("group") == Some(ValueSource::CommandLine)
-        {
+        let has_group = matches.value_source("group") == Some(ValueSource::CommandLine);
+        if matches.subcommand_name() == Some("credentials") && has_group {
             return Err(
                 command.error(ErrorKind::ArgumentConflict, "to restrict credentials, use --groups, not --group")
             );
         }
-        Self::from_arg_matches(&matches)
+
+        // RAFT_GROUP is set for other commands, and must not narrow a backup.
+        let mut arguments = Self::from_arg_matches(&matches)?;
+        if let Command::Backup(backup) = &mut arguments.command
+            && has_group
+            && !backup.all_groups
+        {
+            backup.groups.push(arguments.target.group);
+        }
+        Ok(arguments)
     }
 }
 
@@ -84,9 +92,9 @@ pub(crate) struct Target {
     /// Where to allow unencrypted connections, if the cluster has no secret
     #[arg(long, global = true, value_name = "WHERE", value_parser = ["loopback", "anywhere"])]
     pub(crate) plaintext: Option<String>,
-    /// Request timeout. Defaults to 60 for changes, 10 for consistency checks and each step of a backup, 5 for keys and
-    /// locks, and 2 otherwise. By default, raftctl waits only briefly for a member that its peers have not heard from
-    /// either
+    /// Request timeout. Defaults to 60 for changes, 10 for consistency checks and for a backup's member to make
+    /// progress, 5 for keys and locks, and 2 otherwise. By default, raftctl waits only briefly for a member that its
+    /// peers have not heard from either
     #[arg(long, global = true, value_name = "SECONDS", value_parser = seconds)]
     pub(crate) timeout: Option<Duration>,
 }
@@ -146,17 +154,13 @@ pub(crate) enum Command {
     Kv(Keys),
     #[command(flatten)]
     Locks(Locks),
-    /// Write and verify a backup of everything acknowledged so far. Any full member can provide it
+    /// Write and verify a backup of everything acknowledged so far, in every group
+    ///
+    /// The backup fails if a group that has data would be left out, unless you select groups. RAFT_GROUP is ignored.
     ///
     /// A backup contains user data. If the cluster uses certificates, this command requires one for operator/backup.
     /// See docs/operating/backups.md.
-    Backup {
-        /// Output file, which must not exist and will be readable only by you. Use - for standard output
-        file: PathBuf,
-        /// Back up every group running on the member, not just --group
-        #[arg(long)]
-        all_groups: bool,
-    },
+    Backup(Backup),
     /// Create the first server's data directory from a backup. Stop all old servers before you start it
     ///
     /// Empty servers can then join the restored server; named servers join automatically. Specifying a different
@@ -419,6 +423,21 @@ pub(crate) struct ClientPort {
     /// Private key for the client certificate (PEM)
     #[arg(long, env = "RAFT_CLIENT_TLS_KEY", value_name = "FILE", hide_env_values = true)]
     pub(crate) client_tls_key: Option<String>,
+}
+
+#[derive(Args)]
+pub(crate) struct Backup {
+    /// Output file, which must not exist and will be readable only by you. Use - for standard output
+    pub(crate) file: PathBuf,
+    /// Back up only these groups, separated by commas. --group selects a single group
+    #[arg(long, value_name = "ID", value_delimiter = ',')]
+    pub(crate) groups: Vec<u64>,
+    /// Omit these groups, separated by commas
+    #[arg(long, value_name = "ID", value_delimiter = ',', conflicts_with = "groups")]
+    pub(crate) except: Vec<u64>,
+    /// Back up every group. This is the default
+    #[arg(long, conflicts_with_all = ["groups", "except"])]
+    pub(crate) all_groups: bool,
 }
 
 #[derive(Args)]

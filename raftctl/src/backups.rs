@@ -5,18 +5,20 @@ use std::io::{self, IsTerminal, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
-use raft_engine::backup::{self, BackupError, BackupReport, NewFile, RestoreOptions, Restored};
+use raft_engine::backup::{
+    self, BackupError, BackupOptions, BackupReport, IncompleteBackup, NewFile, RestoreOptions, Restored,
+};
 use raft_engine::offline::RecoveryOptions;
-use raft_engine::operator::{Operator, OperatorError};
-use raft_engine::{CheckResult, GroupId, Member};
+use raft_engine::operator::OperatorError;
+use raft_engine::{GroupId, Member};
 use serde_json::{Value, json};
 
-use crate::arguments::{Restore, Target};
+use crate::arguments::{Backup, Restore, Target};
 use crate::directories::ahead_of_clock;
 use crate::output::{Exit, Failure, Output, heading, list, plain, quoted, table};
-use crate::survey::{credentials, timeout};
+use crate::survey::credentials;
 
-/// The default timeout for a member to hear from its leader or to send the next chunk.
+/// The default time that a member may go without progress.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A one-line progress indicator on the terminal. The line is erased on drop.
@@ -79,9 +81,13 @@ fn began(report: &BackupReport) -> String {
     humantime::format_rfc3339_seconds(SystemTime::UNIX_EPOCH + Duration::from_nanos(report.began_at.0)).to_string()
 }
 
+fn numbers(groups: &[GroupId]) -> Vec<u64> {
+    groups.iter().map(|group| group.0).collect()
+}
+
 /// Describes the contents of a backup as JSON and as text.
 fn describe(path: &Path, report: &BackupReport) -> (Value, String) {
-    let BackupReport { release, cluster, bytes, groups, .. } = report;
+    let BackupReport { release, cluster, bytes, groups, omitted, deleted, unchecked, .. } = report;
     let mut rows = vec![heading("GROUP REVISION VERSION FORMAT BYTES")];
     let mut json = Vec::new();
     for group in groups {
@@ -98,106 +104,85 @@ fn describe(path: &Path, report: &BackupReport) -> (Value, String) {
     }
 
     let (file, began) = (plain(path.display()), began(report));
-    let text = format!(
-        "{} is a complete backup of cluster {cluster}. It contains everything acknowledged before {began}.\n",
-        quoted(&file)
+    let (kind, scope) = if omitted.is_empty() { ("complete", "") } else { ("partial", " in these groups") };
+    let mut text = format!(
+        "{} is a {kind} backup of cluster {cluster}. It contains everything acknowledged{scope} before {began}.\n{}",
+        quoted(&file),
+        table(&rows)
     );
+
+    let deleted = Vec::from_iter(deleted.iter().map(|(group, _)| *group));
+    for (label, groups) in [("Omitted groups", omitted), ("Deleted groups", &deleted)] {
+        if !groups.is_empty() {
+            text += &format!("{label}: {}\n", list(groups));
+        }
+    }
+    if !unchecked.is_empty() {
+        text += &format!("It is unknown whether other groups exist only on these servers: {}\n", list(unchecked));
+    }
+
     let json = json!({
         "file": file, "cluster": cluster.as_str(), "began": began, "release": release, "bytes": bytes, "groups": json,
+        "omitted": numbers(omitted), "deleted": numbers(&deleted), "unchecked": unchecked,
     });
-    (json, text + &table(&rows))
+    (json, text)
 }
 
-/// A writer that records whether it has been written to.
-struct TrackedWriter<W>(W, bool);
-
-impl<W: Write> Write for TrackedWriter<W> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.1 = true;
-        self.0.write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.0.flush()
-    }
-}
-
-/// Prints a warning if the state that a member has provided is part of an unresolved split.
-fn warn_of_split(operator: &mut Operator, group: GroupId, limit: Duration) {
-    let check = operator.group_status(group, limit).ok().and_then(|status| status.consistency_check);
-    if check.is_some_and(|check| check.result() == CheckResult::Split) {
-        let _ = writeln!(
-            io::stderr(),
-            "warning: the replicas of group {group} have diverged, and no state has a majority. This backup contains \
-             the state of server {}. Run `raftctl status` for next steps.",
-            operator.server()
-        );
+/// Explains what to do about a backup that would have been incomplete.
+fn remedy(error: &IncompleteBackup, options: &BackupOptions) -> String {
+    match error {
+        IncompleteBackup::Unreachable { .. } => "Start these servers, or correct --address and the credentials. To \
+            back up only the groups that you know of, list them with --groups."
+            .into(),
+        IncompleteBackup::Unavailable { group, also_stopped, .. } => {
+            let ids = options.except.iter().chain([group]).chain(also_stopped).map(GroupId::to_string);
+            let omit = match options.groups[..] {
+                [] => format!("use --except {}", Vec::from_iter(ids).join(",")),
+                _ => "do not select it".into(),
+            };
+            format!(
+                "The group must be running on a full member that can reach its leader; see `raftctl status --group \
+                 {group}`. If its snapshots are slow, raise --timeout. For a partial backup without it, {omit}."
+            )
+        }
+        _ => "Check --address and the selected groups.".into(),
     }
 }
 
-/// Tries each address in turn until a member provides a backup.
-pub(crate) fn backup(target: &Target, path: &Path, all_groups: bool, output: Output) -> Result<Exit, Failure> {
-    let credentials = credentials(target)?.1.for_backups();
+pub(crate) fn backup(target: &Target, arguments: &Backup, output: Output) -> Result<Exit, Failure> {
+    let (credentials, path) = (credentials(target)?.1.for_backups(), &arguments.file);
     if is_pipe(path) && (io::stdout().is_terminal() || output.is_json) {
         return Err(Failure::usage(
             "to write a backup to standard output, redirect it to a pipe or a file and omit --json",
         ));
     }
 
-    let limit = target.timeout.unwrap_or(STEP_TIMEOUT);
-    let take = |address: &String, out: &mut dyn Write| {
-        let mut operator = Operator::connect(address, &credentials, timeout(target)).map_err(BackupError::Source)?;
-        let mut groups = vec![GroupId(target.group)];
-        if all_groups {
-            groups = operator
-                .server_status(limit)
-                .map_err(BackupError::Source)?
-                .groups
-                .iter()
-                .map(|group| group.id)
-                .collect();
-        }
+    let mut options = BackupOptions::new(target.address.clone(), target.timeout.unwrap_or(STEP_TIMEOUT));
+    options.groups = arguments.groups.iter().copied().map(GroupId).collect();
+    options.except = arguments.except.iter().copied().map(GroupId).collect();
 
+    let (mut pipe, mut file) = (io::stdout(), (!is_pipe(path)).then(|| NewFile::create(path)).transpose()?);
+    let taken = {
         let mut bar = ProgressLine::new("copied", output);
-        bar.draw(&format!("server {} is taking a snapshot", operator.server()));
-        let report = operator.backup(&groups, out, limit, &mut |done, all| bar.show(done, Some(all)))?;
-        drop(bar);
-
-        for group in groups {
-            warn_of_split(&mut operator, group, limit);
-        }
-        Ok(report)
+        bar.draw("a server is taking a snapshot");
+        let erase = if bar.is_drawn { "\r\x1b[K" } else { "" };
+        let mut warn = |text: &str| _ = writeln!(io::stderr(), "{erase}warning: {}", plain(text));
+        let out = file.as_mut().map_or(&mut pipe as &mut dyn Write, |file| file);
+        backup::take(&credentials, &options, out, &mut |done, all| bar.show(done, Some(all)), &mut warn)
     };
 
-    let mut failures = String::new();
-    for address in &target.address {
-        let (mut pipe, mut file) =
-            (TrackedWriter(io::stdout(), false), (!is_pipe(path)).then(|| NewFile::create(path)).transpose()?);
-        match take(address, file.as_mut().map_or(&mut pipe, |file| file as &mut dyn Write)) {
-            Ok(report) => {
-                let (json, text) = describe(path, &report);
-                let Some(file) = file else { return Ok(Exit::Done) };
-                file.finish()
-                    .map_err(|error| Failure::new(format_args!("cannot create {}: {error}", plain(path.display()))))?;
-                return output.finish(&json, &text);
-            }
-            Err(BackupError::Source(OperatorError::Credentials(error))) => return Err(Failure::usage(error)),
-            Err(BackupError::Io(error)) => {
-                return Err(Failure::new(format_args!("backup failed: {}", plain(error))));
-            }
-            Err(BackupError::Invalid(_)) if !pipe.1 => {
-                failures += &format!("\n  {address}: its snapshot is corrupt or was written by a newer release")
-            }
-            Err(error) => failures += &format!("\n  {address}: {}", plain(error)),
+    let report = taken.map_err(|error| match error {
+        BackupError::Source(OperatorError::Credentials(error)) => Failure::usage(error),
+        BackupError::Incomplete(error) => {
+            Failure::new(format_args!("backup failed: {}\n  {}", plain(&error), remedy(&error, &options)))
         }
-        if pipe.1 {
-            break;
-        }
-    }
+        error => Failure::new(format_args!("backup failed: {}", plain(error))),
+    })?;
 
-    Err(Failure::new(format_args!(
-        "backup failed. A backup requires a full member that can reach the leader; see `raftctl status`{failures}"
-    )))
+    let Some(file) = file else { return Ok(Exit::Done) };
+    file.finish().map_err(|error| Failure::new(format_args!("cannot create {}: {error}", plain(path.display()))))?;
+    let (json, text) = describe(path, &report);
+    output.finish(&json, &text)
 }
 
 pub(crate) fn verify(paths: &[PathBuf], output: Output) -> Result<Exit, Failure> {
@@ -280,12 +265,20 @@ pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> R
     } else {
         "\n  A coordination group does not grant leases or locks for `max_ttl_ms` after it starts."
     };
+    let omitted = match &backup.omitted[..] {
+        [] => String::new(),
+        groups => format!(
+            "\n  The backup omitted these groups: {}. They do not start unless the start_empty_groups setting allows \
+             them to start without their data.",
+            list(groups)
+        ),
+    };
     let text = format!(
         "Restored {} as the data directory of server {} in cluster {cluster}, with the state as of {}. \
          Revisions continue after {revision}.\n  What to do:\n    \
          1. {old}.\n    \
          2. Start this server without any application-managed state on disk, and check your data.\n    \
-         3. {others}{commands}{locks}{}",
+         3. {others}{commands}{locks}{omitted}{}",
         quoted(directory.display()),
         name.as_ref().map_or(server.to_string(), plain),
         began(&backup),
@@ -295,6 +288,9 @@ pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> R
     let groups = groups.iter().map(
         |group| json!({ "group": group.group.0, "revision": group.revision, "lineage": group.lineage.to_string() }),
     );
-    output
-        .finish(&json!({ "cluster": cluster.as_str(), "server": server.0, "groups": groups.collect::<Value>() }), &text)
+    let json = json!({
+        "cluster": cluster.as_str(), "server": server.0, "groups": groups.collect::<Value>(),
+        "omitted": numbers(&backup.omitted),
+    });
+    output.finish(&json, &text)
 }

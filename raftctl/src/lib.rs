@@ -84,7 +84,7 @@ fn execute(Arguments { command, target, .. }: Arguments, output: Output) -> Resu
         Command::Settings => reports::settings(&target, output),
         Command::Bundle { file, with_messages } => bundle::bundle(&target, file.as_deref(), with_messages, output),
         Command::Change(change) => changes::change(&target, change, output),
-        Command::Backup { file, all_groups } => backups::backup(&target, &file, all_groups, output),
+        Command::Backup(backup) => backups::backup(&target, &backup, output),
         Command::Restore(restore) => backups::restore(&target, &restore, output),
         Command::Verify { directories } if directories.iter().any(|path| backups::is_backup(path)) => {
             backups::verify(&directories, output)

@@ -1,26 +1,27 @@
 //! Writing and verifying backups, including backups of the application's own groups (docs/operating/backups.md).
 
-use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_proto::endpoint::{BackupFile, BackupHead, BackupReader, BackupReport, InvalidBackup, snapshot_in};
-use raft_proto::types::{ClusterId, Consistency, NotApplied};
+use raft_proto::client::OperatorRequest;
+use raft_proto::client::backup::{Answers, IncompleteBackup, Plan, Query};
+use raft_proto::endpoint::{BackupReader, BackupReport, InvalidBackup};
+use raft_proto::types::{Consistency, NotApplied};
 use rustix::fs::FlockOperation::NonBlockingLockExclusive;
 use rustix::fs::flock;
 
+use super::backup_driver;
 use super::group::Group;
 use crate::error::CallError;
 use crate::os::clock::Clock;
 use crate::os::sys::SurvivesFileLimit;
 use crate::os::system::write_back;
-
-/// Timeout for taking a snapshot, chosen to be long enough for a snapshot of any size.
-pub(crate) const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+use crate::runtime::input::Input;
 
 /// The size of each read, in bytes.
 const PIECE_BYTES: u64 = 1 << 20;
@@ -33,7 +34,7 @@ pub type Progress<'a> = &'a mut dyn FnMut(u64, u64);
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BackupError<E> {
-    /// The server did not provide a snapshot, or a restore could not create the data directory.
+    /// The backup could not be taken, or a restore could not create the data directory.
     #[error(transparent)]
     Source(E),
     /// The backup could not be read or written.
@@ -42,6 +43,9 @@ pub enum BackupError<E> {
     /// The data is not a backup that this release can use.
     #[error(transparent)]
     Invalid(#[from] InvalidBackup),
+    /// An operator's backup would have lacked data.
+    #[error(transparent)]
+    Incomplete(#[from] IncompleteBackup),
 }
 
 /// A file that appears under its final name only once it is complete and durable. Only its owner can read it.
@@ -133,66 +137,6 @@ pub(super) fn next_piece(from: &mut dyn Read) -> io::Result<Bytes> {
     from.take(PIECE_BYTES).read_to_end(&mut piece).map(|_| piece.into())
 }
 
-/// Calls `step` with exponential backoff until it returns a value or an error.
-pub(crate) fn retry_with_backoff<T, E>(mut step: impl FnMut() -> Result<Option<T>, E>) -> Result<T, E> {
-    let mut pause = Duration::ZERO;
-    loop {
-        if let Some(result) = step()? {
-            return Ok(result);
-        }
-        std::thread::park_timeout(pause);
-        pause = (2 * pause).clamp(Duration::from_millis(1), Duration::from_millis(100));
-    }
-}
-
-/// Writes a backup, verifying every byte before it is written.
-pub(crate) struct BackupWriter<'a> {
-    /// The header is written together with the first group, so a backup that fails to start does not write anything.
-    head: Option<BackupHead>,
-    reader: BackupReader,
-    out: &'a mut dyn Write,
-    progress: Progress<'a>,
-    /// The number of snapshot bytes written, and the total known so far.
-    bytes: (u64, u64),
-}
-
-impl<'a> BackupWriter<'a> {
-    pub(crate) fn new(cluster: ClusterId, groups: usize, out: &'a mut dyn Write, progress: Progress<'a>) -> Self {
-        let head = Some(BackupHead::new(cluster, Clock::new().wall().1, groups));
-        Self { head, reader: BackupReader::default(), out, progress, bytes: (0, 0) }
-    }
-
-    /// Starts the next group's snapshot file.
-    pub(crate) fn begin<E>(&mut self, file: BackupFile) -> Result<(), BackupError<E>> {
-        self.bytes.1 += file.bytes;
-        self.head
-            .take()
-            .map(|head| head.encode())
-            .into_iter()
-            .chain([file.encode()])
-            .try_for_each(|header| self.put(header))
-    }
-
-    /// Writes the next chunk of the current snapshot file.
-    pub(crate) fn write<E>(&mut self, piece: Bytes) -> Result<(), BackupError<E>> {
-        self.bytes.0 += piece.len() as u64;
-        self.put(piece).map(|()| (self.progress)(self.bytes.0, self.bytes.1))
-    }
-
-    fn put<E>(&mut self, bytes: Bytes) -> Result<(), BackupError<E>> {
-        self.reader.push(bytes.clone())?;
-        Ok(self.out.write_all(&bytes)?)
-    }
-
-    pub(crate) fn finish<E>(self) -> Result<BackupReport, BackupError<E>> {
-        if self.head.is_some() {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, "a backup needs at least one group").into());
-        }
-        self.out.flush()?;
-        Ok(self.reader.finish()?)
-    }
-}
-
 /// Reads an entire backup, verifies every checksum, and returns a report of its contents.
 ///
 /// This does not require a server. `progress` is called with the number of bytes read so far.
@@ -217,12 +161,15 @@ pub fn verify(
 /// Writes a backup of local groups to `out`, verifying it as it is written. Blocks until the backup is complete.
 ///
 /// All groups must belong to the same cluster. The backup contains every command that was acknowledged before this call
-/// began, but different groups are captured at different points in time. For each group, `timeout` limits the time to
-/// get a response from the leader and to catch up with it.
+/// began, but different groups are captured at different points in time. It lists the other groups in the server's
+/// data directory as omitted.
+///
+/// For each group, `timeout` limits the time to get a response from the leader and to catch up with it. After that, it
+/// limits how long the snapshot may go without progress. `out` may block for any length of time.
 ///
 /// # Errors
-/// Fails if a snapshot cannot be taken or written, or if this member cannot reach a leader. After an error, `out` does
-/// not contain a complete backup.
+/// Fails like [`Group::read_barrier`] if this member cannot reach a leader, with [`NotApplied::Aborted`] if a snapshot
+/// fails or stalls, and if the backup cannot be written. After an error, `out` does not contain a complete backup.
 pub fn write(groups: &[Group], out: &mut dyn Write, timeout: Duration) -> Result<BackupReport, BackupError<CallError>> {
     let invalid = |text: &str| BackupError::Source(CallError::NotApplied(NotApplied::InvalidState(text.into())));
     let cluster = groups.first().ok_or_else(|| invalid("a backup needs at least one group"))?.cluster();
@@ -230,20 +177,47 @@ pub fn write(groups: &[Group], out: &mut dyn Write, timeout: Duration) -> Result
         return Err(invalid("all groups in a backup must belong to one cluster"));
     }
 
-    let groups = BTreeMap::from_iter(groups.iter().map(|group| (group.id(), group)));
-    let mut progress = |_, _| ();
-    let mut writer = BackupWriter::new(cluster, groups.len(), out, &mut progress);
-
-    for group in groups.into_values() {
-        let (described, mut file) = group.open_snapshot(timeout)?;
-        writer.begin(described)?;
-        while let piece = next_piece(&mut file)?
-            && !piece.is_empty()
-        {
-            writer.write(piece)?;
-        }
+    let began_at = Clock::new().wall().1;
+    for group in groups {
+        group.read_barrier(Consistency::Linearizable, timeout).map_err(BackupError::Source)?;
     }
-    writer.finish()
+
+    let plan = Plan {
+        cluster,
+        began_at,
+        addresses: groups.iter().map(local_address).collect(),
+        finds_members: false,
+        groups: groups.iter().map(Group::id).collect(),
+        except: Vec::new(),
+        timeout,
+        piece_bytes: OperatorRequest::PIECE_BYTES as u32,
+    };
+    let groups = groups.to_vec();
+    let result = backup_driver::run(plan, move |query| ask_locally(&groups, query), out, &mut |_, _| (), &mut |_| ())?;
+    result.map_err(|error| BackupError::Source(CallError::NotApplied(NotApplied::Aborted(error.to_string()))))
+}
+
+/// The name under which a backup knows a group's server.
+fn local_address(group: &Group) -> String {
+    format!("server {}", group.server_id())
+}
+
+/// Executes a backup's query on the server of one of `groups`.
+fn ask_locally(groups: &[Group], query: Query) -> Answers {
+    let group = groups.iter().find(|group| local_address(group) == query.address);
+    let inbox = &group.ok_or("this server is not the leader, and forwarding is off")?.shared().inbox;
+
+    let submit = |request| {
+        let (sender, receiver) = mpsc::channel();
+        inbox.report(Input::Operate(query.group, Box::new(request), sender));
+        receiver
+    };
+    let describe = |error| match error {
+        RecvTimeoutError::Timeout => "the server did not respond in time".to_owned(),
+        RecvTimeoutError::Disconnected => "the server was closed".to_owned(),
+    };
+    let pending = Vec::from_iter(query.requests.into_iter().map(submit));
+    pending.iter().map(|answer| answer.recv_timeout(query.timeout).map_err(describe)).collect()
 }
 
 impl Group {
@@ -258,35 +232,5 @@ impl Group {
         let mut file = NewFile::create(path)?;
         let report = write(std::slice::from_ref(self), &mut file, timeout)?;
         Ok(file.finish().map(|()| report)?)
-    }
-
-    /// Opens a snapshot that covers everything committed so far. The open file remains readable even if a newer
-    /// snapshot replaces it.
-    fn open_snapshot(&self, timeout: Duration) -> Result<(BackupFile, File), BackupError<CallError>> {
-        self.read_barrier(Consistency::Linearizable, timeout).map_err(BackupError::Source)?;
-        let closed = || BackupError::Source(CallError::NotApplied(NotApplied::Closed));
-        let (status, directory) = self.status().zip(self.directory()).ok_or_else(closed)?;
-        let (group, lineage) = (self.id(), status.lineage.ok_or_else(closed)?);
-
-        retry_with_backoff(|| {
-            match self.snapshot(SNAPSHOT_TIMEOUT) {
-                Ok(_) | Err(CallError::NotApplied(NotApplied::Busy)) => {}
-                Err(error) => return Err(BackupError::Source(error)),
-            }
-
-            let files = directory
-                .list()?
-                .into_iter()
-                .filter_map(|(name, bytes)| Some((snapshot_in(&name, group)?, name, bytes)));
-            let Some(((_, crc), name, bytes)) = files.max().filter(|((index, _), ..)| *index >= status.applied_index)
-            else {
-                return Ok(None);
-            };
-
-            match directory.file(&name) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-                opened => Ok(Some((BackupFile { group, lineage, bytes, crc }, opened?))),
-            }
-        })
     }
 }

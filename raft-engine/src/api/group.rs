@@ -15,7 +15,6 @@ use raft_proto::types::{
     SessionKey, Term, Time,
 };
 
-use crate::disk::Directory;
 use crate::error::{CallError, Refused, result_of};
 use crate::monitoring::history::PastEvent;
 use crate::monitoring::metrics::GroupMetrics;
@@ -197,11 +196,6 @@ impl Group {
     pub(super) fn cluster(&self) -> ClusterId {
         ClusterId::new(lock(&self.shared.config).cluster.clone())
             .expect("the cluster name was validated when the server was opened")
-    }
-
-    /// The data directory, while the server is open.
-    pub(super) fn directory(&self) -> Option<Arc<Directory>> {
-        self.shared.directory.get()?.upgrade()
     }
 
     /// Proposes a command and blocks until this server has applied it.

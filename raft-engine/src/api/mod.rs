@@ -3,6 +3,7 @@
 //! Each call validates its arguments, adds a request to the runtime's queue, and optionally waits for it to complete.
 
 pub(crate) mod backup;
+pub(crate) mod backup_driver;
 mod ending;
 mod futures;
 pub(crate) mod group;

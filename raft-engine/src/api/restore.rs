@@ -68,6 +68,9 @@ fn disk_error(error: impl ToString) -> Error {
 /// The new server is the only member of every group in the backup, and becomes the leader when it is started.
 /// `progress` is called with the number of bytes read so far.
 ///
+/// Groups that the backup lists as deleted remain deleted. Groups that it omitted cannot be bootstrapped again unless
+/// the `start_empty_groups` setting allows it.
+///
 /// Each group gets a new lineage, so old servers are rejected and old clients are notified. All sessions, leases and
 /// watches are terminated. Revisions continue from a value derived from this machine's wall clock, so fencing tokens do
 /// not decrease.
@@ -123,7 +126,7 @@ pub fn restore(
         }
 
         let backup = reader.finish()?;
-        let groups = restore.finish().map_err(BackupError::Source)?;
+        let groups = restore.finish(&backup).map_err(BackupError::Source)?;
         fs::rename(&unfinished, &target).and_then(|()| sync_parent_directory(&target)).map_err(disk_error)?;
         Ok(Restored { backup, cluster, server, groups })
     };

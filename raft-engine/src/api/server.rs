@@ -507,7 +507,6 @@ fn assemble(
     let queue = Arc::new(WorkQueue::new(Box::new(called), announcer));
     let poller = Arc::new(Poller::new(polled, signal.clone()));
     let shared = Arc::new(Shared::new(inbox, signal, config, status, clock));
-    shared.directory.get_or_init(|| Arc::downgrade(directory));
     Ok((EventLoop::new(endpoint, clock, poll, shared, (queue, poller), sockets, disk), threads))
 }
 

@@ -68,6 +68,7 @@ mod tests {
             [
                 "on_divergence",
                 "revision_floor",
+                "start_empty_groups",
                 "balance_leaders",
                 "version_limit",
                 "log_level",

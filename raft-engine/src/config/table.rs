@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use raft_proto::endpoint::InitialMember;
-use raft_proto::types::{ClientName, LogLevel, MAX_REVISION_FLOOR, OnDivergence, ServerName, Version};
+use raft_proto::types::{ClientName, GroupId, LogLevel, MAX_REVISION_FLOOR, OnDivergence, ServerName, Version};
 
 use super::{CLIENT_PORT, Config, ENCRYPTION, is_address};
 use crate::net::tls::may_hold_secret;
@@ -15,7 +15,7 @@ const LEVELS: [(&str, LogLevel); 3] =
     [("error", LogLevel::Error), ("warning", LogLevel::Warning), ("info", LogLevel::Info)];
 
 /// Returns each setting's name and field, in the order in which they are shown to operators.
-pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 34] {
+pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 35] {
     let Config { id, settings, log_level, .. } = config;
     [
         ("election_timeout_ms", Field::Time(&mut settings.election_timeout)),
@@ -26,6 +26,7 @@ pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 34] {
         ("consistency_check_interval_ms", Field::TimeOrOff(&mut settings.consistency_check_interval)),
         ("on_divergence", Field::OnDivergence(&mut settings.on_divergence)),
         ("revision_floor", Field::RevisionFloor(&mut settings.revision_floor)),
+        ("start_empty_groups", Field::Groups(&mut settings.start_empty_groups)),
         ("max_entry_bytes", Field::MemorySize(&mut settings.max_entry_bytes)),
         ("in_flight_bytes", Field::MemorySize(&mut settings.in_flight_bytes)),
         ("uncommitted_bytes", Field::MemorySize(&mut settings.uncommitted_bytes)),
@@ -85,6 +86,7 @@ pub(super) enum Field<'a> {
     Name(&'a mut Option<ServerName>),
     Members(&'a mut Vec<InitialMember>),
     Clients(&'a mut Vec<ClientName>),
+    Groups(&'a mut Vec<GroupId>),
 }
 
 impl Field<'_> {
@@ -144,6 +146,11 @@ impl Field<'_> {
                 let read = value.split(',').map(|text| client_name(text.trim())).collect::<Option<_>>();
                 *names = read.ok_or("client names separated by commas, or - for none")?;
             }
+            Self::Groups(groups) if value == "-" => groups.clear(),
+            Self::Groups(groups) => {
+                let read = value.split(',').map(|text| text.trim().parse().ok().map(GroupId)).collect::<Option<_>>();
+                *groups = read.ok_or("group IDs separated by commas, or - for none")?;
+            }
         }
         Ok(())
     }
@@ -169,6 +176,8 @@ impl Field<'_> {
             Self::Members(members) => members.iter().map(member_text).collect::<Vec<_>>().join(","),
             Self::Clients(names) if names.is_empty() => "-".into(),
             Self::Clients(names) => names.iter().map(ClientName::as_str).collect::<Vec<_>>().join(","),
+            Self::Groups(groups) if groups.is_empty() => "-".into(),
+            Self::Groups(groups) => groups.iter().map(GroupId::to_string).collect::<Vec<_>>().join(","),
         }
     }
 }

@@ -4,13 +4,14 @@
 //! Frames are sent before the log write starts, so that the followers work in parallel with this server's disk
 //! (dissertation §10.2.1). Both take priority over the state machines, which the same thread calls between iterations.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use mio::{Events, Poll, Token};
 use raft_proto::apply::{self, Completion, PendingQuery, Report, Unknown};
+use raft_proto::client::OperatorAnswer;
 use raft_proto::endpoint::{self, Effect, Endpoint, Event, HostEvent, NotApplied, Request, RequestId};
 use raft_proto::types::{GroupId, GroupMap, NewEntry, Time, Trim};
 
@@ -63,6 +64,8 @@ pub(crate) struct EventLoop {
     sockets: Ports,
     pub(super) disk: Disk,
     requests: OpenRequests,
+    /// The pending operator requests of backups, by call number.
+    operations: BTreeMap<u64, mpsc::Sender<OperatorAnswer>>,
     /// The number of requests received so far, used to assign request IDs.
     request_count: u64,
     /// Inputs taken from the inbox but not yet passed to the endpoint.
@@ -125,6 +128,7 @@ impl EventLoop {
             sockets,
             disk,
             requests: OpenRequests::new(),
+            operations: BTreeMap::new(),
             request_count: 0,
             inputs: VecDeque::new(),
             spare_inputs: Vec::new(),
@@ -315,6 +319,11 @@ impl EventLoop {
                 self.events.push(Event::Report { group: open.group(), report: Report::SessionExpired { request_id } });
                 self.requests.insert(request_id, open);
             }
+            Input::Operate(group, request, answer) => {
+                self.request_count += 1;
+                self.operations.insert(self.request_count, answer);
+                self.events.push(Event::Operate { call: self.request_count, group, request });
+            }
             Input::Start(start) => self.start(*start),
             Input::Released(group) => self.released.push(group),
             Input::Configure(settings) => {
@@ -482,6 +491,7 @@ impl EventLoop {
                     let answer = Box::new(super::admin::answer(&self.shared, group, question));
                     self.events.push(Event::Answered { request_id, answer });
                 }
+                Effect::Operated { call, answer } => _ = self.operations.remove(&call).map(|to| to.send(*answer)),
                 Effect::HostEvent(host_event) => self.notify(host_event),
             }
         }
@@ -637,6 +647,7 @@ impl EventLoop {
             self.refuse(input, &refused, &not_applied);
         }
 
+        self.operations.clear();
         let unknown = Completion::unknown(reason);
         for open in std::mem::take(&mut self.requests).into_values() {
             let is_read = matches!(&open, Open::Request(request) if !matches!(request.kind, RequestKind::Operation));

@@ -1,7 +1,8 @@
 //! Inputs to the event loop: application requests and reports from the server's own threads.
 
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 
+use raft_proto::client::{OperatorAnswer, OperatorRequest};
 use raft_proto::endpoint::{Event, Request, SessionHandle, Settings, StartMode};
 use raft_proto::types::{GroupId, RequestId, Time};
 
@@ -29,6 +30,8 @@ pub(crate) enum Input {
     Requests(Vec<(OpenRequest, Request, Time)>),
     /// An entry from a session object, returned by the executor because its session has expired.
     Returned(RequestId, Open),
+    /// An operator request from a backup. If the server closes first, the sender is dropped.
+    Operate(GroupId, Box<OperatorRequest>, mpsc::Sender<OperatorAnswer>),
     /// A group to start, with its state machine.
     Start(Box<Start>),
     /// The state machine of a stopped or deleted group will send no more reports. This input stays ordered after the

@@ -1,8 +1,8 @@
 //! State shared by a server's threads: the event loop's inbox, the groups and the published statuses.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
 
 use raft_proto::apply::Completion;
 use raft_proto::endpoint::HostEvent;
@@ -14,7 +14,6 @@ use super::linger::Expected;
 use super::signal::{Reason, Signal};
 use super::submission::{Gate, Inbox, Rejection, Wake};
 use crate::config::{Config, ConfigError, Dispatch};
-use crate::disk::Directory;
 use crate::error::Refused;
 use crate::monitoring::history::{History, PastEvent};
 use crate::monitoring::metrics::{Histogram, Metrics};
@@ -57,8 +56,6 @@ pub(crate) struct Shared {
     pub(crate) sync: Histogram,
     /// Events that are not specific to a group.
     pub(crate) history: History,
-    /// The data directory, which handles must not keep open.
-    pub(crate) directory: OnceLock<Weak<Directory>>,
     /// The current configuration.
     pub(crate) config: Mutex<Config>,
     /// A bit set of the [shortages](Shortage) that caused rejections and have not yet been reported as resolved.
@@ -96,7 +93,6 @@ impl Shared {
             expected: Expected::default(),
             signal,
             dispatch: config.dispatch,
-            directory: OnceLock::new(),
             max_entry_bytes: config.settings.max_entry_bytes.into(),
             groups: Mutex::default(),
             status: Mutex::new(Arc::new(status)),

@@ -12,10 +12,12 @@
 //! | Known members, lineage and dial order | `members.rs` |
 //! | Detecting a stalled member | `progress.rs` |
 //! | Switching to another member | this file |
+//! | Taking a backup, as an operator | `backup/` |
 //!
 //! The client keeps its current connection until the next one has been accepted, so dialing an unreachable leader or a
 //! series of failed members does not interrupt its calls.
 
+pub mod backup;
 mod commands;
 pub mod fuzz;
 mod link;
@@ -35,7 +37,8 @@ use bytes::Bytes;
 use self::commands::{Commands, SESSION_CALL};
 pub use self::link::{Heard, Link};
 use self::members::Members;
-pub use self::operator::{OperatorAnswer, OperatorRequest};
+pub use self::operator::{Inventory, OperatorAnswer, OperatorRequest};
+pub(crate) use self::operator::{Stored, StoredLog};
 use self::progress::Progress;
 use self::queries::{Queries, Query};
 use self::wire::{End, Party, Reply, Request, Urgency, View, Violation};

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::types::{
-    EventReport, GroupId, GroupStatus, GroupSummary, Index, Lineage, LogLevel, MemberChange, Outcome, ServerHealth,
-    ServerId, ServerStatus, cut, nanoseconds, received, to_plain,
+    EventReport, GroupId, GroupStatus, GroupSummary, Identity, Index, Lineage, LogLevel, Member, MemberChange, Outcome,
+    Position, ServerHealth, ServerId, ServerStatus, cut, nanoseconds, received, to_plain,
 };
 
 /// The maximum size of the events, metrics or settings in one response, in bytes. The size is limited because they are
@@ -81,11 +81,11 @@ pub enum OperatorRequest {
         #[serde(with = "nanoseconds")]
         timeout: Duration,
     },
-    /// Holds the latest snapshot for a backup, provided that it includes the entry `through`. The snapshot is retained
-    /// for as long as it is being read.
+    /// Holds the latest snapshot for a backup if it includes the entry `through`, and otherwise prepares one that does.
+    /// The snapshot is retained for as long as it is being read.
     HoldSnapshot { through: Index },
-    /// Reads the next [`OperatorRequest::PIECE_BYTES`] of the held snapshot with this CRC.
-    ReadSnapshot { crc: u32, offset: u64 },
+    /// Reads `bytes` bytes of the held snapshot with this CRC, but at most [`OperatorRequest::PIECE_BYTES`].
+    ReadSnapshot { crc: u32, offset: u64, bytes: u32 },
     /// Compares the digests of all replicas, and makes those that differ from server `keep` resynchronize. Completes
     /// within `timeout`.
     KeepReplica {
@@ -93,10 +93,14 @@ pub enum OperatorRequest {
         #[serde(with = "nanoseconds")]
         timeout: Duration,
     },
+    /// Lists the groups in the data directory in ID order, starting at `from`, whether or not they are started.
+    Inventory { from: GroupId },
+    /// Reports that a held snapshot was corrupt. The server checks its latest snapshot, and replaces it if necessary.
+    CheckSnapshot,
 }
 
 impl OperatorRequest {
-    /// The number of snapshot bytes read per request.
+    /// The maximum number of snapshot bytes read per request.
     pub const PIECE_BYTES: usize = 1 << 20;
 
     /// The maximum number of calls per connection whose responses the operator has not yet read.
@@ -110,7 +114,10 @@ impl OperatorRequest {
 
     /// Returns whether this request is restricted to backup clients.
     pub fn reads_data(&self) -> bool {
-        matches!(self, Self::HoldSnapshot { .. } | Self::ReadSnapshot { .. })
+        matches!(
+            self,
+            Self::HoldSnapshot { .. } | Self::ReadSnapshot { .. } | Self::Inventory { .. } | Self::CheckSnapshot
+        )
     }
 
     /// The maximum request size, in bytes.
@@ -137,10 +144,51 @@ pub enum OperatorAnswer {
     Metrics(Vec<String>),
     /// Setting names and values.
     Settings(Vec<(String, String)>),
-    /// Describes the held snapshot: its group's lineage, and the size and CRC32C of its file.
-    Held { lineage: Lineage, bytes: u64, crc: u32 },
+    /// Describes the held snapshot: its group's lineage, and the size and CRC32C of its file. `is_disputed` is true
+    /// if the replicas have diverged and no state has a majority.
+    Held { lineage: Lineage, bytes: u64, crc: u32, is_disputed: bool },
     /// A chunk of the held snapshot's file.
     Piece(Bytes),
+    /// The server is catching up, or is taking or checking a snapshot. It is making progress for as long as the pair
+    /// (`index`, `bytes`) grows.
+    Preparing { index: Index, bytes: u64 },
+    /// One page of the groups in the data directory.
+    Inventory(Inventory),
+}
+
+/// One page of the groups in a server's data directory.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Inventory {
+    /// The server's ID.
+    pub server: ServerId,
+    /// The identity of its data directory.
+    pub identity: Identity,
+    pub(crate) is_witness: bool,
+    pub(crate) groups: Vec<(GroupId, Stored)>,
+    /// The ID at which the next page starts, if there is one.
+    pub(crate) next: Option<GroupId>,
+}
+
+/// What a data directory contains of one group.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum Stored {
+    /// The group is not bootstrapped on this server.
+    Nothing,
+    /// The cluster was restored from a backup that omitted the group.
+    Omitted,
+    /// The tombstone of this lineage.
+    Deleted(Lineage),
+    Log(StoredLog),
+}
+
+/// A summary of a group's log on one server.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct StoredLog {
+    pub(crate) lineage: Lineage,
+    pub(crate) last: Position,
+    pub(crate) is_running: bool,
+    /// The members in the last configuration, without their metadata.
+    pub(crate) members: Vec<Member>,
 }
 
 impl OperatorAnswer {
@@ -162,9 +210,8 @@ impl OperatorAnswer {
             Self::Events(events) => events.iter_mut().map(|event| &mut event.text).collect(),
             Self::Metrics(lines) => lines.iter_mut().collect(),
             Self::Settings(settings) => settings.iter_mut().flat_map(|(name, value)| [name, value]).collect(),
-            Self::Ended(_) | Self::AskLeader { .. } | Self::Health(_) | Self::Held { .. } | Self::Piece(_) => {
-                Vec::new()
-            }
+            Self::Ended(_) | Self::AskLeader { .. } | Self::Health(_) => Vec::new(),
+            Self::Held { .. } | Self::Piece(_) | Self::Preparing { .. } | Self::Inventory(_) => Vec::new(),
         }
     }
 
@@ -200,6 +247,12 @@ impl OperatorAnswer {
                 let targets = configuration.change.iter_mut().flat_map(|change| &mut change.target);
                 for member in configuration.members.iter_mut().chain(targets) {
                     plain(&mut member.address);
+                }
+            }
+            Self::Inventory(inventory) => {
+                for (_, stored) in &mut inventory.groups {
+                    let Stored::Log(log) = stored else { continue };
+                    log.members.iter_mut().for_each(|member| plain(&mut member.address));
                 }
             }
             _ => {}

@@ -3,7 +3,7 @@
 use super::Endpoint;
 use super::context::Shared;
 use super::log::ReadPurpose;
-use crate::storage::{RecordNumber, SnapshotOrigin, StorageEvent};
+use crate::storage::{ReadError, RecordNumber, SnapshotOrigin, StorageEvent};
 use crate::types::{GroupId, ResourceShortage, Time};
 
 impl Endpoint {
@@ -26,7 +26,12 @@ impl Endpoint {
                             group.snapshots.on_chunk_read(cx, to, number, offset, bytes.ok());
                         });
                     }
-                    Some((_, ReadPurpose::Backup(request_id))) => self.clients.snapshot_read(request_id, bytes),
+                    Some((id, ReadPurpose::Backup(request_id))) => {
+                        if matches!(bytes, Err(ReadError::Storage(_))) {
+                            self.shared.log.storage.check_snapshot(id);
+                        }
+                        self.clients.snapshot_read(request_id, bytes);
+                    }
                     _ => {}
                 },
                 StorageEvent::SnapshotProgress { group, origin, file_bytes } => {

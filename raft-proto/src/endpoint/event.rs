@@ -12,7 +12,7 @@ use bytes::Bytes;
 use super::requests::outcome::{Outcome, RequestId, SessionHandle};
 use super::settings::{MemberSpec, Settings};
 use crate::apply::{Report, Work};
-use crate::client::OperatorAnswer;
+use crate::client::{OperatorAnswer, OperatorRequest};
 use crate::transport::Frame;
 use crate::types::{
     Configuration, ConsistencyCheck, DiskDone, DiskError, DiskWork, DiskWorkId, ElectionReason, GroupId, GroupSettings,
@@ -142,6 +142,8 @@ pub enum Event {
     Request { group: GroupId, request_id: RequestId, request: Request, deadline: Option<Time> },
     /// The state machine reports the result of its work.
     Report { group: GroupId, report: Report },
+    /// This process sends an operator request, as it does for a backup. [`Effect::Operated`] has the same `call`.
+    Operate { call: u64, group: GroupId, request: Box<OperatorRequest> },
     /// The response to [`Effect::Ask`].
     Answered { request_id: RequestId, answer: Box<OperatorAnswer> },
     /// Replaces the server's settings. The new settings have been [validated](Settings::check), and differ from the old
@@ -180,6 +182,8 @@ pub enum Effect {
     Ended { group: GroupId, status: Box<GroupStatus>, is_deleted: bool },
     /// An operator sent a query about the server and a group. Respond with [`Event::Answered`] exactly once.
     Ask { request_id: RequestId, group: GroupId, question: AdminQuery },
+    /// The response to [`Event::Operate`].
+    Operated { call: u64, answer: Box<OperatorAnswer> },
     /// Notify the application.
     HostEvent(HostEvent),
 }

@@ -72,6 +72,8 @@ struct Commit {
 /// The log of a server.
 pub(super) struct Log {
     pub(super) storage: Storage,
+    /// The groups that are marked as omitted from a restored backup (`omitted.rs`).
+    pub(super) omitted: BTreeSet<GroupId>,
     /// Pending Raft write IDs, in record order.
     write_ids: VecDeque<(RecordNumber, GroupId, WriteId)>,
     bootstrapping: Vec<(RecordNumber, GroupId)>,
@@ -107,9 +109,10 @@ pub(super) struct Log {
 }
 
 impl Log {
-    pub(super) fn new(storage: Storage) -> Self {
+    pub(super) fn new(storage: Storage, omitted: BTreeSet<GroupId>) -> Self {
         Self {
             storage,
+            omitted,
             write_ids: VecDeque::new(),
             bootstrapping: Vec::new(),
             snapshots: Vec::new(),
@@ -144,6 +147,7 @@ impl Log {
     /// The order matters. If a crash loses only the bootstrap entry, the group is bootstrapped again. If it could lose
     /// only the lineage, the next start would assume the lineage of a new group.
     pub(super) fn bootstrap(&mut self, group: GroupId, bootstrap_entry: Entry, lineage: Lineage) {
+        self.omitted.remove(&group);
         self.storage.append(Record::Lineage { group, lineage });
         let number = self.storage.append(Record::Entries { group, entries: vec![bootstrap_entry] });
         self.bootstrapping.push((number, group));
@@ -322,6 +326,7 @@ impl Log {
 
     /// Appends a group's tombstone. The group is unloaded once the tombstone is durable.
     pub(super) fn delete(&mut self, group: GroupId, lineage: Lineage) {
+        self.omitted.remove(&group);
         self.commits.remove(&group);
         self.ending.retain(|(_, of)| *of != group);
         self.ending.insert((self.storage.append(Record::Tombstone { group, lineage }), group));

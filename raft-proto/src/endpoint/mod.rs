@@ -16,6 +16,7 @@
 //! | `context` | The state that a group component may access |
 //! | `bootstrap/` | Creating or joining a group, and replacing a lost named server |
 //! | `stop`, `deletion` | Stopping a group on this server, and deleting it on all servers |
+//! | `omitted` | Keeping the groups that a restored backup omitted from starting empty |
 //! | `multi/` | Group scheduling, the limits on concurrent campaigns and snapshots, and leader balancing |
 //! | `log` | Storage, and the actions that wait for a record to become durable |
 //! | `latencies` | The latest latencies of log writes and `apply` calls |
@@ -50,6 +51,7 @@ mod log;
 mod multi;
 mod observe;
 mod offline;
+mod omitted;
 mod peer_events;
 mod peers;
 mod requests;
@@ -77,9 +79,9 @@ pub use self::offline::{
 pub use self::requests::outcome::{NotApplied, Outcome, RequestId, SessionHandle, Unknown};
 pub use self::settings::{InitialMember, MemberSpec, Settings};
 pub use crate::apply::Report;
-pub use crate::storage::{BackupFile, BackupGroup, BackupHead, BackupPart, BackupReader, BackupReport, InvalidBackup};
+pub use crate::storage::is_file_of_log;
+pub use crate::storage::{BackupFile, BackupGroup, BackupPart, BackupReader, BackupReport, InvalidBackup};
 pub use crate::storage::{Extent, ListedFile, Listing, Packer, SnapshotReader};
-pub use crate::storage::{is_file_of_log, snapshot_in};
 pub use crate::transport::{Frame, FrameKind, MAX_FRAME_BYTES};
 pub use crate::types::{GroupStatus, GroupSummary, MemberHealth, Role, ServerStatus};
 
@@ -227,7 +229,7 @@ impl Endpoint {
             stalls: Stalls::default(),
             server,
             random: fastrand::Rng::with_seed(entropy::timeout_seed(seed)),
-            log: Log::new(storage),
+            log: Log::new(storage, omitted::marked(&recovered.groups)),
             settings,
             effects: Vec::new(),
             counts,
@@ -347,6 +349,7 @@ impl Endpoint {
                 self.complete(group, request_ids, Outcome::Unknown(Unknown::SessionExpired));
             }
             Event::Report { group, report } => self.with_group(now, group, |group, cx| group.report(cx, report)),
+            Event::Operate { call, group, request } => self.operate(now, call, group, *request),
             Event::Answered { request_id, answer } => self.clients.answered(request_id, *answer),
             Event::Configure(settings) => self.configure(now, *settings),
             Event::Descriptors { are_scarce } => self.clients.are_descriptors_scarce = are_scarce,
@@ -383,6 +386,7 @@ impl Endpoint {
         }
         self.end_groups(now);
         self.serve_clients(now);
+        self.shared.effects.append(&mut self.clients.local_answers);
 
         for (id, work) in self.shared.log.storage.take_work() {
             self.shared.effects.push(Effect::Disk { id, work });

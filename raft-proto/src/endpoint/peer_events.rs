@@ -13,6 +13,7 @@ use super::context::Shared;
 use super::event::ConnectionId;
 use super::event_throttle::{About, Topic};
 use super::multi::groups::Slot;
+use super::omitted::REPORTED_MARK;
 use super::peers::validation::{self, GroupViolation};
 use super::peers::{Ended, Established};
 use crate::client::wire::PREFACE;
@@ -238,6 +239,7 @@ impl Endpoint {
         }
 
         if peer.purpose == Purpose::Messages {
+            self.report_omitted(id);
             self.ask_about_deletions(peer);
         }
     }
@@ -338,6 +340,7 @@ impl Endpoint {
                 self.shared.peers.note_versions(connection, id, range.map(|range| (range, limit)));
                 self.with_group(now, id, |_, _| ());
             }
+            PeerMessage::Deleted(REPORTED_MARK) => self.on_omitted(now, peer, id),
             PeerMessage::Deleted(lineage) => {
                 if self.shared.peers.is_accepted(connection) {
                     self.shared.peers.forget_lineage(connection, id);

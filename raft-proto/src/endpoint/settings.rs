@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use crate::raft::Options;
 use crate::types::{
-    ClientName, Configuration, Entry, Format, GroupSettings, OnDivergence, Priority, ServerId, ServerName, Version,
-    is_plain,
+    ClientName, Configuration, Entry, Format, GroupId, GroupSettings, OnDivergence, Priority, ServerId, ServerName,
+    Version, is_plain,
 };
 
 /// An initial member of a new group, as specified by the operator.
@@ -112,6 +112,9 @@ pub struct Settings {
     /// Lower bound for the revisions of any group that this server bootstraps. A new group derives its first revision
     /// from the wall clock, but only assigns revisions above this floor, even if the clock is behind it.
     pub revision_floor: u64,
+    /// Groups that may be bootstrapped again, without their data, although the cluster was restored from a backup that
+    /// omitted them. Set this on all members of such a group, and remove it once the group is running.
+    pub start_empty_groups: Vec<GroupId>,
     /// Maximum size of a command, in bytes, that the server accepts from the application or, as leader, from a
     /// follower. Larger commands are rejected as too large. Must be between 1 byte and 64 MiB, and must not exceed
     /// `uncommitted_bytes`. It must also be at least 4 KiB less than `queue_bytes`.
@@ -234,6 +237,7 @@ impl Default for Settings {
             disk_stall_timeout: Duration::from_secs(1),
             slow_threshold: Duration::from_millis(100),
             revision_floor: 0,
+            start_empty_groups: Vec::new(),
             scrub_interval: Some(Duration::from_secs(7 * 24 * 3600)),
             consistency_check_interval: None,
             on_divergence: OnDivergence::Stop,

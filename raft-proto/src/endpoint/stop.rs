@@ -48,7 +48,8 @@ impl Endpoint {
             (None, Some(first)) if first.position() == stored.last => {
                 stored = RecoveredGroup { last_log_time: first.log_time, last_revision: first.last_revision, ..stored };
             }
-            (None, _) => _ = self.unreliable.insert(id),
+            (None, Some(_)) => _ = self.unreliable.insert(id),
+            (None, None) => {}
         }
         self.recovered.insert(id, stored);
     }

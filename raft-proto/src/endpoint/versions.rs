@@ -75,8 +75,9 @@ impl Context<'_> {
         Versions { format, host: allowed.min(self.common.machine.versions.newest), ready_since: None }
     }
 
-    /// Checks that the members of a new group can all run it.
+    /// Checks that a new group may be created, and that its members can all run it.
     pub(super) fn check_first_members(&self, configuration: &Configuration) -> Result<(), String> {
+        super::omitted::check_bootstrap(self.log, self.settings, self.id())?;
         Configuration::check_witnesses(&configuration.members)?;
         let unfit = |member: &Member| Some((member.id, self.program_of(member)?.check(configuration.versions).err()?));
         let Some((id, _)) = configuration.members.iter().find_map(unfit) else { return Ok(()) };

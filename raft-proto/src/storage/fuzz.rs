@@ -190,7 +190,7 @@ fn seal_snapshot(file: &mut [u8]) {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::storage::format::backup::{BackupFile, BackupHead};
+    use crate::storage::format::backup::{AbsentGroups, BackupFile, BackupHead, BackupWriter};
     use crate::storage::format::batch::{BatchHead, BatchKind};
     use crate::storage::format::listing::{ListedFile, Packer};
     use crate::storage::format::manifest::{LiveSegment, Refused};
@@ -282,18 +282,26 @@ pub(crate) mod tests {
         }
     }
 
-    /// A backup of two groups.
+    /// A backup of two groups, each preceded by an abandoned copy.
     pub(crate) fn backup() -> Vec<u8> {
-        let mut head = BackupHead::new(ClusterId::new("demo").unwrap(), WallTime(9), 2);
+        let mut head = BackupHead::new(ClusterId::new("demo").unwrap(), WallTime(9));
         head.release = "0.1.0".into();
-        let mut backup = head.encode().to_vec();
+        let mut writer = BackupWriter::new(head);
         for group in [GROUP, GroupId(GROUP.0 + 1)] {
             let blocks = encode_blocks(SnapshotSection::Host, b"state");
-            let file = [encode_header(&FileHead::new(group, &snapshot_head())), blocks, encode_footer(5)].concat();
-            let header = BackupFile { group, lineage: LINEAGE, bytes: file.len() as u64, crc: crc32c::crc32c(&file) };
-            backup.extend([header.encode(), file.into()].concat());
+            let bytes = [encode_header(&FileHead::new(group, &snapshot_head())), blocks, encode_footer(5)].concat();
+            let file = BackupFile { group, lineage: LINEAGE, bytes: bytes.len() as u64, crc: crc32c::crc32c(&bytes) };
+            let (first, rest) = bytes.split_at(if group == GROUP { 30 } else { bytes.len() - 30 });
+
+            writer.begin(BackupFile { crc: 0, ..file });
+            writer.write(Bytes::copy_from_slice(first)).unwrap();
+            writer.begin(file);
+            [first, rest].iter().for_each(|piece| writer.write(Bytes::copy_from_slice(piece)).unwrap());
         }
-        backup
+
+        let (omitted, deleted) = (vec![GroupId(100)], vec![(GroupId(101), LINEAGE)]);
+        writer.finish(AbsentGroups { omitted, deleted, unchecked: vec!["c:3".into()] }).unwrap();
+        writer.output.concat()
     }
 
     /// Named example inputs for each fuzz target.

@@ -45,12 +45,11 @@ pub use self::error::{ReadError, SnapshotError, StorageError};
 pub use self::events::{
     Pinned, ReadToken, Recovered, RecoveredGroup, SnapshotHead, SnapshotOrigin, StorageEvent, StorageOptions, TornTail,
 };
-pub use self::format::backup::{
-    BackupFile, BackupGroup, BackupHead, BackupPart, BackupReader, BackupReport, InvalidBackup,
-};
+pub(crate) use self::format::backup::{AbsentGroups, BackupHead, BackupWriter};
+pub use self::format::backup::{BackupFile, BackupGroup, BackupPart, BackupReader, BackupReport, InvalidBackup};
 pub use self::format::key::DirectoryKey;
 pub use self::format::listing::{Extent, ListedFile, Listing, Packer};
-pub use self::format::names::{is_ours as is_file_of_log, snapshot_in};
+pub use self::format::names::is_ours as is_file_of_log;
 pub use self::format::record::{Record, RecordNumber, WriteNumber};
 pub use self::format::snapshot_file::SnapshotReader;
 pub use self::recovery::opening::Owner;
@@ -225,6 +224,12 @@ impl Storage {
     /// The lineage in the group's tombstone, if one was appended.
     pub fn tombstone(&self, group: GroupId) -> Option<Lineage> {
         self.deleting.get(&group).copied().or_else(|| self.manifest.tombstones.get(group))
+    }
+
+    /// The groups from `from` on that have a tombstone. The first `count` of them are among the results.
+    pub(crate) fn deleted_from(&self, from: GroupId, count: usize) -> impl Iterator<Item = GroupId> {
+        let deleting = self.deleting.range(from..).map(|(group, _)| *group);
+        deleting.take(count).chain(self.manifest.tombstones.ids_from(from).take(count))
     }
 
     /// Whether the group has a tombstone that is durable.

@@ -2,10 +2,13 @@
 
 use std::fs;
 use std::io::{BufReader, Read, Write};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::process::Stdio;
+use std::time::Duration;
 
-use raft_tests::wait::until;
+use raft_engine::{GroupId, MemberSpec, ServerId, StartMode};
+use raft_tests::machine::List;
+use raft_tests::wait::{BOUND, retry, until};
 
 use crate::cluster::{Cluster, PRIVATE, RunResult, raftctl};
 
@@ -154,6 +157,86 @@ fn one_backup_stream_contains_all_groups() {
     assert!(backup.wait().unwrap().success());
     assert_eq!([0, 1].map(|at| restored["groups"][at]["group"].as_u64()), [Some(1), Some(7)]);
     run(&format!("verify {}", cluster.file("restored"))).says(0, &[]);
+}
+
+#[test]
+fn a_stopped_group_fails_the_backup_and_does_not_start_empty_after_a_partial_restore() {
+    let mut cluster = Cluster::new();
+    for id in 1..=3 {
+        cluster.start_group(id, 7);
+    }
+    cluster.change(1, "check-consistency --group 7");
+    for id in 1..=3 {
+        cluster.change(id, "stop-group --group 7");
+    }
+
+    let file = cluster.file("backup");
+    let failed = RunResult::of(cluster.command(1, &format!("backup {file} --timeout 30")).env("RAFT_GROUP", "1"));
+    failed.says(1, &["group 7 has data, but no member provided it", "use --except 7"]);
+    assert!(!cluster.path("backup").exists() && !cluster.path("backup.partial").exists());
+
+    cluster.change(1, &format!("backup {file} --except 7"));
+    cluster.change(1, &format!("backup {file}-selected --group 1"));
+    cluster.node(2).group().backup(&cluster.path("backup-own"), BOUND).unwrap();
+    for suffix in ["", "-selected", "-own"] {
+        run(&format!("verify {file}{suffix}")).says(0, &["is a partial backup", "Omitted groups: 7"]);
+    }
+
+    for id in 1..=3 {
+        cluster.stop(id);
+    }
+    fs::remove_dir_all(cluster.directory(1)).unwrap();
+    run(&format!("restore {file} {} --id 1", cluster.directory(1))).says(0, &["omitted these groups: 7"]);
+    cluster.start(1);
+    let start = || {
+        let members = vec![MemberSpec::new(ServerId(1), cluster.address(1))];
+        let mode = StartMode::Bootstrap { members, settings: Default::default() };
+        cluster.node(1).server().start_group(GroupId(7), List::new(&Default::default()), mode)
+    };
+    assert!(start().is_err_and(|error| error.to_string().contains("start_empty_groups=7")));
+    cluster.change(1, "set start_empty_groups=7");
+    start().unwrap().wait_for_leader(BOUND).unwrap();
+}
+
+#[test]
+fn a_hung_state_machine_does_not_block_a_backup() {
+    let cluster = Cluster::new();
+    cluster.make_leader(1);
+    let _hangs = cluster.seen(3).state.lock().unwrap();
+    cluster.propose(1, 1);
+
+    let file = cluster.file("backup");
+    let ran = retry(|| match RunResult::of(&mut cluster.command(3, &format!("backup {file} --timeout 1"))) {
+        ran if ran.code == 0 => Ok(ran),
+        ran => Err(ran.text),
+    });
+    ran.says(0, &["is a complete backup", "warning: "]);
+    cluster.node(3).group().backup(&cluster.path("own"), Duration::from_millis(100)).unwrap_err();
+}
+
+#[test]
+fn a_corrupt_snapshot_is_replaced_during_an_application_backup() {
+    let mut cluster = Cluster::new();
+    cluster.propose(1, 3 << 20);
+    cluster.node(1).group().backup(&cluster.path("first"), BOUND).unwrap();
+
+    let files = fs::read_dir(cluster.directory(1)).unwrap().map(|entry| entry.unwrap().path());
+    for path in files.filter(|path| path.file_name().unwrap().to_string_lossy().starts_with("snapshot-")) {
+        fs::File::options().write(true).open(path).unwrap().write_all_at(b"rot", 2 << 20).unwrap();
+    }
+    cluster.node(1).group().backup(&cluster.path("second"), BOUND).unwrap();
+
+    cluster.stop(1);
+    run(&format!("verify {}", cluster.directory(1))).says(0, &[]);
+    run(&format!("restore {} {} --id 1", cluster.file("second"), cluster.file("restored"))).says(0, &[]);
+}
+
+#[test]
+fn a_backup_that_cannot_be_written_fails() {
+    let cluster = Cluster::new();
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    RunResult::of(cluster.command(1, "backup - --timeout 30").stdout(writer)).says(1, &["backup failed: Broken pipe"]);
 }
 
 #[test]

@@ -1,31 +1,73 @@
-//! Remote backups. For each group, the operator fetches the commit index, requests a snapshot that covers it, and
-//! downloads the snapshot file.
+//! Remote backups. [`Backup`](raft_proto::client::backup::Backup) decides what to ask which server, and this module
+//! carries its queries over operator connections.
 
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::Duration;
 
-use raft_proto::client::{OperatorAnswer, OperatorRequest};
-use raft_proto::endpoint::{BackupFile, BackupReport, NotApplied, Outcome};
+use raft_proto::client::OperatorRequest;
+use raft_proto::client::backup::{Answers, Plan, Query};
+use raft_proto::endpoint::{BackupReport, NotApplied};
 use raft_proto::types::GroupId;
 
-use super::{Operator, OperatorError};
-use crate::api::backup::{BackupError, BackupWriter, Progress, SNAPSHOT_TIMEOUT, retry_with_backoff};
+use super::connection::{Connection, Connector};
+use super::{Credentials, Operator, OperatorError, STARTUP_GRACE};
+use crate::api::backup::{BackupError, Progress};
+use crate::api::backup_driver;
+use crate::callback::is_in_callback;
 use crate::net::blocking::Deadline;
+use crate::os::clock::Clock;
+
+/// Describes the backup that [`take`] writes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct BackupOptions {
+    /// Peer addresses of servers, in order of preference. The members that these servers list are asked too.
+    pub addresses: Vec<String>,
+    /// The groups to include. If this is empty, all groups are included.
+    pub groups: Vec<GroupId>,
+    /// The groups to omit.
+    pub except: Vec<GroupId>,
+    /// How long a member may go without progress before it is abandoned for the next one.
+    pub timeout: Duration,
+}
+
+impl BackupOptions {
+    /// Creates options for a backup of all groups.
+    pub fn new(addresses: Vec<String>, timeout: Duration) -> Self {
+        Self { addresses, groups: Vec::new(), except: Vec::new(), timeout }
+    }
+}
+
+/// Writes a backup of a running cluster to `out`, verifying it as it is written. Blocks until the backup is complete.
+///
+/// The credentials must be [for backups](Credentials::for_backups). To write to a file, use
+/// [`NewFile`](crate::backup::NewFile). `out` may block for any length of time.
+///
+/// The backup contains every command that was acknowledged before this call began, but different groups are captured
+/// at different points in time, each from any full member. `progress` is called with the number of bytes written and
+/// the total known so far. `warn` is called with problems that may not fail the backup, such as a corrupt snapshot.
+///
+/// # Errors
+/// Returns [`BackupError::Incomplete`] if a selected group that has data cannot be included, or if too many servers do
+/// not respond. After any error, `out` does not contain a complete backup.
+pub fn take(
+    credentials: &Credentials,
+    options: &BackupOptions,
+    out: &mut dyn Write,
+    progress: Progress<'_>,
+    warn: &mut dyn FnMut(&str),
+) -> Result<BackupReport, BackupError<OperatorError>> {
+    let connector = credentials.load().map_err(|error| BackupError::Source(error.into()))?;
+    take_with(connector, options.clone(), out, progress, warn)
+}
 
 impl Operator {
-    /// Writes a backup of `groups` to `out`, verifying it as it is written.
-    ///
-    /// The server may be any full member, and the credentials must be [for backups](super::Credentials::for_backups).
-    /// To write to a file, use [`NewFile`](crate::backup::NewFile).
-    ///
-    /// The backup contains every command that was acknowledged before this call began, but different groups are
-    /// captured at different points in time. `timeout` applies separately to each step except taking a snapshot.
-    /// `progress` is called with the number of bytes written and the total known so far.
+    /// Writes a backup of `groups`, or of all groups if the list is empty, preferably from this operator's server. This
+    /// is a shorthand for [`take`](crate::backup::take) that ignores warnings.
     ///
     /// # Errors
-    /// Fails if a snapshot cannot be fetched or written, or if the member cannot reach a leader. After an error, `out`
-    /// does not contain a complete backup.
+    /// See [`take`](crate::backup::take).
     pub fn backup(
         &mut self,
         groups: &[GroupId],
@@ -33,89 +75,55 @@ impl Operator {
         timeout: Duration,
         progress: Progress<'_>,
     ) -> Result<BackupReport, BackupError<OperatorError>> {
-        if !self.connector.takes_backups {
-            let reason = "a backup requires credentials created with `for_backups`".into();
-            return Err(BackupError::Source(OperatorError::NotApplied(NotApplied::Denied(reason))));
-        }
+        let options =
+            BackupOptions { groups: groups.into(), ..BackupOptions::new(vec![self.address.clone()], timeout) };
+        take_with(self.connector.clone(), options, out, progress, &mut |_| ())
+    }
+}
 
-        let groups = BTreeMap::from_iter(groups.iter().map(|group| (*group, ())));
-        let mut writer = BackupWriter::new(self.connector.cluster.clone(), groups.len(), out, progress);
-        for &group in groups.keys() {
-            let file = self.hold(group, timeout).map_err(BackupError::Source)?;
-            writer.begin(file)?;
-            self.copy(file, &mut writer, timeout)?;
-        }
-        writer.finish()
+fn take_with(
+    connector: Connector,
+    BackupOptions { addresses, groups, except, timeout }: BackupOptions,
+    out: &mut dyn Write,
+    progress: Progress<'_>,
+    warn: &mut dyn FnMut(&str),
+) -> Result<BackupReport, BackupError<OperatorError>> {
+    if is_in_callback() {
+        return Err(BackupError::Source(OperatorError::InCallback));
+    }
+    if !connector.takes_backups {
+        let reason = "a backup requires credentials created with `for_backups`".into();
+        return Err(BackupError::Source(OperatorError::NotApplied(NotApplied::Denied(reason))));
     }
 
-    /// Asks the server to retain a snapshot that covers everything committed so far.
-    fn hold(&mut self, group: GroupId, timeout: Duration) -> Result<BackupFile, OperatorError> {
-        // Allow extra time so that a server that times out can report what it was waiting for.
-        let longer = timeout.saturating_add(Duration::from_secs(1));
-        let through = match self.ask_leader(group, &OperatorRequest::CommitIndex { timeout }, longer)? {
-            OperatorAnswer::Ended(Outcome::CommitIndex { index }) => index,
-            other => return Err(self.error_from(other)),
+    let (cluster, began_at) = (connector.cluster.clone(), Clock::new().wall().1);
+    let piece_bytes = OperatorRequest::PIECE_BYTES as u32;
+    let plan = Plan { cluster, began_at, addresses, finds_members: true, groups, except, timeout, piece_bytes };
+    let mut connections = Connections { connector, open: BTreeMap::new() };
+    Ok(backup_driver::run(plan, move |query| connections.ask(&query), out, progress, warn)??)
+}
+
+/// The connections of one backup, by address.
+struct Connections {
+    connector: Connector,
+    open: BTreeMap<String, Connection>,
+}
+
+impl Connections {
+    fn ask(&mut self, query: &Query) -> Answers {
+        let describe = |error| match error {
+            OperatorError::NoConnection { message, .. } | OperatorError::ConnectionLost { message, .. } => message,
+            OperatorError::Unknown(_) => "the server did not respond in time".into(),
+            other => other.to_string(),
         };
 
-        let catch_up_deadline = Deadline::after(timeout);
-        retry_with_backoff(|| {
-            match self.ask(group, &OperatorRequest::HoldSnapshot { through }, Deadline::after(timeout))? {
-                OperatorAnswer::Held { lineage, bytes, crc } => {
-                    return Ok(Some(BackupFile { group, lineage, bytes, crc }));
-                }
-                OperatorAnswer::Ended(Outcome::NotApplied(NotApplied::Busy)) => {}
-                other => return Err(self.error_from(other)),
-            }
+        let is_usable = |open: &Connection| open.is_open() && query.server.is_none_or(|server| server == open.server);
+        let dial = || self.connector.dial(STARTUP_GRACE, &query.address, query.server, Deadline::after(query.timeout));
+        let open = self.open.remove(&query.address).filter(is_usable);
+        let mut connection = open.map_or_else(dial, Ok).map_err(describe)?;
 
-            let taken = if self.group_status(group, timeout)?.delivered_index >= through {
-                self.snapshot(group, SNAPSHOT_TIMEOUT).map(drop)
-            } else if catch_up_deadline.left().is_ok() {
-                Ok(())
-            } else {
-                let reason = format!("server {} is behind the leader", self.server);
-                Err(OperatorError::NotApplied(NotApplied::Aborted(reason)))
-            };
-            match taken {
-                Ok(()) | Err(OperatorError::NotApplied(NotApplied::Busy)) => Ok(None),
-                Err(error) => Err(error),
-            }
-        })
-    }
-
-    /// Downloads a snapshot file. Several chunks are requested at a time, and they may arrive in any order.
-    fn copy(
-        &mut self,
-        file: BackupFile,
-        writer: &mut BackupWriter<'_>,
-        timeout: Duration,
-    ) -> Result<(), BackupError<OperatorError>> {
-        let mut connection = self.connection.take().expect("the last request has succeeded");
-        let mut offsets = (0..file.bytes).step_by(OperatorRequest::PIECE_BYTES);
-        let mut pieces = BTreeMap::new();
-
-        loop {
-            let deadline = Deadline::after(timeout);
-            for offset in offsets.by_ref().take(OperatorRequest::MAX_CALLS - 1 - pieces.len()) {
-                let call =
-                    connection.send(file.group, &OperatorRequest::ReadSnapshot { crc: file.crc, offset }, deadline);
-                pieces.insert(call.map_err(BackupError::Source)?, None);
-            }
-
-            match pieces.first_entry() {
-                None => break,
-                Some(first) if first.get().is_some() => {
-                    first.remove().into_iter().try_for_each(|piece| writer.write(piece))?
-                }
-                Some(_) => match connection.answer(deadline).map_err(BackupError::Source)? {
-                    (call, OperatorAnswer::Piece(piece)) if pieces.contains_key(&call) => {
-                        _ = pieces.insert(call, Some(piece))
-                    }
-                    (_, other) => return Err(BackupError::Source(self.error_from(other))),
-                },
-            }
-        }
-
-        self.connection = Some(connection);
-        Ok(())
+        let answers = connection.ask_all(query.group, &query.requests, query.timeout).map_err(describe)?;
+        self.open.insert(query.address.clone(), connection);
+        Ok(answers)
     }
 }

@@ -1,5 +1,6 @@
 //! An operator's connection to one server. Every call blocks, but never past its deadline.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,6 +34,7 @@ impl Failure {
 }
 
 /// The settings needed to connect to a cluster's servers.
+#[derive(Clone)]
 pub(super) struct Connector {
     pub(super) cluster: ClusterId,
     /// `None` if connections are not encrypted.
@@ -96,7 +98,8 @@ impl Connector {
         line.write(link.take_output().into_iter().collect(), deadline)?;
 
         let address = address.to_owned();
-        let mut connection = Connection { line, link, received: Bytes::new(), calls: 0, address, server: ServerId(0) };
+        let mut connection =
+            Connection { line, link, received: Bytes::new(), reads: 0, calls: 0, address, server: ServerId(0) };
         match connection.receive(deadline)? {
             Heard::Welcome { server, .. } if to.is_none_or(|to| to == server) => {
                 Ok(Connection { server, ..connection })
@@ -116,6 +119,8 @@ pub(super) struct Connection {
     line: Line,
     link: Link,
     received: Bytes,
+    /// How often bytes have arrived.
+    reads: u64,
     calls: u64,
     address: String,
     pub(super) server: ServerId,
@@ -141,13 +146,34 @@ impl Connection {
         }
     }
 
-    /// Sends a request and returns its call number.
-    pub(super) fn send(
+    /// Sends several requests at once, and returns their responses in the same order. Times out only if the server is
+    /// silent for `timeout`, so that a slow link does not fail a large response.
+    pub(super) fn ask_all(
         &mut self,
         group: GroupId,
-        request: &OperatorRequest,
-        deadline: Deadline,
-    ) -> Result<u64, OperatorError> {
+        requests: &[OperatorRequest],
+        timeout: Duration,
+    ) -> Result<Vec<OperatorAnswer>, OperatorError> {
+        let first = self.calls + 1;
+        for request in requests {
+            self.send(group, request, Deadline::after(timeout))?;
+        }
+
+        let mut answers = BTreeMap::new();
+        while answers.len() < requests.len() {
+            let reads = self.reads;
+            match self.answer(Deadline::after(timeout)) {
+                Ok((call, answer)) if (first..=self.calls).contains(&call) => _ = answers.insert(call, answer),
+                Ok(_) => return Err(self.lost("the server responded to a different request")),
+                Err(OperatorError::Unknown(Unknown::TimedOut)) if self.reads > reads => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(answers.into_values().collect())
+    }
+
+    /// Sends a request and returns its call number.
+    fn send(&mut self, group: GroupId, request: &OperatorRequest, deadline: Deadline) -> Result<u64, OperatorError> {
         if is_in_callback() {
             return Err(OperatorError::InCallback);
         }
@@ -163,7 +189,7 @@ impl Connection {
     }
 
     /// Waits for the next response and returns it with its call number.
-    pub(super) fn answer(&mut self, deadline: Deadline) -> Result<(u64, OperatorAnswer), OperatorError> {
+    fn answer(&mut self, deadline: Deadline) -> Result<(u64, OperatorAnswer), OperatorError> {
         match self.receive(deadline).map_err(|failure| self.error_of(&failure))? {
             Heard::Reply(Reply::Answer { id, end: End::Operated(answer) }) => Ok((id, *answer)),
             _ => Err(self.lost("the server responded to a different request")),
@@ -178,7 +204,7 @@ impl Connection {
         }
     }
 
-    pub(super) fn lost(&self, message: impl ToString) -> OperatorError {
+    fn lost(&self, message: impl ToString) -> OperatorError {
         OperatorError::ConnectionLost { address: self.address.clone(), message: message.to_string() }
     }
 
@@ -193,6 +219,7 @@ impl Connection {
                 return Ok(reply);
             }
             self.received = self.line.read(deadline)?;
+            self.reads += 1;
         }
     }
 }

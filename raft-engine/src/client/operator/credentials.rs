@@ -36,7 +36,7 @@ impl Credentials {
         }
     }
 
-    /// Turns these into credentials for [`Operator::backup`](super::Operator::backup).
+    /// Turns these into credentials for [taking backups](crate::backup::take).
     ///
     /// Taking backups is a separate privilege because a backup contains user data. The certificate contains
     /// `operator/backup` in place of a server ID, and permits only backups, snapshots and status requests.

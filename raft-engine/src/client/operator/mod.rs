@@ -4,7 +4,7 @@
 //! tools, monitoring and scripts. It needs the address of one server and [`Credentials`] for the cluster. Authorization
 //! is enforced by the servers, not by this module.
 
-mod backup;
+pub(crate) mod backup;
 mod connection;
 mod credentials;
 mod error;

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use super::{GROUP, frame, welcomed};
 use crate::client::wire::{End, Reply};
-use crate::client::{Heard, OperatorAnswer, OperatorRequest};
+use crate::client::{Heard, Inventory, OperatorAnswer, OperatorRequest, Stored, StoredLog};
 use crate::codec;
 use crate::transport::tests::samples::{hex, member};
 use crate::types::{
     Certificates, Change, ClientCounts, Configuration, ConsistencyCheck, DigestAnswer, Divergence, Election,
     ElectionReason, EventKind, EventReport, GroupId, GroupSettings, GroupStatus, GroupSummary, HostDigest, Identity,
-    Incarnation, Lineage, LogLevel, LogTime, Member, MemberChange, MemberRole, NotApplied, Outcome, PeerLink, Priority,
-    Role, ServerHealth, ServerId, ServerStatus, StateDigest, Unknown,
+    Incarnation, Lineage, LogLevel, LogTime, Member, MemberChange, MemberRole, NotApplied, Outcome, PeerLink, Position,
+    Priority, Role, ServerHealth, ServerId, ServerStatus, StateDigest, Unknown,
 };
 
 /// The name and expected encoding of each sample value.
@@ -82,10 +82,21 @@ const VALUES: &[(&str, &str)] = &[
     ("request: upgrade", "0f00000000f2052a 01000000"),
     ("request: commit index", "1000000000f2052a 01000000"),
     ("request: hold snapshot", "1100000012000000 00000000"),
-    ("request: read snapshot", "1200000007000000 0900000000000000"),
+    ("request: read snapshot", "1200000007000000 0900000000000000 05000000"),
+    ("request: inventory", "1400000007000000 00000000"),
+    ("request: check snapshot", "15000000"),
+    ("answer: preparing", "0a000000 1200000000000000 0900000000000000"),
+    (
+        "answer: inventory",
+        "0b000000 0100000000000000 11111111111111111111111111111111 00 0400000000000000 \
+         0100000000000000 00000000 0200000000000000 01000000 \
+         0300000000000000 02000000 aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa \
+         0400000000000000 03000000 aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa \
+         0500000000000000 1200000000000000 01 0000000000000000 01 0700000000000000",
+    ),
     (
         "answer: held",
-        "08000000aaaaaaaa aaaaaaaaaaaaaaaa aaaaaaaaaaaaaaaa aaaaaaaaaaaaaaaa aaaaaaaa09000000 0000000007000000",
+        "08000000aaaaaaaa aaaaaaaaaaaaaaaa aaaaaaaaaaaaaaaa aaaaaaaaaaaaaaaa aaaaaaaa09000000 0000000007000000 01",
     ),
     ("answer: piece", "0900000002000000 000000006162"),
     ("answer: group stopped", "0200000008000000"),
@@ -142,7 +153,9 @@ pub(crate) fn requests() -> Vec<(&'static str, OperatorRequest)> {
         ("request: upgrade", OperatorRequest::Upgrade { timeout }),
         ("request: commit index", OperatorRequest::CommitIndex { timeout }),
         ("request: hold snapshot", OperatorRequest::HoldSnapshot { through: 18 }),
-        ("request: read snapshot", OperatorRequest::ReadSnapshot { crc: 7, offset: 9 }),
+        ("request: read snapshot", OperatorRequest::ReadSnapshot { crc: 7, offset: 9, bytes: 5 }),
+        ("request: inventory", OperatorRequest::Inventory { from: GROUP }),
+        ("request: check snapshot", OperatorRequest::CheckSnapshot),
     ]
 }
 
@@ -252,9 +265,19 @@ pub(crate) fn answers() -> Vec<(&'static str, OperatorAnswer)> {
         ("answer: events", OperatorAnswer::Events(vec![event(99, "no")])),
         ("answer: metrics", OperatorAnswer::Metrics(vec!["a 1".into()])),
         ("answer: settings", OperatorAnswer::Settings(vec![("a".into(), "1".into())])),
-        ("answer: held", OperatorAnswer::Held { lineage: Lineage([0xaa; 32]), bytes: 9, crc: 7 }),
+        ("answer: held", OperatorAnswer::Held { lineage: Lineage([0xaa; 32]), bytes: 9, crc: 7, is_disputed: true }),
+        ("answer: preparing", OperatorAnswer::Preparing { index, bytes: 9 }),
+        ("answer: inventory", OperatorAnswer::Inventory(inventory())),
         ("answer: piece", OperatorAnswer::Piece("ab".into())),
     ]
+}
+
+fn inventory() -> Inventory {
+    let (lineage, last) = (Lineage([0xaa; 32]), Position { term: 5, index: 18 });
+    let log = StoredLog { lineage, last, is_running: true, members: Vec::new() };
+    let groups = (1..).map(GroupId).zip([Stored::Nothing, Stored::Omitted, Stored::Deleted(lineage), Stored::Log(log)]);
+    let (server, identity) = (ServerId(1), Identity([0x11; 16]));
+    Inventory { server, identity, is_witness: false, groups: groups.collect(), next: Some(GROUP) }
 }
 
 fn event(at_ms: u64, text: &str) -> EventReport {

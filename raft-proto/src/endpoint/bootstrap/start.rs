@@ -93,6 +93,8 @@ impl Endpoint {
             ));
         }
 
+        self.check_omitted(id, &mode)?;
+
         let me = &server.me;
         let recovered = self.recovered.get(&id).filter(|recovered| recovered.bootstrap_entry.is_some());
         let bootstrapping = match &mode {

@@ -12,7 +12,7 @@
 //! | Evicting clients at the connection limit | `eviction.rs` |
 //! | Per-connection memory use and limits | `connection.rs` |
 //! | Routing commands and queries through the group | `calls.rs` |
-//! | Operator requests | `operators.rs` |
+//! | Operator requests | `operators.rs`; also `inventory.rs` for backups |
 //! | Informing clients about the members | `views.rs` |
 //! | Decoding calls and encoding responses | this file |
 //!
@@ -24,6 +24,7 @@ mod admission;
 mod calls;
 mod connection;
 mod eviction;
+mod inventory;
 mod operators;
 mod views;
 
@@ -73,6 +74,8 @@ pub(super) struct Clients {
     requests: u64,
     /// The connections with buffered output.
     to_send: Vec<ConnectionId>,
+    /// The responses to operator requests from this process, which are emitted when the iteration ends.
+    pub(super) local_answers: Vec<Effect>,
     /// The client addresses that peers advertised in their handshakes.
     addresses: BTreeMap<ServerId, String>,
     /// The time of the next sweep, or `None` while there are no connections.
@@ -138,6 +141,13 @@ impl Clients {
 
     /// Completes a call. The client may have disconnected in the meantime.
     fn answer(&mut self, caller: Caller, end: End) {
+        let end = match end {
+            End::Operated(answer) if caller.connection == operators::LOCAL => {
+                return self.local_answers.push(Effect::Operated { call: caller.id, answer });
+            }
+            end => end,
+        };
+
         self.budget.held.change(caller.bytes, 0);
         self.counts.refused_calls += u64::from(matches!(end, End::Retry(NotApplied::Overloaded)));
         self.change(caller.connection, |connection| {

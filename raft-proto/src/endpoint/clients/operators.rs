@@ -2,7 +2,7 @@
 //!
 //! An operator may send a group any request that an application can, except proposals and reads. The requests take the
 //! same path through the group and complete in the same way. They have a separate limit so that clients can never lock
-//! out an operator.
+//! out an operator. The application's own backup call sends the same requests, but without a connection.
 
 use std::time::Duration;
 
@@ -16,12 +16,14 @@ use crate::client::{OperatorAnswer, OperatorRequest};
 use crate::endpoint::Endpoint;
 use crate::endpoint::event::{AdminQuery, Effect, Request};
 use crate::storage::ReadError;
-use crate::types::{ConnectionId, GroupId, GroupSummary, NotApplied, Outcome, RequestId, Time};
+use crate::types::{CheckResult, ConnectionId, GroupId, GroupSummary, NotApplied, Outcome, RequestId, Time};
 
 /// The maximum number of operator requests in progress, including those from connections that have since closed.
 const MAX_REQUESTS: usize = 16;
 /// The maximum number of groups in one response.
-const GROUPS_PER_ANSWER: usize = 256;
+pub(super) const GROUPS_PER_ANSWER: usize = 256;
+/// Takes the place of a connection for the requests of [`Event::Operate`](crate::endpoint::Event::Operate).
+pub(super) const LOCAL: ConnectionId = ConnectionId(u64::MAX);
 
 /// Converts an operator request into a group request and its timeout, if any. Returns `None` if the server handles the
 /// request itself.
@@ -35,6 +37,8 @@ fn request_to_group(request: OperatorRequest) -> Option<(Request, Option<Duratio
         | OperatorRequest::Settings
         | OperatorRequest::HoldSnapshot { .. }
         | OperatorRequest::ReadSnapshot { .. }
+        | OperatorRequest::Inventory { .. }
+        | OperatorRequest::CheckSnapshot
         | OperatorRequest::Set { .. } => return None,
         OperatorRequest::CommitIndex { timeout } => (Request::CommitIndex, Some(timeout)),
         OperatorRequest::Stop { timeout } => (Request::Stop, Some(timeout)),
@@ -104,9 +108,16 @@ impl Endpoint {
         Ok(())
     }
 
+    /// Handles an operator request from this process.
+    pub(in crate::endpoint) fn operate(&mut self, now: Time, call: u64, group: GroupId, request: OperatorRequest) {
+        let caller = self.clients.caller(LOCAL, call, Kind::Other, 0);
+        self.on_operator_request(now, caller, group, request);
+    }
+
     fn on_operator_request(&mut self, now: Time, caller: Caller, group: GroupId, request: OperatorRequest) {
         let me = self.shared.server.me.id;
         let refused = |reason| OperatorAnswer::Ended(Outcome::NotApplied(reason));
+        let not_started = || NotApplied::InvalidState(format!("group {group} is not started on server {me}"));
 
         let answer = match request {
             OperatorRequest::Events { least } => return self.ask(caller, group, AdminQuery::Events { least }),
@@ -115,19 +126,29 @@ impl Endpoint {
             OperatorRequest::Set { settings } => return self.ask(caller, group, AdminQuery::Set { settings }),
             OperatorRequest::ServerStatus { from } => self.status_for_operator(from),
             OperatorRequest::Health => OperatorAnswer::Health(self.health()),
+            OperatorRequest::Inventory { from } => OperatorAnswer::Inventory(self.inventory(from)),
             OperatorRequest::Delete { .. } if self.is_deleted(group) => OperatorAnswer::Ended(Outcome::GroupDeleted),
             _ if self.is_deleted(group) => refused(NotApplied::Deleted),
             OperatorRequest::HoldSnapshot { through } => {
-                let held = self.enter(now, group).map(|(group, mut cx)| group.snapshots.hold(&mut cx, through));
-                held.unwrap_or(Err(NotApplied::Closed)).unwrap_or_else(refused)
+                let held = self.enter(now, group).map(|(group, mut cx)| {
+                    let is_disputed = group.digests.status().is_some_and(|check| check.result() == CheckResult::Split);
+                    group.snapshots.hold(&mut cx, through, is_disputed)
+                });
+                held.unwrap_or_else(|| Err(not_started())).unwrap_or_else(refused)
             }
-            OperatorRequest::ReadSnapshot { crc, offset } => {
-                return self.read_for_backup(now, caller, group, (crc, offset));
+            OperatorRequest::ReadSnapshot { crc, offset, bytes } => {
+                return self.read_for_backup(now, caller, group, (crc, offset, bytes));
+            }
+            OperatorRequest::CheckSnapshot => {
+                self.shared.log.storage.check_snapshot(group);
+                OperatorAnswer::Preparing { index: 0, bytes: 0 }
             }
             _ => match (self.group_status(group), request_to_group(request)) {
-                (None, _) => refused(NotApplied::InvalidState(format!("group {group} is not started on server {me}"))),
+                (None, _) => refused(not_started()),
                 (Some(status), None) => OperatorAnswer::GroupStatus(Box::new(status)),
-                _ if self.clients.operations >= MAX_REQUESTS => refused(NotApplied::Overloaded),
+                _ if self.clients.operations >= MAX_REQUESTS && caller.connection != LOCAL => {
+                    refused(NotApplied::Overloaded)
+                }
                 (Some(_), Some((request, timeout))) => {
                     self.clients.operations += 1;
                     let request_id = self.clients.begin(Pending::Operation(caller));
@@ -139,11 +160,10 @@ impl Endpoint {
         self.clients.answer(caller, end_with(answer));
     }
 
-    fn read_for_backup(&mut self, now: Time, caller: Caller, group: GroupId, position: (u32, u64)) {
+    fn read_for_backup(&mut self, now: Time, caller: Caller, group: GroupId, piece: (u32, u64, u32)) {
         let request_id = self.clients.begin(Pending::Other(caller));
-        let is_begun = self
-            .enter(now, group)
-            .is_some_and(|(group, mut cx)| group.snapshots.read_held(&mut cx, request_id, position));
+        let is_begun =
+            self.enter(now, group).is_some_and(|(group, mut cx)| group.snapshots.read_held(&mut cx, request_id, piece));
         if !is_begun {
             self.clients.snapshot_read(request_id, Err(ReadError::Changed { group }));
         }

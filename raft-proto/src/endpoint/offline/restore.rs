@@ -14,8 +14,12 @@ use bytes::Bytes;
 use super::age_after;
 use crate::codec;
 use crate::endpoint::bootstrap::bootstrap_entry::{BootstrapEntry, lineage_of};
+use crate::endpoint::omitted::RESTORED_MARK;
 use crate::endpoint::settings::{MemberSpec, Settings};
-use crate::storage::{BackupFile, BackupPart, Record, Recovered, SnapshotHead, Storage, StorageEvent, StorageOptions};
+use crate::storage::{
+    BackupFile, BackupPart, BackupReport, Record, Recovered, SnapshotHead, SnapshotOrigin, Storage, StorageEvent,
+    StorageOptions,
+};
 use crate::types::{
     ClusterId, Configuration, DiskDone, DiskError, DiskWork, DiskWorkId, Entry, EntryKind, Format, GroupId, HardState,
     Lineage, MAX_REVISION_FLOOR, Member, NewEntry, Position, Priority, QuorumRecovery, ReadFiles, RecoveryOptions,
@@ -82,7 +86,8 @@ pub struct Restore<'a> {
     storage: Storage,
     opened: Recovered,
     disk: Disk<'a>,
-    /// The group whose snapshot is being stored, and the entry to append after the snapshot.
+    /// The group whose snapshot is being stored, and the entry to append after the snapshot. Nothing is appended for
+    /// the group until then, because the backup may abandon the snapshot.
     storing: Option<(GroupId, Entry)>,
     groups: Vec<RestoredGroup>,
 }
@@ -140,16 +145,30 @@ impl<'a> Restore<'a> {
                 self.storage.snapshot_chunk(*group, section, block)
             }
             (BackupPart::End, Some((group, _))) => self.storage.finish_snapshot(*group),
+            (BackupPart::Abandon, Some((group, _))) => {
+                self.storage.abort_snapshot(*group, SnapshotOrigin::Host);
+                self.storing = None;
+                self.groups.pop();
+            }
             (_, None) => unreachable!("a backup reader returns the beginning of a group first"),
         }
         self.settle()
     }
 
-    /// Closes the log. On success, the entire directory is durable.
+    /// Records the groups that the backup does not contain, and closes the log. On success, the entire directory is
+    /// durable.
     ///
     /// # Errors
     /// Fails if a disk operation fails.
-    pub fn finish(mut self) -> Result<Vec<RestoredGroup>, RestoreRefusal> {
+    pub fn finish(mut self, backup: &BackupReport) -> Result<Vec<RestoredGroup>, RestoreRefusal> {
+        for &group in &backup.omitted {
+            self.storage.append(Record::Lineage { group, lineage: RESTORED_MARK });
+        }
+        for &(group, lineage) in &backup.deleted {
+            self.storage.append(Record::Tombstone { group, lineage });
+        }
+        self.settle()?;
+
         self.storage.close();
         self.settle().map(|()| self.groups)
     }
@@ -230,8 +249,6 @@ impl<'a> Restore<'a> {
         let (bootstrap_entry, lineage) = (payload.to_entry(), lineage_of(&entry));
 
         self.storage.allow_format(former.versions.format);
-        self.storage.append(Record::Lineage { group, lineage });
-        self.storage.append(Record::Entries { group, entries: vec![bootstrap_entry.clone()] });
         self.groups.push(RestoredGroup {
             group,
             lineage,
@@ -252,6 +269,8 @@ impl<'a> Restore<'a> {
                     StorageEvent::SnapshotStored { group, meta, bootstrap_entry, lineage, .. } => {
                         let (_, entry) = self.storing.take().expect("one snapshot is stored at a time");
                         let state = HardState { term: entry.term, vote: Some(self.request.server) };
+                        self.storage.append(Record::Lineage { group, lineage });
+                        self.storage.append(Record::Entries { group, entries: vec![bootstrap_entry.clone()] });
                         self.storage.append(Record::Snapshot { group, meta, bootstrap_entry, lineage });
                         self.storage.append(Record::HardState { group, state });
                         self.storage.append(Record::Entries { group, entries: vec![entry] });

@@ -1,6 +1,7 @@
 //! Tests that run complete endpoints in one process. The harness simulates the application, the disks and the network,
 //! and controls the clock.
 
+mod backups;
 mod deletion;
 mod digests;
 mod disk;
@@ -107,6 +108,8 @@ struct Server {
     dialed: Vec<String>,
     /// The results of completed requests, by request ID.
     ends: BTreeMap<u64, End>,
+    /// The responses to local operator requests, by call number.
+    operated: BTreeMap<u64, crate::client::OperatorAnswer>,
     next_accepted: u64,
     /// The executor that schedules tasks for each group's state machine.
     executors: BTreeMap<GroupId, Executor>,
@@ -375,6 +378,7 @@ impl Cluster {
             },
             Effect::Ended { group, .. } => drop(server.executors.remove(&group)),
             Effect::HostEvent(host_event) => server.host_events.push(host_event),
+            Effect::Operated { call, answer } => _ = server.operated.insert(call, *answer),
             other => panic!("unexpected effect: {other:?}"),
         }
     }
@@ -780,6 +784,7 @@ impl Server {
             host_events: Vec::new(),
             dialed: Vec::new(),
             ends: BTreeMap::new(),
+            operated: BTreeMap::new(),
             next_accepted: 1,
             executors: BTreeMap::new(),
             reports: Vec::new(),

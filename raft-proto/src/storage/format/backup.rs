@@ -1,7 +1,10 @@
-//! The backup format: a file header, followed by a short header and the unmodified snapshot file for each group.
+//! The backup format: a header, a copy of each group's snapshot file, and a manifest.
 //!
-//! The file header holds the number of groups, and each group header holds the length and CRC32C of its snapshot, so
-//! truncation or modification is detected anywhere in the backup. See docs/internals/disk-format.md for the fields.
+//! A copy is written in chunks, so that a writer can abandon it and start again even if it writes to a pipe. Each chunk
+//! carries the CRC32C of the copy so far, and the manifest lists the complete copies, so truncation or modification is
+//! detected anywhere in the backup. See docs/internals/disk-format.md for the fields.
+
+use std::collections::BTreeSet;
 
 use bytes::{Bytes, BytesMut};
 use serde::de::DeserializeOwned;
@@ -17,32 +20,40 @@ use crate::types::{
 
 const MAGIC: [u8; 8] = *b"raftback";
 const GROUP_MAGIC: [u8; 8] = *b"raftgrup";
+const CHUNK_MAGIC: [u8; 8] = *b"raftpart";
+const MANIFEST_MAGIC: [u8; 8] = *b"raftlist";
 
 /// The maximum size of a header body, in bytes.
 const MAX_BODY_BYTES: u64 = 4 << 10;
+/// The maximum size of the manifest, in bytes, which is enough for millions of deleted groups.
+const MAX_MANIFEST_BYTES: u64 = 256 << 20;
+
+fn encode(magic: [u8; 8], body: &impl Serialize) -> Bytes {
+    with_file_header(magic, Format::FIRST.0.into(), &codec::encode(body))
+}
+
+/// Decodes the body of a header whose checksum is valid.
+fn decode<T: DeserializeOwned>(header: &[u8]) -> Result<T, InvalidBackup> {
+    let body = codec::decode_own(&header[FILE_HEADER_BYTES..]).ok();
+    body.filter(|_| u32_at(header, 8) == u32::from(Format::FIRST.0)).ok_or(InvalidBackup::Newer)
+}
 
 /// The first header of a backup.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct BackupHead {
+pub(crate) struct BackupHead {
     pub(crate) release: String,
     cluster: ClusterId,
     began_at: WallTime,
-    groups: u64,
 }
 
 impl BackupHead {
-    /// Creates the header for a backup of `groups` groups that started at `began_at`.
-    pub fn new(cluster: ClusterId, began_at: WallTime, groups: usize) -> Self {
-        Self { release: RELEASE.into(), cluster, began_at, groups: groups as u64 }
-    }
-
-    /// Encodes the header.
-    pub fn encode(&self) -> Bytes {
-        with_file_header(MAGIC, Format::FIRST.0.into(), &codec::encode(self))
+    /// Creates the header for a backup that started at `began_at`.
+    pub(crate) fn new(cluster: ClusterId, began_at: WallTime) -> Self {
+        Self { release: RELEASE.into(), cluster, began_at }
     }
 }
 
-/// The header that precedes a group's snapshot file.
+/// The header that begins a copy of a group's snapshot file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct BackupFile {
     /// The group. Groups appear in ascending order of ID.
@@ -55,11 +66,26 @@ pub struct BackupFile {
     pub crc: u32,
 }
 
-impl BackupFile {
-    /// Encodes the header.
-    pub fn encode(&self) -> Bytes {
-        with_file_header(GROUP_MAGIC, Format::FIRST.0.into(), &codec::encode(self))
-    }
+/// The header that precedes the next `bytes` bytes of a copy. `crc` covers the copy through the end of the chunk.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Chunk {
+    bytes: u64,
+    crc: u32,
+}
+
+/// The last header of a backup.
+#[derive(Debug, Serialize, Deserialize)]
+struct Manifest {
+    included: Vec<GroupId>,
+    absent: AbsentGroups,
+}
+
+/// What a backup does not contain. [`BackupReport`] describes the fields.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct AbsentGroups {
+    pub(crate) omitted: Vec<GroupId>,
+    pub(crate) deleted: Vec<(GroupId, Lineage)>,
+    pub(crate) unchecked: Vec<String>,
 }
 
 /// A summary of a backup's contents.
@@ -77,6 +103,21 @@ pub struct BackupReport {
     pub bytes: u64,
     /// The groups in the backup, ordered by ID.
     pub groups: Vec<BackupGroup>,
+    /// The groups that had data but are not in the backup, ordered by ID. After a restore, they do not start empty.
+    pub omitted: Vec<GroupId>,
+    /// The groups that had been deleted, ordered by ID, each with its lineage. After a restore, they remain deleted.
+    pub deleted: Vec<(GroupId, Lineage)>,
+    /// The addresses of the servers that did not respond or were not asked for their groups. A group that exists only
+    /// on these servers is missing from all of the lists above.
+    pub unchecked: Vec<String>,
+}
+
+impl BackupReport {
+    fn new(head: BackupHead, bytes: u64, groups: Vec<BackupGroup>, absent: AbsentGroups) -> Self {
+        let (BackupHead { release, cluster, began_at }, AbsentGroups { omitted, deleted, unchecked }) = (head, absent);
+        let (release, unchecked) = (received(release), unchecked.into_iter().map(received).collect());
+        Self { release, cluster, began_at, bytes, groups, omitted, deleted, unchecked }
+    }
 }
 
 /// A summary of one group in a backup.
@@ -121,6 +162,8 @@ pub enum InvalidBackup {
 }
 
 /// A verified part of a backup. The rest of the backup may still turn out to be truncated or corrupt.
+///
+/// The parts of a copy are contiguous. To extract one group, skip from any other group's `Begin` to the next `Begin`.
 #[derive(Debug)]
 pub enum BackupPart {
     /// The start of a group's snapshot.
@@ -129,18 +172,126 @@ pub enum BackupPart {
     Block(SnapshotSection, Bytes),
     /// The end of the snapshot.
     End,
+    /// The snapshot is incomplete and must be discarded. Another snapshot of the group may follow.
+    Abandon,
 }
 
-/// The snapshot file that is being read.
+/// Verifies a copy of a snapshot file while it is written or read.
 #[derive(Debug)]
-struct CurrentFile {
+struct FileCopy {
     file: BackupFile,
     reader: SnapshotReader,
-    left_bytes: u64,
+    offset: u64,
     crc: u32,
+    /// Set once the snapshot's header has been read.
+    summary: Option<BackupGroup>,
 }
 
-/// Incrementally parses and verifies a backup, accepting chunks of any size.
+impl FileCopy {
+    fn new(file: BackupFile) -> Self {
+        Self { file, reader: SnapshotReader::new(file.group), offset: 0, crc: 0, summary: None }
+    }
+
+    /// Verifies the next bytes and appends the parts that they complete. Returns the summary if the copy is complete.
+    fn push(&mut self, piece: Bytes, parts: &mut Vec<BackupPart>) -> Result<Option<BackupGroup>, SnapshotError> {
+        let BackupFile { group, lineage, bytes, crc } = self.file;
+        self.offset += piece.len() as u64;
+        self.crc = crc32c::crc32c_append(self.crc, &piece);
+
+        let blocks = self.reader.push(piece)?;
+        if let Some(head) = self.reader.head().filter(|_| self.summary.is_none()).and_then(|head| head.describe()) {
+            let (position, revision, versions) = (head.position, head.last_revision, head.configuration.versions);
+            self.summary = Some(BackupGroup { group, lineage, position, revision, versions, bytes });
+            parts.push(BackupPart::Begin(self.file, Box::new(head)));
+        }
+        parts.extend(blocks.into_iter().map(|(section, block)| BackupPart::Block(section, block)));
+        if self.offset < bytes {
+            return Ok(None);
+        }
+
+        self.reader.finish()?;
+        if self.crc != crc {
+            return Err(SnapshotError::Damaged { group, what: "snapshot checksum mismatch".into() });
+        }
+        parts.push(BackupPart::End);
+        Ok(self.summary)
+    }
+}
+
+/// Encodes a backup. It verifies each piece of a snapshot first, so a corrupt snapshot never invalidates the output.
+#[derive(Debug)]
+pub(crate) struct BackupWriter {
+    head: BackupHead,
+    groups: Vec<BackupGroup>,
+    current: Option<FileCopy>,
+    /// The size of the snapshots in `groups`, and of all output so far.
+    copied_bytes: u64,
+    output_bytes: u64,
+    /// The output that the caller has not taken yet.
+    pub(crate) output: Vec<Bytes>,
+}
+
+impl BackupWriter {
+    /// Creates a writer, which does not produce any output until it has the first piece of a snapshot.
+    pub(crate) fn new(head: BackupHead) -> Self {
+        Self { head, groups: Vec::new(), current: None, copied_bytes: 0, output_bytes: 0, output: Vec::new() }
+    }
+
+    /// Begins a copy of `file` and abandons the incomplete copy, unless that is of the same file. Returns the offset of
+    /// the next piece.
+    pub(crate) fn begin(&mut self, file: BackupFile) -> u64 {
+        self.current.take_if(|current| current.file != file);
+        self.current.get_or_insert_with(|| FileCopy::new(file)).offset
+    }
+
+    /// Adds the next piece to the copy. An error abandons the copy.
+    pub(crate) fn write(&mut self, piece: Bytes) -> Result<(), SnapshotError> {
+        let mut current = self.current.take().expect("a copy has begun");
+        let is_first = current.offset == 0;
+        let summary = current.push(piece.clone(), &mut Vec::new())?;
+
+        if self.output_bytes == 0 {
+            self.put(encode(MAGIC, &self.head));
+        }
+        if is_first {
+            self.put(encode(GROUP_MAGIC, &current.file));
+        }
+        self.put(encode(CHUNK_MAGIC, &Chunk { bytes: piece.len() as u64, crc: current.crc }));
+        self.put(piece);
+
+        match summary {
+            Some(summary) => {
+                self.copied_bytes += summary.bytes;
+                self.groups.push(summary);
+            }
+            None => self.current = Some(current),
+        }
+        Ok(())
+    }
+
+    /// The number of snapshot bytes that have been copied, and the total known so far.
+    pub(crate) fn progress(&self) -> (u64, u64) {
+        let (offset, bytes) = self.current.as_ref().map_or((0, 0), |current| (current.offset, current.file.bytes));
+        (self.copied_bytes + offset, self.copied_bytes.saturating_add(bytes))
+    }
+
+    /// Adds the manifest. Returns `None` if no copy is complete, because a backup contains at least one group.
+    pub(crate) fn finish(&mut self, absent: AbsentGroups) -> Option<BackupReport> {
+        if self.groups.is_empty() {
+            return None;
+        }
+        let manifest = Manifest { included: self.groups.iter().map(|it| it.group).collect(), absent };
+        self.put(encode(MANIFEST_MAGIC, &manifest));
+        Some(BackupReport::new(self.head.clone(), self.output_bytes, self.groups.clone(), manifest.absent))
+    }
+
+    fn put(&mut self, bytes: Bytes) {
+        self.output_bytes += bytes.len() as u64;
+        self.output.push(bytes);
+    }
+}
+
+/// Incrementally parses and verifies a backup, accepting pieces of any size.
 #[derive(Debug, Default)]
 pub struct BackupReader {
     offset: u64,
@@ -148,11 +299,15 @@ pub struct BackupReader {
     partial: BytesMut,
     head: Option<BackupHead>,
     groups: Vec<BackupGroup>,
-    current: Option<CurrentFile>,
+    current: Option<FileCopy>,
+    /// The unread part of the current chunk.
+    chunk: Option<Chunk>,
+    /// Set once the manifest has been read.
+    absent: Option<AbsentGroups>,
 }
 
 impl BackupReader {
-    /// Consumes the next chunk and returns the parts that it completes.
+    /// Consumes the next piece and returns the parts that it completes.
     ///
     /// # Errors
     /// Fails if the backup is unusable.
@@ -161,24 +316,12 @@ impl BackupReader {
         self.offset += bytes.len() as u64;
 
         while !bytes.is_empty() {
-            match (self.current.take(), &self.head) {
-                (Some(current), _) => self.read_file(current, &mut bytes, &mut parts)?,
-                (None, None) => self.head = self.read_header(MAGIC, &mut bytes)?,
-                (None, Some(head)) if self.groups.len() as u64 == head.groups => {
-                    return Err(self.damaged("unexpected data after the end"));
-                }
-                (None, Some(_)) => {
-                    let Some(file) = self.read_header::<BackupFile>(GROUP_MAGIC, &mut bytes)? else { continue };
-                    if file.group <= self.groups.last().map_or(GroupId(0), |last| last.group) {
-                        return Err(self.damaged("its groups are out of order"));
-                    }
-                    self.current = Some(CurrentFile {
-                        file,
-                        reader: SnapshotReader::new(file.group),
-                        left_bytes: file.bytes,
-                        crc: 0,
-                    });
-                }
+            if self.absent.is_some() {
+                return Err(self.damaged("unexpected data after the end"));
+            } else if let Some(chunk) = self.chunk.take() {
+                self.read_chunk(chunk, &mut bytes, &mut parts)?;
+            } else if let Some(header) = self.read_header(&mut bytes)? {
+                self.on_header(&header, &mut parts)?;
             }
         }
 
@@ -190,71 +333,95 @@ impl BackupReader {
         self.head.as_ref().map(|head| &head.cluster)
     }
 
-    /// Finishes reading. Call this after pushing the last chunk.
+    /// Finishes reading. Call this after pushing the last piece.
     ///
     /// # Errors
     /// Fails if the backup is incomplete.
     pub fn finish(self) -> Result<BackupReport, InvalidBackup> {
-        let head = self.head.filter(|head| self.current.is_none() && self.groups.len() as u64 == head.groups);
-        let BackupHead { release, cluster, began_at, .. } = head.ok_or(InvalidBackup::Cut(self.offset))?;
-        Ok(BackupReport { release: received(release), cluster, began_at, bytes: self.offset, groups: self.groups })
+        let (head, absent) = self.head.zip(self.absent).ok_or(InvalidBackup::Cut(self.offset))?;
+        Ok(BackupReport::new(head, self.offset, self.groups, absent))
     }
 
-    fn read_file(
-        &mut self,
-        mut current: CurrentFile,
-        bytes: &mut Bytes,
-        parts: &mut Vec<BackupPart>,
-    ) -> Result<(), InvalidBackup> {
-        let piece = bytes.split_to(current.left_bytes.min(bytes.len() as u64) as usize);
-        current.left_bytes -= piece.len() as u64;
-        current.crc = crc32c::crc32c_append(current.crc, &piece);
-
-        let had_head = current.reader.head().is_some();
-        let blocks = current.reader.push(piece).map_err(|error| self.invalid_snapshot(&error))?;
-        if let Some(head) = current.reader.head().filter(|_| !had_head).and_then(|head| head.describe()) {
-            let (BackupFile { group, lineage, bytes, .. }, versions) = (current.file, head.configuration.versions);
-            self.groups.push(BackupGroup {
-                group,
-                lineage,
-                position: head.position,
-                revision: head.last_revision,
-                versions,
-                bytes,
-            });
-            parts.push(BackupPart::Begin(current.file, Box::new(head)));
-        }
-        parts.extend(blocks.into_iter().map(|(section, block)| BackupPart::Block(section, block)));
-
-        if current.left_bytes > 0 {
-            self.current = Some(current);
+    fn on_header(&mut self, header: &[u8], parts: &mut Vec<BackupPart>) -> Result<(), InvalidBackup> {
+        if header.starts_with(&MAGIC) {
+            self.head = Some(decode(header)?);
             return Ok(());
         }
 
-        current.reader.finish().map_err(|error| self.invalid_snapshot(&error))?;
-        if current.crc != current.file.crc {
-            return Err(self.damaged("snapshot checksum mismatch"));
+        if header.starts_with(&CHUNK_MAGIC) {
+            let chunk: Chunk = decode(header)?;
+            let left_bytes = self.current.as_ref().map_or(0, |current| current.file.bytes - current.offset);
+            if !(1..=left_bytes).contains(&chunk.bytes) {
+                return Err(self.damaged("a chunk does not belong to a snapshot"));
+            }
+            self.chunk = Some(chunk);
+            return Ok(());
         }
-        parts.push(BackupPart::End);
+
+        if self.current.take().is_some_and(|incomplete| incomplete.summary.is_some()) {
+            parts.push(BackupPart::Abandon);
+        }
+        if header.starts_with(&MANIFEST_MAGIC) {
+            return self.on_manifest(decode(header)?);
+        }
+
+        let file: BackupFile = decode(header)?;
+        if file.group <= self.groups.last().map_or(GroupId(0), |last| last.group) {
+            return Err(self.damaged("its groups are out of order"));
+        }
+        self.current = Some(FileCopy::new(file));
         Ok(())
     }
 
-    /// Consumes header bytes and returns the decoded header once it is complete.
-    fn read_header<T: DeserializeOwned>(
+    fn on_manifest(&mut self, Manifest { included, absent }: Manifest) -> Result<(), InvalidBackup> {
+        let is_accurate = !included.is_empty() && included.iter().eq(self.groups.iter().map(|it| &it.group));
+
+        let mut listed = BTreeSet::from([GroupId(0)]);
+        let mut ids = included.iter().chain(&absent.omitted).chain(absent.deleted.iter().map(|(group, _)| group));
+        if !is_accurate || !ids.all(|group| listed.insert(*group)) {
+            return Err(self.damaged("its manifest does not match its groups"));
+        }
+        self.absent = Some(absent);
+        Ok(())
+    }
+
+    fn read_chunk(
         &mut self,
-        magic: [u8; 8],
+        mut chunk: Chunk,
         bytes: &mut Bytes,
-    ) -> Result<Option<T>, InvalidBackup> {
-        let has_length = self.fill(bytes, FILE_HEADER_BYTES);
-        if !magic.starts_with(&self.partial[..self.partial.len().min(magic.len())]) {
-            return Err(if self.head.is_none() {
-                InvalidBackup::Foreign
-            } else {
-                self.damaged("a group header is missing")
-            });
+        parts: &mut Vec<BackupPart>,
+    ) -> Result<(), InvalidBackup> {
+        let piece = bytes.split_to(chunk.bytes.min(bytes.len() as u64) as usize);
+        chunk.bytes -= piece.len() as u64;
+
+        let mut current = self.current.take().expect("a chunk belongs to a copy");
+        let summary = current.push(piece, parts).map_err(|error| self.invalid_snapshot(&error))?;
+        if chunk.bytes > 0 {
+            self.chunk = Some(chunk);
+        } else if current.crc != chunk.crc {
+            return Err(self.damaged("chunk checksum mismatch"));
         }
 
-        if has_length && u64_at(&self.partial, 16) > MAX_BODY_BYTES {
+        match summary {
+            Some(summary) => self.groups.push(summary),
+            None => self.current = Some(current),
+        }
+        Ok(())
+    }
+
+    /// Consumes header bytes, and returns the header once it is complete and verified.
+    fn read_header(&mut self, bytes: &mut Bytes) -> Result<Option<BytesMut>, InvalidBackup> {
+        let has_length = self.fill(bytes, FILE_HEADER_BYTES);
+        let magic = &self.partial[..self.partial.len().min(MAGIC.len())];
+        if self.head.is_none() && !MAGIC.starts_with(magic) {
+            return Err(InvalidBackup::Foreign);
+        }
+        if self.head.is_some() && ![GROUP_MAGIC, CHUNK_MAGIC, MANIFEST_MAGIC].iter().any(|it| it.starts_with(magic)) {
+            return Err(self.damaged("a header is missing"));
+        }
+
+        let max_bytes = if magic == MANIFEST_MAGIC { MAX_MANIFEST_BYTES } else { MAX_BODY_BYTES };
+        if has_length && u64_at(&self.partial, 16) > max_bytes {
             return Err(self.damaged("a header is too large"));
         }
         if !has_length || !self.fill(bytes, FILE_HEADER_BYTES + u64_at(&self.partial, 16) as usize) {
@@ -262,14 +429,7 @@ impl BackupReader {
         }
 
         let header = self.partial.split();
-        if !is_sealed(&header) {
-            return Err(self.damaged("header checksum mismatch"));
-        }
-
-        let body = codec::decode(&header[FILE_HEADER_BYTES..])
-            .ok()
-            .filter(|_| u32_at(&header, 8) == u32::from(Format::FIRST.0));
-        body.map(Some).ok_or(InvalidBackup::Newer)
+        if is_sealed(&header) { Ok(Some(header)) } else { Err(self.damaged("header checksum mismatch")) }
     }
 
     /// Moves input into the partial header until it holds `length` bytes. Returns whether it reached that length.

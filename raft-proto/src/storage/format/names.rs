@@ -107,10 +107,3 @@ fn are_numbers(parts: &[&str]) -> bool {
 fn is_crc(part: &str) -> bool {
     part.len() == 8 && part.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
-
-/// Parses the last included index and the CRC from a file name, if the file is a snapshot of this group.
-pub fn snapshot_in(file: &FileName, group: GroupId) -> Option<(Index, u32)> {
-    let (index, rest) = file.0.strip_prefix(&format!("snapshot-{group}-"))?.split_once('-')?;
-    let (_term, crc) = rest.split_once('-').filter(|_| is_snapshot(file))?;
-    Some((index.parse().ok()?, u32::from_str_radix(crc, 16).ok()?))
-}

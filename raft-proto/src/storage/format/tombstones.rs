@@ -15,6 +15,11 @@ impl Tombstones {
         self.find(group).ok().map(|at| self.0[at].1)
     }
 
+    /// The deleted groups from `from` on, in order.
+    pub(crate) fn ids_from(&self, from: GroupId) -> impl Iterator<Item = GroupId> {
+        self.0[self.find(from).unwrap_or_else(|at| at)..].iter().map(|(group, _)| *group)
+    }
+
     /// Adds a group unless it is already present.
     pub(crate) fn insert(&mut self, group: GroupId, lineage: Lineage) {
         let Err(at) = self.find(group) else { return };

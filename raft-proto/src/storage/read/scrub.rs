@@ -93,15 +93,25 @@ impl Storage {
     /// turned out to be wrong. Reports [`StorageEvent::SnapshotDamaged`] if the snapshot is corrupt.
     pub fn check_snapshot(&mut self, group: GroupId) {
         if let Some(check) = self.begin_check(group)
-            && self.snapshots.suspected.insert(group)
+            && !self.is_checking_snapshot(group)
         {
-            self.work.submit(check.next_read(), Purpose::CheckSnapshot(check));
+            self.submit_check(check);
         }
+    }
+
+    /// Whether [`Storage::check_snapshot`] is still reading the group's snapshot.
+    pub(crate) fn is_checking_snapshot(&self, group: GroupId) -> bool {
+        self.snapshots.suspected.contains_key(&group)
+    }
+
+    fn submit_check(&mut self, check: SnapshotCheck) {
+        self.snapshots.suspected.insert(check.group, check.offset);
+        self.work.submit(check.next_read(), Purpose::CheckSnapshot(check));
     }
 
     pub(in crate::storage) fn complete_check(&mut self, check: SnapshotCheck, result: Result<Bytes, DiskError>) {
         match self.continue_check(check, result) {
-            Some(check) => self.work.submit(check.next_read(), Purpose::CheckSnapshot(check)),
+            Some(check) => self.submit_check(check),
             None => _ = self.snapshots.suspected.remove(&check.group),
         }
     }

@@ -42,8 +42,8 @@ pub(super) struct Snapshots {
     interrupted: BTreeMap<GroupId, (FileName, u64)>,
     /// Snapshots that are no longer used as the base of a [`Delta`], because a transfer based on them failed.
     failed_bases: BTreeMap<GroupId, SnapshotKey>,
-    /// The groups whose latest snapshot [`Storage::check_snapshot`] is reading.
-    pub(super) suspected: BTreeSet<GroupId>,
+    /// The groups whose latest snapshot [`Storage::check_snapshot`] is reading, and the bytes read so far.
+    pub(super) suspected: BTreeMap<GroupId, u64>,
     /// Each group's most recent snapshot that was found to be corrupt.
     pub(super) damaged: BTreeMap<GroupId, SnapshotKey>,
 }
@@ -206,6 +206,18 @@ impl Storage {
     pub fn received_bytes(&self, group: GroupId, meta: &SnapshotMeta) -> Option<u64> {
         let storing = self.snapshots.storing.get(&(group, SnapshotOrigin::Peer))?;
         (storing.announced.as_ref() == Some(meta)).then_some(storing.file_bytes)
+    }
+
+    /// The number of bytes that have been written or read for the group's unfinished snapshots, and for checking its
+    /// latest one. It grows for as long as that work makes progress.
+    pub(crate) fn snapshot_progress(&self, group: GroupId) -> u64 {
+        let storing = self.snapshots.storing.range((group, SnapshotOrigin::Host)..=(group, SnapshotOrigin::Peer));
+        let stored_bytes: u64 = storing.map(|(_, storing)| storing.written_bytes + storing.verified.offset).sum();
+        let checked_bytes = match self.damaged_snapshot(group) {
+            Some(_) => self.snapshot(group).map(|meta| meta.file_bytes),
+            None => self.snapshots.suspected.get(&group).copied(),
+        };
+        stored_bytes + checked_bytes.unwrap_or(0)
     }
 
     /// Discards the unfinished snapshot from this origin, if any, without reporting an event.

@@ -1,5 +1,5 @@
-//! Retains snapshots while backups read them. The file is kept even after a newer snapshot replaces it, but the log
-//! entries that follow it are not.
+//! Prepares snapshots for backups, and retains them while they are read. The file is kept even after a newer snapshot
+//! replaces it, but the log entries that follow it are not.
 
 use std::time::Duration;
 
@@ -19,29 +19,52 @@ const MAX_HELD: usize = 2;
 /// A snapshot that is being read, and the time when its retention expires.
 pub(super) type Held = (SnapshotMeta, Time);
 
+/// The CRC of a snapshot, and the offset and length to read.
+type Piece = (u32, u64, u32);
+
 impl Snapshots {
-    /// Retains the latest snapshot if it includes the entry at `through`.
-    pub(crate) fn hold(&mut self, cx: &mut Context<'_>, through: Index) -> Result<OperatorAnswer, NotApplied> {
+    /// Retains the latest snapshot if it includes the entry at `through`. Otherwise, works toward such a snapshot and
+    /// reports the progress.
+    pub(crate) fn hold(
+        &mut self,
+        cx: &mut Context<'_>,
+        through: Index,
+        is_disputed: bool,
+    ) -> Result<OperatorAnswer, NotApplied> {
         cx.check_open()?;
-        let latest = cx.log.storage.snapshot(cx.id()).cloned();
-        let latest = latest.filter(|meta| meta.position.index >= through && is_fit_to_send(cx));
-        let (meta, bootstrapped) = latest.zip(cx.common.active()).ok_or(NotApplied::Busy)?;
-        let answer = OperatorAnswer::Held { lineage: bootstrapped.lineage, bytes: meta.file_bytes, crc: meta.file_crc };
-        self.keep_for_backup(cx.now, meta);
-        Ok(answer)
+        let (id, bootstrapped) = (cx.id(), cx.common.active().ok_or(NotApplied::Stopped)?);
+        let (lineage, delivered) = (bootstrapped.lineage, bootstrapped.raft.delivered_index());
+
+        let is_suitable = |meta: &&SnapshotMeta| meta.position.index >= through && is_fit_to_send(cx);
+        match cx.log.storage.snapshot(id).filter(is_suitable).cloned() {
+            Some(_) if cx.log.storage.is_checking_snapshot(id) => {}
+            Some(meta) => {
+                let answer = OperatorAnswer::Held { lineage, bytes: meta.file_bytes, crc: meta.file_crc, is_disputed };
+                self.keep_for_backup(cx.now, meta);
+                return Ok(answer);
+            }
+            None => {
+                cx.stall_reason().map_or(Ok(()), Err)?;
+                self.take_for_backup(cx, delivered >= through)?;
+            }
+        }
+
+        // Applying entries counts as progress only until the state machine reaches the snapshot.
+        let index = cx.common.machine.applied.index.min(self.taking.index().unwrap_or(through));
+        Ok(OperatorAnswer::Preparing { index, bytes: cx.log.storage.snapshot_progress(id) })
     }
 
     /// Reads a chunk of the snapshot with this CRC. Returns false if no such snapshot is retained.
-    pub(crate) fn read_held(&mut self, cx: &mut Context<'_>, request_id: RequestId, (crc, offset): (u32, u64)) -> bool {
+    pub(crate) fn read_held(
+        &mut self,
+        cx: &mut Context<'_>,
+        request_id: RequestId,
+        (crc, offset, bytes): Piece,
+    ) -> bool {
         let held = self.held.iter().find(|(meta, _)| meta.file_crc == crc && offset < meta.file_bytes);
         let Some((meta, _)) = held.cloned() else { return false };
-        cx.log.read_snapshot(
-            ReadPurpose::Backup(request_id),
-            cx.common.id,
-            &meta,
-            offset,
-            OperatorRequest::PIECE_BYTES,
-        );
+        let length = (bytes as usize).min(OperatorRequest::PIECE_BYTES);
+        cx.log.read_snapshot(ReadPurpose::Backup(request_id), cx.common.id, &meta, offset, length);
         self.keep_for_backup(cx.now, meta);
         true
     }

@@ -49,6 +49,10 @@ pub(super) struct Taking {
     retry_at: Option<Time>,
     /// The position in the queue, while an automatic snapshot waits for a permit.
     ticket: Option<Ticket>,
+    /// Whether a backup is waiting for this snapshot.
+    is_for_backup: bool,
+    /// Why the snapshot that a backup was waiting for has failed, until the backup learns of it.
+    backup_failure: Option<String>,
 }
 
 /// A snapshot that the application is writing.
@@ -112,6 +116,18 @@ impl Snapshots {
         }
     }
 
+    /// Handles a backup's repeated request for a snapshot, which is started if `is_caught_up` and none is in progress.
+    pub(super) fn take_for_backup(&mut self, cx: &mut Context<'_>, is_caught_up: bool) -> Result<(), NotApplied> {
+        if let Some(message) = self.taking.backup_failure.take() {
+            return Err(NotApplied::Failed(format!("failed to take a snapshot: {message}")));
+        }
+        if is_caught_up {
+            self.start(cx, None);
+        }
+        self.taking.is_for_backup = self.taking.writing.is_some();
+        Ok(())
+    }
+
     /// Schedules a snapshot according to `snapshot_interval`, because the command at `index` is being delivered.
     pub(crate) fn command_delivered(&mut self, cx: &mut Context<'_>, index: Index) {
         let Some(interval) = cx.settings.snapshot_interval else { return };
@@ -165,7 +181,7 @@ impl Snapshots {
     }
 
     /// Starts a snapshot of everything delivered to the state machine so far. Returns false if the snapshot would not
-    /// contain anything new, or cannot start yet. `urgency` is `None` if the application requested the snapshot.
+    /// contain anything new, or cannot start yet. `urgency` is `None` if the snapshot was requested.
     fn start(&mut self, cx: &mut Context<'_>, urgency: Option<Urgency>) -> bool {
         if cx.settings.is_witness {
             return self.request(cx);
@@ -241,6 +257,7 @@ impl Snapshots {
     ) {
         let Some(writing) = self.taking.writing.take() else { return };
         assert_eq!(writing.index, meta.position.index, "the stored snapshot must be the one that was taken");
+        (self.taking.is_for_backup, self.taking.backup_failure) = (false, None);
 
         // If a newer snapshot from the leader was installed in the meantime, this one no longer covers anything in the
         // log.
@@ -306,6 +323,11 @@ impl Taking {
         self.is_in_progress() && self.writing.is_none_or(|writing| writing.index <= applied)
     }
 
+    /// The last entry of the snapshot that is being written.
+    pub(super) fn index(&self) -> Option<Index> {
+        self.writing.map(|writing| writing.index)
+    }
+
     /// When a failed snapshot may be retried, or [`Time::NEVER`] if none failed.
     pub(super) fn retry_at(&self) -> Time {
         self.retry_at.unwrap_or(Time::NEVER)
@@ -344,6 +366,9 @@ impl Taking {
             cx.execute(Work::ReleaseSnapshot);
         }
         self.retry_at = Some(cx.now + RETRY_AFTER);
+        if std::mem::take(&mut self.is_for_backup) {
+            self.backup_failure = Some(message.clone());
+        }
         cx.refuse(self.take_waiting(), NotApplied::Failed(message.clone()));
         cx.warn(format_args!("failed to take a snapshot: {message}"));
     }

@@ -61,7 +61,7 @@ fn a_crash_never_keeps_a_bootstrap_entry_without_its_lineage() {
     let mut interrupted = 0;
     for others in 0..150 {
         let mut disk = Disk::default();
-        let mut log = Log::new(Storage::open(options.clone(), &mut disk, [5; 32]).unwrap().0);
+        let mut log = Log::new(Storage::open(options.clone(), &mut disk, [5; 32]).unwrap().0, Default::default());
         perform_disk_work(&mut log, &mut disk);
 
         // Records of other groups nearly fill the first write.

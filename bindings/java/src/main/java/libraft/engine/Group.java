@@ -119,8 +119,8 @@ public class Group {
 
     /**
      * Writes a backup of the group to a new file, like {@code raftctl backup}, on a dedicated thread. The backup
-     * includes every command acknowledged before the call. The timeout applies only to catching up with the leader;
-     * writing the file has no time limit.
+     * includes every command acknowledged before the call. The timeout limits catching up with the leader, and how long
+     * the snapshot may go without progress; writing the file has no time limit.
      */
     public CompletableFuture<Void> backup(Path file, Duration timeout) {
         byte[] path = Native.text(file.toAbsolutePath().toString());

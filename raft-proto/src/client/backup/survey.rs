@@ -1,0 +1,214 @@
+//! Determines which groups exist, from the data directories of the given servers and of the members that they list.
+//!
+//! No server has a list of all groups, so the result is the union of what the responding servers have. A group with a
+//! committed entry is on a majority of its voters. The union is therefore trusted only if the other servers are too few
+//! to be such a majority, judging by the size of the known groups. One member may always be down.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::fetch::{Fetch, Source};
+use super::{Answers, IncompleteBackup, Plan, Query, describe};
+use crate::client::{Inventory, OperatorAnswer, OperatorRequest, Stored, StoredLog};
+use crate::storage::AbsentGroups;
+use crate::types::{FIRST_INDEX, GroupId, Identity, Lineage, Member, MemberRole, ServerId, TERMS_PER_AGE};
+
+/// A server that has listed its groups.
+#[derive(Debug)]
+pub(super) struct Server {
+    pub(super) address: String,
+    pub(super) id: ServerId,
+    identity: Identity,
+    is_witness: bool,
+    /// How often the server has failed to provide a group.
+    pub(super) failures: u64,
+}
+
+/// What the servers have of one group.
+#[derive(Debug, Default)]
+struct Found {
+    /// The logs, each with the index of its server.
+    logs: Vec<(usize, StoredLog)>,
+    tombstones: Vec<Lineage>,
+    is_omitted: bool,
+}
+
+impl Found {
+    /// The logs of the lineages that have not been deleted.
+    fn live_logs(&self) -> impl Iterator<Item = &(usize, StoredLog)> {
+        self.logs.iter().filter(|(_, log)| !self.tombstones.contains(&log.lineage))
+    }
+
+    /// The most up-to-date log, which has the best knowledge of the members.
+    fn latest(&self) -> Option<&StoredLog> {
+        self.live_logs().map(|(_, log)| log).max_by_key(|log| log.last)
+    }
+}
+
+fn voters(log: &StoredLog) -> impl Iterator<Item = &Member> {
+    log.members.iter().filter(|member| member.role == MemberRole::Voter)
+}
+
+/// Appends the addresses that are not in the list yet.
+fn extend<'a>(list: &mut Vec<String>, addresses: impl IntoIterator<Item = &'a String>) {
+    for address in addresses {
+        if !list.contains(address) {
+            list.push(address.clone());
+        }
+    }
+}
+
+/// The servers and their groups.
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    /// The addresses to ask. The first `asked` of them are done.
+    addresses: Vec<String>,
+    asked: usize,
+    /// The pages that the current server has sent so far, combined into one.
+    incomplete: Option<Inventory>,
+    pub(super) servers: Vec<Server>,
+    /// The addresses that did not respond, each with the reason.
+    silent: Vec<(String, String)>,
+    groups: BTreeMap<GroupId, Found>,
+}
+
+impl Survey {
+    pub(super) fn new(addresses: &[String]) -> Self {
+        let mut survey = Self::default();
+        extend(&mut survey.addresses, addresses);
+        survey
+    }
+
+    /// Returns the next query, or `None` if all servers have been asked.
+    pub(super) fn query(&mut self, plan: &Plan) -> Option<Query> {
+        if self.asked == self.addresses.len() && plan.finds_members {
+            let missing = self.missing_members();
+            extend(&mut self.addresses, &missing);
+        }
+
+        let from = self.incomplete.as_ref().and_then(|pages| pages.next).unwrap_or(GroupId(0));
+        Some(Query {
+            address: self.addresses.get(self.asked)?.clone(),
+            server: self.incomplete.as_ref().map(|pages| pages.server),
+            group: GroupId(0),
+            requests: vec![OperatorRequest::Inventory { from }],
+            timeout: plan.timeout,
+        })
+    }
+
+    /// Handles the result of [`Survey::query`].
+    pub(super) fn answered(&mut self, answers: Answers) {
+        let (address, earlier) = (self.addresses[self.asked].clone(), self.incomplete.take());
+        let from = earlier.as_ref().and_then(|pages| pages.next);
+        let page = answers.and_then(|mut answers| match answers.pop() {
+            Some(OperatorAnswer::Inventory(page)) if page.next.is_none() || page.next > from => Ok(page),
+            other => Err(describe(other)),
+        });
+
+        match page {
+            Ok(mut page) => {
+                let mut groups = earlier.map(|pages| pages.groups).unwrap_or_default();
+                groups.append(&mut page.groups);
+                if page.next.is_some() {
+                    self.incomplete = Some(Inventory { groups, ..page });
+                    return;
+                }
+                self.add(address, Inventory { groups, ..page });
+            }
+            Err(reason) => self.silent.push((address, reason)),
+        }
+        self.asked += 1;
+    }
+
+    fn add(&mut self, address: String, Inventory { server: id, identity, is_witness, groups, .. }: Inventory) {
+        for (group, stored) in groups {
+            let found = self.groups.entry(group).or_default();
+            match stored {
+                Stored::Nothing => {}
+                Stored::Omitted => found.is_omitted = true,
+                Stored::Deleted(lineage) => found.tombstones.push(lineage),
+                Stored::Log(log) => found.logs.push((self.servers.len(), log)),
+            }
+        }
+        self.servers.push(Server { address, id, identity, is_witness, failures: 0 });
+    }
+
+    /// Describes the servers that did not respond.
+    pub(super) fn reasons(&self) -> Vec<String> {
+        self.silent.iter().map(|(address, reason)| format!("{address}: {reason}")).collect()
+    }
+
+    /// Returns the groups to copy, and the groups that the backup will not contain.
+    pub(super) fn conclude(&self, plan: &Plan) -> Result<(VecDeque<Fetch>, AbsentGroups), IncompleteBackup> {
+        let is_unknown = |group: &&GroupId| !self.groups.contains_key(group);
+        let unknown = plan.groups.iter().find(is_unknown);
+        let may_miss_groups = if plan.groups.is_empty() { self.may_hide_groups(plan) } else { unknown.is_some() };
+        if self.servers.is_empty() || may_miss_groups && !self.silent.is_empty() {
+            return Err(IncompleteBackup::Unreachable { reasons: self.reasons() });
+        }
+        if let Some(&group) = unknown {
+            return Err(IncompleteBackup::UnknownGroup(group));
+        }
+
+        let (mut fetches, mut absent) = (VecDeque::new(), AbsentGroups::default());
+        for (&group, found) in &self.groups {
+            let is_selected = (plan.groups.is_empty() || plan.groups.contains(&group)) && !plan.except.contains(&group);
+            match (found.latest().filter(|log| self.may_have_data(log)), found.tombstones.first()) {
+                (Some(latest), _) if is_selected => fetches.push_back(Fetch::new(group, self.sources(found, latest))),
+                (Some(_), _) => absent.omitted.push(group),
+                (None, Some(&lineage)) => absent.deleted.push((group, lineage)),
+                (None, None) if found.is_omitted => absent.omitted.push(group),
+                (None, None) => {}
+            }
+        }
+
+        absent.unchecked = self.missing_members();
+        extend(&mut absent.unchecked, self.silent.iter().map(|(address, _)| address));
+        Ok((fetches, absent))
+    }
+
+    /// Whether a member has not responded, and no other server has taken over its address.
+    fn is_missing(&self, member: &Member) -> bool {
+        !self.servers.iter().any(|server| server.identity == member.identity || server.address == member.address)
+    }
+
+    /// The addresses of the missing members of all groups.
+    fn missing_members(&self) -> Vec<String> {
+        let members = self.groups.values().filter_map(Found::latest).flat_map(|log| &log.members);
+        let mut addresses = Vec::new();
+        extend(&mut addresses, members.filter(|member| self.is_missing(member)).map(|member| &member.address));
+        addresses
+    }
+
+    /// Whether the servers that did not respond could be a majority of a group that the others do not have.
+    fn may_hide_groups(&self, plan: &Plan) -> bool {
+        let selected = self.groups.iter().filter(|(group, _)| !plan.except.contains(group));
+        let logs = Vec::from_iter(selected.filter_map(|(_, found)| found.latest()));
+        let minority = logs.iter().map(|log| voters(log).count() / 2).min().unwrap_or(0);
+
+        let mut missing_voters = Vec::new();
+        let missing = logs.iter().flat_map(|log| voters(log)).filter(|voter| self.is_missing(voter));
+        extend(&mut missing_voters, missing.map(|voter| &voter.address));
+
+        // A given address that no group lists is either another name for a missing member, or an unknown server.
+        let missing_members = self.missing_members();
+        let is_other = |address: &String| missing_voters.contains(address) || !missing_members.contains(address);
+        let silent = self.silent.iter().filter(|(address, _)| plan.addresses.contains(address) && is_other(address));
+
+        missing_voters.len() > minority.max(1) || silent.count() > minority.max(missing_voters.len())
+    }
+
+    /// Whether a group may have committed anything. If the most up-to-date log ends with the bootstrap entry, that
+    /// would have required a majority of voters whose directories have not been seen.
+    fn may_have_data(&self, latest: &StoredLog) -> bool {
+        let is_unseen = |voter: &&Member| !self.servers.iter().any(|server| server.identity == voter.identity);
+        latest.last.index > FIRST_INDEX || voters(latest).filter(is_unseen).count() > voters(latest).count() / 2
+    }
+
+    /// The servers that may provide a group. Those that a recovery or a restore has left behind are not among them.
+    fn sources(&self, found: &Found, latest: &StoredLog) -> Vec<Source> {
+        let age = |log: &StoredLog| log.last.term / TERMS_PER_AGE;
+        let is_current = |log: &StoredLog| log.lineage == latest.lineage || age(log) == age(latest);
+        let logs = found.live_logs().filter(|(server, log)| is_current(log) && !self.servers[*server].is_witness);
+        logs.map(|(server, log)| Source::new(*server, log)).collect()
+    }
+}
