@@ -3,6 +3,7 @@
 //!
 //! A checker may tolerate a deviation only through an exemption listed in `crate::exemptions`.
 
+pub(crate) mod backups;
 pub(crate) mod convergence;
 pub(crate) mod exactly_once;
 pub(crate) mod health;

@@ -72,7 +72,8 @@ impl World {
             }
             Effect::Started { group, result } => return stops::started(self, server, group, result),
             Effect::Ended { group, is_deleted, .. } => return self.group_ended(server, group_at(group), is_deleted),
-            Effect::Ask { .. } | Effect::Operated { .. } => unreachable!("operators never connect to a simulated server"),
+            Effect::Ask { .. } => unreachable!("operators never connect to a simulated server"),
+            Effect::Operated { call, answer } => self.notify(server, &Notice::Operated { call, answer: &answer }),
             Effect::HostEvent(host_event) => return self.host_event(server, host_event),
         }
         Ok(())

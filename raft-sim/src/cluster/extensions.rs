@@ -13,6 +13,7 @@ use std::ops::{Index, IndexMut, Range};
 
 use bytes::Bytes;
 use raft_proto::apply::{Batch, Command, Completion, Executor, Task, TaskResult};
+use raft_proto::client::OperatorAnswer;
 use raft_proto::endpoint::{ConnectionId, HostEvent, LocalServer, OpenError, Outcome, Report, Settings};
 use raft_proto::types::{Divergence, Entry, FileName, GroupId, Message, Revision, SessionKey, VersionRange, WallTime};
 
@@ -101,6 +102,8 @@ pub(crate) enum Notice<'a> {
     FrameSent { connection: ConnectionId, bytes: &'a Bytes, is_raft: bool },
     /// The server sent data to a client, or closed the connection if `bytes` is `None`.
     SentToClient { connection: ConnectionId, bytes: Option<&'a Bytes> },
+    /// The server responded to an operator request.
+    Operated { call: u64, answer: &'a OperatorAnswer },
     /// The effects of an iteration have been executed.
     IterationEnded,
     /// The process exited. A power failure is silent.

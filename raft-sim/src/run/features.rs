@@ -121,6 +121,8 @@ features! {
     SlowMinority = "slow-minority", 33;
     /// After the run, the loss of all directories, and new groups for the same clients.
     NewGroups = "new-groups", 12;
+    /// Backups during faults and after convergence, each of which is restored.
+    Backups = "backups", 33;
 }
 
 /// The features that cannot be combined. A seed that picks both keeps the one that comes first in [`Feature::ALL`].

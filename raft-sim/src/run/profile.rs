@@ -290,6 +290,7 @@ impl Profile {
             Feature::Limits => attacks.changed_limits = true,
             // With the highest floor, the new groups reuse the revisions of the old ones.
             Feature::NewGroups => settings.revision_floor = if rng.u8(..3) == 0 { MAX_REVISION_FLOOR } else { 0 },
+            Feature::Backups => {}
         }
     }
 

@@ -24,6 +24,7 @@ use crate::run::features::Feature;
 use crate::run::options::Options;
 use crate::scenarios::administration::Administration;
 use crate::scenarios::ailing_member::AilingMember;
+use crate::scenarios::backups::{Backups, FinalBackup};
 use crate::scenarios::digests::Digests;
 use crate::scenarios::exhaustion::Exhaustion;
 use crate::scenarios::full_voter::FullVoter;
@@ -40,7 +41,7 @@ use crate::scenarios::slow_minority::SlowMinority;
 use crate::scenarios::stall::Stall;
 use crate::scenarios::upgrades::{PROGRAMS, Programs};
 use crate::scenarios::volumes::Volumes;
-use crate::scenarios::{administration, digests, operators, quorum, upgrades, volumes};
+use crate::scenarios::{administration, backups, digests, operators, quorum, upgrades, volumes};
 
 /// Creates the world for a seed and schedules its first events. The trace keeps its last `keep` records.
 pub(crate) fn world_of(options: &Options, keep: usize) -> World {
@@ -71,6 +72,9 @@ pub(crate) fn world_of(options: &Options, keep: usize) -> World {
     extensions.add(Lineages::default());
     extensions.add(WallTimes::default());
     extensions.add(ReportedHealth);
+    if profile.features.has(Feature::Backups) {
+        extensions.add(Backups::new(stream(Feature::Backups)));
+    }
     extensions.add(Liveness::new(vec![
         Box::new(FullVoter::default()),
         Box::new(Misuse),
@@ -83,6 +87,7 @@ pub(crate) fn world_of(options: &Options, keep: usize) -> World {
         Box::new(SlowLinks::default()),
         Box::new(ChangedLimits::new(stream(Feature::Limits))),
         Box::new(Exhaustion::default()),
+        Box::new(FinalBackup::default()),
         // This one is last because it is never healed.
         Box::new(SlowMinority::new(stream(Feature::SlowMinority))),
     ]));
@@ -132,6 +137,7 @@ fn schedule_actions(world: &mut World) {
         (extensions.get(PROGRAMS).map(|programs| programs.interval), Scheduled::action(upgrades::change_program)),
         (profile.corrupt_at, Scheduled::fault(digests::corrupt)),
         (profile.rots.then_some(damage::INTERVAL), Scheduled::action(damage::rot)),
+        (after(profile.features.has(Feature::Backups), 700), Scheduled::fault(backups::begin_at_random)),
         (Some(profile.faults_end), Scheduled::action(liveness::end_faults)),
     ] {
         if let Some(at) = at {

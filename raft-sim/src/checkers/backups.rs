@@ -1,0 +1,145 @@
+//! Checks a successful backup against what had happened when it began. Then restores it with the production logic, and
+//! checks what a server makes of the restored directory.
+
+use std::error::Error;
+
+use bytes::Bytes;
+use raft_proto::apply::Work;
+use raft_proto::endpoint::{
+    BackupGroup, BackupReader, BackupReport, Effect, Endpoint, Event, MemberSpec, Restore, RestoreRequest, Settings,
+    SnapshotReader, StartMode,
+};
+use raft_proto::memory_disk::Disk;
+use raft_proto::types::{
+    FileName, Format, GroupId, Identity, Revision, SnapshotSection, Time, Version, VersionRange, WallTime,
+};
+
+use crate::checkers::violation::Violation;
+use crate::cluster::host::State;
+use crate::cluster::{Checked, World, group_at, group_id};
+
+const ADDRESS: &str = "restored:1";
+
+/// What a backup must contain.
+pub(crate) struct Expected {
+    /// For each group, the last acknowledged command, and the directories that had the group.
+    groups: Vec<(Revision, Vec<Identity>)>,
+    /// The groups that the operator has omitted.
+    except: Vec<usize>,
+    /// The directories that have listed their groups.
+    pub(crate) responded: Vec<Identity>,
+}
+
+impl Expected {
+    /// Records the state of the world as a backup begins.
+    pub(crate) fn new(world: &World, except: Vec<usize>) -> Self {
+        let holders = |group: usize| {
+            let servers = (0..world.profile.servers).filter(|&it| world.invariants[group].has_bootstrap_entry(it));
+            servers.filter_map(|server| world.servers[server].identity).collect()
+        };
+        let groups = (0..world.profile.groups).map(|group| (world.history.acknowledged(group), holders(group)));
+        Self { groups: groups.collect(), except, responded: Vec::new() }
+    }
+
+    /// Checks a backup whose bytes are `output`.
+    pub(crate) fn check(&self, world: &mut World, report: &BackupReport, output: &[u8]) -> Checked {
+        (0..self.groups.len()).try_for_each(|group| self.check_group(world, report, group))?;
+
+        world.coverage.backups_restored += 1;
+        world.coverage.backups_with_omissions += u64::from(!report.omitted.is_empty());
+        world.coverage.backups_with_deletions += u64::from(!report.deleted.is_empty());
+        let checked = restore(report, output).and_then(|mut disk| check_restored(world, report, &mut disk));
+        checked.map_err(|error| Violation::new("a restore reproduces the backup", error.to_string()))
+    }
+
+    fn check_group(&self, world: &World, report: &BackupReport, group: usize) -> Checked {
+        let (id, (acknowledged, holders)) = (group_id(group), &self.groups[group]);
+        let is_deleted = report.deleted.iter().any(|(deleted, _)| *deleted == id);
+        // The backup cannot know of a group that exists only on servers that it reports as unchecked.
+        let is_hidden = !report.unchecked.is_empty() && !holders.iter().any(|holder| self.responded.contains(holder));
+
+        let rule = match report.groups.iter().find(|it| it.group == id) {
+            Some(included) if included.revision >= *acknowledged => return Ok(()),
+            Some(_) => "a backup contains everything that was acknowledged before it began",
+            None if is_deleted && world.invariants[group].members_at_deletion().is_some() => return Ok(()),
+            None if is_deleted => "only a committed entry deletes a group",
+            None if report.omitted.contains(&id) && self.except.contains(&group) => return Ok(()),
+            None if *acknowledged == 0 || is_hidden => return Ok(()),
+            None => "a backup does not leave out a group that has data",
+        };
+        Err(Violation::new(rule, format!("group {group} had acknowledged {acknowledged}: {report:?}")))
+    }
+}
+
+/// Restores a backup onto a new disk, which then loses everything that was not synced.
+fn restore(report: &BackupReport, output: &[u8]) -> Result<Disk, Box<dyn Error>> {
+    let mut reader = BackupReader::default();
+    let parts = reader.push(Bytes::copy_from_slice(output))?;
+    if reader.finish()? != *report {
+        return Err("the output does not match the report".into());
+    }
+
+    let me = World::me(crate::network::MAX_SERVERS);
+    let request = RestoreRequest {
+        cluster: me.cluster,
+        server: me.id,
+        newest_format: Format::TRIAL,
+        name: None,
+        address: Some(ADDRESS.into()),
+        metadata: None,
+        options: Default::default(),
+        clock: WallTime::default(),
+    };
+    let mut disk = Disk::default();
+    let mut perform = |_, work| disk.perform(work);
+    let mut restore = Restore::open(&mut Disk::default(), &mut perform, request, [1; 32])?;
+    parts.into_iter().try_for_each(|part| restore.push(part))?;
+    restore.finish(report)?;
+
+    disk.power_cut(&mut crate::random::Rng::with_seed(0));
+    Ok(disk)
+}
+
+/// Opens a server on a restored directory, and starts every group that the backup lists as an application would.
+fn check_restored(world: &World, report: &BackupReport, disk: &mut Disk) -> Result<(), Box<dyn Error>> {
+    let me = World::me(crate::network::MAX_SERVERS);
+    let mut settings = Settings::default();
+    settings.newest_format = Format::TRIAL;
+    let mode = StartMode::Bootstrap { members: vec![MemberSpec::new(me.id, ADDRESS)], settings: Default::default() };
+    let mut endpoint = Endpoint::open(settings, me, disk, [2; 32])?;
+    let mut start = |group| {
+        let versions = VersionRange { oldest: 0, newest: Version::MAX };
+        endpoint.handle(Time(0), Event::StartGroup { group, mode: mode.clone(), applied: 0, versions });
+        endpoint.take_effects()
+    };
+
+    for &group in report.omitted.iter().chain(report.deleted.iter().map(|(group, _)| group)) {
+        if start(group).contains(&Effect::Started { group, result: Ok(()) }) {
+            return Err(format!("group {group} is not in the backup, but starts empty").into());
+        }
+    }
+
+    for &BackupGroup { group, position, .. } in &report.groups {
+        let effects = start(group);
+        let file = effects.iter().find_map(|effect| match effect {
+            Effect::Execute { work: Work::Restore { file, with_host: true, .. }, .. } => Some(file),
+            _ => None,
+        });
+        let state =
+            read_state(disk, group, file.ok_or_else(|| format!("group {group} is not restored: {effects:?}"))?)?;
+
+        // A replica whose state the simulator has corrupted provides that state until a check finds it.
+        let is_correct = world.invariants[group_at(group)].known_state(position.index) == Some(state.digest());
+        if state.applied != position.index || !is_correct && !world.states[group_at(group)].is_corrupted {
+            return Err(format!("group {group} does not have the state at index {}", position.index).into());
+        }
+    }
+    Ok(())
+}
+
+fn read_state(disk: &Disk, group: GroupId, file: &FileName) -> Result<State, Box<dyn Error>> {
+    let content = disk.content(file).ok_or("the snapshot file is missing")?;
+    let blocks = SnapshotReader::new(group).push(Bytes::copy_from_slice(content))?;
+    let of_host = blocks.into_iter().filter(|(section, _)| *section == SnapshotSection::Host);
+    Ok(State::from_bytes(&Vec::from_iter(of_host.flat_map(|(_, block)| block))).ok_or("the state cannot be decoded")?)
+}
