@@ -573,6 +573,7 @@ impl Endpoint {
         let has_limit_changed =
             std::mem::replace(&mut shared.settings, settings).version_limit != shared.settings.version_limit;
         self.close_revoked_clients(now);
+        self.bootstrap_allowed_groups(now);
         self.for_each_group(now, |_, cx| {
             cx.common.run(|raft| raft.set_options(now, cx.settings.raft_options()));
             if has_limit_changed {

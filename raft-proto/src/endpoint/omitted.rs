@@ -53,6 +53,12 @@ impl Endpoint {
         check_bootstrap(&self.shared.log, &self.shared.settings, id)
     }
 
+    /// Resumes the bootstraps that were waiting for the `start_empty_groups` setting.
+    pub(super) fn bootstrap_allowed_groups(&mut self, now: Time) {
+        let ids = self.shared.settings.start_empty_groups.clone();
+        self.for_each(now, &ids, |group, cx| group.bootstrap.bootstrap_if_ready(cx));
+    }
+
     /// Reports this server's marks on a new connection, even an accepted one, because a joining server is not dialed
     /// until it is added.
     pub(super) fn report_omitted(&mut self, connection: ConnectionId) {

@@ -394,15 +394,17 @@ fn servers_that_join_a_restored_server_do_not_bootstrap_an_omitted_group() {
     }
 
     cluster.kill(1);
-    for (allowed, has_leader) in [(vec![], false), (vec![SECOND], true)] {
-        for id in [2, 3] {
-            cluster.reopen(id, allowed.clone());
-            cluster.try_start(id, SECOND, bootstrap([2, 3]));
-            cluster.request_in(SECOND, id, Request::Stop);
-            assert_eq!(cluster.try_start(id, SECOND, bootstrap([2, 3])), None);
-        }
-        assert_eq!(cluster.leader_of(SECOND).is_some(), has_leader);
-        let obstacle = cluster.endpoint(2).group_status(SECOND).unwrap().not_bootstrapped;
-        assert_eq!(obstacle.is_some_and(|text| text.contains("omitted group 8")), !has_leader);
+    for id in [2, 3] {
+        cluster.reopen(id, Vec::new());
+        cluster.try_start(id, SECOND, bootstrap([2, 3]));
+        cluster.request_in(SECOND, id, Request::Stop);
+        assert_eq!(cluster.try_start(id, SECOND, bootstrap([2, 3])), None);
     }
+    let obstacle = cluster.endpoint(2).group_status(SECOND).unwrap().not_bootstrapped;
+    assert!(obstacle.is_some_and(|text| text.contains("omitted group 8")));
+
+    let settings = Settings { start_empty_groups: vec![SECOND], ..default_settings() };
+    cluster.handle(2, Event::Configure(settings.into()));
+    cluster.advance(1_500);
+    assert!(cluster.leader_of(SECOND).is_some());
 }
