@@ -32,8 +32,9 @@ OUT = HERE / "out"
 
 RUN_MS = 2000
 FIRST_MS = 10_000
-# Log files are prefilled when they are created, and recycled later. After this many bytes, all of them are recycled.
-USED_LOG_BYTES = 1 << 30
+# Log files are prefilled when they are created, and recycled once the history is full. After this many bytes, all of
+# them are recycled.
+USED_LOG_BYTES = 2 << 30
 # A comparison of two builds starts new servers after this many rounds. Small differences require many rounds.
 ROUNDS_OF_SERVERS = 4
 ROUNDS = 5

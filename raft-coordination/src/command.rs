@@ -88,6 +88,12 @@ impl Command {
 /// change within a version.
 pub(crate) const VERSION: raft_engine::Version = 0;
 
+/// Describes a command from the log of a coordination group, or returns `None` if the bytes are not such a command. The
+/// text is meant for people, and its form may change.
+pub fn describe_command(bytes: &[u8]) -> Option<String> {
+    read::<Command>(bytes).ok().map(|command| format!("{command:?}"))
+}
+
 /// Decodes a command or request from untrusted client input.
 pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     if bytes.len() > MAX_BYTES {

@@ -70,6 +70,7 @@ mod simulation;
 mod tests;
 
 pub use client::Kv;
+pub use command::describe_command;
 pub use error::Error;
 pub use keys::{Item, KvResponse, Op};
 pub use lease_options::LeaseOptions;

@@ -286,15 +286,19 @@ pub mod service {
     pub use raft_proto::types::truncated;
 }
 
-/// Inspecting the data directory of a stopped server, and recovering a group from quorum loss.
+/// Inspecting a data directory, reading its log, and recovering a group from quorum loss or to an earlier point.
 ///
 /// Before a recovery, read [`RECOVERY_WARNING`](offline::RECOVERY_WARNING) and `docs/operating/disaster-recovery.md` in
 /// the repository.
 pub mod offline {
     #[doc(inline)]
+    pub use crate::api::history::{Log, data_before_recovery_name, read_log, recover_before};
+    #[doc(inline)]
     pub use crate::api::offline::{OfflineError, RECOVERY_WARNING, inspect, original_data_name, recover_quorum};
     #[doc(inline)]
-    pub use raft_proto::endpoint::{DirectoryReport, GroupReport, Recovered, RecoveryRefusal};
+    pub use raft_proto::endpoint::{
+        DirectoryReport, GroupReport, LogRecord, LogRecordKind, Recovered, RecoveryRefusal,
+    };
     #[doc(inline)]
     pub use raft_proto::types::{QuorumRecovery, RecoveryOptions, ResourceShortage};
 }

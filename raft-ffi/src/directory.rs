@@ -195,15 +195,21 @@ impl From<OfflineError> for Failure {
             OfflineError::Directory(error) => error.into(),
             OfflineError::Refused { refusal, .. } => Self::new(
                 match refusal {
-                    RecoveryRefusal::Directory(_) | RecoveryRefusal::Unreadable { .. } => RAFT_ERR_STORAGE,
+                    RecoveryRefusal::Directory(_)
+                    | RecoveryRefusal::Unreadable { .. }
+                    | RecoveryRefusal::NoHistory { .. } => RAFT_ERR_STORAGE,
                     RecoveryRefusal::Lacking { what: ResourceShortage::Space, .. } => RAFT_ERR_DISK_FULL,
-                    RecoveryRefusal::Log(_) | RecoveryRefusal::Lacking { .. } => RAFT_ERR_IO,
+                    RecoveryRefusal::Log(_) | RecoveryRefusal::Lacking { .. } | RecoveryRefusal::Interrupted { .. } => {
+                        RAFT_ERR_IO
+                    }
                     RecoveryRefusal::NoServer
                     | RecoveryRefusal::NoGroup { .. }
                     | RecoveryRefusal::OtherPosition { .. }
                     | RecoveryRefusal::Witness
                     | RecoveryRefusal::NotMember { .. }
                     | RecoveryRefusal::OnlyVoter { .. }
+                    | RecoveryRefusal::NotInHistory { .. }
+                    | RecoveryRefusal::Unfinished { .. }
                     | RecoveryRefusal::HighFloor
                     | RecoveryRefusal::NoTerm { .. } => RAFT_ERR_INVALID_STATE,
                     _ => unreachable!("Clippy checks that every variant is handled"),

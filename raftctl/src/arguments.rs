@@ -2,11 +2,11 @@
 
 use std::ffi::OsString;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
-use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use raft_engine::Position;
 
 const AFTER_HELP: &str = "\
@@ -178,9 +178,15 @@ pub(crate) enum Command {
         #[arg(required = true, value_name = "DIRECTORY")]
         directories: Vec<PathBuf>,
     },
-    /// Make a stopped server the only member of a group that has permanently lost its quorum. Data may be lost
+    /// Print the commands of --group that a data directory contains, as far back as its history reaches
     ///
-    /// Requires --cluster and --group. `raftctl inspect` prints the complete command.
+    /// The directory is not modified, and its server may be running. The output contains user data.
+    Log(LogOptions),
+    /// Make a stopped server the only member of a group, after a permanent quorum loss or to undo a mistake. Data may be
+    /// lost
+    ///
+    /// After a quorum loss, `raftctl inspect` prints the complete command. To undo a mistake, find its revision with
+    /// `raftctl log` and use --before. See docs/operating/point-in-time-recovery.md.
     Recover(Recovery),
     /// Run a witness: a third voter for two servers. It needs no state machine and stores commands only during an
     /// outage
@@ -473,11 +479,17 @@ pub(crate) struct Recovery {
     /// The data directory of the remaining server with the most recent log
     pub(crate) directory: PathBuf,
     /// ID of that server
-    #[arg(long)]
-    pub(crate) id: u64,
+    #[arg(long, required_unless_present = "before")]
+    pub(crate) id: Option<u64>,
     /// The group's last entry in that directory, as shown by `raftctl inspect`
-    #[arg(long, value_name = "TERM:INDEX", value_parser = position)]
-    pub(crate) last: Position,
+    #[arg(long, value_name = "TERM:INDEX", value_parser = position, required_unless_present = "before")]
+    pub(crate) last: Option<Position>,
+    /// Discard the command with this revision and everything after it. Saves a copy of the data first
+    #[arg(long, value_name = "REVISION", conflicts_with = "last")]
+    pub(crate) before: Option<u64>,
+    /// How to show the commands that --before would discard
+    #[arg(long, value_name = "FORMAT", default_value = "bytes", requires = "before")]
+    pub(crate) decode: Decoding,
     /// Issue only revisions and fencing tokens above this value, even if the clock is behind it
     #[arg(long, value_name = "REVISION", default_value_t = 0)]
     pub(crate) revision_floor: u64,
@@ -491,6 +503,46 @@ pub(crate) struct Recovery {
     /// Confirm the recovery. Without this flag, the command only explains the risks
     #[arg(long = "i-accept-that-data-may-be-lost")]
     pub(crate) is_accepted: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct LogOptions {
+    /// Data directory; run this command as its owner
+    pub(crate) directory: PathBuf,
+    /// Show only this revision and later ones
+    #[arg(long, value_name = "REVISION")]
+    pub(crate) from: Option<u64>,
+    /// Show only this revision and earlier ones
+    #[arg(long, value_name = "REVISION")]
+    pub(crate) to: Option<u64>,
+    /// Show only commands at or after this time, such as 2030-01-31T17:00:00Z, or 2h for two hours ago
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    pub(crate) since: Option<SystemTime>,
+    /// Show only commands before this time
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    pub(crate) until: Option<SystemTime>,
+    /// Show only this many of the matching commands, from the end
+    #[arg(long, value_name = "COUNT")]
+    pub(crate) last: Option<usize>,
+    /// How to show the commands
+    #[arg(long, value_name = "FORMAT", default_value = "bytes")]
+    pub(crate) decode: Decoding,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub(crate) enum Decoding {
+    /// As text, with other bytes escaped
+    Bytes,
+    /// As calls to a replicated Python object
+    Python,
+    /// As requests to a coordination group
+    Coordination,
+}
+
+fn time(text: &str) -> Result<SystemTime, &'static str> {
+    let ago = period(text).ok().and_then(|period| SystemTime::now().checked_sub(period));
+    ago.or_else(|| humantime::parse_rfc3339_weak(text).ok())
+        .ok_or("expected a time in UTC, such as 2030-01-31T17:00:00Z, or a period before now, such as 2h or 30m")
 }
 
 fn seconds(text: &str) -> Result<Duration, &'static str> {

@@ -7,15 +7,24 @@ use std::time::{Duration, SystemTime};
 use raft_engine::offline::{
     self, DirectoryReport, GroupReport, OfflineError, QuorumRecovery, RECOVERY_WARNING, RecoveryRefusal,
 };
-use raft_engine::{GroupId, OpenError};
+use raft_engine::{GroupId, Lineage, OpenError};
 use serde_json::{Value, json};
 
 use crate::arguments::{Recovery, Target};
 use crate::diagnosis::Finding;
+use crate::log::preview;
 use crate::output::{Exit, Failure, Output, heading, list, plain, quoted, table};
 
 const REPLACE: &str = "replace the server with one that has a new ID and an empty directory. Run `raftctl status` \
                        against another member to get the command";
+
+/// What an operator must know before a point-in-time recovery, in addition to the commands that it discards.
+const REWIND_WARNING: &str = "\
+Other members may have more recent commands, which are discarded as well. This server becomes the only member.
+  - Clients were told that the discarded commands were applied. Their effects outside the state machine are NOT undone.
+  - All client sessions, leases and watches are terminated.
+  - Stop all other servers of the group first. Otherwise they continue as the old group (split brain). They can rejoin \
+only with empty data directories.";
 
 /// A data directory and the result of inspecting it. Inspection verifies every checksum in the log and snapshots.
 struct Inspection<'a> {
@@ -33,6 +42,7 @@ impl<'a> Inspection<'a> {
         let path = quoted(self.path.display());
         let error = match &self.result {
             Ok(DirectoryReport { refused: Some(reason), .. }) => return Some(refused(&path, reason)),
+            Ok(report) if report.groups.iter().any(is_unfinished) => return Some(unfinished(&path, report)),
             Ok(report) if report.repairable.is_empty() => return None,
             Ok(report) => return Some(repairable(&path, report)),
             Err(error) => error,
@@ -137,6 +147,16 @@ fn describe_loss(kept: u64, dropped: u64, commit: u64) -> String {
         "keeps the log through entry {kept} and discards all later entries ({dropped} in total, at least {committed} \
          of them committed)"
     )
+}
+
+fn is_unfinished(group: &GroupReport) -> bool {
+    group.lineage == Lineage::UNFINISHED
+}
+
+fn unfinished(path: &str, report: &DirectoryReport) -> Finding {
+    let groups = list(report.groups.iter().filter(|group| is_unfinished(group)).map(|group| group.group));
+    Finding::degraded("recovery-interrupted", format!("a point-in-time recovery of group {groups} was interrupted"))
+        .step(format!("Run `raftctl recover {path} --before` again with the same options. The group cannot start."))
 }
 
 fn refused(path: &str, reason: &str) -> Finding {
@@ -254,21 +274,34 @@ pub(crate) fn inspect(paths: &[PathBuf], output: Output) -> Result<Exit, Failure
 }
 
 pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> Result<Exit, Failure> {
-    let Recovery { directory, id, last, revision_floor, holders_gone, accept_replayed_state, is_accepted } = recovery;
+    let Recovery { directory, holders_gone, accept_replayed_state, .. } = recovery;
     let group = GroupId(target.group);
-    let cluster =
-        target.cluster.as_ref().ok_or_else(|| Failure::usage("specify --cluster NAME; see `raftctl inspect`"))?;
-    if !is_accepted {
-        return Err(Failure::new(format_args!(
-            "read this first.\n\n{RECOVERY_WARNING}\n\n\
-             Nothing was changed. To proceed, add --i-accept-that-data-may-be-lost."
-        )));
-    }
-
-    let mut options = offline::RecoveryOptions::new(*revision_floor, *holders_gone);
+    let mut options = offline::RecoveryOptions::new(recovery.revision_floor, *holders_gone);
     options.accepts_replayed_state = *accept_replayed_state;
-    let recovered = offline::recover_quorum(directory, cluster, *id, group, *last, options)?;
-    let revision = recovered.revision;
+
+    let (recovered, original) = match (recovery.before, recovery.id.zip(recovery.last)) {
+        (Some(revision), _) => {
+            if !recovery.is_accepted {
+                let preview = preview(directory, group, revision, recovery.decode)?;
+                return Err(unconfirmed(&(preview + REWIND_WARNING)));
+            }
+            check_owner(directory, target.cluster.as_deref(), recovery.id)?;
+            let recovered = offline::recover_before(directory, group, revision, options)?;
+            (recovered, offline::data_before_recovery_name(group, revision))
+        }
+        (None, Some((id, last))) => {
+            let no_cluster = || Failure::usage("specify --cluster NAME; see `raftctl inspect`");
+            let cluster = target.cluster.as_ref().ok_or_else(no_cluster)?;
+            if !recovery.is_accepted {
+                return Err(unconfirmed(RECOVERY_WARNING));
+            }
+            let recovered = offline::recover_quorum(directory, cluster, id, group, last, options)?;
+            (recovered, offline::original_data_name(group, last))
+        }
+        (None, None) => unreachable!("the parser requires --id and --last unless --before is present"),
+    };
+
+    let (revision, id) = (recovered.revision, recovered.recovery.configuration.members[0].id.0);
     let QuorumRecovery { kept, dropped, committed, .. } = recovered.recovery;
 
     let loss = if dropped > 0 {
@@ -300,11 +333,19 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
          holder is running, you can skip the wait: rerun `raftctl inspect`, then repeat this command with \
          --holders-gone."
     };
-    let original = if *accept_replayed_state {
+    let original = directory.join(original);
+    let original = if recovery.before.is_some() {
+        format!(
+            "\n  If the application keeps its own state on disk, move that state elsewhere before you start the server.\
+             \n  The data from before this command is in {}, where `raftctl log` can read the discarded commands. \
+             Remove it when you no longer need it.",
+            original.display()
+        )
+    } else if *accept_replayed_state {
         format!(
             "\n  The next start accepts whatever state it replays. The data from before this command is in {}. \
              Keep any earlier copy too, because only the first one precedes every override.",
-            directory.join(offline::original_data_name(group, *last)).display()
+            original.display()
         )
     } else {
         String::new()
@@ -325,6 +366,27 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
         }),
         &text,
     )
+}
+
+/// Asks the operator to confirm a recovery.
+fn unconfirmed(warning: &str) -> Failure {
+    Failure::new(format_args!(
+        "read this first.\n\n{warning}\n\nNothing was changed. To proceed, add --i-accept-that-data-may-be-lost."
+    ))
+}
+
+/// Checks that a directory belongs to this cluster and server, as far as the operator has specified them.
+fn check_owner(directory: &Path, cluster: Option<&str>, id: Option<u64>) -> Result<(), Failure> {
+    let owner = offline::inspect(directory)?;
+    if cluster.is_some_and(|cluster| cluster != owner.cluster.as_str()) || id.is_some_and(|id| id != owner.server.0) {
+        return Err(Failure::new(format_args!(
+            "{} belongs to server {} of cluster {}: check the path, --id and --cluster (or RAFT_CLUSTER)",
+            quoted(directory.display()),
+            owner.server,
+            owner.cluster
+        )));
+    }
+    Ok(())
 }
 
 /// Describes how a recovery affects the other groups in the directory.

@@ -15,7 +15,7 @@
 //! | `view/` | Serves the web page that displays surveys |
 //! | `changes` | Commands that change a group |
 //! | `keys` | Client commands for `libraft-coordination` |
-//! | `directories`, `secret` | Commands that do not need a running server |
+//! | `directories`, `log`, `secret` | Commands that do not need a running server |
 //! | `witness` | Runs witnesses |
 //! | `signals` | Handles SIGTERM and SIGINT |
 //! | `output` | Text and JSON output, and exit codes |
@@ -30,6 +30,7 @@ mod changes;
 mod diagnosis;
 mod directories;
 mod keys;
+mod log;
 mod manual;
 mod output;
 mod reports;
@@ -91,6 +92,7 @@ fn execute(Arguments { command, target, .. }: Arguments, output: Output) -> Resu
         }
         Command::Verify { directories } => directories::verify(&directories, output),
         Command::Inspect { directories } => directories::inspect(&directories, output),
+        Command::Log(options) => log::log(&options, GroupId(target.group), output),
         Command::Recover(recovery) => directories::recover(&target, &recovery, output),
         Command::Witness { files } => witness::run(&files, output),
         Command::Secret { file } => secret::secret(file.as_deref(), output),

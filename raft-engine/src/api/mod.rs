@@ -7,6 +7,7 @@ pub(crate) mod backup_driver;
 mod ending;
 mod futures;
 pub(crate) mod group;
+pub(crate) mod history;
 mod listener;
 pub(crate) mod offline;
 pub(crate) mod restore;

@@ -35,7 +35,7 @@ directory and an ID that has never been used.
 Choose the surviving server whose last entry has the highest (term, index), comparing terms first. Keep a copy of \
 every data directory, and never start a server on a copy.";
 
-/// An error returned by [`inspect`] and [`recover_quorum`].
+/// An error from inspecting, reading or recovering a data directory.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OfflineError {
@@ -108,8 +108,7 @@ pub fn recover_quorum(
 
     let recovery = guarded(directory, || Recovery::open(&mut files, &request, seed))?;
     if options.accepts_replayed_state {
-        let name = original_data_name(group, last);
-        save_copy(lock.directory(), &name).map_err(OpenError::system("saving a copy of the original data"))?;
+        save_copy(lock.directory(), &original_data_name(group, last))?;
     }
 
     let (disk, completions) = open_disk(&lock)?;
@@ -128,26 +127,34 @@ pub fn original_data_name(group: GroupId, last: Position) -> String {
 }
 
 /// Durably copies the files of the log to a subdirectory, unless an earlier attempt has already done so.
-fn save_copy(directory: &Directory, name: &str) -> io::Result<()> {
+pub(super) fn save_copy(directory: &Directory, name: &str) -> Result<(), OpenError> {
     let [name, staging_name] = [name.into(), format!("{name}.new")].map(FileName);
-    if directory.subdirectory(&name)?.is_none() {
-        // Only a complete copy gets the final name.
-        if directory.subdirectory(&staging_name)?.is_some() {
-            std::fs::remove_dir_all(directory.current_path()?.join(&staging_name.0))?;
+    let remove_staging = || std::fs::remove_dir_all(directory.current_path()?.join(&staging_name.0));
+
+    // Only a complete copy gets the final name.
+    let copy = || {
+        if directory.subdirectory(&name)?.is_none() {
+            if directory.subdirectory(&staging_name)?.is_some() {
+                remove_staging()?;
+            }
+            let staging = directory.create_subdirectory(&staging_name)?;
+            for (file, _) in directory.list()?.iter().filter(|(file, _)| endpoint::is_file_of_log(file)) {
+                let mut copy = staging.create(file)?;
+                io::copy(&mut directory.file(file)?, &mut copy)?;
+                copy.sync_all()?;
+            }
+            staging.sync()?;
+            directory.rename(&staging_name, &name)?;
         }
-        let staging = directory.create_subdirectory(&staging_name)?;
-        for (file, _) in directory.list()?.iter().filter(|(file, _)| endpoint::is_file_of_log(file)) {
-            let mut copy = staging.create(file)?;
-            io::copy(&mut directory.file(file)?, &mut copy)?;
-            copy.sync_all()?;
-        }
-        staging.sync()?;
-        directory.rename(&staging_name, &name)?;
-    }
-    directory.sync()
+        directory.sync()
+    };
+
+    // An incomplete copy would keep the disk full.
+    let copied = copy().inspect_err(|_| drop(remove_staging()));
+    copied.map_err(OpenError::system("saving a copy of the original data"))
 }
 
-fn write_manifest(lock: &DirectoryLock, work: DiskWork) -> Result<(), OpenError> {
+pub(super) fn write_manifest(lock: &DirectoryLock, work: DiskWork) -> Result<(), OpenError> {
     let (mut disk, completions) = open_disk(lock)?;
     disk.submit(DiskWorkId(1), work);
     let (_, result) = completions.recv().expect("the disk completes all submitted work");
@@ -165,7 +172,7 @@ pub(super) fn open_disk(lock: &DirectoryLock) -> Result<(Disk, mpsc::Receiver<Co
 }
 
 /// Locks a data directory. Any other kind of directory is left untouched.
-fn lock_directory(path: &Path) -> Result<(DirectoryLock, DirectoryFiles), OfflineError> {
+pub(super) fn lock_directory(path: &Path) -> Result<(DirectoryLock, DirectoryFiles), OfflineError> {
     let directory = Directory::open(path)?;
     guarded(path, || endpoint::check_directory(&mut DirectoryFiles::new(directory.clone())))?;
     let lock = DirectoryLock::acquire(directory.clone())?;
@@ -173,7 +180,10 @@ fn lock_directory(path: &Path) -> Result<(DirectoryLock, DirectoryFiles), Offlin
 }
 
 /// Runs `body` and converts a panic into an error, because such a panic is caused by the contents of the log.
-fn guarded<T>(directory: &Path, body: impl FnOnce() -> Result<T, RecoveryRefusal>) -> Result<T, OfflineError> {
+pub(super) fn guarded<T>(
+    directory: &Path,
+    body: impl FnOnce() -> Result<T, RecoveryRefusal>,
+) -> Result<T, OfflineError> {
     match caught(body) {
         Ok(result) => result.map_err(|refusal| OfflineError::Refused { path: directory.into(), refusal }),
         Err(panic) => Err(OpenError::Refused { message: format!("{}: the log {panic}", directory.display()) }.into()),

@@ -496,6 +496,8 @@ fn assemble(
         client_listen,
         certificates: sockets.certificates(),
         client_credentials_expiry: None,
+        history_bytes: 0,
+        history_age: Duration::ZERO,
         log_mode: disk.log.mode_name(),
         accept_error: None,
         witness_problem: None,

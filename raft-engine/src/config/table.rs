@@ -15,7 +15,7 @@ const LEVELS: [(&str, LogLevel); 3] =
     [("error", LogLevel::Error), ("warning", LogLevel::Warning), ("info", LogLevel::Info)];
 
 /// Returns each setting's name and field, in the order in which they are shown to operators.
-pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 35] {
+pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 37] {
     let Config { id, settings, log_level, .. } = config;
     [
         ("election_timeout_ms", Field::Time(&mut settings.election_timeout)),
@@ -38,6 +38,8 @@ pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 35] {
         ("snapshot_interval_ms", Field::TimeOrOff(&mut settings.snapshot_interval)),
         ("snapshot_bytes_per_second", Field::Rate(&mut settings.snapshot_bytes_per_second)),
         ("log_target_bytes", Field::DiskSize(&mut settings.log_target_bytes)),
+        ("history_ms", Field::Wait(&mut settings.history)),
+        ("history_bytes", Field::DiskSize(&mut settings.history_bytes)),
         ("forwarding", Field::Flag(&mut settings.forwarding)),
         ("forward_bytes", Field::MemorySize(&mut settings.forward_bytes)),
         ("balance_leaders", Field::Flag(&mut settings.balance_leaders)),

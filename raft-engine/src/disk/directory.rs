@@ -151,6 +151,12 @@ impl Directory {
         self.descriptor.sync_all()
     }
 
+    /// Returns the space that is available on the file system in bytes, or `None` if it does not report its size.
+    pub(crate) fn free_bytes(&self) -> Option<u64> {
+        let space = rustix::fs::fstatvfs(&*self.descriptor).ok().filter(|space| space.f_blocks > 0)?;
+        Some(space.f_bavail.saturating_mul(space.f_frsize))
+    }
+
     /// Lists all files and their sizes, sorted by name. Subdirectories are excluded.
     pub(crate) fn list(&self) -> io::Result<Vec<(FileName, u64)>> {
         let mut files = Vec::new();

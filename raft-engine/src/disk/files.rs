@@ -99,6 +99,12 @@ impl Files {
             DiskStep::Rename { from, to } => ("rename", from, self.rename(from, to)),
             DiskStep::Remove { file } => ("remove", file, self.directory.remove(file).map_err(Failure::writing)),
             DiskStep::SyncDirectory => ("sync", &self.directory_name, self.directory.sync().map_err(Failure::syncing)),
+            DiskStep::RequireFreeSpace { bytes } => {
+                // A file system that does not report its free space is assumed to have enough.
+                let is_short = self.directory.free_bytes().is_some_and(|free_bytes| free_bytes < *bytes);
+                let checked = if is_short { Err(io::Error::other("not enough free space")) } else { Ok(()) };
+                ("check", &self.directory_name, checked.map_err(Failure::syncing))
+            }
         }
     }
 

@@ -232,6 +232,13 @@ impl fmt::Display for Metrics {
         let queued = server.queued_bytes as u64;
         page.server("queued_bytes", "gauge", "Size of the requests queued for the engine.", queued)?;
         page.server("log_bytes", "gauge", "Size of the log on disk.", server.engine.log_bytes)?;
+        page.server(
+            "history_bytes",
+            "gauge",
+            "Size of the files kept for recovery to a past point.",
+            server.history_bytes,
+        )?;
+        page.server("history_seconds", "gauge", "Age of the oldest of those files.", server.history_age.as_secs())?;
         page.server("log_writes_total", "counter", "Writes to the log.", server.engine.log_writes)?;
         let peers = server.engine.connected_peers.len() as u64;
         page.server("connected_peers", "gauge", "Number of connected peers.", peers)?;

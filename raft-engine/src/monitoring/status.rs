@@ -1,6 +1,7 @@
 //! The server status reported to the application.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use raft_proto::endpoint;
 use raft_proto::types::Certificates;
@@ -19,6 +20,10 @@ pub struct ServerStatus {
     pub certificates: Certificates<u64>,
     /// The earliest expiry time among the credentials of the connected clients, in seconds since the Unix epoch.
     pub client_credentials_expiry: Option<u64>,
+    /// The total size of the old segments and snapshots that are retained for point-in-time recovery, in bytes.
+    pub history_bytes: u64,
+    /// How long the oldest of those files has been retained.
+    pub history_age: Duration,
     /// The log's write mode: `direct`, or `buffered` if the file system does not support direct I/O.
     pub log_mode: &'static str,
     /// Why the server currently cannot accept connections, for example because it is out of file descriptors. It

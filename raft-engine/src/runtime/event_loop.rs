@@ -615,6 +615,7 @@ impl EventLoop {
         let published = Arc::make_mut(&mut published);
         self.endpoint.update_server_status(&mut published.engine);
         published.client_credentials_expiry = self.endpoint.earliest_client_expiry().map(|at| at.0 / 1_000_000_000);
+        (published.history_bytes, published.history_age) = self.endpoint.history_size();
         published.accept_error = self.sockets.accept_error().map(str::to_owned);
         if self.endpoint.is_witness() && self.clock.now() >= self.check_witness_at {
             self.check_witness_at = self.clock.now() + WITNESS_CHECK_INTERVAL;

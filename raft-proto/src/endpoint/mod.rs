@@ -71,7 +71,9 @@ pub use self::counts::{ForwardCounts, RareCounts};
 pub use self::event::{AdminQuery, ConnectionId, Consistency, Effect, Event, HostEvent, Request, StartMode};
 pub use self::event_throttle::{About, EventLimit, Topic};
 pub use self::observe::{Observed, ObservedEntry, answer_challenge, frame_of, raft_messages};
+pub use self::offline::log::{LogReader, LogRecord, LogRecordKind};
 pub use self::offline::restore::{Restore, RestoreRefusal, RestoreRequest, RestoredGroup};
+pub use self::offline::rewind::{BlockingDisk, Rewind, RewindRequest};
 pub use self::offline::{
     DirectoryReport, GroupReport, Recovered, Recovery, RecoveryRefusal, RecoveryRequest, admit_group, check_directory,
     inspect, inspect_in,
@@ -191,7 +193,8 @@ impl Endpoint {
             ignores_refusal: false,
             tail_bytes: settings.cache_bytes,
         };
-        let (storage, recovered) = Storage::open(options, files, seed)?;
+        let (mut storage, recovered) = Storage::open(options, files, seed)?;
+        storage.set_history_limits(settings.history_limits());
 
         let mut counts = Counts::default();
         counts.rare.torn_tails = u64::from(recovered.torn_tail.is_some());
@@ -372,6 +375,7 @@ impl Endpoint {
         if self.shared.server.is_running() {
             // Recovery may also be waiting for disk space.
             self.shared.log.storage.tick(now);
+            self.shared.log.storage.expire_history(self.shared.wall_clock.1);
         }
         self.begin_client_calls(now);
         if self.shared.server.takes_part() {
@@ -566,6 +570,7 @@ impl Endpoint {
         shared.peers.configure(&settings);
         shared.campaigns.set_duration(settings.election_timeout);
         shared.log.storage.set_planned_bytes(settings.planned_bytes());
+        shared.log.storage.set_history_limits(settings.history_limits());
         if settings.scrub_interval != shared.settings.scrub_interval {
             self.scrub = Scrub::default();
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::raft::Options;
+use crate::storage::HistoryLimits;
 use crate::types::{
     ClientName, Configuration, Entry, Format, GroupId, GroupSettings, OnDivergence, Priority, ServerId, ServerName,
     Version, is_plain,
@@ -164,6 +165,14 @@ pub struct Settings {
     ///
     /// Reserve twice this much disk space for the log. Must be at least twice `segment_bytes`.
     pub log_target_bytes: u64,
+    /// How far back `raftctl log` and `raftctl recover --before` can reach. The server retains old snapshots and log
+    /// segments for this purpose, for up to one and a half times this period. `None` retains nothing. A witness never
+    /// retains anything.
+    pub history: Option<Duration>,
+    /// Maximum total size, in bytes, of the files that are retained for `history_ms`. At the limit, the oldest files
+    /// are removed early. The same happens if they exceed the free disk space, so this space need not be reserved. Set
+    /// it to at least twice the size of the largest snapshot, plus the amount that all groups write in that period.
+    pub history_bytes: u64,
     /// Maximum total size, in bytes, of the records in one log write. With small segments the effective limit is lower:
     /// it is capped at a sixteenth of `segment_bytes` or 512 KiB, whichever is larger.
     pub batch_bytes: usize,
@@ -253,6 +262,8 @@ impl Default for Settings {
             snapshot_interval: None,
             snapshot_bytes_per_second: 0,
             log_target_bytes: 1 << 30,
+            history: Some(Duration::from_secs(3 * 24 * 3600)),
+            history_bytes: 1 << 30,
             batch_bytes: 1536 << 10,
             forwarding: true,
             forward_bytes: 8 << 20,
@@ -297,6 +308,12 @@ impl Settings {
     /// The total size of the segments that the disk is expected to hold, in bytes.
     pub(super) fn planned_bytes(&self) -> u64 {
         self.log_target_bytes.saturating_mul(2)
+    }
+
+    /// How much history the server retains.
+    pub(super) fn history_limits(&self) -> HistoryLimits {
+        let period = self.history.filter(|_| !self.is_witness);
+        period.map(|period| HistoryLimits { period, bytes: self.history_bytes }).unwrap_or_default()
     }
 
     /// Maximum size of the entries that cannot be freed yet. Beyond it, groups stop accepting entries. The limit is

@@ -88,6 +88,11 @@ impl Endpoint {
         true
     }
 
+    /// The size of the retained history in bytes, and the age of its oldest file.
+    pub fn history_size(&self) -> (u64, std::time::Duration) {
+        self.shared.log.storage.history_size()
+    }
+
     /// Whether a group has capacity for more proposals: its state machine is keeping up, and uncommitted and forwarded
     /// proposals each use at most half of their limit.
     pub fn has_capacity(&self, id: GroupId) -> bool {

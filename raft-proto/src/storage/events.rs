@@ -245,6 +245,13 @@ pub enum StorageEvent {
         /// The snapshot file.
         file: FileName,
     },
+    /// A superseded snapshot is too large for the history. Reported only once.
+    SnapshotExceedsHistory {
+        /// The group.
+        group: GroupId,
+        /// The size of the snapshot in bytes.
+        bytes: u64,
+    },
     /// [`super::Storage::scrub`] could not read a part of the log.
     Unreadable {
         /// The cause.

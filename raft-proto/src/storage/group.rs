@@ -92,6 +92,11 @@ impl GroupLog {
         Ok(keeps)
     }
 
+    /// Empties the log. The locations are cleared when the record is written.
+    pub(super) fn rewind(&mut self) {
+        *self = Self { locations: std::mem::take(&mut self.locations), ..Self::default() };
+    }
+
     /// Advances the durable index now that all records up to and including `through` are durable.
     pub(super) fn written(&mut self, through: RecordNumber) {
         while let Some(span) = self.spans.front_mut() {

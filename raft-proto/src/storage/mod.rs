@@ -21,6 +21,7 @@
 //! | `recovery/` | Opening a directory; **distinguishing a torn log tail from corruption** |
 //! | `read/` | Reading and relocating entries; detecting and repairing corruption |
 //! | `snapshots/` | Writing, receiving, verifying and removing snapshots |
+//! | `history/` | Retaining old segments and snapshots for point-in-time recovery |
 //! | `group`, `work` | Tracking each group's durable index and the purpose of each disk submission |
 
 mod error;
@@ -28,6 +29,7 @@ mod events;
 mod format;
 pub mod fuzz;
 mod group;
+mod history;
 mod read;
 mod recovery;
 mod snapshots;
@@ -52,11 +54,14 @@ pub use self::format::listing::{Extent, ListedFile, Listing, Packer};
 pub use self::format::names::is_ours as is_file_of_log;
 pub use self::format::record::{Record, RecordNumber, WriteNumber};
 pub use self::format::snapshot_file::SnapshotReader;
+pub use self::history::HistoryLimits;
+pub(crate) use self::history::reader::{BaseSnapshot, GroupHistory};
 pub use self::recovery::opening::Owner;
 
 use self::format::manifest::Manifest;
 use self::format::state::State;
 use self::group::GroupLog;
+use self::history::History;
 use self::read::entries::Reads;
 use self::read::locations::LiveEntries;
 use self::read::scrub::Scrub;
@@ -108,9 +113,12 @@ pub struct Storage {
     reads: Reads,
     scrub: Scrub,
     snapshots: Snapshots,
+    history: History,
     has_capacity: bool,
     /// Unreferenced files found by recovery. They are removed once the recovered state is durable.
     leftovers: Vec<FileName>,
+    /// Superseded snapshots and dead segments found by recovery, and their lengths. They are retired at the same time.
+    unretired: Vec<(FileName, u64)>,
 }
 
 impl Storage {
@@ -144,8 +152,10 @@ impl Storage {
             reads: Reads::default(),
             scrub: Scrub::default(),
             snapshots: Snapshots::default(),
+            history: History::default(),
             has_capacity: true,
             leftovers: Vec::new(),
+            unretired: Vec::new(),
         }
     }
 
@@ -190,7 +200,9 @@ impl Storage {
             Purpose::Manifest => self.complete_manifest(result.map(drop)),
             Purpose::Fill => self.complete_fill(result.map(drop)),
             Purpose::Recycle(files) => self.complete_recycle(&files, result.map(drop)),
-            Purpose::CleanUp => {}
+            Purpose::Retire { number, original } if result.is_err() => self.keep_original_name(number, original),
+            Purpose::CleanUp | Purpose::Retire { .. } => {}
+            Purpose::CheckFreeSpace => self.complete_space_check(result.is_ok()),
             Purpose::Scrub => self.complete_scrub(result),
             Purpose::CheckSnapshot(check) => self.complete_check(check, result),
             Purpose::ReadPiece { read, piece } => self.complete_read(read, piece, result),

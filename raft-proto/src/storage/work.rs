@@ -33,6 +33,10 @@ pub(super) enum Purpose {
     Recycle(Vec<FileName>),
     /// Removes unreferenced files. If this fails, the next open removes them.
     CleanUp,
+    /// Renames the file `original`, which has this number in the history.
+    Retire { number: u64, original: FileName },
+    /// Checks that the history leaves enough disk space.
+    CheckFreeSpace,
     /// Reads one piece of a range of entries.
     ReadPiece { read: u64, piece: usize },
     /// Reads bytes of a stored snapshot.
@@ -47,11 +51,12 @@ pub(super) enum Purpose {
 
 impl Purpose {
     /// Whether this work may be reordered after later submissions. A snapshot write may not, because the following sync
-    /// would miss it. Neither may a removal, because another file may have taken the name by then.
+    /// would miss it. Neither may a removal or a retirement, because another file may have taken the name by then.
     pub(super) fn may_wait(&self) -> bool {
         !matches!(
             self,
             Self::CleanUp
+                | Self::Retire { .. }
                 | Self::Storing { step: StoringStep::Write { .. } | StoringStep::Rewrite | StoringStep::Sync, .. }
         )
     }

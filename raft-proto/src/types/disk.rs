@@ -117,6 +117,11 @@ pub enum DiskStep {
     },
     /// Makes the names of all files in the data directory durable.
     SyncDirectory,
+    /// Fails unless the file system has this much free space. Does not change anything.
+    RequireFreeSpace {
+        /// The required space in bytes.
+        bytes: u64,
+    },
 }
 
 /// The result of an operation that did not fail permanently.

@@ -173,6 +173,7 @@ impl World {
             DiskStep::Remove { file } => (6, Some(file)),
             DiskStep::SyncDirectory => (7, None),
             DiskStep::Copy { file, .. } => (8, Some(file)),
+            DiskStep::RequireFreeSpace { .. } => (9, None),
         };
 
         self.coverage.snapshot_blocks_copied += u64::from(number == 8);

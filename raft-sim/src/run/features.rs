@@ -123,6 +123,8 @@ features! {
     NewGroups = "new-groups", 12;
     /// Backups during faults and after convergence, each of which is restored.
     Backups = "backups", 33;
+    /// Retained history and, together with a quorum loss, point-in-time recovery.
+    History = "history", 50;
 }
 
 /// The features that cannot be combined. A seed that picks both keeps the one that comes first in [`Feature::ALL`].

@@ -135,6 +135,7 @@ impl Profile {
         settings.election_timeout = Duration::from_millis(150);
         settings.heartbeat_interval = Duration::from_millis(50);
         settings.disk_stall_timeout = Duration::from_millis(rng.u64(300..1_500));
+        settings.history = None;
         settings.max_entry_bytes = if has_large_entries { 400_000 } else { max_command_bytes.max(4_096) };
         settings.in_flight_bytes = rng.usize(4_096..60_000);
         settings.uncommitted_bytes = rng.usize(8_000..400_000).max(max_command_bytes + 1_000);
@@ -291,6 +292,10 @@ impl Profile {
             // With the highest floor, the new groups reuse the revisions of the old ones.
             Feature::NewGroups => settings.revision_floor = if rng.u8(..3) == 0 { MAX_REVISION_FLOOR } else { 0 },
             Feature::Backups => {}
+            Feature::History => {
+                settings.history = Some(Duration::from_secs(1 << rng.u8(1..8)));
+                settings.history_bytes = settings.segment_bytes << rng.u8(..6);
+            }
         }
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use raft_proto::endpoint::{Endpoint, GroupReport, Recovery, RecoveryRefusal, RecoveryRequest, inspect_in};
 use raft_proto::types::{ClusterId, Format, RecoveryOptions, ServerId};
 
+use super::rewind::rewind;
 use crate::checkers::invariants::{at as server_at, is_quorum};
 use crate::checkers::liveness;
 use crate::checkers::violation::Violation;
@@ -68,7 +69,14 @@ pub(crate) fn lose_quorum(world: &mut World) -> Checked {
         if world.attack_rng.bool() { world.kill(server) } else { world.power_cut(server) }
     }
 
-    let Some((server, after)) = recover_one_of(world, GROUP, &left)? else {
+    let rewinds = world.profile.settings.history.is_some() && world.attack_rng.bool();
+    let rewound = match left.iter().find(|&&server| rewinds && !world.is_witness(server)) {
+        Some(&server) => rewind(world, GROUP, server)?.map(|after| (server, after)),
+        None => None,
+    };
+
+    let recovered = if rewound.is_some() { rewound } else { recover_one_of(world, GROUP, &left)? };
+    let Some((server, after)) = recovered else {
         return Err(Violation::new(
             "a group is recovered from the loss of its quorum",
             format!("none of {left:?} can continue alone"),
@@ -178,7 +186,7 @@ pub(crate) fn recover_one_of(world: &mut World, group: usize, left: &[usize]) ->
 }
 
 /// Inspects the group's data in a server's directory.
-fn inspected(world: &mut World, group: usize, server: usize) -> Checked<GroupReport> {
+pub(super) fn inspected(world: &mut World, group: usize, server: usize) -> Checked<GroupReport> {
     let report =
         inspect_in(&mut world.servers[server].disk, Format::TRIAL).map_err(|refusal| broken(server, &refusal))?;
     let found = report.groups.into_iter().find(|report| report.group == group_id(group));
@@ -237,7 +245,13 @@ fn recover_on(world: &mut World, group: usize, server: usize) -> Checked<Option<
 }
 
 /// Updates the checkers after a recovery, so that they continue from this server's log.
-fn recovered(world: &mut World, group: usize, server: usize, before: &GroupReport, after: &GroupReport) -> Checked {
+pub(super) fn recovered(
+    world: &mut World,
+    group: usize,
+    server: usize,
+    before: &GroupReport,
+    after: &GroupReport,
+) -> Checked {
     world.note(server, Kind::Recovered, [after.last.index, after.last.term]);
     let commit = if before.entries_after_corruption > 0 {
         before.commit_index.min(before.last.index)

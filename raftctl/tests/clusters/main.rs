@@ -3,7 +3,8 @@
 //! `broken` reproduces the problems listed in docs/operating/troubleshooting.md, checks the reported cause, applies the
 //! remedy, and verifies that the cluster becomes healthy again. `disks` does the same for stalled disks. `backups`,
 //! `keys`, `named`, `witness` and `view` cover backups, coordination, named servers, witnesses and the web server.
-//! `addresses` covers wrong or additional addresses and credentials, and `commands` covers everything else.
+//! `addresses` covers wrong or additional addresses and credentials, `history` covers reading the log and
+//! point-in-time recovery, and `commands` covers everything else.
 
 #![allow(clippy::disallowed_methods, reason = "these servers do not run in the simulator")]
 
@@ -15,6 +16,7 @@ mod commands;
 #[path = "../../../raft-engine/src/net/tls/tests/company.rs"]
 mod company;
 mod disks;
+mod history;
 mod keys;
 mod named;
 mod view;

@@ -14,7 +14,9 @@
 //! Architecture invariant: a recovery is a single log write, which starts only after all existing data in the directory
 //! is durable. After a crash, the group is therefore either unchanged or fully recovered.
 
+pub(super) mod log;
 pub(super) mod restore;
+pub(super) mod rewind;
 
 use bytes::Bytes;
 
@@ -120,7 +122,7 @@ pub struct Recovered {
 }
 
 /// Why a directory could not be inspected or a group could not be recovered. The directory was not modified, except
-/// possibly in the case of [`RecoveryRefusal::Log`].
+/// possibly in the case of [`RecoveryRefusal::Log`] and [`RecoveryRefusal::Interrupted`].
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecoveryRefusal {
@@ -209,6 +211,43 @@ pub enum RecoveryRefusal {
         /// The last entry of its log.
         last: Position,
     },
+    /// The history does not contain a command with this revision.
+    #[error(
+        "this directory's history of group {group} covers revisions {earliest} to {last}, and has no command with \
+         revision {revision}. Check the revision with `raftctl log`, try the directory of another member, or restore a \
+         backup"
+    )]
+    NotInHistory {
+        /// The group.
+        group: GroupId,
+        /// The requested revision.
+        revision: Revision,
+        /// The lowest revision in the history.
+        earliest: Revision,
+        /// The last revision in the log.
+        last: Revision,
+    },
+    /// No snapshot is followed by the rest of the log, because part of the log is corrupt.
+    #[error(
+        "the log of group {group} cannot be replayed in this directory because part of it is corrupt. Run `raftctl \
+         verify` on the directory, or use the directory of another member"
+    )]
+    NoHistory {
+        /// The group.
+        group: GroupId,
+    },
+    /// A point-in-time recovery failed while it was modifying the directory.
+    #[error("{cause}. The group may not start until the recovery is complete: fix the cause and run the same command")]
+    Interrupted {
+        /// The operation that failed, and its error.
+        cause: String,
+    },
+    /// An earlier point-in-time recovery of the group was interrupted.
+    #[error("{}", unfinished_rewind(*.group))]
+    Unfinished {
+        /// The group.
+        group: GroupId,
+    },
     /// The revision floor is so high that too few revisions remain that every language can represent exactly.
     #[error("the revision floor must be at most {MAX_REVISION_FLOOR}")]
     HighFloor,
@@ -223,6 +262,14 @@ pub enum RecoveryRefusal {
         /// The operation that failed, and its error.
         error: DiskError,
     },
+}
+
+/// Explains why a group with the lineage [`Lineage::UNFINISHED`] cannot be used.
+pub(super) fn unfinished_rewind(group: GroupId) -> String {
+    format!(
+        "a point-in-time recovery of group {group} was interrupted: stop the server and run `raftctl recover --before` \
+         again"
+    )
 }
 
 /// Reports what a server would find if it were started on this data directory. Does not modify the directory.
@@ -309,7 +356,9 @@ fn open(
         ignores_refusal: true,
         tail_bytes: 0,
     };
-    Storage::open(options, files, seed).map_err(RecoveryRefusal::Directory)
+    let (mut storage, recovered) = Storage::open(options, files, seed).map_err(RecoveryRefusal::Directory)?;
+    storage.freeze_history();
+    Ok((storage, recovered))
 }
 
 fn report(storage: &Storage, recovered: &RecoveredGroup) -> Result<GroupReport, RecoveryRefusal> {
@@ -409,6 +458,9 @@ impl Recovery {
             return Err(RecoveryRefusal::NoGroup { group, known: bootstrapped().map(|group| group.group).collect() });
         };
         let report = report(&storage, found)?;
+        if report.lineage == Lineage::UNFINISHED {
+            return Err(RecoveryRefusal::Unfinished { group });
+        }
 
         let index = report.configuration_index;
         let named = report.configuration.member(server).filter(|member| member.identity == recovered.identity);

@@ -5,14 +5,14 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::header::{FILE_HEADER_BYTES, is_sealed, u32_at, u64_at, with_file_header};
-use super::names::{manifest_name, new_manifest_name};
+use super::names::{manifest_name, new_manifest_name, segment_name};
 use super::segment::{SegmentId, SegmentNonce};
 use super::tombstones::Tombstones;
 use crate::codec;
 use crate::storage::error::{corrupt, undecodable};
 use crate::storage::{DirectoryKey, StorageError};
 use crate::types::phrases::NEEDS_RELEASE;
-use crate::types::{Ballot, ClusterId, DiskStep, Format, GroupId, Identity, ServerId, received};
+use crate::types::{Ballot, ClusterId, DiskStep, FileName, Format, GroupId, Identity, ServerId, received};
 
 const MAGIC: [u8; 8] = *b"raftmani";
 
@@ -84,6 +84,11 @@ impl LiveSegment {
     /// Identifies the segment.
     pub(crate) fn id(&self) -> SegmentId {
         SegmentId { number: self.number, nonce: self.nonce }
+    }
+
+    /// The segment's file.
+    pub(crate) fn file(&self) -> FileName {
+        segment_name(self.number)
     }
 }
 

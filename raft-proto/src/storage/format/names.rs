@@ -63,6 +63,27 @@ pub(crate) fn incoming(file: &FileName) -> Option<(GroupId, Index)> {
     Some((GroupId(group.parse().ok()?), index.parse().ok()?))
 }
 
+/// The name of a segment or snapshot in the history. `number` is its position in the queue, and `at_s` is when it was
+/// retired, in seconds since 1970.
+pub(crate) fn retired_name(number: u64, at_s: u64, original: &FileName) -> FileName {
+    FileName(format!("history-{number}-{at_s}-{}", original.0))
+}
+
+/// The inverse of [`retired_name`]. Returns `None` for other files.
+pub(crate) fn retired(file: &FileName) -> Option<(u64, u64, FileName)> {
+    let mut parts = file.0.strip_prefix("history-")?.splitn(3, '-');
+    let (number, at_s) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+    let original = FileName(parts.next()?.into());
+    let may_retire = (is_segment(&original) || stored_snapshot(&original).is_some()) && is_ours(&original);
+    (may_retire && retired_name(number, at_s, &original) == *file).then_some((number, at_s, original))
+}
+
+/// Parses the group and last included index from the name of a stored snapshot. Returns `None` for other files.
+pub(crate) fn stored_snapshot(file: &FileName) -> Option<(GroupId, Index)> {
+    let mut parts = file.0.strip_prefix("snapshot-")?.split('-');
+    Some((GroupId(parts.next()?.parse().ok()?), parts.next()?.parse().ok()?))
+}
+
 /// Whether the log could have generated this file name.
 pub fn is_ours(file: &FileName) -> bool {
     if *file == manifest_name() || *file == new_manifest_name() {
@@ -76,6 +97,7 @@ pub fn is_ours(file: &FileName) -> bool {
         ("snapshot", ["new", numbers @ ..]) => numbers.len() == 2 && are_numbers(numbers),
         ("snapshot", [numbers @ .., crc]) => numbers.len() == 3 && are_numbers(numbers) && is_crc(crc),
         ("incoming", [numbers @ .., crc]) => numbers.len() == 4 && are_numbers(numbers) && is_crc(crc),
+        ("history", _) => retired(file).is_some(),
         _ => false,
     }
 }

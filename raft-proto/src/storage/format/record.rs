@@ -79,6 +79,11 @@ pub enum Record {
         /// Its lineage.
         lineage: Lineage,
     },
+    /// Discards a group's snapshot mark and all of its entries, so that an earlier log can be appended in their place.
+    Rewind {
+        /// The group.
+        group: GroupId,
+    },
 }
 
 /// A record other than an entry, as stored in a batch's control area. The variant order is part of the disk format.
@@ -100,6 +105,8 @@ pub(crate) enum Control {
     Snapshot { group: GroupId, meta: SnapshotMeta, bootstrap_entry: StoredEntry, lineage: Lineage },
     /// The group is deleted.
     Tombstone { group: GroupId, lineage: Lineage },
+    /// The group's log is empty again.
+    Rewind { group: GroupId },
 }
 
 /// An entry as stored in a control record, checkpoint or snapshot header.

@@ -64,7 +64,7 @@ pub(crate) enum LogChange {
     Truncated { group: GroupId, from: Index },
     /// A snapshot includes the entries through this index. Later entries are retained.
     Marked { group: GroupId, through: Index },
-    /// A snapshot replaced the whole log.
+    /// A snapshot or a rewind removed the whole log.
     Replaced { group: GroupId },
     /// A tombstone replaced the group.
     Deleted { group: GroupId, lineage: Lineage },
@@ -106,6 +106,11 @@ impl State {
             Control::Tombstone { group, lineage } => {
                 self.groups.remove(group);
                 return Ok(LogChange::Deleted { group: *group, lineage: *lineage });
+            }
+            Control::Rewind { group } => {
+                let state = self.group(*group);
+                (state.snapshot, state.outline, state.commit, state.configurations) = Default::default();
+                return Ok(LogChange::Replaced { group: *group });
             }
             Control::Snapshot { group, meta, bootstrap_entry, lineage } => {
                 let state = self.group(*group);

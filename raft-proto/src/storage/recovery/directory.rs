@@ -14,7 +14,8 @@ use super::salvage::patched;
 use crate::storage::error::{corrupt, undecodable};
 use crate::storage::format::manifest::Manifest;
 use crate::storage::format::names::{
-    incoming, is_ours, is_segment, is_snapshot, is_spare, manifest_name, new_manifest_name, segment_name, snapshot_name,
+    incoming, is_ours, is_segment, is_snapshot, is_spare, manifest_name, new_manifest_name, retired, segment_name,
+    snapshot_name, stored_snapshot,
 };
 use crate::storage::format::segment::{BLOCK_BYTES, PIECE_BYTES, read_header};
 use crate::storage::format::stamps::are_all_tagged;
@@ -48,6 +49,8 @@ pub(crate) struct Found {
     pub(crate) leftovers: Vec<FileName>,
     /// Partially received snapshots and their current lengths. A leader may resume these transfers.
     pub(crate) incoming: Vec<(FileName, u64)>,
+    /// The files that are in the history or have yet to be retired, and their lengths. Snapshots precede segments.
+    pub(crate) old: Vec<(FileName, u64)>,
 }
 
 /// Reads the directory.
@@ -111,10 +114,25 @@ pub(crate) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Re
 
     check_complete(&log)?;
     check_snapshots(files, &log.state, &listed)?;
+    let (old, listed): (Vec<_>, Vec<_>) = listed.into_iter().partition(|(file, _)| is_old(file, &manifest, &log.state));
+    let (snapshots, segments): (Vec<_>, Vec<_>) = old.into_iter().partition(|(file, _)| is_snapshot(file));
+    let old = [snapshots, segments].concat();
+
     let (spares, leftovers) = classify_unused_files(files, &manifest, &log.state, &listed, options);
     let is_incoming = |(file, _): &(FileName, u64)| incoming(file).is_some();
     let incoming = listed.into_iter().filter(is_incoming).collect();
-    Ok(Directory::Known(Box::new(Found { manifest, log, end, torn_tail, tail, spares, leftovers, incoming })))
+    Ok(Directory::Known(Box::new(Found { manifest, log, end, torn_tail, tail, spares, leftovers, incoming, old })))
+}
+
+/// Whether a file is a dead segment or a superseded snapshot, whether or not it has been retired.
+fn is_old(file: &FileName, manifest: &Manifest, state: &State) -> bool {
+    let original = retired(file).map(|(_, _, original)| original);
+    match stored_snapshot(original.as_ref().unwrap_or(file)) {
+        Some((group, index)) => {
+            state.groups.get(&group).is_some_and(|it| original.is_some() || index < it.outline.snapshot().index)
+        }
+        None => original.is_some() || is_segment(file) && *file < manifest.segments[0].file(),
+    }
 }
 
 fn check_owner(manifest: &Manifest, options: &StorageOptions) -> Result<(), StorageError> {
@@ -140,7 +158,7 @@ fn new_directory(files: &mut dyn ReadFiles, listed: &BTreeMap<FileName, u64>) ->
         |file: &FileName| corrupt(&manifest_name(), 0, format!("the manifest is missing although {} exists", file.0));
     let mut leftovers = Vec::new();
     for (file, &length) in listed {
-        if is_snapshot(file) || incoming(file).is_some() {
+        if is_snapshot(file) || incoming(file).is_some() || retired(file).is_some() {
             return Err(missing(file));
         }
         if is_segment(file) {
@@ -237,7 +255,7 @@ fn classify_unused_files(
     files: &mut dyn ReadFiles,
     manifest: &Manifest,
     state: &State,
-    listed: &BTreeMap<FileName, u64>,
+    listed: &[(FileName, u64)],
     options: &StorageOptions,
 ) -> (Vec<(FileName, u64)>, Vec<FileName>) {
     let mut named: BTreeSet<FileName> = manifest.segments.iter().map(|live| segment_name(live.number)).collect();
@@ -248,7 +266,7 @@ fn classify_unused_files(
 
     let mut spares = Vec::new();
     let mut leftovers = Vec::new();
-    for (file, &length) in listed {
+    for &(ref file, length) in listed {
         let mut is_filled = || {
             let header = files.read(file, 0, BLOCK_BYTES as usize).unwrap_or_default();
             read_header(&header, manifest.identity).is_some_and(|(_, filled)| filled == length)
@@ -257,6 +275,7 @@ fn classify_unused_files(
             spares.push((file.clone(), length));
         } else if is_spare(file)
             || *file == new_manifest_name()
+            || retired(file).is_some()
             || ((is_segment(file) || is_snapshot(file)) && !named.contains(file))
         {
             leftovers.push(file.clone());

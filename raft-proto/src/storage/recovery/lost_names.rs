@@ -14,7 +14,7 @@ use crate::storage::StorageError;
 use crate::storage::error::{corrupt, misnamed};
 use crate::storage::format::batch::{self, BatchHead, BatchKind};
 use crate::storage::format::manifest::{LiveSegment, Manifest};
-use crate::storage::format::names::{is_segment, is_spare, new_manifest_name, segment_name};
+use crate::storage::format::names::{is_segment, is_spare, new_manifest_name, retired, segment_name};
 use crate::storage::format::segment::{BLOCK_BYTES, PIECE_BYTES, SegmentId, is_header, read_header};
 use crate::types::{FileName, Identity, ReadFiles};
 
@@ -121,9 +121,11 @@ pub(crate) fn check_unlisted_segments(
     let (Some(first), Some(last)) = (manifest.segments.first(), manifest.segments.last()) else { return Ok(()) };
     let known = segment_name(first.number)..=segment_name(last.number);
 
-    for (file, &length) in
-        listed.iter().filter(|(file, _)| (is_spare(file) || is_segment(file)) && !known.contains(file))
-    {
+    // A retired segment can be recycled too.
+    let was_segment = |file| retired(file).is_some_and(|(_, _, original)| is_segment(&original));
+    let is_candidate = |file| (is_spare(file) || is_segment(file) || was_segment(file)) && !known.contains(file);
+
+    for (file, &length) in listed.iter().filter(|(file, _)| is_candidate(file)) {
         let records = match segment_in(files, (file, length), manifest.identity)? {
             Some((id, _)) if id.number > last.number => find_records(files, (file, length), |found| found == id)?,
             None if is_segment(file) && file > known.end() => {

@@ -8,4 +8,4 @@ mod lost_names;
 pub(super) mod opening;
 pub(super) mod replay;
 mod salvage;
-mod torn_or_damaged;
+pub(super) mod torn_or_damaged;

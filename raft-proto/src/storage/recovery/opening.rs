@@ -7,7 +7,9 @@ use super::salvage::{Patch, patched};
 use crate::storage::error::corrupt;
 use crate::storage::format::key::{DirectoryKey, derive_bytes};
 use crate::storage::format::manifest::Manifest;
-use crate::storage::format::names::{SnapshotKey, incoming, is_scratch, manifest_name, segment_name, snapshot_name};
+use crate::storage::format::names::{
+    SnapshotKey, incoming, is_scratch, manifest_name, retired, segment_name, snapshot_name,
+};
 use crate::storage::format::record::{Control, StoredEntry};
 use crate::storage::format::segment::BLOCK_BYTES;
 use crate::storage::format::state::{GroupState, KEPT_INCARNATIONS};
@@ -93,7 +95,7 @@ impl Storage {
         self.manifest.admits(group)
     }
 
-    fn manifest(files: &mut dyn ReadFiles) -> Result<Option<Manifest>, StorageError> {
+    pub(in crate::storage) fn manifest(files: &mut dyn ReadFiles) -> Result<Option<Manifest>, StorageError> {
         let listed = files.list()?;
         let Some((file, length)) = listed.iter().find(|(file, _)| *file == manifest_name()) else { return Ok(None) };
         Manifest::decode(&files.read(file, 0, *length as usize)?).map(Some)
@@ -147,7 +149,7 @@ impl Storage {
             }
         };
 
-        let Found { manifest, log, end, torn_tail, tail, spares, mut leftovers, incoming: received } = *found;
+        let Found { manifest, log, end, torn_tail, tail, spares, mut leftovers, incoming: received, old } = *found;
         let mut storage = Self::new(options, random, manifest);
         storage.state = log.state;
         storage.live = log.live;
@@ -159,7 +161,7 @@ impl Storage {
             let marked = state.snapshot.as_ref().map(SnapshotKey::from);
             storage.groups.insert(group, GroupLog::recovered(state.outline.clone(), locations, marked));
             if let Some(meta) = state.snapshot.as_ref().filter(|meta| meta.has_file()) {
-                storage.snapshots.found(group, meta.into());
+                storage.snapshots.found(group, meta);
             }
         }
 
@@ -173,6 +175,13 @@ impl Storage {
         storage.rotation.largest_segment_bytes = storage.manifest.largest_segment_bytes();
         for (file, bytes) in spares {
             storage.rotation.adopt_spare(file, bytes);
+        }
+
+        for (file, bytes) in old {
+            match retired(&file) {
+                Some(_) => storage.history.found(file, bytes),
+                None => storage.unretired.push((file, bytes)),
+            }
         }
 
         for (file, bytes) in received {

@@ -36,8 +36,8 @@ const MAX_UNWRITTEN_BYTES: u64 = 40 << 20;
 pub(super) struct Snapshots {
     last_attempt: u64,
     storing: BTreeMap<(GroupId, SnapshotOrigin), Storing>,
-    /// The snapshots that have their final name, marked or not.
-    stored: BTreeMap<GroupId, BTreeSet<SnapshotKey>>,
+    /// The snapshots that have their final name, marked or not, and their lengths.
+    stored: BTreeMap<GroupId, Vec<(SnapshotKey, u64)>>,
     /// The file and length of each snapshot that an earlier incarnation partially received from a leader.
     interrupted: BTreeMap<GroupId, (FileName, u64)>,
     /// Snapshots that are no longer used as the base of a [`Delta`], because a transfer based on them failed.
@@ -101,8 +101,11 @@ impl Snapshots {
     }
 
     /// Records a snapshot that has been verified and has its final name.
-    pub(super) fn found(&mut self, group: GroupId, key: SnapshotKey) {
-        self.stored.entry(group).or_default().insert(key);
+    pub(super) fn found(&mut self, group: GroupId, meta: &SnapshotMeta) {
+        let (stored, found) = (self.stored.entry(group).or_default(), (SnapshotKey::from(meta), meta.file_bytes));
+        if let Err(at) = stored.binary_search(&found) {
+            stored.insert(at, found);
+        }
     }
 }
 
@@ -246,8 +249,9 @@ impl Storage {
     /// Removes all of a group's snapshots once its tombstone is durable.
     pub(super) fn remove_snapshots(&mut self, group: GroupId) {
         self.release(group);
+        self.forget_history(group);
         let Snapshots { stored, interrupted, failed_bases, damaged, .. } = &mut self.snapshots;
-        let files = stored.remove(&group).into_iter().flatten().map(|key| snapshot_name(group, key));
+        let files = stored.remove(&group).into_iter().flatten().map(|(key, _)| snapshot_name(group, key));
         self.work.remove(files.chain(interrupted.remove(&group).map(|(file, _)| file)));
         failed_bases.remove(&group);
         damaged.remove(&group);
@@ -284,8 +288,8 @@ impl Storage {
     }
 
     /// Removes log entries up to and including `through`, but never past the group's latest durable snapshot. Also
-    /// removes older snapshot files, except those in `kept`. The next open removes all entries and files that the
-    /// snapshot supersedes.
+    /// retires older snapshot files, except those in `kept`. The next open does the same for all entries and files that
+    /// the snapshot supersedes.
     pub fn compact(&mut self, group: GroupId, through: Index, kept: &[SnapshotMeta]) {
         let latest = self.snapshot(group).map(SnapshotKey::from);
         let Some(log) = self.groups.get_mut(&group) else { return };
@@ -301,8 +305,16 @@ impl Storage {
             // The replacement for a corrupt snapshot may have the same index, and is stored before it is marked.
             let is_replaced = self.snapshots.damaged.get(&group) == Some(&marked);
             let is_old = |key: &SnapshotKey| key.index + u64::from(is_replaced) <= marked.index && !kept.contains(key);
-            self.work.remove(stored.iter().filter(|key| is_old(key)).map(|&key| snapshot_name(group, key)));
-            stored.retain(|key| !is_old(key));
+            let (mut intact, mut unwanted) = (Vec::new(), Vec::new());
+            for (key, bytes) in stored.extract_if(.., |(key, _)| is_old(key)) {
+                match self.snapshots.damaged.get(&group) == Some(&key) {
+                    true => unwanted.push(snapshot_name(group, key)),
+                    false => intact.push((snapshot_name(group, key), bytes)),
+                }
+            }
+
+            unwanted.extend(self.retire(intact).into_iter().map(|(file, _)| file));
+            self.work.remove(unwanted);
         }
 
         self.drop_outdated(group, marked.index);
@@ -328,7 +340,7 @@ impl Storage {
     }
 
     fn is_stored(&self, group: GroupId, key: SnapshotKey) -> bool {
-        self.snapshots.stored.get(&group).is_some_and(|stored| stored.contains(&key))
+        self.snapshots.stored.get(&group).is_some_and(|stored| stored.iter().any(|(other, _)| *other == key))
     }
 
     fn begin_storing(
@@ -507,7 +519,7 @@ impl Storage {
 
         let key = SnapshotKey::from(&meta);
         let lineage = head.lineage;
-        self.snapshots.found(group, key);
+        self.snapshots.found(group, &meta);
         // An intact file has replaced the corrupt file of the same name.
         if self.snapshots.damaged.get(&group) == Some(&key) {
             self.snapshots.damaged.remove(&group);

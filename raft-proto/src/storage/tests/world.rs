@@ -173,6 +173,7 @@ impl World {
             Record::Lineage { group, .. } => drop(model.entry(group).or_default()),
             Record::Tombstone { group, .. } => drop(model.remove(&group)),
             Record::PeerIncarnation { .. } => {}
+            Record::Rewind { .. } => unreachable!("the tests of the history cover rewinds"),
         }
 
         self.history.push(model);

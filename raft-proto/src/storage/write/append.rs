@@ -63,6 +63,7 @@ impl Storage {
             }
             Record::PeerIncarnation { identity, incarnation } => Control::PeerIncarnation { identity, incarnation },
             Record::Tombstone { group, lineage } => Control::Tombstone { group, lineage },
+            Record::Rewind { group } => Control::Rewind { group },
         };
         self.append_control(control)
     }
@@ -86,6 +87,11 @@ impl Storage {
             Control::Tombstone { group, lineage } => {
                 self.forget_reads(*group, 0);
                 self.deleting.insert(*group, *lineage);
+                Ok(())
+            }
+            Control::Rewind { group } => {
+                self.forget_reads(*group, 0);
+                self.groups.get_or_default(*group).rewind();
                 Ok(())
             }
             _ => Ok(()),

@@ -81,11 +81,18 @@ impl Retries {
 }
 
 impl Storage {
-    /// Retries work that hit a shortage: immediately if removing the spare files frees space, and later otherwise.
+    /// Retries work that hit a shortage: immediately if removing the history or the spare files frees space, and later otherwise.
     ///
     /// # Errors
     /// Fails if the work cannot be retried because it would be reordered after later work.
     pub(in crate::storage) fn try_again(&mut self, lacking: Lacking, purpose: &Purpose) -> Result<(), DiskError> {
+        // The history yields first, because that does not keep the log from accepting entries.
+        let has_freed_space = lacking.what == ResourceShortage::Space && self.release_history();
+        if has_freed_space && !self.work.continues(purpose) && !self.rotation.is_abandoned(purpose) {
+            self.work.submit(lacking.rest, purpose.clone());
+            return Ok(());
+        }
+
         if *purpose == Purpose::Fill {
             self.fill_later(lacking);
             return Ok(());

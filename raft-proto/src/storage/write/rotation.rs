@@ -5,7 +5,7 @@
 //! 1. Stop writing and wait for all in-flight writes. New records keep accumulating.
 //! 2. Write the next segment's header and checkpoint into a spare file, and rename the file.
 //! 3. Write a manifest that adds the new segment and omits old segments without live entries.
-//! 4. Resume writing. Recycle the old segments as spare files, or remove them.
+//! 4. Resume writing. Retire the old segments (`history/`), recycle them as spare files, or remove them.
 
 use std::collections::VecDeque;
 
@@ -197,6 +197,11 @@ impl Rotation {
     /// Stops tracking a spare file that was abandoned while a piece was being written. Returns whether there was one.
     pub(crate) fn drop_abandoned(&mut self) -> bool {
         self.filling.take_if(|filling| filling.is_abandoned).is_some()
+    }
+
+    /// Whether this work fills a spare file that has been abandoned.
+    pub(in crate::storage) fn is_abandoned(&self, purpose: &Purpose) -> bool {
+        *purpose == Purpose::Fill && self.filling.as_ref().is_some_and(|filling| filling.is_abandoned)
     }
 
     /// Registers a spare file found by recovery.
@@ -430,7 +435,9 @@ impl Storage {
         for goal in self.rotation.goals_in_progress.take().unwrap_or_default() {
             match goal {
                 Goal::Recovered { leftovers } => {
-                    self.work.remove(leftovers);
+                    let unretired = std::mem::take(&mut self.unretired);
+                    let unwanted = self.retire(unretired).into_iter().map(|(file, _)| file);
+                    self.work.remove(leftovers.into_iter().chain(unwanted));
                     self.resume();
                 }
                 Goal::Rotated { dead } => {
@@ -464,16 +471,15 @@ impl Storage {
         }
     }
 
-    /// Recycles dead segments as spare files, or removes them if there are enough spares. The manifest no longer lists
-    /// them.
+    /// Retires dead segments, which the manifest no longer lists. The segments that the history does not keep, or that
+    /// it evicts in return, become spare files unless there are enough.
     fn recycle(&mut self, dead: Vec<LiveSegment>) {
         let (mut steps, mut renamed) = (Vec::new(), Vec::new());
-        for segment in dead {
-            let file = segment_name(segment.number);
+        for (file, segment_bytes) in self.retire(dead.iter().map(|segment| (segment.file(), segment.bytes)).collect()) {
             let spares = self.rotation.ready.len() + self.rotation.recycling.len();
-            if spares < self.options.max_spares() && segment.bytes == self.spare_bytes() {
+            if spares < self.options.max_spares() && segment_bytes == Some(self.spare_bytes()) {
                 let to = self.next_spare_name();
-                self.rotation.recycling.push((to.clone(), segment.bytes));
+                self.rotation.recycling.push((to.clone(), self.spare_bytes()));
                 renamed.push(to.clone());
                 steps.push(DiskStep::Rename { from: file, to });
             } else {

@@ -93,7 +93,8 @@ pub struct QuorumRecovery {
     pub kept: Position,
     /// The last revision in the retained log.
     pub kept_revision: Revision,
-    /// The number of entries discarded after `kept`. The first of them was corrupted.
+    /// The number of entries discarded after `kept`. Either the first of them was corrupt, or the
+    /// operator chose to recover to an earlier point.
     pub dropped: u64,
     /// The commit index known to the server before the recovery. The entries after it, up to and including `kept`, may
     /// not have been committed. The recovery commits them.

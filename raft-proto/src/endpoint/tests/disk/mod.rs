@@ -3,6 +3,7 @@
 mod backlog;
 mod files;
 mod full_disk;
+mod history;
 pub(super) mod offline;
 mod opening;
 mod repair;

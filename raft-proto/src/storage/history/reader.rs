@@ -1,0 +1,321 @@
+//! Reconstructs one group's log from all the segments in a directory, retired or live. This module never writes.
+//!
+//! Unlike recovery, the reader keeps the entries that a snapshot covers, and does not reject a directory. If a batch is
+//! missing or corrupt, the history starts after it, because that batch may have replaced any earlier entry.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::codec;
+use crate::storage::error::{corrupt, undecodable};
+use crate::storage::format::batch::{self, Batch, Row};
+use crate::storage::format::manifest::Manifest;
+use crate::storage::format::names::{is_ours, is_segment, manifest_name, retired, snapshot_name, stored_snapshot};
+use crate::storage::format::outline::LogOutline;
+use crate::storage::format::record::Control;
+use crate::storage::format::segment::{BLOCK_BYTES, PIECE_BYTES, SegmentId, read_header};
+use crate::storage::format::stamps::Stamp;
+use crate::storage::format::state::State;
+use crate::storage::recovery::torn_or_damaged::is_torn;
+use crate::storage::{SnapshotHead, SnapshotReader, Storage, StorageError};
+use crate::types::{
+    DiskStep, Entry, EntryKind, FIRST_INDEX, FileName, GroupId, Index, Lineage, Position, ReadFiles, Revision,
+    SnapshotMeta, SnapshotSection,
+};
+
+/// The part of a group's log that a directory still contains, and the states from which it can be replayed.
+#[derive(Debug)]
+pub(crate) struct GroupHistory {
+    group: GroupId,
+    segments: Vec<(SegmentId, FileName)>,
+    /// The entries, without gaps and up to the end of the log.
+    entries: BTreeMap<Index, Located>,
+    /// The outline of the log as a server would see it.
+    outline: LogOutline,
+    commit: Index,
+    /// The snapshots that are followed by the rest of the log, oldest first.
+    snapshots: Vec<BaseSnapshot>,
+    /// The most recently read batch and its location.
+    cached: Option<((usize, u64), Batch)>,
+}
+
+/// An entry's row, and where to find its payload.
+#[derive(Clone, Debug)]
+struct Located {
+    row: Row,
+    /// The position in `segments`, and the offset of the batch.
+    batch: (usize, u64),
+    payload: std::ops::Range<usize>,
+}
+
+/// A snapshot from which the log can be replayed.
+#[derive(Clone, Debug)]
+pub(crate) struct BaseSnapshot {
+    pub(crate) head: SnapshotHead,
+    file: FileName,
+}
+
+impl GroupHistory {
+    /// Reads the tables of all segments.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be read, or was written by a newer release.
+    pub(crate) fn read(files: &mut dyn ReadFiles, group: GroupId) -> Result<Self, StorageError> {
+        let manifest = Storage::manifest(files)?.ok_or_else(|| corrupt(&manifest_name(), 0, "it is missing"))?;
+        let listed: Vec<_> = files.list()?.into_iter().map(|(file, _)| file).filter(is_ours).collect();
+        let original = |file: &FileName| retired(file).map_or_else(|| file.clone(), |(_, _, original)| original);
+
+        let (entries, outline, snapshots) = Default::default();
+        let segments = find_segments(files, listed.iter().filter(|file| is_segment(&original(file))), &manifest)?;
+        let mut history = Self { group, segments, entries, outline, commit: 0, snapshots, cached: None };
+
+        let mut next_sequence = 0;
+        for segment in 0..history.segments.len() {
+            history.read_segment(files, segment, &mut next_sequence)?;
+        }
+        history.drop_entries_before_gap();
+
+        for file in listed.iter().filter(|file| stored_snapshot(&original(file)).is_some_and(|(of, _)| of == group)) {
+            if let Some(head) = read_head(files, file, group)?.filter(|head| history.continues(head)) {
+                let at = history.snapshots.partition_point(|other| other.head.position < head.position);
+                history.snapshots.insert(at, BaseSnapshot { head, file: file.clone() });
+            }
+        }
+        Ok(history)
+    }
+
+    /// The last index of the log, or 0 if the directory does not have the group.
+    pub(crate) fn last_index(&self) -> Index {
+        self.entries.last_key_value().map_or(0, |(index, _)| *index).max(self.outline.last())
+    }
+
+    /// The highest index that the directory records as committed.
+    pub(crate) fn commit_index(&self) -> Index {
+        self.commit.max(FIRST_INDEX)
+    }
+
+    /// Returns the states from which the log can be replayed, oldest first. `None` stands for the empty state before
+    /// the bootstrap entry.
+    pub(crate) fn bases(&self) -> Vec<Option<BaseSnapshot>> {
+        let empty = self.entries.contains_key(&FIRST_INDEX).then_some(None);
+        empty.into_iter().chain(self.snapshots.iter().cloned().map(Some)).collect()
+    }
+
+    /// Returns the index of the entry that contains this revision.
+    pub(crate) fn index_of(&self, revision: Revision) -> Option<Index> {
+        let row = self.entries.values().map(|entry| &entry.row).find(|row| row.last_revision >= revision)?;
+        (row.last_revision - revision < row.count.into()).then_some(row.index)
+    }
+
+    /// Returns the kind of an entry without reading it.
+    pub(crate) fn kind_at(&self, index: Index) -> Option<EntryKind> {
+        self.entries.get(&index).map(|entry| entry.row.kind)
+    }
+
+    /// Returns the last entry of the log without its payload.
+    pub(crate) fn last_entry(&self) -> Option<Entry> {
+        self.entries.last_key_value().map(|(_, entry)| entry.row.entry(Bytes::new()))
+    }
+
+    /// Reads an entry, or returns `None` if it is not in the history.
+    ///
+    /// # Errors
+    /// Fails if the entry is unreadable or corrupt.
+    pub(crate) fn entry(&mut self, files: &mut dyn ReadFiles, index: Index) -> Result<Option<Entry>, StorageError> {
+        let Some(Located { row, batch: location, payload }) = self.entries.get(&index) else { return Ok(None) };
+        let ((id, file), offset) = (&self.segments[location.0], location.1);
+        if self.cached.as_ref().is_none_or(|(cached, _)| cached != location) {
+            self.cached = read_batch(files, file, *id, offset)?.map(|batch| (*location, batch));
+        }
+
+        // Copy the payload, so that a small entry does not keep the whole batch in memory.
+        let payload = self.cached.as_ref().map(|(_, batch)| Bytes::copy_from_slice(&batch.payload(payload.clone())));
+        let entry = payload.map(|payload| row.entry(payload)).filter(Entry::is_intact);
+        let what = || format!("entry {index} of group {} is corrupt", self.group);
+        entry.map(Some).ok_or_else(|| corrupt(file, offset, what()))
+    }
+
+    /// Applies a segment's batches. `next_sequence` is the sequence number that would continue the log so far.
+    fn read_segment(
+        &mut self,
+        files: &mut dyn ReadFiles,
+        segment: usize,
+        next_sequence: &mut u64,
+    ) -> Result<(), StorageError> {
+        let (id, file) = self.segments[segment].clone();
+        let Some(checkpoint) = read_batch(files, &file, id, BLOCK_BYTES)? else { return Ok(()) };
+        // An interrupted rotation leaves a segment in which the log did not continue.
+        if checkpoint.head.sequence < *next_sequence {
+            return Ok(());
+        }
+
+        if checkpoint.head.sequence > *next_sequence {
+            let state = checkpoint.frames().and_then(|all| State::from_frames(all.into_iter().map(|(_, body)| body)));
+            let mut state = state.map_err(|what| undecodable(&file, BLOCK_BYTES, what))?;
+            let state = state.groups.remove(&self.group).unwrap_or_default();
+            (self.commit, self.outline) = (state.known_commit(), state.outline);
+            self.entries.clear();
+        }
+
+        let mut offset = BLOCK_BYTES + checkpoint.total_bytes;
+        *next_sequence = checkpoint.head.sequence + 1;
+        while let Some(batch) = read_batch(files, &file, id, offset)?.filter(|it| it.head.sequence == *next_sequence) {
+            self.apply_batch(&batch, (segment, offset)).map_err(|what| undecodable(&file, offset, what))?;
+            offset += batch.total_bytes;
+            *next_sequence += 1;
+        }
+        Ok(())
+    }
+
+    fn apply_batch(&mut self, batch: &Batch, location: (usize, u64)) -> Result<(), String> {
+        let mut frames = batch.frames()?.into_iter().peekable();
+        for (at, (row, payload)) in (0_u32..).zip(batch.entries()) {
+            while let Some((_, body)) = frames.next_if(|(rows_before, _)| *rows_before <= at) {
+                self.apply_control(body)?;
+            }
+            if row.group != self.group {
+                continue;
+            }
+
+            let known_term = self.entries.get(&row.index).map(|known| known.row.term);
+            if row.is_moved {
+                let is_better = known_term.is_none() || row.entry(batch.payload(payload.clone())).is_intact();
+                if !is_better || self.outline.term_at(row.index) != Some(row.term) {
+                    continue;
+                }
+            } else {
+                self.outline.push(row.index, row.term)?;
+                if known_term.is_some_and(|term| term != row.term) {
+                    self.truncate(row.index);
+                }
+            }
+            self.entries.insert(row.index, Located { row, batch: location, payload });
+        }
+        frames.try_for_each(|(_, body)| self.apply_control(body))
+    }
+
+    fn apply_control(&mut self, body: &[u8]) -> Result<(), String> {
+        match codec::decode_own(body).map_err(|error| error.to_string())? {
+            Control::Commit { group, index } if group == self.group => self.commit = self.commit.max(index),
+            Control::Truncate { group, from } if group == self.group => {
+                self.outline.truncate(from)?;
+                self.truncate(from);
+            }
+            Control::Snapshot { group, meta, lineage, .. } if group == self.group => {
+                self.commit = self.commit.max(meta.position.index);
+                if !self.outline.mark(meta.position)? && lineage != Lineage::UNFINISHED {
+                    self.entries.clear();
+                }
+            }
+            // The old entries stay until the recovery entry replaces them, so that an interrupted rewind can be repeated.
+            Control::Rewind { group } if group == self.group => self.outline = LogOutline::default(),
+            Control::Tombstone { group, .. } if group == self.group => {
+                self.outline = LogOutline::default();
+                self.truncate(FIRST_INDEX);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn truncate(&mut self, from: Index) {
+        self.entries.split_off(&from);
+        self.commit = self.commit.min(from - 1);
+    }
+
+    /// Keeps only the entries that reach the end of the log without a gap.
+    fn drop_entries_before_gap(&mut self) {
+        let expected = (0..=self.last_index()).rev();
+        let count = self.entries.keys().rev().zip(expected).take_while(|(found, expected)| *found == expected).count();
+        self.entries = self.entries.split_off(&(self.last_index() + 1 - count as u64));
+    }
+
+    /// Whether the log continues from this snapshot. It does not if entries are missing in between, or if an earlier
+    /// rewind discarded the snapshot's state.
+    fn continues(&self, head: &SnapshotHead) -> bool {
+        let Position { term, index } = head.position;
+        let follows = |next: &Located| next.row.last_revision.checked_sub(next.row.count.into());
+        match (self.entries.get(&index), self.entries.get(&(index + 1))) {
+            (Some(last), _) => last.row.term == term,
+            (None, Some(next)) => head.position == self.outline.snapshot() || follows(next) == Some(head.last_revision),
+            (None, None) => head.position == self.outline.last_position(),
+        }
+    }
+}
+
+impl BaseSnapshot {
+    /// Reads and verifies the file, and passes each block to `visit` until that returns false. Returns the snapshot's
+    /// metadata if the whole file was read.
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable or corrupt.
+    pub(crate) fn read(
+        &self,
+        files: &mut dyn ReadFiles,
+        group: GroupId,
+        mut visit: impl FnMut(SnapshotSection, Bytes) -> bool,
+    ) -> Result<Option<SnapshotMeta>, StorageError> {
+        let (mut reader, mut offset, mut crc) = (SnapshotReader::new(group), 0, 0);
+        while let piece = files.read(&self.file, offset, PIECE_BYTES)?
+            && !piece.is_empty()
+        {
+            let blocks = reader.push(piece.clone()).map_err(|error| corrupt(&self.file, offset, error))?;
+            (offset, crc) = (offset + piece.len() as u64, crc32c::crc32c_append(crc, &piece));
+            if !blocks.into_iter().all(|(section, block)| visit(section, block)) {
+                return Ok(None);
+            }
+        }
+        reader.finish().map_err(|error| corrupt(&self.file, offset, error))?;
+        Ok(reader.meta(offset, crc))
+    }
+
+    /// Returns the steps that take the file out of the history, so that a snapshot mark can refer to it.
+    pub(crate) fn reinstate(&self, group: GroupId, meta: &SnapshotMeta) -> Vec<DiskStep> {
+        let (from, to) = (self.file.clone(), snapshot_name(group, meta.into()));
+        (from != to).then_some(DiskStep::Rename { from, to }).into_iter().chain([DiskStep::SyncDirectory]).collect()
+    }
+}
+
+/// Identifies the segments by their headers, and sorts them. The manifest supplies the identity of a live segment.
+fn find_segments<'a>(
+    files: &mut dyn ReadFiles,
+    candidates: impl Iterator<Item = &'a FileName>,
+    manifest: &Manifest,
+) -> Result<Vec<(SegmentId, FileName)>, StorageError> {
+    let mut segments: Vec<(SegmentId, FileName)> = Vec::new();
+    for file in candidates {
+        let live = manifest.segments.iter().find(|live| live.file() == *file).map(|live| live.id());
+        let header = read_header(&files.read(file, 0, BLOCK_BYTES as usize)?, manifest.identity);
+        if let Some(id) = live.or(header.map(|(id, _)| id)) {
+            segments.insert(segments.partition_point(|(other, _)| other.number < id.number), (id, file.clone()));
+        }
+    }
+    Ok(segments)
+}
+
+/// Reads the batch at `offset`, unless it is missing or torn, or its tables are corrupt.
+fn read_batch(
+    files: &mut dyn ReadFiles,
+    file: &FileName,
+    id: SegmentId,
+    offset: u64,
+) -> Result<Option<Batch>, StorageError> {
+    let Ok(header) = batch::header(&files.read(file, offset, batch::HEADER_BYTES)?, id) else { return Ok(None) };
+    let bytes = files.read(file, offset, header.total_bytes as usize)?;
+    let was_interrupted = is_torn(&bytes, Stamp::new(id, header.head.sequence));
+    Ok(batch::parse(bytes, id).ok().filter(|batch| !was_interrupted || batch.verify_payloads().is_ok()))
+}
+
+/// Reads the header of a snapshot file, or returns `None` if it is corrupt.
+fn read_head(files: &mut dyn ReadFiles, file: &FileName, group: GroupId) -> Result<Option<SnapshotHead>, StorageError> {
+    let (mut reader, mut offset) = (SnapshotReader::new(group), 0);
+    while reader.head().is_none() {
+        let piece = files.read(file, offset, BLOCK_BYTES as usize)?;
+        offset += BLOCK_BYTES;
+        if piece.is_empty() || reader.push(piece).is_err() {
+            return Ok(None);
+        }
+    }
+    Ok(reader.head().and_then(|head| head.describe()))
+}

@@ -1,0 +1,183 @@
+//! `raftctl log`, and the preview of `raftctl recover --before`.
+
+use std::collections::VecDeque;
+use std::fmt::Write;
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use raft_engine::GroupId;
+use raft_engine::offline::{self, LogRecord, LogRecordKind};
+use serde_json::{Value, json};
+
+use crate::arguments::{Decoding, LogOptions};
+use crate::output::{Exit, Failure, Output, plain, quoted};
+
+/// Commands are shortened to this many characters, except in JSON.
+const MAX_COMMAND_CHARS: usize = 200;
+
+/// The number of discarded commands that a preview lists.
+const PREVIEW_RECORDS: usize = 10;
+
+/// Python commands that are nested more deeply than this are not decoded.
+const MAX_DEPTH: usize = 256;
+
+pub(crate) fn log(options: &LogOptions, group: GroupId, output: Output) -> Result<Exit, Failure> {
+    let LogOptions { directory, from, to, since, until, last, decode } = options;
+    let log = offline::read_log(directory, group, from.unwrap_or(0))?;
+    let earliest = log.earliest_revision();
+    output.note(format_args!("the history of group {group} in this directory starts at revision {earliest}"));
+
+    let show = |record: &LogRecord| output.show(&record_json(record, *decode), &record_line(record, *decode));
+    if !output.is_json {
+        output.show(&Value::Null, &line("REVISION", "TIME", "CLIENT", "COMMAND"))?;
+    }
+
+    let mut latest = VecDeque::new();
+    for record in log {
+        let record = record?;
+        if to.is_some_and(|to| record.revision > to) {
+            break;
+        }
+
+        let is_in_time = since.is_none_or(|at| at <= time(&record)) && until.is_none_or(|at| time(&record) < at);
+        match last {
+            _ if !is_in_time || Some(record.revision) < *from => {}
+            None => show(&record)?,
+            Some(count) => {
+                latest.push_back(record);
+                latest.drain(..latest.len().saturating_sub(*count));
+            }
+        }
+    }
+    latest.iter().try_for_each(show).map(|()| Exit::Done)
+}
+
+/// Describes what a recovery to just before `revision` would discard.
+pub(crate) fn preview(directory: &Path, group: GroupId, revision: u64, decode: Decoding) -> Result<String, Failure> {
+    let log = offline::read_log(directory, group, revision)?;
+    let earliest = log.earliest_revision();
+
+    // Until the revision is reached, `listed` holds the earlier records of the current entry.
+    let (mut listed, mut count, mut last, mut is_found) = (Vec::<LogRecord>::new(), 0, None, false);
+    let mut problem = String::new();
+    for record in log {
+        let record = match record {
+            Ok(record) => record,
+            Err(error) if is_found => {
+                problem = format!("Everything after these is discarded too, but cannot be listed: {}\n", plain(error));
+                break;
+            }
+            Err(error) => return Err(error.into()),
+        };
+
+        if !is_found && listed.last().is_some_and(|earlier| earlier.position != record.position) {
+            (listed, count) = (Vec::new(), 0);
+        }
+        is_found |= record.revision == revision && record.kind != LogRecordKind::Recovery;
+        (count, last) = (count + 1, Some(time(&record)));
+        if listed.len() < PREVIEW_RECORDS || record.revision == revision {
+            listed.push(record);
+        }
+    }
+
+    let (Some(first), Some(last), true) = (listed.first(), last, is_found) else {
+        return Err(Failure::new(format_args!(
+            "group {group} has no command with revision {revision} in {}, whose history starts at revision {earliest}. \
+             Check the revision with `raftctl log`, try the directory of another member, or restore a backup",
+            quoted(directory.display())
+        )));
+    };
+
+    let (begin, end) = (format_time(time(first)), format_time(last));
+    let mut text = format!("This recovery DISCARDS {count} commands of group {group}, from {begin} to {end}:\n\n");
+    for record in &listed {
+        let _ = writeln!(text, "  {}", record_line(record, decode));
+    }
+    if count > listed.len() {
+        let _ =
+            writeln!(text, "  and {} more; `raftctl log --from {}` lists all", count - listed.len(), first.revision);
+    }
+
+    text += "\n";
+    if first.revision < revision {
+        let earlier = revision - first.revision;
+        let _ = writeln!(text, "That includes {earlier} earlier commands, which share a log entry with {revision}.");
+    }
+    Ok(text + &problem)
+}
+
+fn time(record: &LogRecord) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_nanos(record.wall_time.0)
+}
+
+fn format_time(time: SystemTime) -> String {
+    humantime::format_rfc3339_millis(time).to_string()
+}
+
+fn line(revision: &str, time: &str, client: &str, command: &str) -> String {
+    format!("{revision:16}  {time:24}  {client:8}  {command}")
+}
+
+fn record_line(record: &LogRecord, decode: Decoding) -> String {
+    let mut text = match record.kind {
+        LogRecordKind::Command => String::new(),
+        kind => format!("[{}] ", kind_name(kind)),
+    };
+    if !record.is_committed {
+        text += "[not known to be committed] ";
+    }
+
+    let shown_bytes = &record.data[..record.data.len().min(MAX_COMMAND_CHARS + 1)];
+    let command = decoded(record, decode).map_or_else(|| shown_bytes.escape_ascii().to_string(), plain);
+    text.extend(command.chars().take(MAX_COMMAND_CHARS));
+    if command.chars().nth(MAX_COMMAND_CHARS).is_some() {
+        let _ = write!(text, "... ({} bytes)", record.data.len());
+    }
+
+    let client = record.client.as_ref().map_or("-".into(), plain);
+    line(&record.revision.to_string(), &format_time(time(record)), &client, &text)
+}
+
+fn record_json(record: &LogRecord, decode: Decoding) -> Value {
+    let mut hex = String::with_capacity(2 * record.data.len());
+    for byte in &record.data {
+        let _ = write!(hex, "{byte:02x}");
+    }
+
+    json!({
+        "revision": record.revision, "time": format_time(time(record)), "client": record.client,
+        "kind": kind_name(record.kind), "committed": record.is_committed,
+        "term": record.position.term, "index": record.position.index,
+        "command": decoded(record, decode).or_else(|| String::from_utf8(record.data.to_vec()).ok()), "hex": hex,
+    })
+}
+
+#[deny(clippy::wildcard_enum_match_arm)]
+fn kind_name(kind: LogRecordKind) -> &'static str {
+    match kind {
+        LogRecordKind::Command => "command",
+        LogRecordKind::Duplicate => "duplicate",
+        LogRecordKind::Skipped => "skipped",
+        LogRecordKind::Tick => "tick",
+        LogRecordKind::Upgrade => "upgrade",
+        LogRecordKind::Recovery => "recovery",
+        _ => unreachable!("the lint ensures that every variant is matched"),
+    }
+}
+
+/// Decodes a command, or returns `None` if it is not in the selected format.
+fn decoded(record: &LogRecord, decode: Decoding) -> Option<String> {
+    match decode {
+        Decoding::Bytes => None,
+        Decoding::Python => python_call(&record.data),
+        Decoding::Coordination => raft_coordination::describe_command(&record.data),
+    }
+}
+
+/// Formats a command of a replicated Python object, which is a MessagePack array of a name, a version and arguments.
+fn python_call(mut data: &[u8]) -> Option<String> {
+    let envelope = rmpv::decode::read_value_with_max_depth(&mut data, MAX_DEPTH).ok().filter(|_| data.is_empty())?;
+    let [name, _version, arguments] = &envelope.as_array()?[..] else { return None };
+    let arguments: Vec<_> = arguments.as_array()?.iter().map(ToString::to_string).collect();
+    Some(format!("{}({})", name.as_str()?, arguments.join(", ")))
+}

@@ -1,0 +1,92 @@
+//! Tests for `raftctl log` and `raftctl recover --before`.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::time::Duration;
+
+use raft_tests::wait::retry;
+
+use crate::cluster::{Cluster, RunResult, raftctl};
+
+fn run(words: &str) -> RunResult {
+    RunResult::of(&mut raftctl(words))
+}
+
+/// Returns the contents of the files in a directory.
+fn contents(directory: &str) -> BTreeMap<String, Vec<u8>> {
+    let files = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_file());
+    files.map(|path| (path.display().to_string(), fs::read(path).unwrap())).collect()
+}
+
+impl Cluster {
+    /// Commits a command through server 1, and returns its revision.
+    fn commit(&self, command: &str) -> u64 {
+        let session = self.node(1).group().session();
+        retry(|| session.propose(command, Duration::from_secs(30))).revision
+    }
+}
+
+#[test]
+fn a_mistake_is_found_and_undone_even_after_more_snapshots() {
+    let mut cluster = Cluster::new();
+    cluster.change(1, "snapshot");
+    let kept = cluster.commit("keep this");
+    let items = cluster.seen(1).items();
+    let mistake = cluster.commit("delete\teverything");
+    for _ in 0..2 {
+        cluster.change(1, "snapshot");
+        cluster.commit("later");
+    }
+
+    let directory = cluster.directory(1);
+    let recover = format!("recover {directory} --before {mistake}");
+    let confirmed = format!("{recover} --i-accept-that-data-may-be-lost");
+    run(&confirmed).says(1, &["is in use"]);
+    for id in 1..=3 {
+        cluster.stop(id);
+    }
+
+    let original = contents(&directory);
+    let listed = run(&format!("log {directory} --from {kept} --to {mistake}"));
+    listed.says(0, &["keep this", r"delete\teverything", "starts at revision"]);
+    assert!(!listed.text.contains("later"), "{}", listed.text);
+    let last = run(&format!("log {directory} --json --to {mistake} --last 1")).json();
+    assert_eq!((&last["revision"], &last["command"]), (&mistake.into(), &"delete\teverything".into()));
+    assert_eq!(run(&format!("log {directory} --json --until 2001-01-01T00:00:00Z")).says(0, &[]).text, "");
+
+    run(&recover).says(1, &["DISCARDS", r"delete\teverything", "later", "Nothing was changed"]);
+    run(&format!("recover {directory} --before 5")).says(1, &["no command with revision 5", "starts at revision"]);
+    assert!(contents(&directory) == original, "reading must not modify the directory");
+    run(&format!("{confirmed} --id 2")).says(1, &["belongs to server 1"]);
+
+    let copy = format!("{directory}/original-1-{mistake}");
+    run(&confirmed).says(0, &["is now the only member", &copy]);
+    run(&format!("log {copy}")).says(0, &["later"]);
+    cluster.start(1);
+    cluster.seen(1).wait("the state before the mistake", |state| state.items == items);
+    assert!(cluster.commit("new") > mistake + 1_000_000);
+
+    cluster.start(4);
+    cluster.change(1, &format!("add 4 {}", cluster.address(4)));
+    let items = cluster.seen(1).items();
+    cluster.seen(4).wait("the recovered state", |state| state.items == items);
+}
+
+#[test]
+fn a_command_that_stops_every_replica_is_removed() {
+    let mut cluster = Cluster::new();
+    let items = cluster.seen(1).items();
+    cluster.node(1).group().session().propose("fail", Duration::from_secs(30)).unwrap_err();
+    cluster.until_says(1, "status", "told to fail");
+    for id in 1..=3 {
+        cluster.stop(id);
+    }
+
+    let directory = cluster.directory(1);
+    let log = run(&format!("log {directory} --json")).text;
+    let poison: serde_json::Value = log.lines().find(|line| line.contains("\"fail\"")).unwrap().parse().unwrap();
+    run(&format!("recover {directory} --before {} --i-accept-that-data-may-be-lost", poison["revision"])).says(0, &[]);
+    cluster.start(1);
+    cluster.commit("new");
+    assert_eq!(cluster.seen(1).items(), [items, vec![b"new".to_vec()]].concat());
+}
