@@ -40,21 +40,29 @@ def test_the_package_has_raftctl(cluster):
 class Shop(raft_engine.Replicated):
     stock: raft_engine.Dict[str, int]
 
+    @raft_engine.command
+    def deliver(self, sku: str, count: int) -> None:
+        self.stock[sku] = count
+
+    @raft_engine.command
+    def clear(self) -> None:
+        self.stock.clear()
+
 
 def test_a_mistaken_clear_is_found_and_undone(cluster):
     directory = str(cluster.directory / "shop")
     config = raft_engine.Config(cluster="test", id=1, data_dir=directory, members={1: cluster.address()})
     with raft_engine.open(Shop, config) as shop:
-        shop.stock.set("apples", 3, timeout=SECONDS)
-        shop.stock.clear(timeout=SECONDS)
+        shop.deliver("apples", 3, timeout=SECONDS)
+        shop.clear(timeout=SECONDS)
     with raft_engine.open(Shop, config) as shop:
-        shop.stock.set("pears", 1, timeout=SECONDS)
+        shop.deliver("pears", 1, timeout=SECONDS)
 
     log = subprocess.check_output([*RAFTCTL, "log", directory, "--decode", "python", "--json"], timeout=SECONDS)
     revisions = {record["command"]: record["revision"] for record in map(json.loads, log.splitlines())}
-    assert 'stock.set("apples", 3)' in revisions
+    assert 'deliver("apples", 3)' in revisions
 
-    before = ["--before", str(revisions["stock.clear()"]), "--i-accept-that-data-may-be-lost"]
+    before = ["--before", str(revisions["clear()"]), "--i-accept-that-data-may-be-lost"]
     subprocess.run([*RAFTCTL, "recover", directory, *before], check=True, timeout=SECONDS)
     with raft_engine.open(Shop, config) as shop:
         shop.read_barrier(SECONDS)

@@ -146,6 +146,21 @@ fn a_group_is_rewound_to_before_a_mistake_however_many_snapshots_follow() {
 }
 
 #[test]
+fn a_rewound_group_does_not_start_on_application_state_that_includes_the_mistake() {
+    let (mut cluster, mistake) = after_a_mistake();
+    cluster.rewind(mistake, usize::MAX).unwrap();
+    cluster.run(1, 1, cluster.settings[&1].clone(), [9; 32]);
+    cluster.server(1).refusals = Some(Vec::new());
+
+    for applied in [mistake + 5, mistake, mistake - 1] {
+        let (mode, versions) = (StartMode::Restart, Default::default());
+        cluster.handle(1, Event::StartGroup { group: GROUP, mode, applied, versions });
+        cluster.advance(100);
+        assert_eq!(cluster.endpoint(1).group_status(GROUP).is_some(), applied < mistake);
+    }
+}
+
+#[test]
 fn a_group_is_rewound_to_before_its_first_snapshot_and_then_again() {
     let (mut cluster, mistake) = after_a_mistake();
     cluster.rewind(mistake, usize::MAX).unwrap();
