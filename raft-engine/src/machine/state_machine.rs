@@ -116,6 +116,7 @@ pub trait StateMachine: Send {
     /// Returns the version of this state machine. The default is 0. Called once, at startup.
     ///
     /// Increase the version when you add a command, change the meaning of a command, or change the snapshot format.
+    /// Count up from 1. The maximum is 10,000, because the group upgrades through every number in between.
     ///
     /// The *group* also has a version, which increases once the state machines of all members support a higher one.
     /// Until then, behave as the group's version did; see [`Command::version`]. A state machine whose version is lower

@@ -50,6 +50,10 @@ impl fmt::Display for Format {
 /// not specify a version has version 0.
 pub type Version = u32;
 
+/// The highest version that a state machine may have. A group passes through every version on its way to a higher one,
+/// with one log entry each, so a date used as a version would take millions of entries.
+const MAX_VERSION: Version = 10_000;
+
 /// A group's format and version. They never decrease, and an increase takes effect when it is committed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -69,6 +73,25 @@ pub struct VersionRange {
     pub oldest: Version,
     /// The state machine's own version.
     pub newest: Version,
+}
+
+impl VersionRange {
+    /// Checks the versions that a state machine declares.
+    pub(crate) fn check(self) -> Result<(), String> {
+        let Self { oldest, newest } = self;
+        if newest > MAX_VERSION {
+            return Err(format!(
+                "the state machine's version is {newest}, but the maximum is {MAX_VERSION}, because a group upgrades \
+                 through every number in between: count versions as 1, 2, 3 instead of using a date or release number"
+            ));
+        }
+        if oldest > newest {
+            return Err(format!(
+                "the state machine's oldest version, {oldest}, is higher than its current version, {newest}"
+            ));
+        }
+        Ok(())
+    }
 }
 
 /// The formats and versions that a server supports for one group.

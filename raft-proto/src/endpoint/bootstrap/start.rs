@@ -66,12 +66,7 @@ impl Endpoint {
         mode: StartMode,
         (applied, versions): (Revision, VersionRange),
     ) -> Result<(), String> {
-        if versions.oldest > versions.newest {
-            let VersionRange { oldest, newest } = versions;
-            return Err(format!(
-                "the state machine's oldest version, {oldest}, is higher than its current version, {newest}"
-            ));
-        }
+        versions.check()?;
         if self.groups.get(id).is_some() {
             return Err(format!("group {id} is already started"));
         }

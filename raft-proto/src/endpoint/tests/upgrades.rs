@@ -239,6 +239,13 @@ fn a_state_machine_outside_the_version_of_its_log_does_not_start() {
 }
 
 #[test]
+fn a_date_is_rejected_as_a_version() {
+    let mut cluster = Cluster::to_upgrade(None);
+    cluster.kill(2);
+    assert!(cluster.refusal(2, OLD, up_to(20_270_101)).contains("instead of using a date"));
+}
+
+#[test]
 fn a_server_that_is_too_old_is_not_added() {
     for (format, version, lacks) in [(OLD, 1, "needs format 2"), (NEW, 0, "needs version 1")] {
         let mut cluster = Cluster::to_upgrade(Some(0));
