@@ -93,6 +93,14 @@ type Upgrader interface {
 	RestoreVersion(r io.Reader, version uint32) error
 }
 
+// GroupVersionSetter is an [Upgrader] whose snapshots, queries, validation or digests depend on the group's version.
+type GroupVersionSetter interface {
+	// SetGroupVersion receives the group's version, which applies to all following calls. It is called before the first
+	// call that reads or changes the state, and again whenever the version changes. It must not modify the replicated
+	// state.
+	SetGroupVersion(version uint32)
+}
+
 // Observer is a [StateMachine] that receives events about elections, membership changes, snapshots and problems.
 type Observer interface {
 	Event(event Event)

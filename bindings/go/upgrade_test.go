@@ -13,11 +13,17 @@ import (
 type versioned struct {
 	oldest, version uint32
 	trace           string
+	groupVersion    uint32
 }
 
 func (v *versioned) Versions() (uint32, uint32) { return v.oldest, v.version }
 
+func (v *versioned) SetGroupVersion(version uint32) { v.groupVersion = version }
+
 func (v *versioned) Apply(command raft.Command) ([]byte, error) {
+	if v.groupVersion != command.Version {
+		return nil, fmt.Errorf("SetGroupVersion reported version %d", v.groupVersion)
+	}
 	v.trace += fmt.Sprint("apply ", command.Version, ";")
 	return []byte(v.trace), nil
 }

@@ -244,6 +244,10 @@ func (w *worker) invoke(work *C.raft_work) (answer answer) {
 		} else {
 			answer.err = w.machine.Restore(snapshot)
 		}
+	case C.RAFT_WORK_SET_GROUP_VERSION:
+		if setter, ok := w.machine.(GroupVersionSetter); ok {
+			setter.SetGroupVersion(uint32(work.items.version))
+		}
 	case C.RAFT_WORK_UPGRADE:
 		answer.err = w.machine.(Upgrader).Upgrade(uint32(work.items.version), uint64(work.items.revision))
 	case C.RAFT_WORK_SNAPSHOT:

@@ -112,6 +112,12 @@ export interface StateMachine {
    */
   readonly appliedRevision?: number;
   /**
+   * Receives the group's version, which applies to all following calls. Called before the first call that reads or
+   * changes the state, and again whenever the version changes. It must not modify the replicated state, and is never
+   * called if `version` is 0.
+   */
+  setGroupVersion?(version: number): void;
+  /**
    * Migrates the state when the group's version increases by one. Every server calls it between the same two commands.
    * It must follow the same rules as `apply`, and has its own revision. A new group starts at its members' version
    * without calling this method.

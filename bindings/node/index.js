@@ -368,6 +368,9 @@ class Node extends Requests {
       case WORK.RESTORE:
         requireSync('restore', machine.restore(chunks(work.handle), wordsOf(work.items)[WORK_ITEM.VERSION]));
         break;
+      case WORK.SET_GROUP_VERSION:
+        requireSync('setGroupVersion', machine.setGroupVersion?.(wordsOf(work.items)[WORK_ITEM.VERSION]));
+        break;
       case WORK.UPGRADE:
         requireSync(
           'upgrade',

@@ -224,6 +224,10 @@ public:
     /// Returns the oldest version whose commands and snapshots this state machine still supports.
     virtual std::uint32_t oldest_version() const noexcept { return 0; }
 
+    /// Receives the group's version, which applies to all following calls. Called before the first call that reads or
+    /// changes the state, and again whenever the version changes. Never called if `version` returns 0.
+    virtual void set_group_version(std::uint32_t /* version */) noexcept {}
+
     /// Migrates the state when the group's version increases by one. The upgrade runs on every server and consumes a
     /// revision. If this method throws, the group stops on this server.
     virtual returned<void> upgrade(std::uint32_t /* to */, std::uint64_t /* revision */) { return returned<void>(); }

@@ -179,6 +179,14 @@ class StateMachine:
         """Return the oldest version whose commands and snapshots this state machine still supports (0 by default)."""
         return 0
 
+    def set_group_version(self, version: int) -> None:
+        """Receive the group's version, which applies to all following calls. Do not modify the replicated state.
+
+        Store it if a method such as `snapshot`, `query`, `validate` or `digest` depends on it. This is called before
+        the first call that reads or changes the state, and again whenever the version changes, which is just before an
+        `upgrade` or `restore`. It is never called if `version` returns 0. An exception stops the group on this server.
+        """
+
     def upgrade(self, to: int, revision: int) -> None:
         """Migrate the state when the group's version increases by one. `to` is the new version.
 

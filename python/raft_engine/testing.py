@@ -260,6 +260,9 @@ class _Checked(StateMachine):
     def oldest_version(self) -> int:
         return self._subject.machine.oldest_version()
 
+    def set_group_version(self, version: int) -> None:
+        self._subject.machine.set_group_version(version)
+
     def upgrade(self, to: int, revision: int) -> None:
         self._subject.machine.upgrade(to, revision)
 
@@ -325,6 +328,7 @@ def _replay(directory: Union[str, os.PathLike[str]], machine: StateMachine, subj
     if isinstance(subject.instance, Replicated):
         revision = subject.instance.revision  # Unlike the group's revision, this is not affected by the recovery.
     for step, to in enumerate(range(status.version + 1, machine.version() + 1), 1):
+        machine.set_group_version(to)
         machine.upgrade(to, revision + step)
 
 
@@ -400,6 +404,8 @@ def _work() -> None:
     machine = _ResultRecorder(subject)
 
     if directory is None:
+        if machine.version() > 0:
+            machine.set_group_version(machine.version())
         for number, command in enumerate(commands, 1):
             passed = number * 1_000_000
             wall_time = 1_900_000_000 * 10**9 + passed

@@ -125,6 +125,13 @@ impl StateMachine for PythonMachine {
         self.versions.0
     }
 
+    fn set_group_version(&mut self, version: Version) -> Result<(), String> {
+        let failure: Option<String> = self
+            .bridge
+            .with(|bridge| bridge.call_method1(pyo3::intern!(bridge.py(), "set_group_version"), (version,))?.extract())?;
+        failure.map_or(Ok(()), Err)
+    }
+
     fn upgrade(&mut self, to: Version, revision: Revision) -> Result<(), String> {
         let failure: Option<String>;
         (self.deadline, failure) = self

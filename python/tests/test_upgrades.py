@@ -47,6 +47,23 @@ def test_upgrades_advance_one_version_at_a_time(cluster):
     assert node.propose(b"", timeout=SECONDS).result == b"restore 1;upgrade 2;upgrade 3;apply 3;"
 
 
+@pytest.mark.parametrize(("limit", "version"), [(1, 1), ("off", 2)])
+def test_a_snapshot_before_the_first_command_knows_the_version(cluster, limit, version):
+    machine, calls = Versioned(0, 2), []
+    machine.set_group_version = calls.append
+    machine.snapshot = lambda: calls.append("snapshot") or b""
+    open_leader(cluster, machine, version_limit=limit).snapshot(timeout=SECONDS)
+    assert calls == [version, "snapshot"]
+
+
+def test_an_exception_in_set_group_version_stops_the_group(cluster):
+    with_snapshot_of_version_1(cluster)
+    machine = Versioned(0, 1)
+    machine.set_group_version = lambda version: 1 // 0
+    node = open_node(cluster, machine)
+    until(lambda: "ZeroDivisionError" in (node.status().stopped or ""), "the group to stop")
+
+
 def test_a_command_can_specify_a_min_version(cluster):
     port = cluster.address()
     node = open_leader(cluster, Versioned(0, 1), client_listen=port)

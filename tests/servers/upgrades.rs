@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use raft_engine::{
-    ApplyBatch, ApplyFailure, CallError, Client, ClientConfig, NotApplied, Proposal, SnapshotReader, SnapshotSource,
+    ApplyBatch, ApplyFailure, CallError, Client, ClientConfig, NotApplied, Proposal, Query, SnapshotReader, SnapshotSource,
     StartMode, StateMachine, Version,
 };
 
@@ -18,6 +18,13 @@ type Calls = Arc<Mutex<Vec<(&'static str, Version, u64)>>>;
 struct Versioned {
     version: Version,
     calls: Calls,
+    group_version: Option<Version>,
+}
+
+impl Versioned {
+    fn new(version: Version, calls: &Calls) -> Box<Self> {
+        Box::new(Self { version, calls: calls.clone(), group_version: None })
+    }
 }
 
 impl StateMachine for Versioned {
@@ -25,12 +32,24 @@ impl StateMachine for Versioned {
         self.version
     }
 
+    fn set_group_version(&mut self, version: Version) -> Result<(), String> {
+        self.group_version = Some(version);
+        Ok(())
+    }
+
+    fn query(&mut self, _: Query<'_>, reply: &mut Vec<u8>) -> Result<(), String> {
+        reply.extend(format!("{:?}", self.group_version).bytes());
+        Ok(())
+    }
+
     fn apply(&mut self, batch: &mut ApplyBatch<'_>) -> Result<(), ApplyFailure> {
+        assert_eq!(self.group_version, Some(batch.command(0).version).filter(|_| self.version > 0));
         self.calls.lock().unwrap().extend(batch.commands().map(|command| ("apply", command.version, command.revision)));
         Ok(())
     }
 
     fn upgrade(&mut self, to: Version, revision: u64) -> Result<(), String> {
+        assert_eq!(self.group_version, Some(to));
         self.calls.lock().unwrap().push(("upgrade", to, revision));
         Ok(())
     }
@@ -44,6 +63,7 @@ impl StateMachine for Versioned {
     }
 
     fn restore(&mut self, snapshot: &mut SnapshotReader) -> Result<(), String> {
+        assert_eq!(self.group_version, Some(snapshot.version()).filter(|_| self.version > 0));
         self.calls.lock().unwrap().push(("restore", snapshot.version(), snapshot.revision()));
         Ok(())
     }
@@ -51,7 +71,7 @@ impl StateMachine for Versioned {
 
 fn start(cluster: &mut Cluster, slot: usize, version: Version, calls: &Calls) {
     let mode = cluster.bootstrap();
-    cluster.open(slot).start_with(Box::new(Versioned { version, calls: calls.clone() }), mode);
+    cluster.open(slot).start_with(Versioned::new(version, calls), mode);
 }
 
 #[test]
@@ -87,7 +107,7 @@ fn each_upgrade_step_runs_once_at_the_same_revision_and_prevents_a_downgrade() {
 
     // The old version must be rejected at startup. Because it manages its own state, it would have nothing to restore
     // or apply.
-    let old = Box::new(Versioned { version: 1, calls: calls[0].clone() });
+    let old = Versioned::new(1, &calls[0]);
     let error = cluster
         .open(0)
         .server()
@@ -95,6 +115,16 @@ fn each_upgrade_step_runs_once_at_the_same_revision_and_prevents_a_downgrade() {
         .err()
         .expect("the start should be rejected");
     assert!(error.to_string().contains("has version 1, but the group needs version 2"), "{error}");
+}
+
+#[test]
+fn a_state_machine_knows_the_version_before_the_first_command() {
+    let mut cluster = Cluster::stopped(1, &[("version_limit", "1")]);
+    for _ in 0..2 {
+        start(&mut cluster, 0, 2, &Calls::default());
+        let reply = retry(|| cluster.nodes[0].group().query("".into(), raft_engine::Consistency::Stale, BOUND));
+        assert_eq!(reply.result, "Some(1)");
+    }
 }
 
 #[test]

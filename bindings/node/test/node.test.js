@@ -146,10 +146,15 @@ test('a timer fires after a restore and after a command', { timeout: TIMEOUT_MS 
 /** Returns a state machine that records the version passed to each callback and returns that trace from `apply`. */
 function versioned(oldestVersion, version) {
   let trace = '';
+  let groupVersion;
   return {
     oldestVersion,
     version,
-    apply: (command) => (trace += `apply ${command.version};`),
+    setGroupVersion: (to) => void (groupVersion = to),
+    apply: (command) => {
+      assert.equal(groupVersion, command.version);
+      return (trace += `apply ${command.version};`);
+    },
     upgrade: (to) => void (trace += `upgrade ${to};`),
     restore: (_, taken) => void (trace = `restore ${taken};`),
     snapshot: () => '',

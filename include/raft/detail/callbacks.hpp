@@ -38,6 +38,7 @@ struct callbacks {
         table.event = event;
         table.deadline = deadline;
         table.upgrade = upgrade;
+        table.set_group_version = set_group_version;
 
         table.version = machine->version();
         table.oldest_version = machine->oldest_version();
@@ -61,6 +62,10 @@ struct callbacks {
         raft_fail(applied.error().what());
         // Return less than `count` even if every command has a result, so that the library detects the failure.
         return batch.answered() < count ? batch.answered() : count - 1;
+    }
+
+    static void set_group_version(void *user, std::uint32_t version) noexcept {
+        machine(user).set_group_version(version);
     }
 
     static std::int32_t upgrade(void *user, std::uint32_t to, std::uint64_t revision) noexcept {

@@ -240,6 +240,16 @@ class Bridge:
             return _NEVER, describe(error)
 
     @_callback
+    def set_group_version(self, version: int) -> Optional[str]:
+        """Pass the group's version to the state machine. Return an error message, which is None on success."""
+        try:
+            self._machine.set_group_version(version)
+            return None
+        except BaseException as error:
+            self.failure = error
+            return describe(error)
+
+    @_callback
     def upgrade(self, to: int, revision: int) -> tuple[Deadline, Optional[str]]:
         """Upgrade the state. Return the new deadline and an error message, which is None on success."""
         try:

@@ -55,10 +55,14 @@ impl Machine {
     /// Creates a state machine in the empty state.
     pub(super) fn new(factory: &mut Factory<'_>) -> Result<Self, String> {
         let made = call(factory).and_then(|made| made);
-        let machine = made.map_err(|message| format!("cannot create a state machine: {message}"))?;
+        let mut machine = made.map_err(|message| format!("cannot create a state machine: {message}"))?;
         let applied = call(|| machine.applied_revision()).map_err(|message| format!("`applied_revision` {message}"))?;
         let results = Results::new(Entry::MAX_COMMAND_BYTES);
         let version = call(|| machine.version()).map_err(|message| format!("`version` {message}"))?;
+        if version > 0 {
+            let set = call(|| machine.set_group_version(version)).and_then(|set| set);
+            set.map_err(|message| format!("`set_group_version` failed: {message}"))?;
+        }
         let machine = Self { machine: Some(machine), version, applier: Applier::new(0).with_version(version), results };
         if applied > 0 {
             return Err(format!(

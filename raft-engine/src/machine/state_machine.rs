@@ -131,6 +131,19 @@ pub trait StateMachine: Send {
         0
     }
 
+    /// Receives the group's version, which applies to all following calls. Store it if a method such as `snapshot`,
+    /// `query`, `validate` or `digest` depends on it. Must not modify the replicated state.
+    ///
+    /// Called before the first call that reads or changes the state, and again whenever the version changes, which is
+    /// just before an `upgrade` or `restore`. It is never called if [`StateMachine::version`] is 0.
+    ///
+    /// # Errors
+    /// An error stops the group on this server. The message appears in the group's status.
+    fn set_group_version(&mut self, version: Version) -> Result<(), String> {
+        let _ = version;
+        Ok(())
+    }
+
     /// Migrates the state, if necessary, when the group's version increases by one to `to`.
     ///
     /// Every server calls this method between the same two commands, and the same rules apply as for `apply`. The

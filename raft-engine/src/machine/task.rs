@@ -43,6 +43,8 @@ pub enum Task<'a> {
         /// The revision of the upgrade.
         revision: Revision,
     },
+    /// Store the group's version for the following tasks. Finish with [`TaskResult::VersionSet`].
+    SetGroupVersion(Version),
     /// Answer this query or leave it pending. Finish with [`TaskResult::Answer`].
     Query(Query<'a>),
     /// Validate these client commands. Finish with [`TaskResult::Validated`].
@@ -61,6 +63,8 @@ pub enum TaskResult {
     /// The commands were applied, or the state was upgraded or restored. Contains the [next
     /// deadline](StateMachine::deadline).
     Changed(Deadline),
+    /// The group's version was stored.
+    VersionSet,
     /// The commands were validated.
     Validated,
     /// The reply to a query.
@@ -91,6 +95,9 @@ impl Task<'_> {
             Self::Upgrade { to, revision } => machine
                 .upgrade(to, revision)
                 .map_or_else(TaskResult::failed, |()| TaskResult::Changed(machine.deadline())),
+            Self::SetGroupVersion(version) => {
+                machine.set_group_version(version).map_or_else(TaskResult::failed, |()| TaskResult::VersionSet)
+            }
             Self::Query(query) => {
                 let mut reply = Vec::new();
                 machine.query(query, &mut reply).map_or_else(TaskResult::failed, |()| TaskResult::Answer(reply))
@@ -111,6 +118,7 @@ impl Task<'_> {
         match self {
             Self::Apply(_) => "apply",
             Self::Upgrade { .. } => "upgrade",
+            Self::SetGroupVersion(_) => "set_group_version",
             Self::Query(_) => "query",
             Self::Validate(_) => "validate",
             Self::Snapshot => "snapshot",

@@ -11,7 +11,7 @@ use raft_proto::apply::{
     self, Completion, EntryOutcomes, Executor, Failure, FrozenSessions, Recipient, Report, Sessions, StateAt,
 };
 use raft_proto::endpoint::{Event, HostEvent};
-use raft_proto::types::{AppliedTime, FileName, Reached, RequestId, SnapshotMeta, Time, Unknown};
+use raft_proto::types::{AppliedTime, FileName, Reached, RequestId, SnapshotMeta, Time, Unknown, Version};
 
 use super::cell::GroupCell;
 use super::host::{Host, Ready};
@@ -70,6 +70,8 @@ struct StoredSnapshot {
 pub(crate) struct Machine {
     executor: Executor,
     current: Option<Current>,
+    /// The group version that the application knows. If the current task has another one, the application is told first.
+    known_version: Option<Version>,
     /// When the current part of a batch became ready for the application.
     ready_at: Time,
     outlet: Outlet,
@@ -105,7 +107,9 @@ impl Machine {
         executor.set_deadline(state.deadline);
         let (requests, completions) = (OpenRequests::new(), Vec::new());
         let outlet = Outlet { host, cell, requests, completions, answered_commands: 0, panicked: None };
-        Self { executor, current: None, ready_at: Time(0), outlet, backlog: VecDeque::new(), is_scheduled: false }
+        // The group of a state machine without versions always has version 0.
+        let known_version = (state.versions.newest == 0).then_some(0);
+        Self { executor, current: None, known_version, ready_at: Time(0), outlet, backlog: VecDeque::new(), is_scheduled: false }
     }
 
     /// Returns whether the executor has no tasks, or cannot continue until the group is resumed.
@@ -233,7 +237,10 @@ impl Machine {
 
     /// Returns the pending task, limited to `max_commands` commands, and the host that should run it.
     pub(crate) fn task(&mut self, max_commands: usize) -> Option<(Task<'_>, &mut Host)> {
+        let version = self.executor.version();
         let task = match self.current.as_mut()? {
+            Current::Unopened(_) => return None,
+            _ if self.known_version != Some(version) => Task::SetGroupVersion(version),
             Current::Apply { part } => {
                 let max_commands = max_commands.min(self.executor.max_commands());
                 let batch = self.executor.batch();
@@ -251,7 +258,6 @@ impl Machine {
             }
             Current::Check { has_check } => Task::Validate(ValidateBatch::new(self.executor.candidates(), has_check)),
             Current::Snapshot(_) => Task::Snapshot,
-            Current::Unopened(_) => return None,
             Current::Restore { reader, .. } => Task::Restore(reader),
             Current::Digest => Task::Digest,
         };
@@ -290,6 +296,15 @@ impl Machine {
             TaskResult::Failed(failure) => failure,
             _ => ApplyFailure { applied: 0, message: "the result is for another kind of task".into() },
         };
+
+        let version = Some(self.executor.version());
+        if std::mem::replace(&mut self.known_version, version) != version {
+            self.current = Some(current);
+            if !matches!(result, TaskResult::VersionSet) {
+                self.fail(format!("set_group_version failed: {}", failure(result).message), shared);
+            }
+            return;
+        }
 
         let result = match (current, result) {
             (Current::Apply { part }, TaskResult::Changed(deadline)) => {

@@ -214,6 +214,14 @@ impl StateMachine for HostMachine {
         self.table.functions.oldest_version
     }
 
+    fn set_group_version(&mut self, version: Version) -> Result<(), String> {
+        let Some(set_group_version) = self.table.functions.set_group_version else { return Ok(()) };
+        let _call = self.table.enter_or_fail()?;
+        // SAFETY: the application supplied the callback.
+        unsafe { set_group_version(self.table.functions.user, version) };
+        Ok(())
+    }
+
     fn upgrade(&mut self, to: Version, revision: Revision) -> Result<(), String> {
         let Some(upgrade) = self.table.functions.upgrade else { return Ok(()) };
         // SAFETY: the application supplied the callback.

@@ -134,6 +134,10 @@ impl Piece {
                 self.items.push(raft_work_item { version, revision, ..raft_work_item::default() });
                 RAFT_WORK_UPGRADE
             }
+            Task::SetGroupVersion(version) => {
+                self.items.push(raft_work_item { version, ..raft_work_item::default() });
+                RAFT_WORK_SET_GROUP_VERSION
+            }
             Task::Digest => RAFT_WORK_DIGEST,
             _ => unreachable!("this kind of task is missing from the C API"),
         }
@@ -307,6 +311,7 @@ impl Piece {
                 TaskResult::Digest(HostDigest::new(answer.data).filter(|_| !answer.data.is_empty()))
             }
             (_, _, RAFT_WORK_VALIDATE) => TaskResult::Validated,
+            (_, _, RAFT_WORK_SET_GROUP_VERSION) => TaskResult::VersionSet,
             _ => TaskResult::Changed(answer.deadline),
         });
     }

@@ -35,6 +35,9 @@ pub const RAFT_WORK_VALIDATE: u32 = 9;
 /// Migrate the state, like raft_state_machine.upgrade, and answer with the next deadline. The single item holds the
 /// `version` and `revision`.
 pub const RAFT_WORK_UPGRADE: u32 = 10;
+/// Store the group's version for the following work, like raft_state_machine.set_group_version, and answer without
+/// data. The single item holds the `version`.
+pub const RAFT_WORK_SET_GROUP_VERSION: u32 = 11;
 
 /// A command or completion in a raft_work. It contains no pointers, so that bindings can read items in bulk.
 #[repr(C)]

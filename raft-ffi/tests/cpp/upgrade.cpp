@@ -11,10 +11,13 @@ private:
     std::uint32_t oldest_, version_;
     std::promise<void> *reached_;
     std::string history;
+    std::uint32_t group_version = 0;
 
     std::uint32_t version() const noexcept override { return version_; }
     std::uint32_t oldest_version() const noexcept override { return oldest_; }
+    void set_group_version(std::uint32_t version) noexcept override { group_version = version; }
     raft::bytes apply(const raft::command &command) override {
+        CHECK(group_version == command.version);
         return history += "apply " + std::to_string(command.version) + ";";
     }
     void upgrade(std::uint32_t to, std::uint64_t) override {

@@ -20,7 +20,7 @@ use super::{
 use crate::types::{
     AppliedTime, ConnectionId, ConsistencyCheck, Deadline, Divergence, Entry, EntryKind, FileName, HostDigest, Index,
     LogTime, NotApplied, Reached, ReadPoint, RequestId, Revision, ServerId, SessionId, SnapshotMeta, SnapshotSection,
-    StateDigest, Time, Trim, Unknown,
+    StateDigest, Time, Trim, Unknown, Version,
 };
 
 /// Work that the endpoint queues for a state machine.
@@ -57,6 +57,8 @@ pub enum Work {
     Restore { file: FileName, meta: SnapshotMeta, with_host: bool },
     /// Handle a mismatch at later check results in this way.
     SetOnMismatch(OnMismatch),
+    /// The state that the application starts with has this version. Precedes all other work, unless the version is 0.
+    StartAtVersion(Version),
     /// Send [`Report::Pong`], which shows that no earlier task is stuck in the application.
     Ping,
 }
@@ -210,6 +212,8 @@ pub struct Executor {
     apply_time: Option<Duration>,
     /// The time that the application has spent on the current call of `apply`.
     call_time: Duration,
+    /// See [`Work::StartAtVersion`].
+    first_version: Version,
 }
 
 /// The responses to one connection are reported together until its turn ends, but at most this many.
@@ -244,6 +248,7 @@ impl Executor {
             ticks: Ticks::default(),
             apply_time: None,
             call_time: Duration::ZERO,
+            first_version: 0,
         }
     }
 
@@ -411,6 +416,10 @@ impl Executor {
                 recipient.report(Report::Pong);
                 return None;
             }
+            Work::StartAtVersion(version) => {
+                self.first_version = version;
+                return None;
+            }
             Work::SetOnMismatch(on_mismatch) => {
                 self.applier.on_mismatch = on_mismatch;
                 return None;
@@ -555,6 +564,15 @@ impl Executor {
         if self.results.held_bytes() >= LARGE_RESULT_BYTES {
             batch.release_results(&mut self.applier.sessions, &mut self.results, &mut self.answered);
             self.report_answers(recipient);
+        }
+    }
+
+    /// Returns the group's version for the running task. For an upgrade or a restore, that is the resulting version.
+    pub fn version(&self) -> Version {
+        match &self.running {
+            Some(Running::Restore(meta)) => meta.configuration.versions.host,
+            // The applier lags until it has seen the first entry, and until it catches up with application-managed state.
+            _ => self.applier.version.max(self.first_version),
         }
     }
 

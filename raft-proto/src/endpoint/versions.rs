@@ -12,6 +12,7 @@
 use super::context::{Context, GroupState, Outdated};
 use super::event_throttle::Topic;
 use super::settings::Settings;
+use crate::apply::Work;
 use crate::raft::configuration_in;
 use crate::transport::PeerMessage;
 use crate::types::{
@@ -105,6 +106,13 @@ impl Context<'_> {
     pub(super) fn announce_to_all(&mut self) {
         for peer in self.peers.ids() {
             self.announce(peer);
+        }
+    }
+
+    /// Tells the executor which version the application's state has when the group starts running.
+    pub(super) fn start_at_version(&mut self, version: Version) {
+        if version > 0 {
+            self.execute(Work::StartAtVersion(version));
         }
     }
 

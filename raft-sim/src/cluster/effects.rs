@@ -104,6 +104,7 @@ impl World {
             | Work::EndWaits { .. }
             | Work::Check { .. }
             | Work::SetOnMismatch(_)
+            | Work::StartAtVersion(_)
             | Work::Ping => {}
             Work::BeginSnapshot { index } => self.note(server, Kind::BeginSnapshot, [id.0, *index]),
             Work::WriteSnapshot => self.note(server, Kind::SnapshotMore, [id.0]),

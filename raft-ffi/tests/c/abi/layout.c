@@ -232,7 +232,7 @@ AT(raft_query, waited_through, 56);
 AT(raft_query, may_wait, 64);
 AT(raft_query, reserved0, 68);
 
-SIZE(raft_state_machine, 160);
+SIZE(raft_state_machine, 168);
 AT(raft_state_machine, size, 0);
 AT(raft_state_machine, command_stride, 8);
 AT(raft_state_machine, completion_stride, 16);
@@ -254,6 +254,7 @@ AT(raft_state_machine, deadline, 136);
 AT(raft_state_machine, upgrade, 144);
 AT(raft_state_machine, version, 152);
 AT(raft_state_machine, oldest_version, 156);
+AT(raft_state_machine, set_group_version, 160);
 
 SIZE(raft_simulation_options, 56);
 AT(raft_simulation_options, size, 0);

@@ -392,6 +392,7 @@ impl Bootstrap {
         (*self, cx.common.left_out) = (Self::Done, None);
 
         cx.log.set_recorded_commit(cx.id(), 1);
+        cx.start_at_version(payload.configuration().versions.host);
         cx.host_event(HostEvent::Bootstrapped { group: cx.id() });
         cx.know_members();
         for peer in others {

@@ -16,7 +16,7 @@ use crate::storage::RecoveredGroup;
 use crate::types::phrases::{DIFFERENT_ARGUMENTS, DROPPED_BY_RECOVERY, SERVER_NOT_RUNNING};
 use crate::types::{
     Configuration, Entry, EntryKind, FIRST_INDEX, FileName, GroupId, GroupSettings, Index, Member, MemberRole,
-    Position, QuorumRecovery, Reached, Revision, SnapshotMeta, SupportedVersions, Time, VersionRange,
+    Position, QuorumRecovery, Reached, Revision, SnapshotMeta, SupportedVersions, Time, Version, VersionRange,
 };
 
 /// Returns the configurations in a group's log in ascending index order. The last one is in effect.
@@ -238,6 +238,7 @@ impl Endpoint {
         let bootstrap_entry = recovered.bootstrap_entry.ok_or("the bootstrap entry is missing")?;
         let payload = BootstrapEntry::read(&bootstrap_entry)?;
         let configurations = configurations_of(recovered.snapshot.as_ref(), &payload, &recovered.configurations)?;
+        let version = version_at(&configurations, &recovered.configurations, applied);
         let restored = Restored {
             max_lease: recovered.max_lease.max(payload.lease()),
             hard_state: recovered.hard_state,
@@ -271,6 +272,8 @@ impl Endpoint {
         let mut group = Group::new(now, Bootstrap::Done);
         group.snapshots.replays_through(recovered.last.index);
         self.shared.log.set_recorded_commit(id, recovered.commit);
+
+        self.shared.context(now, &mut common).start_at_version(version);
 
         // The application may already have its state, but the sessions must be rebuilt by replaying every entry after
         // the snapshot or the bootstrap entry.
@@ -325,15 +328,22 @@ fn check_recovered_initial_member(recovered: &RecoveredGroup, settings: &Setting
     }
 }
 
+/// Returns the version of the state that an application continues from, if it has applied command `applied`. `all` is
+/// the result of [`configurations_of`] for `entries`.
+fn version_at(all: &[(Index, Configuration)], entries: &[Entry], applied: Revision) -> Version {
+    let included = entries.iter().take_while(|entry| entry.last_revision <= applied).count();
+    all[included].1.versions.host
+}
+
 /// Checks that this server supports every format and version in the group's log, from the application's starting state
 /// onward.
 fn check_program(recovered: &RecoveredGroup, program: SupportedVersions, applied: Revision) -> Result<(), String> {
     let payload = BootstrapEntry::read(recovered.bootstrap_entry.as_ref().ok_or("the bootstrap entry is missing")?)?;
     let all = configurations_of(recovered.snapshot.as_ref(), &payload, &recovered.configurations)?;
-    let included = recovered.configurations.iter().take_while(|entry| entry.last_revision <= applied).count();
+    let version = version_at(&all, &recovered.configurations, applied);
     // A server that has only the bootstrap entry starts from whatever the leader sends.
     let first =
-        program.check_old_enough(all[included].1.versions.host).err().filter(|_| recovered.last.index > FIRST_INDEX);
+        program.check_old_enough(version).err().filter(|_| recovered.last.index > FIRST_INDEX);
     let reason = program.check_new_enough(all[all.len() - 1].1.versions).err().or(first);
     reason.map_or(Ok(()), |reason| Err(format!("this server cannot run the group, because {reason}")))
 }

@@ -54,6 +54,13 @@ public interface StateMachine {
     default int oldestVersion() { return 0; }
 
     /**
+     * Receives the group's version, which applies to all following calls. Called before the first call that reads or
+     * changes the state, and again whenever the version changes. It must not modify the replicated state, and is never
+     * called if {@link #version} is 0.
+     */
+    default void setGroupVersion(int version) {}
+
+    /**
      * Migrates the state when the group's version increases by one. Every server calls it between the same two
      * commands. It must follow the same rules as {@link #apply}, and has its own revision. A new group starts at its
      * members' version without calling this method.

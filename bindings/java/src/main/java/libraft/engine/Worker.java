@@ -325,6 +325,7 @@ final class Worker {
         case WORK_RESTORE ->
             machine.restore(new BufferedInputStream(new Reader(task.handle()), SNAPSHOT_BYTES),
                             task.items().getInt(WORK_ITEM_VERSION));
+        case WORK_SET_GROUP_VERSION -> machine.setGroupVersion(task.items().getInt(WORK_ITEM_VERSION));
         case WORK_UPGRADE ->
             machine.upgrade(task.items().getInt(WORK_ITEM_VERSION), task.items().getLong(WORK_ITEM_REVISION));
         case WORK_SNAPSHOT -> snapshot(task.writer());

@@ -224,6 +224,11 @@ class NodeTest {
         }
 
         @Override
+        public void setGroupVersion(int version) {
+            trace.append("version " + version + ";");
+        }
+
+        @Override
         public void upgrade(int to, long revision) {
             trace.append("upgrade " + to + ";");
         }
@@ -258,7 +263,8 @@ class NodeTest {
         assertThrows(RaftException.class, () -> open(config, new Versioned(2, 3)));
         Node node = open(config, new Versioned(1, 3));
         waitUntil(() -> node.status().version() == 3);
-        assertEquals("restore 1;upgrade 2;upgrade 3;apply 3;", new String(get(node.propose(new byte[0])).result()));
+        assertEquals("version 1;restore 1;version 2;upgrade 2;version 3;upgrade 3;apply 3;",
+                     new String(get(node.propose(new byte[0])).result()));
     }
 
     @Test
@@ -270,7 +276,7 @@ class NodeTest {
             get(first.propose(new byte[0]));
         }
         Node node = open(config, new Versioned(0, 1, revision, new StringBuilder()));
-        assertEquals("apply 1;apply 1;", new String(get(node.propose(new byte[0])).result()));
+        assertEquals("version 1;apply 1;apply 1;", new String(get(node.propose(new byte[0])).result()));
     }
 
     @Test
