@@ -14,7 +14,7 @@ use super::event::ConnectionId;
 use super::event_throttle::{About, Topic};
 use super::multi::groups::Slot;
 use super::peers::validation::{self, GroupViolation};
-use super::peers::{Ended, Established};
+use super::peers::{Announcement, Ended, Established};
 use crate::client::wire::PREFACE;
 use crate::raft;
 use crate::transport::{ALL_GROUPS, ConnectionEvent, Local, Peer, PeerMessage, Purpose, Violation};
@@ -334,8 +334,9 @@ impl Endpoint {
         }
 
         match message {
-            PeerMessage::Versions { range, limit } => {
-                self.shared.peers.note_versions(connection, id, range.map(|range| (range, limit)));
+            PeerMessage::Versions { range, limit, first_format } => {
+                let announced = range.map(|range| Announcement { range, limit, first_format });
+                self.shared.peers.note_versions(connection, id, announced);
                 self.with_group(now, id, |_, _| ());
             }
             PeerMessage::Deleted(lineage) => {

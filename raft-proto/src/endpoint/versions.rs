@@ -72,30 +72,51 @@ impl Context<'_> {
         };
         let oldest = programs().filter_map(|program| program.versions).map(|versions| versions.oldest).max();
         let allowed = programs().map(|program| program.allowed_version()).min().max(oldest).unwrap_or_default();
-        let format = programs().map(|program| program.format).min().unwrap_or_default();
+        let others = members.iter().filter(|member| member.id != self.me());
+        let formats = others.map(|member| self.peers.first_format(self.id(), member.id, member.identity));
+        let format = formats.chain(programs().map(|program| program.format)).fold(self.first_format(), Format::min);
         Versions { format, host: allowed.min(self.common.machine.versions.newest), ready_since: None }
+    }
+
+    /// The newest format in which this server lets a group start. If the directory holds other groups, a newer format
+    /// than its own would keep an older release from opening it, although those groups still allow a downgrade.
+    fn first_format(&self) -> Format {
+        let storage = &self.log.storage;
+        if storage.has_groups() { storage.format() } else { self.settings.newest_format }
     }
 
     /// Checks that the members of a new group can all run it.
     pub(super) fn check_first_members(&self, configuration: &Configuration) -> Result<(), String> {
         Configuration::check_witnesses(&configuration.members)?;
-        let unfit = |member: &Member| Some((member.id, self.program_of(member)?.check(configuration.versions).err()?));
-        let Some((id, _)) = configuration.members.iter().find_map(unfit) else { return Ok(()) };
-        Err(format!(
-            "server {id} has no state machine version in common with all other members: start all members with the \
-             same application release"
-        ))
+        for member in &configuration.members {
+            let Some(program) = self.program_of(member) else { continue };
+            let (id, host) = (member.id, configuration.versions.host);
+            if program.check(configuration.versions).is_err() {
+                return Err(format!(
+                    "server {id} has no state machine version in common with all other members: start all members \
+                     with the same application release"
+                ));
+            }
+            if program.allowed_version() < host {
+                return Err(format!(
+                    "the `version_limit` of server {id} is below {host}, the oldest version that all members support: \
+                     raise or remove the limit"
+                ));
+            }
+        }
+        Ok(())
     }
 
-    /// Announces the state machine's versions to a peer, or that the group has stopped. Version 0 does not need to be
-    /// announced.
+    /// Announces the state machine's versions to a peer, or that the group has stopped. Version 0 in the first format
+    /// does not need to be announced.
     pub(super) fn announce(&mut self, to: ServerId) {
         let versions = self.common.machine.versions;
-        if versions.newest == Version::default() || self.peers.peer(to).is_none() {
+        let is_assumed = versions.newest == 0 && !self.settings.is_witness && self.settings.newest_format == Format::FIRST;
+        if is_assumed || self.peers.peer(to).is_none() {
             return;
         }
         let range = Some(versions).filter(|_| self.common.stopped.is_none());
-        let message = PeerMessage::Versions { range, limit: self.settings.version_limit };
+        let message = PeerMessage::Versions { range, limit: self.settings.version_limit, first_format: self.first_format() };
         // If the message cannot be sent, reconnect, because every new connection starts with the announcement.
         if !self.peers.send(self.id(), None, (to, None), &message) {
             self.peers.hang_up(to, self.effects);

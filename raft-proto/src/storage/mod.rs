@@ -68,7 +68,7 @@ use self::write::batches::WriteInFlight;
 use self::write::closing::Closing;
 use self::write::retries::Retries;
 use self::write::rotation::{ActiveSegment, Rotation};
-use crate::types::{DiskDone, DiskError, DiskWork, DiskWorkId, FileName, GroupId, GroupMap, Index, Lineage};
+use crate::types::{DiskDone, DiskError, DiskWork, DiskWorkId, FileName, Format, GroupId, GroupMap, Index, Lineage};
 
 /// The log and the snapshots of one server.
 #[derive(Debug)]
@@ -220,6 +220,16 @@ impl Storage {
     /// once its new copy is durable.
     pub fn durable_index(&self, group: GroupId) -> Index {
         self.groups.get(&group).map_or(0, GroupLog::durable)
+    }
+
+    /// Whether the log holds any group.
+    pub fn has_groups(&self) -> bool {
+        !self.state.groups.is_empty()
+    }
+
+    /// The format that a release must support to open the directory.
+    pub fn format(&self) -> Format {
+        self.manifest.format
     }
 
     /// The lineage in the group's tombstone, if one was appended.

@@ -222,6 +222,8 @@ pub enum PeerMessage {
         range: Option<VersionRange>,
         /// See [`SupportedVersions::version_limit`](crate::types::SupportedVersions::version_limit).
         limit: Option<Version>,
+        /// The newest format in which the group may be bootstrapped without raising that of the sender's directory.
+        first_format: Format,
     },
     /// Sent in place of a message for a group whose format the receiver does not support.
     FormatNeeded {
@@ -458,7 +460,7 @@ impl PeerMessage {
             Self::Disproof { newcomer, disproof } => plain!(newcomer, disproof),
             Self::Lineage(lineage) | Self::LineageRefused(lineage) | Self::Deleted(lineage) => plain!(lineage),
             Self::DeletionQuery | Self::Trial => plain!(),
-            Self::Versions { range, limit } => plain!(range, limit),
+            Self::Versions { range, limit, first_format } => plain!(range, limit, first_format),
             Self::FormatNeeded { format, release } => plain!(format, cut(release)),
             Self::Introduce { digest, bootstrapped } => plain!(digest, bootstrapped),
             Self::BootstrapEntryRequest { digest } => plain!(digest),
@@ -598,7 +600,7 @@ impl PeerMessage {
             FrameKind::ForwardReply => plain!(|request, answer| Self::ForwardReply { request, answer }),
             FrameKind::ReadIndex => plain!(|request, term| Self::ReadIndex { request, term }),
             FrameKind::ReadIndexReply => plain!(|request, index| Self::ReadIndexReply { request, index }),
-            FrameKind::Versions => plain!(|range, limit| Self::Versions { range, limit }),
+            FrameKind::Versions => plain!(|range, limit, first_format| Self::Versions { range, limit, first_format }),
             FrameKind::FormatNeeded => {
                 plain!(|format, release| Self::FormatNeeded { format, release: received(release) })
             }

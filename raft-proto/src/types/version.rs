@@ -109,7 +109,8 @@ pub struct SupportedVersions {
 impl SupportedVersions {
     /// Returns the highest application version to which this server allows the group to upgrade.
     pub fn allowed_version(&self) -> Version {
-        self.versions.map_or(Version::MAX, |versions| versions.newest.min(self.version_limit.unwrap_or(Version::MAX)))
+        let newest = self.versions.map_or(Version::MAX, |versions| versions.newest);
+        newest.min(self.version_limit.unwrap_or(Version::MAX))
     }
 
     /// Checks that the server is new enough for this format and version.

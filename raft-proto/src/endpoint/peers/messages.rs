@@ -6,7 +6,15 @@
 use super::{Peers, Stream};
 use crate::endpoint::event::{ConnectionId, Effect};
 use crate::transport::{Connection, MAX_GROUPS, Peer, PeerMessage, Purpose};
-use crate::types::{GroupId, Identity, Lineage, ServerId, SupportedVersions, Time, Version, VersionRange};
+use crate::types::{Format, GroupId, Identity, Lineage, ServerId, SupportedVersions, Time, Version, VersionRange};
+
+/// The contents of a peer's [`PeerMessage::Versions`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Announcement {
+    pub(crate) range: VersionRange,
+    pub(crate) limit: Option<Version>,
+    pub(crate) first_format: Format,
+}
 
 impl Peers {
     /// Sends a group message to a peer. `identity` is the peer's data directory according to the group's configuration,
@@ -130,7 +138,7 @@ impl Peers {
         &mut self,
         connection: ConnectionId,
         group: GroupId,
-        announced: Option<(VersionRange, Option<Version>)>,
+        announced: Option<Announcement>,
     ) {
         let Some(Stream { versions, .. }) = self.streams.get_mut(&connection) else { return };
         versions.remove(&group);
@@ -141,15 +149,24 @@ impl Peers {
     /// Returns the versions that a data directory has announced for a group on its current inbound connection, if there
     /// is one.
     pub(crate) fn program(&self, group: GroupId, id: ServerId, identity: Identity) -> Option<SupportedVersions> {
+        let (peer, announced) = self.announcement(group, id, identity)?;
+        let range = announced.map(|announced| announced.range).unwrap_or_default();
+        // A witness supports every version, so only an assumed limit can make the group wait for its announcement.
+        let version_limit = announced.map_or(peer.is_witness.then_some(0), |announced| announced.limit);
+        Some(SupportedVersions { format: peer.format, versions: Some(range).filter(|_| !peer.is_witness), version_limit })
+    }
+
+    /// Returns the newest format in which a data directory allows a group to be bootstrapped.
+    pub(crate) fn first_format(&self, group: GroupId, id: ServerId, identity: Identity) -> Format {
+        let announced = self.announcement(group, id, identity).and_then(|(_, announced)| announced);
+        announced.map_or(Format::FIRST, |announced| announced.first_format)
+    }
+
+    fn announcement(&self, group: GroupId, id: ServerId, identity: Identity) -> Option<(&Peer, Option<Announcement>)> {
         self.streams.values().filter(|stream| stream.dialed.is_none()).find_map(|stream| {
             let peer =
                 stream.peer().filter(|it| (it.id, it.identity, it.purpose) == (id, identity, Purpose::Messages))?;
-            let (range, version_limit) = stream.versions.get(&group).copied().unwrap_or_default();
-            Some(SupportedVersions {
-                format: peer.format,
-                versions: Some(range).filter(|_| !peer.is_witness),
-                version_limit,
-            })
+            Some((peer, stream.versions.get(&group).copied()))
         })
     }
 

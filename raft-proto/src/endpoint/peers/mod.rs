@@ -32,8 +32,9 @@ use super::event_throttle::EventLimit;
 use super::settings::Settings;
 use crate::raft::Directory;
 use crate::transport::{Backoff, Connection, ConnectionEvent, ConnectionLimits, Local, Peer, Purpose};
-use crate::types::{GroupId, Identity, Incarnation, Lineage, ServerId, Subject, Time, Version, VersionRange};
+use crate::types::{GroupId, Identity, Incarnation, Lineage, ServerId, Subject, Time};
 
+pub(super) use self::messages::Announcement;
 pub(super) use self::capacity::Served;
 pub(super) use self::handshake::Established;
 
@@ -109,7 +110,7 @@ struct Stream {
     /// The group lineages that the peer has announced on this connection.
     lineages: BTreeMap<GroupId, Lineage>,
     /// The state machine versions and `version_limit` that the peer has announced on this connection.
-    versions: BTreeMap<GroupId, (VersionRange, Option<Version>)>,
+    versions: BTreeMap<GroupId, Announcement>,
     /// The groups waiting for capacity to send entries.
     queue: Queue,
     /// The size of the forwarded proposals that are awaiting a response, in bytes.

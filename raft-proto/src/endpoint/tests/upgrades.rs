@@ -148,6 +148,60 @@ fn a_limit_holds_the_version_back_until_it_is_lifted() {
 }
 
 #[test]
+fn the_limit_of_a_witness_holds_the_version_back_until_it_is_lifted() {
+    let mut cluster = Cluster::with_settings(3, |id, settings| {
+        (settings.is_witness, settings.version_limit) = (id == 3, (id == 3).then_some(1))
+    });
+    cluster.restart_with(&[1, 2], OLD, 2);
+    cluster.restart_with(&[3], OLD, 0);
+    assert_eq!(cluster.group_versions(1), (OLD, 1));
+
+    let unlimited = Settings { version_limit: None, ..cluster.settings[&3].clone() };
+    cluster.handle(3, Event::Configure(Box::new(unlimited)));
+    cluster.advance(500);
+    assert_eq!(cluster.group_versions(1), (OLD, 2));
+}
+
+#[test]
+fn a_new_group_does_not_start_above_a_limit() {
+    let mut cluster = Cluster::unstarted(2, 1, |id, settings| settings.version_limit = (id == 2).then_some(1));
+    for id in 1..=2 {
+        cluster.versions.insert(id, VersionRange { oldest: 2, newest: 2 });
+        cluster.start(id);
+    }
+    cluster.advance(1_000);
+    assert!(cluster.status(1).not_bootstrapped.is_some_and(|why| why.contains("`version_limit` of server 2")));
+}
+
+#[test]
+fn a_new_group_does_not_prevent_the_downgrade_of_older_groups() {
+    // Server 1 creates the new group, either with or without having the older one.
+    for older_members in [1..=3, 2..=3] {
+        let mut cluster = Cluster::unstarted(3, 1, |_, settings| settings.upgrade_after = None);
+        let run_all = |cluster: &mut Cluster, format: Format| {
+            for id in 1..=3 {
+                cluster.kill(id);
+                cluster.install(id, format, 0);
+                cluster.run(id, id, cluster.settings[&id].clone(), [id as u8 + 16 * format.0 as u8; 32]);
+            }
+            for id in older_members.clone() {
+                cluster.start_group(id, GROUP, bootstrap(older_members.clone()));
+            }
+            cluster.advance(2_000);
+        };
+        run_all(&mut cluster, OLD);
+        run_all(&mut cluster, NEW);
+
+        for id in 1..=3 {
+            cluster.start_group(id, GroupId(8), bootstrap(1..=3));
+        }
+        cluster.advance(3_000);
+        assert!(cluster.leader_of(GroupId(8)).is_some());
+        assert_eq!([2, 3].map(|id| cluster.endpoint(id).shared.log.storage.format()), [OLD; 2]);
+    }
+}
+
+#[test]
 fn a_stopped_group_withdraws_its_version() {
     let mut cluster = Cluster::to_upgrade(None);
     cluster.restart_with(&[3, 1], OLD, 1);

@@ -73,8 +73,8 @@ const FRAMES: &[(&str, &str)] = &[
     ),
     (
         "Versions",
-        "726674 01 14 000000 0700000000000000 0e000000 00000000 09430fee \
-         01 01000000 03000000 01 02000000",
+        "726674 01 14 000000 0700000000000000 10000000 00000000 241d42e8 \
+         01 01000000 03000000 01 02000000 0100",
     ),
     (
         "FormatNeeded",
@@ -356,7 +356,7 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
         ("Lineage", PeerMessage::Lineage(lineage)),
         ("LineageRefused", PeerMessage::LineageRefused(lineage)),
         ("DeletionQuery", PeerMessage::DeletionQuery),
-        ("Versions", PeerMessage::Versions { range: Some(VersionRange { oldest: 1, newest: 3 }), limit: Some(2) }),
+        ("Versions", PeerMessage::Versions { range: Some(VersionRange { oldest: 1, newest: 3 }), limit: Some(2), first_format: Format::FIRST }),
         ("FormatNeeded", PeerMessage::FormatNeeded { format: Format(2), release: "1.1.0".into() }),
         ("Trial", PeerMessage::Trial),
         ("Deleted", PeerMessage::Deleted(lineage)),
