@@ -133,8 +133,14 @@ fn set(target: &Target, settings: &[(String, String)], output: Output) -> Result
         return Err(first);
     }
 
-    let text = format!("these servers will use the new settings until they restart: {}", list(&servers));
-    output.finish(&json!({ "servers": servers }), &text)
+    let sets_limit = settings.iter().any(|(name, value)| name == "version_limit" && value != "off");
+    let warning = sets_limit.then_some(
+        "version_limit does not survive a restart, and an upgrade restarts every server. Also set it in the servers' \
+         configuration. It does not lower the version of a group that has already been upgraded",
+    );
+    let mut text = format!("these servers will use the new settings until they restart: {}", list(&servers));
+    text.extend(warning.map(|warning| format!("\nWARNING: {warning}")));
+    output.finish(&json!({ "servers": servers, "warning": warning }), &text)
 }
 
 /// Cancels the membership change in progress. Returns the result as JSON and as text.

@@ -4,6 +4,7 @@
 use raft_engine::{SupportedVersions, Versions};
 use serde_json::{Value, json};
 
+use crate::output::list;
 use crate::survey::{QueriedServer, Survey};
 
 /// A format or version upgrade that at least one member supports.
@@ -34,11 +35,47 @@ fn pending(
     let holds = |asked: &&QueriedServer| program(asked).is_none_or(|program| allowed(program) <= current);
     let cause = |asked: &QueriedServer| match program(asked).map(&known) {
         None => format!("{}, which is not responding", asked.name()),
-        Some(Some(known)) if known > current => format!("{}, which has a `version_limit`", asked.name()),
-        Some(_) => format!("{}, which is running older software", asked.name()),
+        Some(Some(known)) if known <= current => format!("{}, which is running older software", asked.name()),
+        Some(_) => format!("{}, which has a `version_limit`", asked.name()),
     };
     let held_by = members().filter(holds).filter_map(|asked| Some(asked.id()?.0)).collect();
     Some(Pending { next, held_by, causes: Vec::from_iter(members().filter(holds).map(cause)).join(", and for ") })
+}
+
+/// Describes whether members can be downgraded to a build that supports only the `current` format and version.
+fn downgrade(survey: &Survey, current: Versions, formats: Option<&Pending>, versions: Option<&Pending>) -> String {
+    // An upgrade entry keeps older software from starting, even if it is not committed or has stopped the group.
+    let logged = |asked: &QueriedServer| Some(asked.answer()?.group.as_ref()?.configuration.as_ref()?.versions);
+    let members = || survey.servers.iter().filter(|asked| asked.member.is_some());
+    let highest = members().filter_map(logged).map(|versions| (versions.format, versions.host)).max();
+    if let Some((format, host)) = highest.filter(|highest| *highest > (current.format, current.host)) {
+        return format!(
+            "An upgrade to format {format} and version {host} may already be committed, so do not downgrade members."
+        );
+    }
+    if let Some(Pending { next, .. }) = versions.filter(|pending| pending.held_by.is_empty()) {
+        return format!("Nothing holds back the upgrade to version {next}, so do not downgrade members.");
+    }
+
+    // A server's groups share its build and its directory.
+    let answers = || members().filter_map(QueriedServer::answer);
+    let format = answers().map(|answer| answer.health.directory_format).fold(current.format, Ord::max);
+    let host = answers().flat_map(|answer| &answer.groups).map(|group| group.logged_version).fold(current.host, Ord::max);
+    if (format, host) != (current.format, current.host) {
+        return format!(
+            "Because of other groups on the same servers, a downgraded build must support format {format} and, in \
+             those groups, version {host}."
+        );
+    }
+
+    let unknown = Vec::from_iter(members().filter(|asked| logged(asked).is_none()).map(QueriedServer::name));
+    if !unknown.is_empty() {
+        format!("It is unknown whether all members can be downgraded, because {} may have logged an upgrade.", list(unknown))
+    } else if formats.is_some() || versions.is_some() {
+        "Members can still be downgraded to any build that supports both.".into()
+    } else {
+        "No member supports anything newer. Members can only be downgraded to a build that supports both.".into()
+    }
 }
 
 /// Describes the upgrade state as JSON and as text. Returns `None` if no server is running the group.
@@ -49,21 +86,8 @@ pub(crate) fn describe(survey: &Survey) -> Option<(Value, String)> {
     let formats = pending(survey, format.0.into(), |program| Some(of_library(program)), of_library);
     let versions = pending(survey, host, |program| Some(program.versions?.newest), |program| program.allowed_version());
 
-    let mut text = format!("\nThe group uses format {format} and version {host}. ");
-    // An upgrade entry in any log may already be committed, even if the servers that know this are down.
-    let logged = survey.answers().filter_map(|(_, answer)| Some(answer.active()?.configuration.as_ref()?.versions));
-    let logged = logged.map(|versions| (versions.format, versions.host)).max().filter(|it| *it > (format, host));
-    text += &match logged {
-        Some((format, host)) => format!(
-            "An upgrade to format {format} and version {host} may already be committed, so do not downgrade members.\n"
-        ),
-        None if formats.is_some() || versions.is_some() => {
-            "Members can still be downgraded to any build that supports both.\n".into()
-        }
-        None => {
-            "No member supports anything newer. Members can only be downgraded to a build that supports both.\n".into()
-        }
-    };
+    let downgrade = downgrade(survey, status.versions, formats.as_ref(), versions.as_ref());
+    let mut text = format!("\nThe group uses format {format} and version {host}. {downgrade}\n");
 
     if let Some(Pending { next, held_by, causes }) = &formats {
         text += &match informed.answer().and_then(|answer| answer.setting("upgrade_after_ms")?.parse().ok()) {

@@ -118,6 +118,7 @@ impl Endpoint {
                 servers: left(self.certificates.servers),
                 clients: left(self.certificates.clients),
             },
+            directory_format: log.storage.format(),
         }
     }
 

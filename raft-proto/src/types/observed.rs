@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{GroupId, ServerId, Term};
+use super::{Format, GroupId, ServerId, Term};
 
 /// A server's health: any conditions that impair it, and its connectivity to peers.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -25,6 +25,8 @@ pub struct ServerHealth {
     /// The remaining validity of the server's certificates in seconds, according to its own clock. Negative if a
     /// certificate has expired.
     pub certificates: Certificates<i64>,
+    /// The format that a release must support to open the data directory. Any group in it may have raised this.
+    pub directory_format: Format,
 }
 
 /// One value for each port's certificate. A field is `None` if the port does not have a certificate that expires.

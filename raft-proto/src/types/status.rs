@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Configuration, ConsistencyCheck, Divergence, GroupId, Identity, Incarnation, Index, LeaderContact, Lineage,
-    LogClock, MemberHealth, Revision, ServerId, SupportedVersions, Term, Versions,
+    LogClock, MemberHealth, Revision, ServerId, SupportedVersions, Term, Version, Versions,
 };
 
 /// A server's current role in a group (§5.1, Figure 4).
@@ -201,4 +201,6 @@ pub struct GroupSummary {
     pub health: MemberHealth,
     /// The first voter that the leader has not heard from for three election timeouts. Set only on the leader.
     pub unheard_voter: Option<ServerId>,
+    /// The latest application version in this server's log, even if it is not known to be committed.
+    pub logged_version: Version,
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use raft_engine::{Config, GroupId, StartMode};
+use raft_engine::{Config, GroupId, StartMode, StateMachine};
 use raft_tests::machine::{List, Seen};
 use raft_tests::servers::{self, Node};
 use raft_tests::wait::retry;
@@ -154,6 +154,12 @@ impl Cluster {
     /// Starts another group on an initial member.
     pub(crate) fn start_group(&self, id: u64, group: u64) {
         self.node(id).server().start_group(GroupId(group), List::new(&Default::default()), self.0.bootstrap()).unwrap();
+    }
+
+    /// Restarts an initial member with another state machine.
+    pub(crate) fn start_machine(&mut self, config: Config, machine: Box<dyn StateMachine>) {
+        let mode = self.0.bootstrap();
+        self.0.nodes[config.id as usize - 1].open(config).start_with(machine, mode);
     }
 
     pub(crate) fn stop(&mut self, id: u64) {

@@ -17,5 +17,6 @@ mod company;
 mod disks;
 mod keys;
 mod named;
+mod upgrades;
 mod view;
 mod witness;

@@ -40,7 +40,7 @@ const VALUES: &[(&str, &str)] = &[
          0000000000000000 0000000000000000 0000000000000000 0000000000000000 0000000000000000 000000000000 \
          0000000000000000 0000000000000000 0500000000000000 302e312e30 0100 \
          0000000000000700 0000000000000100 0000050000000000 0000010200000000 0000001400000000 0000001200000000 \
-         0000000000 000000 010800 000000000000",
+         0000000000 000000 03000000 010800 000000000000",
     ),
     (
         "answer: group status",
@@ -93,7 +93,7 @@ const VALUES: &[(&str, &str)] = &[
     (
         "answer: health",
         "0400000001000101 0000000000000002 0000000000000001 0000000000000002 0000000000000001 fa00000000000000 \
-         2800000000000000 01ffffffffffffff ff00",
+         2800000000000000 01ffffffffffffff ff00 0100",
     ),
     (
         "answer: events",
@@ -217,6 +217,7 @@ pub(crate) fn answers() -> Vec<(&'static str, OperatorAnswer)> {
         applied_index: 18,
         health: crate::types::MemberHealth::Healthy,
         unheard_voter: None,
+        logged_version: 3,
     };
 
     let heard_peers = vec![ServerId(2)];
@@ -229,6 +230,7 @@ pub(crate) fn answers() -> Vec<(&'static str, OperatorAnswer)> {
         heard_peers,
         links,
         certificates,
+        directory_format: crate::types::Format::FIRST,
     };
 
     let (ended, index, to) = (OperatorAnswer::Ended, 18, ServerId(2));

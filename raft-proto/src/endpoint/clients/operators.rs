@@ -173,6 +173,7 @@ impl Endpoint {
             applied_index: status.applied_index,
             health: status.health,
             unheard_voter: unheard_voter(id),
+            logged_version: status.configuration.as_ref().map_or(0, |configuration| configuration.versions.host),
         });
         let groups = groups.collect();
         OperatorAnswer::ServerStatus { server: self.server_status(), groups, next: ids.next() }
