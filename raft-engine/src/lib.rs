@@ -214,7 +214,7 @@ pub use raft_proto::types::{Certificates, ClientCounts};
 
 // Members.
 #[doc(inline)]
-pub use raft_proto::types::{Change, Configuration, Member, MemberChange, MemberRole, Priority};
+pub use raft_proto::types::{Change, Configuration, Member, MemberChange, MemberRole, Priority, Vacancy};
 
 // Upgrades.
 #[doc(inline)]

@@ -280,15 +280,15 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
     let (start, add) = match recovered.recovery.configuration.members.iter().find_map(|member| member.name) {
         Some(name) => (
             format!("Make sure that {name} is listed in `initial_members` on every server. Start this server"),
-            "Start the other named servers with empty directories, and add each one using the ID shown in its status: \
-             `raftctl add ID HOST:PORT`"
+            "Start the other named servers with empty directories. If the cluster uses a secret or certificates, they \
+             join automatically; otherwise `raftctl status` shows how to add them"
                 .into(),
         ),
         None => (
             "Start this server with its usual arguments".into(),
             format!(
                 "Start new servers with empty directories and IDs starting at {new}, have them join through server \
-                 {id}, and add each one: `raftctl add {new} HOST:PORT`"
+                 {id}, and add each one: `raftctl add {new} HOST:PORT --group {group}`"
             ),
         ),
     };

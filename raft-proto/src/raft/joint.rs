@@ -64,7 +64,9 @@ pub(super) fn target_of(
                 members.insert(id, Member { id, role, priority, identity, address, metadata, name, is_witness });
             }
             MemberChange::Remove { id } => {
-                members.remove(id).ok_or_else(|| unknown(*id))?;
+                if members.remove(id).is_none() && configuration.vacant.iter().all(|vacancy| vacancy.id != *id) {
+                    return Err(unknown(*id));
+                }
             }
             MemberChange::SetRole { id, role } => members.get_mut(id).ok_or_else(|| unknown(*id))?.role = *role,
             MemberChange::SetPriority { id, priority } => {

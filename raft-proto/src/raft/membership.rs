@@ -116,7 +116,8 @@ impl Raft {
             leader.reset_wall_time(replica, now);
         }
 
-        let configuration = replica.configuration().clone();
+        let vacant = replica.configuration().vacancies_during(changes, &target);
+        let configuration = Configuration { vacant, ..Configuration::clone(replica.configuration()) };
         if voters_among(&target).eq(configuration.voters()) {
             leader.end_change(replica, now, configuration.reached(target, settings), ChangeEnd::Done);
             return Ok(());
@@ -177,7 +178,9 @@ impl Leader {
                 settings.lease, replica.options.election_timeout
             )));
         }
-        let is_same = target == configuration.members && settings == configuration.settings;
+        let is_same = target == configuration.members
+            && settings == configuration.settings
+            && configuration.vacancies_during(changes, &target) == configuration.vacant;
         if is_same && !changes.contains(&MemberChange::ResetWallTime) {
             return Err(ChangeRefusal::Invalid(
                 "the group already has the requested members and settings, so nothing would change".into(),

@@ -73,6 +73,7 @@ impl Replica {
             && self.durability.persisted == self.durability.issued
             && configuration.change.is_none()
             && configuration.successions().next().is_none()
+            && !configuration.members.iter().any(|member| configuration.awaits_vacancy(member))
             && configuration.settings.lease.is_zero()
     }
 }

@@ -11,6 +11,9 @@
 //! and a new leader restarts the wait. Successors for different names catch up concurrently, so a slow one does not
 //! delay the others. The configuration contains everything that the next leader needs to continue.
 //!
+//! A name that a restore or a recovery left vacant (`types/vacancy.rs`) takes the same steps, but has no predecessor to
+//! wait for. A witness remains a learner until enough full servers are voters, so servers can return in any order.
+//!
 //! Both steps are ordinary membership changes, so the safety of commits and elections does not depend on timing. The
 //! rules above protect availability: a live voter keeps its vote, and the number of voters never decreases.
 
@@ -19,7 +22,7 @@ use std::time::Duration;
 
 use super::replica::Replica;
 use super::{Directory, Leader, Raft};
-use crate::types::{Change, MemberChange, MemberRole, Priority, ServerId, Time};
+use crate::types::{Change, Configuration, MemberChange, MemberRole, ServerId, Time};
 
 impl Raft {
     /// Performs the first step, if it is due, for a server at `address` that asks to replace the member with its name.
@@ -32,8 +35,8 @@ impl Raft {
     ) -> bool {
         let Some((leader, replica)) = self.leading() else { return false };
         let configuration = replica.configuration();
-        let predecessor = directory.name.and_then(|name| configuration.named(name));
-        let Some(predecessor) = predecessor.filter(|member| member.is_witness == directory.is_witness) else {
+        let predecessor = directory.name.and_then(|name| configuration.place_of(name));
+        let Some(predecessor) = predecessor.filter(|place| place.is_witness == directory.is_witness) else {
             return false;
         };
 
@@ -49,20 +52,6 @@ impl Raft {
             MemberChange::Add { id, role: MemberRole::Learner, priority: predecessor.priority, address, metadata };
         let changes = Vec::from_iter(learners.map(|member| MemberChange::Remove { id: member.id }).chain([add]));
         self.change_members(now, &changes, &BTreeMap::from([(id, directory)]), Duration::ZERO).is_ok()
-    }
-
-    /// Like [`Raft::admit_successor`], but for a name left vacant by a restore. The server becomes a voter once it has
-    /// caught up.
-    pub fn fill_vacancy(
-        &mut self,
-        now: Time,
-        (id, directory): (ServerId, Directory),
-        (address, metadata): (String, Vec<u8>),
-    ) -> bool {
-        // Allow plenty of time to catch up, because the snapshot may be large.
-        const DAY: Duration = Duration::from_secs(24 * 3600);
-        let add = MemberChange::Add { id, role: MemberRole::Voter, priority: Priority::DEFAULT, address, metadata };
-        self.change_members(now, &[add], &BTreeMap::from([(id, directory)]), DAY).is_ok()
     }
 }
 
@@ -98,6 +87,26 @@ impl Leader {
                 let others = configuration.members.iter().filter(|member| member.id != new.id).cloned().collect();
                 let reached = configuration.reached(others, configuration.settings.clone());
                 return self.end_change(replica, now, reached, super::ChangeEnd::Cancelled);
+            }
+        }
+        self.fill_vacancy(replica, now, &configuration);
+    }
+
+    /// Performs the second step for one learner whose name is vacant, if it is due.
+    fn fill_vacancy(&mut self, replica: &mut Replica, now: Time, configuration: &Configuration) {
+        for (at, new) in configuration.members.iter().enumerate().filter(|(_, it)| configuration.awaits_vacancy(it)) {
+            let is_ready = self.is_current(replica, now, new.id) && self.can_do_without(replica, now, new.id);
+            if !is_ready || replica.options.replace_after.is_none() {
+                continue;
+            }
+
+            let mut target = configuration.members.clone();
+            target[at].role = MemberRole::Voter;
+            // This also keeps a witness waiting until the full voters would be a majority.
+            if self.is_log_start_stable_in(replica, &target) {
+                let change = Change { target, added: Vec::new(), deadline: self.log_time(replica, now) };
+                self.append_configuration(replica, now, configuration.joint(&change));
+                return;
             }
         }
     }

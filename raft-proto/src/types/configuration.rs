@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Identity, LogTime, Priority, ServerId, ServerName, Versions};
+use super::{Identity, LogTime, Priority, ServerId, ServerName, Vacancy, Versions};
 
 /// The role of a member.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -66,9 +66,8 @@ pub struct Configuration {
     /// The last [`Configuration::MAX_REMOVED`] removed servers, oldest first. These IDs cannot be added again. A server
     /// whose name was taken over by another member is not listed, because it may ask to reclaim that membership.
     pub removed: Vec<ServerId>,
-    /// After a restore, the names of former voters that no member has taken over yet. An initial member that starts
-    /// with one of these names and no data is added to the group.
-    pub vacant: Vec<ServerName>,
+    /// The voters that a restore or a recovery left out, and that no server has replaced yet.
+    pub vacant: Vec<Vacancy>,
     /// The change in progress. If the leader fails, the next leader continues it.
     pub change: Option<Change>,
     /// The settings that all replicas share.
@@ -109,9 +108,9 @@ pub enum MemberChange {
         /// See [`Member::metadata`].
         metadata: Vec<u8>,
     },
-    /// Removes a member.
+    /// Removes a member, or gives up a [`Vacancy`].
     Remove {
-        /// The member.
+        /// The ID of the member or vacancy.
         id: ServerId,
     },
     /// Promotes a learner, or demotes a voter.
@@ -260,8 +259,7 @@ impl Configuration {
         removed.extend(self.members.iter().filter(|old| !has_place(old)).map(|old| old.id));
         removed.drain(..removed.len().saturating_sub(Self::MAX_REMOVED));
         let (settings, versions) = (self.settings.clone(), self.versions);
-        let mut vacant = self.vacant.clone();
-        vacant.retain(|name| members.iter().all(|member| member.name != Some(*name)));
+        let vacant = self.vacancies_with(&members);
         Self { members, outgoing_voters: Vec::new(), removed, vacant, change: None, settings, versions }
     }
 
@@ -295,6 +293,7 @@ impl Configuration {
         };
         !self.members.iter().filter(is_namesake).any(|other| self.is_voter(other.id))
             && !self.change.as_ref().is_some_and(is_new_voter)
+            && !self.awaits_vacancy(member)
     }
 
     /// Iterates over the voters of the new configuration, in ID order.

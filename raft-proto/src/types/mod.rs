@@ -23,6 +23,7 @@ mod take_if;
 mod text;
 mod time;
 mod trim;
+mod vacancy;
 mod version;
 
 pub(crate) use configuration::nanoseconds;
@@ -58,4 +59,5 @@ pub(crate) use text::{cut, received, to_plain};
 pub use text::{is_plain, truncated};
 pub use time::{LeaderContact, LogClock, LogTime, Time, WallTime};
 pub use trim::Trim;
+pub use vacancy::Vacancy;
 pub use version::{Format, RELEASE, SupportedVersions, Version, VersionRange, Versions};

@@ -9,9 +9,8 @@
 
 use crate::endpoint::context::Context;
 use crate::endpoint::settings::MemberSpec;
-use crate::raft::Raft;
 use crate::transport::{Peer, PeerMessage};
-use crate::types::{Index, Member, ServerId, Time};
+use crate::types::{Index, Member, ServerId, ServerName, Time};
 
 /// The number of election timeouts for which one of a member's two candidate addresses is dialed before switching to
 /// the other.
@@ -42,8 +41,12 @@ pub(crate) fn on_request(cx: &mut Context<'_>, peer: &Peer) -> bool {
 
     let (now, id) = (cx.now, peer.id);
     let unfit = cx.program_to_add(id, peer.identity).check(configuration.versions).err();
-    let vacancy = cx.settings.initial_member(name).filter(|_| configuration.vacant.contains(&name));
-    let reason = match (configuration.named(name), cx.settings.replace_after) {
+    let (place, holder) = (configuration.place_of(name), configuration.named(name));
+    let admit = |cx: &mut Context<'_>| {
+        let found = find(cx, peer, name, holder);
+        found.and_then(|found| cx.common.run(|raft| raft.admit_successor(now, (id, peer.into()), found))) == Some(true)
+    };
+    let reason = match (holder, cx.settings.replace_after) {
         _ if configuration.removed.contains(&id) => {
             cx.common.run(|raft| raft.notify_if_removed(id));
             format!(
@@ -60,37 +63,29 @@ pub(crate) fn on_request(cx: &mut Context<'_>, peer: &Peer) -> bool {
         _ if unfit.is_some() => {
             format!("server {id} cannot take over as {name}, because {}", unfit.unwrap_or_default())
         }
-        (None, Some(_)) if vacancy.is_some() => {
-            let initial = vacancy.expect("checked by the match guard");
-            let place = Member {
-                metadata: initial.metadata.clone(),
-                ..Member::voter(id, peer.identity, initial.address.clone())
-            };
-            let fill = |place| move |raft: &mut Raft| raft.fill_vacancy(now, (id, peer.into()), place);
-            if find(cx, peer, &place).and_then(|place| cx.common.run(fill(place))) == Some(true) {
-                return false;
-            }
-            format!(
-                "the group was restored, and its leader is adding its servers one at a time. {name} must be reachable \
-                 at {}",
-                place.address
-            )
-        }
-        (None, _) => {
+        _ if place.is_none() => {
             format!("the group has no member named {name}: this server is waiting for an operator to add it")
         }
-        (Some(holder), _) if holder.is_witness != peer.is_witness => {
-            let kind = if holder.is_witness { "a witness" } else { "a full server" };
+        _ if place.is_some_and(|place| place.is_witness != peer.is_witness) => {
+            let kind = if peer.is_witness { "a full server" } else { "a witness" };
             format!("{name} is {kind} in this group: start {kind} under this name, or replace the member manually")
         }
+        (None, None) => format!(
+            "the group was restored or recovered without {name}, and automatic replacement is disabled. Configure the \
+             servers with `replace_after_ms` and a secret or certificates, or add this server manually"
+        ),
+        (None, Some(_)) if admit(cx) => return false,
+        (None, Some(_)) => format!(
+            "the group was restored or recovered without {name}. The leader will add this server once it is reachable \
+             at the address in the leader's `initial_members`"
+        ),
         (Some(holder), None) => format!(
             "server {} is the current member named {name}, and automatic replacement is disabled. Configure the \
              servers with `replace_after_ms` and a secret or certificates, or replace the member manually",
             holder.id
         ),
         (Some(holder), Some(after)) => {
-            let admit = |place| move |raft: &mut Raft| raft.admit_successor(now, (id, peer.into()), place);
-            if find(cx, peer, holder).and_then(|place| cx.common.run(admit(place))) == Some(true) {
+            if admit(cx) {
                 cx.warn(format_args!(
                     "server {} has been unresponsive for {after:?}: server {id} replaces it as {name}",
                     holder.id
@@ -114,9 +109,9 @@ pub(crate) fn on_request(cx: &mut Context<'_>, peer: &Peer) -> bool {
 /// Returns the address at which a successor is reachable, with the matching metadata. Only operator-provided addresses
 /// are trusted: the one in the configuration, and the one in `initial_members` in case the member has moved to another
 /// machine. The two are dialed alternately until the successor responds at one of them.
-fn find(cx: &mut Context<'_>, peer: &Peer, holder: &Member) -> Option<(String, Vec<u8>)> {
-    let initial_member = holder.name.and_then(|name| cx.settings.initial_member(name));
-    let mut places = vec![(holder.address.clone(), holder.metadata.clone())];
+fn find(cx: &mut Context<'_>, peer: &Peer, name: ServerName, holder: Option<&Member>) -> Option<(String, Vec<u8>)> {
+    let initial_member = cx.settings.initial_member(name);
+    let mut places = Vec::from_iter(holder.map(|holder| (holder.address.clone(), holder.metadata.clone())));
     places.extend(initial_member.map(|member| (member.address.clone(), member.metadata.clone())));
 
     let is_reached = cx.peers.peer(peer.id).is_some_and(|dialed| dialed.identity == peer.identity);
@@ -126,7 +121,7 @@ fn find(cx: &mut Context<'_>, peer: &Peer, holder: &Member) -> Option<(String, V
     }
 
     let turn = cx.now.since(Time(0)).div_duration_f64(cx.settings.election_timeout * TIMEOUTS_PER_ADDRESS) as usize;
-    cx.know_peer(peer.id, &places[turn % places.len()].0);
+    cx.know_peer(peer.id, &places[turn.checked_rem(places.len())?].0);
     None
 }
 

@@ -132,7 +132,7 @@ impl Bootstrap {
                 let (lineage, configuration) = (bootstrapped.lineage, bootstrapped.raft.configuration());
                 // A witness that has lost its directory does not know which groups to request.
                 let witness_name = cx.peers.peer(to).filter(|peer| peer.is_witness).and_then(|peer| peer.name);
-                let has_place = witness_name.is_some_and(|name| configuration.named(name).is_some());
+                let has_place = witness_name.is_some_and(|name| configuration.place_of(name).is_some());
                 if cx.peers.has_other_lineage(to, cx.common.id, lineage) {
                     PeerMessage::LineageRefused(lineage)
                 } else if configuration.member(to).is_some() || has_place {

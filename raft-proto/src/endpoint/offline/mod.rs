@@ -539,9 +539,10 @@ fn is_recovery_of(entry: &Entry, last: Position, report: &GroupReport) -> bool {
 }
 
 /// Returns a configuration with `member` as its only member and voter. Previously used IDs remain reserved, and any
-/// membership change in progress is discarded.
+/// membership change in progress is discarded. The other voters become vacancies.
 fn sole_voter_configuration(former: &Configuration, member: &Member) -> Configuration {
-    former.with_members(vec![Member { role: MemberRole::Voter, ..member.clone() }])
+    let alone = former.with_members(vec![Member { role: MemberRole::Voter, ..member.clone() }]);
+    Configuration { vacant: former.vacancies_beside(member), ..alone }
 }
 
 /// The first term of the recovered group. It is far above any term that the old group can reach, so entries of the two

@@ -55,7 +55,7 @@ pub struct RestoredGroup {
     pub lineage: Lineage,
     /// New commands receive revisions greater than this one.
     pub revision: Revision,
-    /// The new configuration, which lists the only member and the vacant names.
+    /// The new configuration, which lists the only member and the vacancies.
     pub configuration: Configuration,
     /// The group's members at the time of the backup.
     pub former_members: Vec<Member>,
@@ -188,7 +188,7 @@ impl<'a> Restore<'a> {
         BackupFile { group, lineage: former_lineage, .. }: BackupFile,
         head: SnapshotHead,
     ) -> Result<(), String> {
-        let RestoreRequest { cluster, name, options, clock, .. } = self.request.clone();
+        let RestoreRequest { cluster, options, clock, .. } = self.request.clone();
         let (former, kept) = (&head.configuration, head.position);
         if former.versions.format > self.request.newest_format {
             return Err(format!(
@@ -204,9 +204,7 @@ impl<'a> Restore<'a> {
         let payload =
             BootstrapEntry::of_members(&cluster, group, members, &former.settings, head.bootstrap_entry.last_revision);
         let payload = payload.with_versions(|_| former.versions);
-        let names = former.members.iter().filter(|member| former.is_voter(member.id)).filter_map(|member| member.name);
-        let vacant =
-            names.filter(|other| name.is_some_and(|own| own != *other)).take(Configuration::MAX_MEMBERS).collect();
+        let vacant = former.vacancies_beside(&payload.configuration().members[0]);
         let configuration = Configuration { vacant, ..payload.configuration().clone() };
 
         let recovery = QuorumRecovery {

@@ -22,7 +22,7 @@ impl Cluster {
     }
 
     /// Configures two named servers and a named witness without starting them.
-    fn with_named_witness() -> Self {
+    pub(super) fn with_named_witness() -> Self {
         let mut cluster = Self::with_slots(3);
         cluster.settings.insert(WITNESS, Settings { is_witness: true, ..cluster.settings[&1].clone() });
         cluster

@@ -245,7 +245,7 @@ fn a_recovery_is_recorded_in_the_log() {
     let expected = QuorumRecovery {
         configuration: Configuration {
             members: vec![me],
-            vacant: Vec::new(),
+            vacant: former.voters().filter(|&id| id != ME).map(|id| former.member(id).unwrap().into()).collect(),
             versions: Default::default(),
             outgoing_voters: Vec::new(),
             removed: former.members.iter().map(|member| member.id).filter(|&id| id != ME).collect(),

@@ -8,3 +8,4 @@ mod members;
 pub(super) mod named;
 mod removal;
 mod transfers;
+mod vacancies;

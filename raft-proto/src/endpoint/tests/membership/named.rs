@@ -85,7 +85,7 @@ impl Cluster {
     }
 
     /// Waits until the leader has added a learner, then holds all frames to that learner so that it cannot catch up.
-    fn hold_learner(&mut self, leader: u64, learner: u64) {
+    pub(super) fn hold_learner(&mut self, leader: u64, learner: u64) {
         for _ in 0..AFTER_MS {
             if self.voters_and_learners(leader)[1] == [learner] {
                 return self.held.extend(self.files.keys().map(|&from| (from, learner)));
@@ -456,7 +456,7 @@ fn only_an_initial_member_continues_a_recovered_group() {
 }
 
 #[test]
-fn empty_initial_members_wait_for_a_recovered_one() {
+fn empty_initial_members_join_a_recovered_one() {
     let mut cluster = recovered_at_a_learner();
     let fourth = InitialMember { name: name(4), address: "shop-4:1".into(), metadata: Vec::new() };
     cluster.settings.get_mut(&1).unwrap().initial_members.push(fourth);
@@ -465,7 +465,8 @@ fn empty_initial_members_wait_for_a_recovered_one() {
         cluster.start_at(slot, 10 + slot);
     }
     cluster.advance(AFTER_MS);
-    assert_eq!((cluster.voters_and_learners(4), cluster.known_members(11)), ([vec![4], vec![]], None));
+    assert_eq!(cluster.voters_and_learners(11), [vec![4, 11, 12, 13], vec![]]);
+    assert_eq!(cluster.status(11).lineage, cluster.status(4).lineage);
 }
 
 #[test]
