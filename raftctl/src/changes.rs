@@ -103,6 +103,10 @@ fn delete_group(target: &Target, is_accepted: bool, limit: Duration, output: Out
             )));
         }
         connect_to_leader(target)?.delete_group(group, limit).map_err(explain)?;
+    } else if is_accepted {
+        for (waiting, _) in survey.answers().filter(|(_, answer)| answer.is_waiting_for_group()) {
+            connect(target, &waiting.address)?.delete_group(group, limit).map_err(explain)?;
+        }
     }
 
     let text = format!("group {group} has been deleted. Members that are down will be notified when they reconnect");

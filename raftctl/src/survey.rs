@@ -93,6 +93,11 @@ impl Answer {
         self.group.as_ref().filter(takes_part).filter(|_| self.server.ready && self.server.stopped.is_none())
     }
 
+    /// Whether the application has started the group, but the server does not have any of its data yet.
+    pub(crate) fn is_waiting_for_group(&self) -> bool {
+        self.group.as_ref().is_some_and(|group| group.lineage.is_none() && group.stopped.is_none())
+    }
+
     fn configuration(&self) -> Option<&Arc<Configuration>> {
         self.group.as_ref()?.configuration.as_ref()
     }

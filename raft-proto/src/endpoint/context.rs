@@ -9,6 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use super::counts::Counts;
+use super::deletion::DeletionReports;
 use super::event::{ConnectionId, Effect, HostEvent};
 use super::event_throttle::{About, Topic};
 use super::log::Log;
@@ -143,6 +144,7 @@ pub(super) struct GroupState {
     pub(super) stopped: Option<String>,
     /// Whether the group stopped because it was deleted.
     pub(super) is_deleted: bool,
+    pub(super) deletion_reports: DeletionReports,
     /// Pending requests to delete the group. They all succeed, regardless of which request caused the deletion.
     pub(super) deletions: Vec<RequestId>,
     /// Pending reads that only need the commit index.
@@ -165,6 +167,7 @@ impl GroupState {
             bootstrapped: bootstrapped.map(Box::new),
             stopped: None,
             is_deleted: false,
+            deletion_reports: DeletionReports::default(),
             deletions: Vec::new(),
             commit_queries: Vec::new(),
             stops: Vec::new(),

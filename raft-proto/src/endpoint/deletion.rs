@@ -11,16 +11,69 @@
 //! afterward sends it in response to every message about the group. To catch deletions that it missed, a member asks
 //! about each of its groups, including those that are not running, whenever a connection is established.
 //!
+//! A server that does not have the group yet cannot compare lineages. The report may come from a server that was left
+//! over when the group was restored from a backup, so it also asks every server from which it could obtain the group.
+//! It accepts the deletion once none of them stores another lineage, and otherwise keeps waiting for the group.
+//!
 //! Architecture invariant: a tombstone exists only if the deletion entry of its lineage is committed. A server can
 //! therefore notify its peers before the tombstone is durable.
 
 use super::Endpoint;
 use super::bootstrap::stages::Bootstrap;
 use super::bootstrap::start::members_of;
+use super::context::Context;
+use super::group::Group;
 use super::multi::groups::Slot;
+use super::peers::Peers;
 use crate::storage::RecoveredGroup;
 use crate::transport::{Peer, PeerMessage};
-use crate::types::{ConnectionId, GroupId, Lineage, Time};
+use crate::types::{ConnectionId, GroupId, Lineage, ServerId, Time};
+
+/// What a server that does not have a group has heard about its deletion. Each response holds the deleted lineage, if it
+/// reports one, and is valid until its connection closes, because the peer may return with a restored directory.
+#[derive(Debug, Default)]
+pub(super) struct DeletionReports(Vec<(ConnectionId, Option<Lineage>)>);
+
+impl DeletionReports {
+    /// Returns a peer that reports the group as deleted, and the deleted lineage.
+    pub(super) fn reported(&self, peers: &Peers) -> Option<(ServerId, Lineage)> {
+        self.0.iter().find_map(|&(connection, deleted)| Some((peers.peer_at(connection)?.id, deleted?)))
+    }
+
+    /// Returns the deleted lineage if no connected peer may store another one.
+    pub(super) fn undisputed(&self, peers: &Peers) -> Option<Lineage> {
+        let (_, lineage) = self.reported(peers)?;
+        peers.connected().all(|id| self.has_response(peers, id)).then_some(lineage)
+    }
+
+    fn has_response(&self, peers: &Peers, id: ServerId) -> bool {
+        self.0.iter().any(|&(connection, _)| peers.peer_at(connection).is_some_and(|peer| peer.id == id))
+    }
+}
+
+/// Records a peer's response about a group that this server does not have, and deletes the group or asks the remaining
+/// peers. Requests for the group are repeated, and so is the report that leads here.
+fn on_response(group: &mut Group, cx: &mut Context<'_>, connection: ConnectionId, deleted: Option<Lineage>) {
+    let reports = &mut cx.common.deletion_reports;
+    reports.0.retain(|&(other, _)| other != connection && cx.peers.is_open(other));
+    reports.0.push((connection, deleted));
+
+    let (reports, me) = (&cx.common.deletion_reports, cx.me());
+    let has_response = |id| id == me || reports.has_response(cx.peers, id);
+    let is_confirmed = group.bootstrap.sources(cx.peers).into_iter().all(|source| source.is_some_and(has_response));
+    if let Some(lineage) = reports.undisputed(cx.peers).filter(|_| is_confirmed) {
+        group.delete(cx, lineage);
+    } else if let Some(lineage) = deleted {
+        for peer in Vec::from_iter(cx.peers.connected().filter(|&id| !has_response(id))) {
+            cx.peers.send(cx.common.id, None, (peer, None), &PeerMessage::LineageQuery(lineage));
+        }
+    }
+}
+
+/// The lineage of a started group, as soon as it has taken a bootstrap entry.
+fn lineage_in(slot: &Slot) -> Option<Lineage> {
+    slot.common.bootstrapped.as_ref().map(|it| it.lineage).or_else(|| slot.group.bootstrap.pending_lineage())
+}
 
 /// Whether a started group trusts `peer` to report its deletion. A server that is not yet a member has to trust any
 /// server, as it does for the bootstrap entry.
@@ -64,26 +117,46 @@ impl Endpoint {
     /// If a peer's message concerns a deleted group, responds with `Deleted` and returns true.
     pub(super) fn answer_if_deleted(&mut self, connection: ConnectionId, id: GroupId) -> bool {
         let Some(lineage) = self.shared.log.storage.tombstone(id) else { return false };
-        self.shared.peers.send_deleted(connection, (id, lineage), &mut self.shared.effects);
+        self.shared.peers.disown(connection, id, &PeerMessage::Deleted(lineage), &mut self.shared.effects);
         true
     }
 
+    /// Handles a peer's question whether this server stores a lineage of a group other than the `deleted` one.
+    pub(super) fn on_lineage_query(&mut self, connection: ConnectionId, id: GroupId, deleted: Lineage) {
+        let stored = || self.recovered.get(&id).filter(|group| group.bootstrap_entry.is_some())?.lineage;
+        if self.groups.get(id).map_or_else(stored, lineage_in).is_none_or(|own| own == deleted) {
+            self.shared.peers.disown(connection, id, &PeerMessage::NotStored, &mut self.shared.effects);
+        }
+    }
+
+    /// Handles a peer's report that it does not store a group.
+    pub(super) fn on_not_stored(&mut self, now: Time, connection: ConnectionId, id: GroupId) {
+        if self.shared.peers.is_accepted(connection) {
+            self.shared.peers.forget_lineage(connection, id);
+        } else if !self.is_deleted(id) && self.groups.get(id).is_some_and(|slot| lineage_in(slot).is_none()) {
+            self.with_group(now, id, |group, cx| on_response(group, cx, connection, None));
+        }
+    }
+
     /// Handles a peer's report that the group with this lineage was deleted.
-    pub(super) fn on_deleted(&mut self, now: Time, peer: &Peer, id: GroupId, lineage: Lineage) {
+    pub(super) fn on_deleted(&mut self, now: Time, (peer, connection): (&Peer, ConnectionId), id: GroupId, lineage: Lineage) {
         if self.is_deleted(id) {
             return;
         }
 
         if let Some(slot) = self.groups.get(id) {
-            let is_own = slot.common.bootstrapped.as_ref().is_none_or(|it| it.lineage == lineage);
+            let is_own = lineage_in(slot) == Some(lineage);
             if is_own && trusts(slot, peer) {
                 self.with_group(now, id, |group, cx| group.delete(cx, lineage));
+            } else if lineage_in(slot).is_none() {
+                let deleted = trusts(slot, peer).then_some(lineage);
+                self.with_group(now, id, |group, cx| on_response(group, cx, connection, deleted));
             }
         } else if self.recovered.get(&id).is_some_and(|group| group.lineage == Some(lineage) && has_member(group, peer))
         {
             self.recovered.remove(&id);
             self.shared.log.delete(id, lineage);
-            self.shared.peers.announce_deletion((id, lineage), &mut self.shared.effects);
+            self.shared.peers.disown_to_all(id, &PeerMessage::Deleted(lineage), &mut self.shared.effects);
         }
     }
 }

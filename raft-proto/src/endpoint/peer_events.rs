@@ -343,10 +343,12 @@ impl Endpoint {
                 if self.shared.peers.is_accepted(connection) {
                     self.shared.peers.forget_lineage(connection, id);
                 }
-                self.on_deleted(now, peer, id, lineage);
+                self.on_deleted(now, (peer, connection), id, lineage);
             }
+            PeerMessage::NotStored => self.on_not_stored(now, connection, id),
             _ if own.is_none() && id != ALL_GROUPS && self.answer_if_deleted(connection, id) => {}
             PeerMessage::DeletionQuery => {}
+            PeerMessage::LineageQuery(deleted) => self.on_lineage_query(connection, id, deleted),
             PeerMessage::Heartbeats(rows) => {
                 return self.on_frequent(now, connection, peer, rows.into_iter().map(|row| row.message()));
             }

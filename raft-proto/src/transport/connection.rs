@@ -231,7 +231,7 @@ impl Connection {
     pub fn send(&mut self, group: GroupId, lineage: Option<Lineage>, message: &PeerMessage) -> bool {
         let (State::Open, Some(peer)) = (&self.state, &self.peer) else { return false };
         let kind = message.kind();
-        assert!(self.is_dialed || kind == FrameKind::Deleted, "servers send only on outgoing connections");
+        assert!(self.is_dialed || kind.disowns_group(), "servers send only on outgoing connections");
         assert!(is_allowed(kind, peer.purpose), "{kind:?} message sent on a {:?} connection", peer.purpose);
         debug_assert!(
             message.first_format() <= peer.format,
@@ -253,7 +253,7 @@ impl Connection {
         {
             return self.outbox.gather(group, beat);
         }
-        if kind == FrameKind::Deleted && self.is_dialed {
+        if kind.disowns_group() && self.is_dialed {
             self.introduced.remove(&group);
         }
 
@@ -387,8 +387,8 @@ impl Connection {
                 events.extend(step.end);
                 Ok(())
             }
-            // After the handshake, an acceptor sends only its reason for closing the connection and notices of deleted
-            // groups.
+            // After the handshake, an acceptor sends only its reason for closing the connection and notices of groups
+            // that it does not have.
             State::Open if self.is_dialed && kind == FrameKind::Refused => {
                 let peer = self.peer.as_ref().map(|peer| (peer.id, peer.identity));
                 let refusal = read_refusal(&frame.metadata)?;
@@ -396,7 +396,7 @@ impl Connection {
                 events.push(ConnectionEvent::Refused { by: RefusedBy::Peer, peer, refusal });
                 Ok(())
             }
-            State::Open if self.is_dialed && kind != FrameKind::Deleted => Err(Violation::NotAllowed { kind }),
+            State::Open if self.is_dialed && !kind.disowns_group() => Err(Violation::NotAllowed { kind }),
             State::Open if kind == FrameKind::Fragment => match self.reassembly.receive(frame)? {
                 Some(whole) => self.deliver(whole, events),
                 None => Ok(()),
@@ -435,7 +435,7 @@ impl Connection {
             return Err(Violation::Value { kind, field: "group" });
         }
 
-        if kind == FrameKind::Deleted && !self.is_dialed {
+        if kind.disowns_group() && !self.is_dialed {
             self.introduced.remove(&group);
         }
         if kind == FrameKind::Lineage {

@@ -20,6 +20,8 @@ pub enum FrameKind {
     Deleted = 0x13,
     Versions = 0x14,
     FormatNeeded = 0x15,
+    LineageQuery = 0x16,
+    NotStored = 0x17,
     Introduce = 0x18,
     BootstrapEntryRequest = 0x19,
     BootstrapEntry = 0x1a,
@@ -59,7 +61,7 @@ pub enum FrameKind {
 
 impl FrameKind {
     /// All kinds, in numeric order.
-    pub const ALL: [Self; 48] = [
+    pub const ALL: [Self; 50] = [
         Self::Hello,
         Self::Welcome,
         Self::Confirm,
@@ -73,6 +75,8 @@ impl FrameKind {
         Self::Deleted,
         Self::Versions,
         Self::FormatNeeded,
+        Self::LineageQuery,
+        Self::NotStored,
         Self::Introduce,
         Self::BootstrapEntryRequest,
         Self::BootstrapEntry,
@@ -140,6 +144,8 @@ impl FrameKind {
                 | Self::DeletionQuery
                 | Self::Versions
                 | Self::Deleted
+                | Self::LineageQuery
+                | Self::NotStored
                 | Self::Introduce
                 | Self::BootstrapEntryRequest
                 | Self::BootstrapEntry
@@ -166,8 +172,14 @@ impl FrameKind {
         )
     }
 
+    /// Whether this kind says that the sender does not have the group. The acceptor may send it as a response. If the
+    /// dialer sends it, both ends discard the lineage that it announced.
+    pub(super) fn disowns_group(self) -> bool {
+        matches!(self, Self::Deleted | Self::NotStored)
+    }
+
     /// Whether this kind uses the bulk queue, which preserves order. That applies to potentially large messages, and to
-    /// `Deleted` because it is a group's last message.
+    /// a group's last message.
     pub(super) fn is_bulk(self) -> bool {
         matches!(
             self,
@@ -179,6 +191,7 @@ impl FrameKind {
                 | Self::Forward
                 | Self::RepairReply
                 | Self::Deleted
+                | Self::NotStored
         )
     }
 }

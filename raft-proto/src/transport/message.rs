@@ -64,6 +64,12 @@ pub enum PeerMessage {
     /// sends it on the same connection in response to a message for the group, because it may not have an address for
     /// the dialer yet.
     Deleted(Lineage),
+    /// Asks whether the receiver stores a lineage of the group other than this deleted one. If it does, it does not
+    /// respond.
+    LineageQuery(Lineage),
+    /// The negative response to [`PeerMessage::LineageQuery`]. It travels and takes effect like
+    /// [`PeerMessage::Deleted`], but does not delete anything.
+    NotStored,
     /// Announces the sender's start arguments to another member during bootstrap.
     Introduce {
         /// The digest of the cluster ID, the group ID, and the member list including addresses and metadata.
@@ -375,6 +381,8 @@ impl PeerMessage {
             Self::LineageRefused(_) => FrameKind::LineageRefused,
             Self::DeletionQuery => FrameKind::DeletionQuery,
             Self::Deleted(_) => FrameKind::Deleted,
+            Self::LineageQuery(_) => FrameKind::LineageQuery,
+            Self::NotStored => FrameKind::NotStored,
             Self::Introduce { .. } => FrameKind::Introduce,
             Self::BootstrapEntryRequest { .. } => FrameKind::BootstrapEntryRequest,
             Self::BootstrapEntry { .. } => FrameKind::BootstrapEntry,
@@ -458,8 +466,8 @@ impl PeerMessage {
             Self::ServerHeartbeat(heartbeat) => plain!(heartbeat),
             Self::Newcomer(newcomer) => plain!(newcomer),
             Self::Disproof { newcomer, disproof } => plain!(newcomer, disproof),
-            Self::Lineage(lineage) | Self::LineageRefused(lineage) | Self::Deleted(lineage) => plain!(lineage),
-            Self::DeletionQuery | Self::Trial => plain!(),
+            Self::Lineage(lineage) | Self::LineageRefused(lineage) | Self::Deleted(lineage) | Self::LineageQuery(lineage) => plain!(lineage),
+            Self::DeletionQuery | Self::NotStored | Self::Trial => plain!(),
             Self::Versions { range, limit, first_format } => plain!(range, limit, first_format),
             Self::FormatNeeded { format, release } => plain!(format, cut(release)),
             Self::Introduce { digest, bootstrapped } => plain!(digest, bootstrapped),
@@ -557,6 +565,11 @@ impl PeerMessage {
                 read_metadata(kind, metadata).map(|()| Self::DeletionQuery)?
             }
             FrameKind::Deleted => plain!(|lineage| Self::Deleted(lineage)),
+            FrameKind::LineageQuery => plain!(|lineage| Self::LineageQuery(lineage)),
+            FrameKind::NotStored => {
+                check_length(kind, 0, &payload)?;
+                read_metadata(kind, metadata).map(|()| Self::NotStored)?
+            }
             FrameKind::Introduce => plain!(|digest, bootstrapped| Self::Introduce { digest, bootstrapped }),
             FrameKind::BootstrapEntryRequest => plain!(|digest| Self::BootstrapEntryRequest { digest }),
             FrameKind::BootstrapEntry => {

@@ -28,7 +28,17 @@ const RECENT: Duration = Duration::from_secs(11 * 60);
 pub(crate) fn diagnose(survey: &Survey) -> Vec<Finding> {
     if survey.is_deleted() {
         let finding = Finding::unavailable("group-deleted", format!("group {} has been deleted", survey.group));
-        return vec![finding.step("If you meant another group, specify it with --group. A new group needs a new ID.")];
+        let finding = finding.step("If you meant another group, specify it with --group. A new group needs a new ID.");
+        let Some((waiting, _)) = survey.answers().find(|(_, answer)| answer.is_waiting_for_group()) else {
+            return vec![finding];
+        };
+        return vec![finding.step(format!(
+            "Start the remaining servers, because {} is waiting to learn whether one of them has a restored copy of the \
+             group. If none has, and they are permanently gone, run `raftctl delete-group {} \
+             --i-accept-that-its-data-is-lost`.",
+            waiting.name(),
+            survey.group
+        ))];
     }
 
     let mut findings = group::findings(survey);

@@ -155,7 +155,11 @@ impl RespondingServer<'_> {
                 "group-deleted",
                 format!("group {group} was deleted on {name} but is still running on other servers"),
             )
-            .step("The deletion should reach those servers automatically. If it does not, check the network.");
+            .step("The deletion should reach those servers automatically. If it does not, check the network.")
+            .step(format!(
+                "If the group was restored from a backup, {name} is left over from before the restore: stop it and {}.",
+                self.replacement()
+            ));
         }
 
         if self.asked.is_witness() {

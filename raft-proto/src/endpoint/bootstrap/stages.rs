@@ -48,6 +48,8 @@ pub(crate) struct Joining {
     entry: Option<(Entry, Lineage)>,
     /// The most recent reason why this server cannot join with its arguments, and the server that reported it.
     refusal: Option<(ServerId, String)>,
+    /// The addresses at which this server looks for the group.
+    contacts: Vec<String>,
     /// Set on an initial member until it learns that the group exists.
     named: Option<NamedBootstrap>,
     /// On a witness with a fixed ID, the hash of the bootstrap arguments most recently received from a full member.
@@ -66,6 +68,12 @@ impl Bootstrap {
             Self::Joining(joining) => &joining.refusal,
             Self::Done => &None,
         };
+        if let (None, Some((reporter, _))) = (refusal, common.deletion_reports.reported(peers)) {
+            return format!(
+                "server {reporter} reports that the group was deleted. This server is waiting for its other initial \
+                 members or contacts to confirm that they do not have a restored copy"
+            );
+        }
         match (refusal, self) {
             (Some((_, reason)), _) => reason.clone(),
             (None, Self::Bootstrapping(bootstrapping)) => {
@@ -100,6 +108,24 @@ impl Bootstrap {
                     .unwrap_or_else(|| "the cause is unknown, but this server is connected to all members".into());
                 cx.warn(format_args!("no leader for {} s: {obstacle}", WARN_AFTER.as_secs()));
             }
+        }
+    }
+
+    /// Returns the servers from which this server expects the group, with `None` for a contact that has not responded.
+    pub(crate) fn sources(&self, peers: &Peers) -> Vec<Option<ServerId>> {
+        match self {
+            Self::Bootstrapping(bootstrapping) => bootstrapping.members.iter().map(|member| Some(member.id)).collect(),
+            Self::Joining(joining) => joining.contacts.iter().map(|address| peers.server_at(address)).collect(),
+            Self::Done => Vec::new(),
+        }
+    }
+
+    /// Returns the group's lineage while the bootstrap entry is being written.
+    pub(crate) fn pending_lineage(&self) -> Option<Lineage> {
+        match self {
+            Self::Bootstrapping(bootstrapping) => bootstrapping.entry.as_ref().map(lineage_of),
+            Self::Joining(joining) => joining.entry.as_ref().map(|(_, lineage)| *lineage),
+            Self::Done => None,
         }
     }
 
@@ -389,7 +415,7 @@ impl Bootstrap {
         let bootstrapped =
             Bootstrapped { raft, bootstrap_entry, lineage, digest: payload.digest(), may_have_old_holders };
         cx.common.bootstrapped = Some(Box::new(bootstrapped));
-        (*self, cx.common.left_out) = (Self::Done, None);
+        (*self, cx.common.left_out, cx.common.deletion_reports) = (Self::Done, None, Default::default());
 
         cx.log.set_recorded_commit(cx.id(), 1);
         cx.start_at_version(payload.configuration().versions.host);
@@ -403,8 +429,8 @@ impl Bootstrap {
 
 impl Joining {
     /// `named` is set if this server is an initial member of the group.
-    pub(crate) fn new(named: Option<NamedBootstrap>) -> Self {
-        Self { entry: None, refusal: None, named, agreed: None }
+    pub(crate) fn new(contacts: Vec<String>, named: Option<NamedBootstrap>) -> Self {
+        Self { entry: None, refusal: None, contacts, named, agreed: None }
     }
 
     /// Creates the bootstrap entry if this server is the bootstrap coordinator and all other initial members are empty.

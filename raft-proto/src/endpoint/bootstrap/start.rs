@@ -209,8 +209,8 @@ impl Endpoint {
         contacts: Vec<String>,
         named: Option<NamedBootstrap>,
     ) {
-        self.groups
-            .insert(GroupState::new(id, versions, None), Group::new(now, Bootstrap::Joining(Joining::new(named))));
+        let joining = Joining::new(contacts.clone(), named);
+        self.groups.insert(GroupState::new(id, versions, None), Group::new(now, Bootstrap::Joining(joining)));
         for address in contacts {
             let seed = self.shared.random.u64(..);
             self.shared.peers.know_contact(address, seed);

@@ -5,6 +5,7 @@ use crate::apply::Work;
 use crate::endpoint::context::Context;
 use crate::endpoint::event::HostEvent;
 use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId, Unknown};
+use crate::transport::PeerMessage;
 use crate::types::Lineage;
 
 impl Group {
@@ -54,7 +55,7 @@ impl Group {
         cx.common.stopped = Some(reason.clone());
         self.stop(cx, reason);
         cx.log.delete(group, lineage);
-        cx.peers.announce_deletion((group, lineage), cx.effects);
+        cx.peers.disown_to_all(group, &PeerMessage::Deleted(lineage), cx.effects);
     }
 
     /// Releases the server resources held by a stopped group that is being unloaded.

@@ -150,6 +150,13 @@ impl Group {
         request: Request,
         deadline: Option<Time>,
     ) {
+        // The request stands in for the confirmation of servers that cannot be reached (`../deletion.rs`).
+        let reported = || cx.common.deletion_reports.undisputed(cx.peers).filter(|_| cx.common.stopped.is_none());
+        if let Some(lineage) = matches!(request, Request::Delete).then(reported).flatten() {
+            self.delete(cx, lineage);
+            return cx.complete([request_id], Outcome::GroupDeleted);
+        }
+
         if let Some(deadline) = deadline {
             let asked = match request {
                 Request::Read { consistency } => Asked::Read(consistency),

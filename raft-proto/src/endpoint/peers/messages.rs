@@ -179,32 +179,25 @@ impl Peers {
         stream.is_some_and(|stream| stream.lineages.insert(group, lineage) != Some(lineage))
     }
 
-    /// Reports on a connection that a group is deleted. If the connection lacks capacity, it is closed so that the peer
-    /// asks again.
-    pub(crate) fn send_deleted(
-        &mut self,
-        on: ConnectionId,
-        (group, lineage): (GroupId, Lineage),
-        effects: &mut Vec<Effect>,
-    ) {
+    /// Sends [`PeerMessage::Deleted`] or [`PeerMessage::NotStored`] on a connection. If the connection lacks capacity,
+    /// it is closed so that the peer asks again.
+    pub(crate) fn disown(&mut self, on: ConnectionId, group: GroupId, message: &PeerMessage, effects: &mut Vec<Effect>) {
         let peer = self.streams.get(&on).and_then(Stream::peer);
-        if peer.is_some_and(|peer| peer.purpose == Purpose::Messages)
-            && !self.send_on(on, group, None, &PeerMessage::Deleted(lineage))
-        {
+        if peer.is_some_and(|peer| peer.purpose == Purpose::Messages) && !self.send_on(on, group, None, message) {
             self.close(on, effects);
         }
     }
 
-    /// Reports a group's deletion to all peers, because even non-members may still store its lineage for their
+    /// Sends such a message to all peers, because even non-members may still store the group's lineage for their
     /// connection.
-    pub(crate) fn announce_deletion(&mut self, group: (GroupId, Lineage), effects: &mut Vec<Effect>) {
+    pub(crate) fn disown_to_all(&mut self, group: GroupId, message: &PeerMessage, effects: &mut Vec<Effect>) {
         for dialed in Vec::from_iter(self.links.values().filter_map(|link| link.dialed)) {
-            self.forget_lineage(dialed, group.0);
-            self.send_deleted(dialed, group, effects);
+            self.forget_lineage(dialed, group);
+            self.disown(dialed, group, message, effects);
         }
     }
 
-    /// Discards a connection's state for a group that the dialer has reported as deleted.
+    /// Discards a connection's state for a group that the dialer no longer has.
     pub(crate) fn forget_lineage(&mut self, connection: ConnectionId, group: GroupId) {
         if let Some(stream) = self.streams.get_mut(&connection) {
             stream.lineages.remove(&group);

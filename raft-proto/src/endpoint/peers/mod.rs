@@ -243,6 +243,11 @@ impl Peers {
         self.links.get(&id)?.address.clone()
     }
 
+    /// Returns the server that last responded at the address of a contact.
+    pub(super) fn server_at(&self, address: &str) -> Option<ServerId> {
+        self.contacts.iter().find(|contact| contact.address == address)?.leads_to
+    }
+
     /// Returns all known peers.
     pub(super) fn ids(&self) -> Vec<ServerId> {
         self.links.keys().copied().collect()

@@ -208,3 +208,70 @@ fn only_a_member_of_the_same_lineage_deletes_a_group() {
     cluster.delete(1);
     cluster.assert_applies(2, b"x", 5);
 }
+
+/// Returns three stopped named servers. Server 3 has the group's tombstone, and server 1 has a new lineage of the group,
+/// as after a restore.
+fn with_an_old_tombstone() -> Cluster {
+    let mut cluster = Cluster::with_named_servers(3);
+    cluster.kill(1);
+    cluster.advance(3_000);
+    cluster.delete(3);
+    for id in [2, 3] {
+        cluster.kill(id);
+    }
+    cluster.recover(1);
+    cluster
+}
+
+#[test]
+fn a_tombstone_does_not_delete_another_lineage_in_any_order_of_arrival() {
+    for order in [[1, 12, 3], [1, 3, 12], [12, 1, 3], [12, 3, 1], [3, 1, 12], [3, 12, 1]] {
+        let mut cluster = with_an_old_tombstone();
+        for server in order {
+            cluster.start_at(server % 10, server);
+            cluster.server(server).refusals = Some(Vec::new());
+            cluster.advance(3_000);
+        }
+        cluster.lose_volume(3, 13);
+        cluster.advance(3_000);
+        assert_eq!(cluster.voters_and_learners(1), [vec![1, 12, 13], vec![]], "{order:?}");
+    }
+}
+
+#[test]
+fn a_lineage_that_is_stored_but_not_started_disputes_a_tombstone() {
+    let mut cluster = with_an_old_tombstone();
+    cluster.start_at(1, 1);
+    cluster.succeeds(1, Request::Stop, Outcome::GroupStopped);
+    cluster.start_at(3, 3);
+    cluster.server(3).refusals = Some(Vec::new());
+    cluster.start_at(2, 12);
+    cluster.advance(3_000);
+    assert!(cluster.wait_reason(12).contains("server 3 reports that the group was deleted"));
+}
+
+#[test]
+fn empty_servers_accept_a_tombstone_once_no_initial_member_has_another_lineage() {
+    let mut cluster = with_an_old_tombstone();
+    cluster.start_at(3, 3);
+    cluster.server(3).refusals = Some(Vec::new());
+    cluster.start_at(2, 12);
+    cluster.advance(3_000);
+    assert!(!cluster.has_deleted(12));
+
+    cluster.start_at(1, 11);
+    cluster.advance(3_000);
+    assert!(cluster.has_deleted(11) && cluster.has_deleted(12));
+}
+
+#[test]
+fn a_request_to_delete_confirms_a_tombstone_for_an_unreachable_contact() {
+    let mut cluster = Cluster::new(3);
+    cluster.delete(1);
+    cluster.kill(3);
+    cluster.start_joiner(4, 4);
+    cluster.advance(3_000);
+    assert!(!cluster.has_deleted(4));
+    cluster.delete(4);
+    assert!(cluster.has_deleted(4));
+}

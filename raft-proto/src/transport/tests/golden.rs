@@ -89,6 +89,12 @@ const FRAMES: &[(&str, &str)] = &[
          000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f",
     ),
     (
+        "LineageQuery",
+        "726674 01 16 000000 0700000000000000 20000000 00000000 bef251b4 \
+         000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f",
+    ),
+    ("NotStored", "726674 01 17 000000 0700000000000000 00000000 00000000 9e57c5a5"),
+    (
         "Introduce, not bootstrapped",
         "726674 01 18 000000 0700000000000000 21000000 00000000 e129cd69 \
          dddddddddddddddddddddddddddddddddddddddddddddddddddddddddddddddd 00",
@@ -360,6 +366,8 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
         ("FormatNeeded", PeerMessage::FormatNeeded { format: Format(2), release: "1.1.0".into() }),
         ("Trial", PeerMessage::Trial),
         ("Deleted", PeerMessage::Deleted(lineage)),
+        ("LineageQuery", PeerMessage::LineageQuery(lineage)),
+        ("NotStored", PeerMessage::NotStored),
         ("Introduce, not bootstrapped", PeerMessage::Introduce { digest, bootstrapped: None }),
         ("Introduce, bootstrapped", PeerMessage::Introduce { digest, bootstrapped: Some(lineage) }),
         ("BootstrapEntryRequest", PeerMessage::BootstrapEntryRequest { digest: Some(digest) }),
