@@ -250,6 +250,8 @@ pub mod operator {
     #[doc(inline)]
     pub use crate::client::operator::{ConnectFailure, Credentials, Operator, OperatorError, ServerReport};
     #[doc(inline)]
+    pub use raft_proto::endpoint::Abandonment;
+    #[doc(inline)]
     pub use raft_proto::types::{Election, EventKind, EventReport, GroupSummary, PeerLink, ServerHealth};
 }
 

@@ -245,7 +245,7 @@ pub(crate) enum Change {
         #[arg(long, value_name = "TEXT")]
         metadata: Option<String>,
     },
-    /// Remove a member. Its ID can never be reused
+    /// Remove a member, or stop expecting a voter that a restore or recovery left out. A member's ID can never be reused
     Remove {
         /// Member ID
         id: u64,
@@ -289,6 +289,17 @@ pub(crate) enum Change {
     },
     /// Stop the group on the server at --address, keeping its data. Only the application can restart it
     StopGroup,
+    /// Stop a group that is stuck in its bootstrap on all servers, so that it can be bootstrapped again
+    ///
+    /// Other groups are not affected. Pass all initial members to --address. A group that has had a leader cannot be
+    /// abandoned.
+    AbandonGroup {
+        /// ID of the group to abandon. --group is ignored
+        id: u64,
+        /// Proceed even if members that did not respond may have committed commands
+        #[arg(long = "i-accept-that-data-may-be-lost")]
+        is_accepted: bool,
+    },
     /// Delete a group and all its data from every member. Its ID can never be reused
     DeleteGroup {
         /// ID of the group to delete. --group is ignored

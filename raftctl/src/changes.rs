@@ -7,6 +7,7 @@ use raft_engine::operator::{Operator, OperatorError};
 use raft_engine::{CheckResult, GroupId, MemberChange, MemberRole, NotApplied, Priority, ServerId};
 use serde_json::{Value, json};
 
+use crate::abandon;
 use crate::arguments::{Change, Target};
 use crate::output::{Exit, Failure, Output, check_result_name, list};
 use crate::status::answered;
@@ -84,6 +85,9 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
             let (_, id) = (operator.stop_group(group, limit).map_err(explain)?, operator.server());
             let text = format!("group {group} has stopped on server {id}; only the application can restart it");
             output.finish(&json!({ "server": id.0, "group": group.0 }), &text)
+        }
+        Change::AbandonGroup { id, is_accepted } => {
+            abandon::abandon_group(&Target { group: id, ..target.clone() }, is_accepted, limit, output)
         }
         Change::DeleteGroup { id, is_accepted } => {
             delete_group(&Target { group: id, ..target.clone() }, is_accepted, limit, output)
@@ -210,12 +214,12 @@ pub(crate) fn connect_to_named(target: &Target) -> Result<Operator, Failure> {
     connect(target, target.address.first().map_or("", String::as_str))
 }
 
-fn connect(target: &Target, address: &str) -> Result<Operator, Failure> {
+pub(crate) fn connect(target: &Target, address: &str) -> Result<Operator, Failure> {
     Operator::connect(address, &credentials(target)?.1, timeout(target)).map_err(explain)
 }
 
 /// Converts an error to a failure, adding a troubleshooting hint unless the error already explains what to do.
-fn explain(error: OperatorError) -> Failure {
+pub(crate) fn explain(error: OperatorError) -> Failure {
     let text = format!("{error}. Run `raftctl status` to see the state of the group and what to do");
     match error {
         OperatorError::Credentials(error) => Failure::usage(error),

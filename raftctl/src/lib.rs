@@ -14,6 +14,7 @@
 //! | `backups` | Creates, verifies and restores backups |
 //! | `view/` | Serves the web page that displays surveys |
 //! | `changes` | Commands that change a group |
+//! | `abandon` | Abandons a bootstrap that is stuck |
 //! | `keys` | Client commands for `libraft-coordination` |
 //! | `directories`, `secret` | Commands that do not need a running server |
 //! | `witness` | Runs witnesses |
@@ -23,6 +24,7 @@
 #![forbid(unsafe_code)]
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "raftctl does not run in the simulator")]
 
+mod abandon;
 mod arguments;
 mod backups;
 mod bundle;

@@ -93,6 +93,11 @@ pub enum OperatorRequest {
         #[serde(with = "nanoseconds")]
         timeout: Duration,
     },
+    /// Stops the group on this server and discards its bootstrap entry. Completes within `timeout`.
+    Abandon {
+        #[serde(with = "nanoseconds")]
+        timeout: Duration,
+    },
 }
 
 impl OperatorRequest {

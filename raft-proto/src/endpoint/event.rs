@@ -70,6 +70,9 @@ pub enum Request {
     /// Stops the group on this server, keeping its log and snapshots. [`Effect::Ended`] is emitted before the request
     /// completes.
     Stop,
+    /// Like [`Request::Stop`], but also discards the bootstrap entry, provided that the group has never had a leader on
+    /// this server.
+    Abandon,
     /// Deletes the group on all members. Retried like a proposal. Each member later emits its own [`Effect::Ended`].
     Delete,
     /// Upgrades to the newest format that all members support, skipping the usual delay.

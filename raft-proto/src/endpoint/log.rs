@@ -322,9 +322,18 @@ impl Log {
 
     /// Appends a group's tombstone. The group is unloaded once the tombstone is durable.
     pub(super) fn delete(&mut self, group: GroupId, lineage: Lineage) {
+        self.discard(group, Record::Tombstone { group, lineage });
+    }
+
+    /// Discards a stopped group's bootstrap entry. The group is unloaded once that is durable.
+    pub(super) fn abandon(&mut self, group: GroupId) {
+        self.discard(group, Record::Abandon { group });
+    }
+
+    fn discard(&mut self, group: GroupId, record: Record) {
         self.commits.remove(&group);
         self.ending.retain(|(_, of)| *of != group);
-        self.ending.insert((self.storage.append(Record::Tombstone { group, lineage }), group));
+        self.ending.insert((self.storage.append(record), group));
     }
 
     /// Returns the next group that is ready to be unloaded. If the server is not running, groups do not wait for the

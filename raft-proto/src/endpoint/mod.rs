@@ -63,6 +63,7 @@ mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use self::bootstrap::abandon::Abandonment;
 pub use self::clients::SLOTS_WHILE_SCARCE;
 pub use self::context::LocalServer;
 pub use self::counts::{ForwardCounts, RareCounts};

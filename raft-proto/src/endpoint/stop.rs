@@ -8,6 +8,7 @@
 
 use super::Endpoint;
 use super::event::{Effect, HostEvent};
+use super::group::Group;
 use super::requests::outcome::Outcome;
 use crate::storage::RecoveredGroup;
 use crate::types::{GroupId, Time};
@@ -40,6 +41,14 @@ impl Endpoint {
 
         let bootstrapped = self.groups.remove(id).and_then(|common| common.bootstrapped);
         let Some(mut stored) = self.shared.log.storage.stored_group(id).filter(|_| !is_deleted) else { return };
+        if stored.bootstrap_entry.is_none() {
+            // The directories listed in an abandoned entry no longer own their IDs, unless another group says so.
+            for member in bootstrapped.iter().flat_map(|group| &group.raft.configuration().members) {
+                self.shared.peers.identities.unbind(member.id);
+            }
+            return self.for_each_group(now, Group::bind_members_again);
+        }
+
         // Storage does not keep payloads in memory, so it does not know the log time and revision of the last entry.
         match (bootstrapped.filter(|it| it.raft.last() == stored.last), stored.bootstrap_entry.clone()) {
             (Some(group), _) => {

@@ -68,7 +68,7 @@ use self::write::batches::WriteInFlight;
 use self::write::closing::Closing;
 use self::write::retries::Retries;
 use self::write::rotation::{ActiveSegment, Rotation};
-use crate::types::{DiskDone, DiskError, DiskWork, DiskWorkId, FileName, Format, GroupId, GroupMap, Index, Lineage};
+use crate::types::{DiskDone, DiskError, DiskWork, DiskWorkId, FileName, Format, GroupId, GroupMap, HardState, Index, Lineage};
 
 /// The log and the snapshots of one server.
 #[derive(Debug)]
@@ -82,8 +82,8 @@ pub struct Storage {
     /// The state produced by all records that have been included in a write.
     state: State,
     groups: GroupMap<GroupLog>,
-    /// The tombstones that were appended and are not durable yet.
-    deleting: BTreeMap<GroupId, Lineage>,
+    /// The groups whose data is discarded by a record that is not durable yet, with the lineage if it is a tombstone.
+    deleting: BTreeMap<GroupId, Option<Lineage>>,
     live: LiveEntries,
     /// Records that have been appended but not yet included in a write.
     pending: VecDeque<Pending>,
@@ -234,7 +234,17 @@ impl Storage {
 
     /// The lineage in the group's tombstone, if one was appended.
     pub fn tombstone(&self, group: GroupId) -> Option<Lineage> {
-        self.deleting.get(&group).copied().or_else(|| self.manifest.tombstones.get(group))
+        self.deleting.get(&group).copied().flatten().or_else(|| self.manifest.tombstones.get(group))
+    }
+
+    /// Whether a record that discards the group's data has been appended and is not durable yet.
+    pub fn is_discarding(&self, group: GroupId) -> bool {
+        self.deleting.contains_key(&group)
+    }
+
+    /// The group's term and vote, as of the records that have been included in a write.
+    pub fn hard_state(&self, group: GroupId) -> HardState {
+        self.state.groups.get(&group).map(|state| state.hard_state).unwrap_or_default()
     }
 
     /// Whether the group has a tombstone that is durable.

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raft_engine::operator::{ConnectFailure, EventKind};
+use raft_engine::operator::{Abandonment, ConnectFailure, EventKind};
 use raft_engine::{CheckResult, Configuration, GroupId, GroupStatus, MemberHealth, ServerId};
 
 use super::{Finding, NOT_DETERMINISTIC, command, latest_event};
+use crate::abandon;
 use crate::output::list;
 use crate::survey::{Answer, QueriedServer, Survey};
 
@@ -14,8 +15,9 @@ pub(super) fn findings(survey: &Survey) -> Vec<Finding> {
         return vec![super::outsiders::no_answer(survey)];
     }
 
-    let of_majority =
-        survey.configuration.as_ref().and_then(|config| no_quorum(survey, config).or_else(|| no_disks(survey, config)));
+    let of_majority = survey.configuration.as_ref().and_then(|config| {
+        bootstrap_stuck(survey, config).or_else(|| no_quorum(survey, config)).or_else(|| no_disks(survey, config))
+    });
     let mut findings: Vec<_> = of_majority
         .or_else(|| no_state(survey))
         .or_else(|| no_leader(survey))
@@ -78,6 +80,27 @@ pub(crate) fn spare_voters(survey: &Survey, findings: &[Finding]) -> Option<usiz
 
 fn lacks_state_machine(status: &GroupStatus) -> bool {
     matches!(status.health, MemberHealth::Restoring | MemberHealth::CatchingUp | MemberHealth::StateMachineStalled)
+}
+
+/// Reports a group that has never had a leader on any responding server, and whose bootstrap entry lacks a majority.
+fn bootstrap_stuck(survey: &Survey, configuration: &Configuration) -> Option<Finding> {
+    if matches!(abandon::assess(&survey.servers), Abandonment::TooLate(_)) {
+        return None;
+    }
+    let has_entry = |asked: &QueriedServer| works(survey, asked) && !survey.has_other_lineage(asked);
+    let (holders, voters) = lacks_majority(survey, configuration, has_entry)?;
+
+    let group = survey.group;
+    let missing = list(voters.iter().filter(|id| !holders.contains(id)).map(|id| format!("server {id}")));
+    let cause = format!("the bootstrap of group {group} has not finished, because it is waiting for {missing}");
+    Some(
+        Finding::unavailable("bootstrap-stuck", cause)
+            .step("If those servers still have their data directories, start them. The group then starts automatically.")
+            .step(format!(
+                "Otherwise, run `raftctl abandon-group {group}`, and have the applications start the group again. \
+                 Other groups are not affected."
+            )),
+    )
 }
 
 fn no_quorum(survey: &Survey, configuration: &Configuration) -> Option<Finding> {

@@ -5,6 +5,7 @@ use raft_engine::service::OS_ERROR_MARKER;
 use raft_engine::{Certificates, GroupStatus, ServerId};
 
 use super::{Finding, command, diverged, latest_event, member, refusals_of, replacement};
+use crate::abandon;
 use crate::output::list;
 use crate::survey::{Answer, QueriedServer, Survey};
 
@@ -319,6 +320,13 @@ impl RespondingServer<'_> {
     /// Reports a server with a different lineage. Only the operator can decide which of the two histories to keep.
     fn other_lineage(&self, status: &GroupStatus) -> Finding {
         let (name, directory, group) = (&self.name, self.answer.directory(), self.survey.group);
+        if abandon::has_lost_bootstrap(self.survey, self.asked) {
+            let cause = format!("{name} has only the first entry of an earlier attempt to bootstrap group {group}");
+            return Finding::degraded("other-lineage", cause).step(format!(
+                "Run `raftctl abandon-group {group}`, which affects only that attempt, and have the application on \
+                 {name} start the group again."
+            ));
+        }
         if self.asked.is_witness() {
             let cause = format!(
                 "{name} is a witness for a different lineage of group {group}: the group was bootstrapped again or \

@@ -330,6 +330,19 @@ impl Operator {
         }
     }
 
+    /// Stops a group that is stuck in its bootstrap on the connected server, and discards its bootstrap entry. Call it
+    /// for all reachable members at the same time, after checking [`Abandonment`](crate::operator::Abandonment). When
+    /// their applications start the group again, it is bootstrapped again.
+    ///
+    /// # Errors
+    /// Returns [`NotApplied::InvalidState`] if the group is not started on the server, or has had a leader there.
+    pub fn abandon_group(&mut self, group: GroupId, timeout: Duration) -> Result<(), OperatorError> {
+        match self.ask(group, &OperatorRequest::Abandon { timeout }, Deadline::after(timeout))? {
+            OperatorAnswer::Ended(Outcome::GroupStopped) => Ok(()),
+            other => Err(self.error_from(other)),
+        }
+    }
+
     /// Deletes a group on all of its members.
     ///
     /// # Errors

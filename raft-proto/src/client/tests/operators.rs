@@ -32,6 +32,7 @@ const VALUES: &[(&str, &str)] = &[
     ("request: cancel transfer", "05000000"),
     ("request: check consistency", "0600000000f2052a 01000000"),
     ("request: keep replica", "1300000002000000 0000000000f2052a 01000000"),
+    ("request: abandon", "1400000000f2052a 01000000"),
     ("request: snapshot", "07000000"),
     (
         "answer: server status",
@@ -131,6 +132,7 @@ pub(crate) fn requests() -> Vec<(&'static str, OperatorRequest)> {
         ("request: cancel transfer", OperatorRequest::CancelTransfer),
         ("request: check consistency", OperatorRequest::CheckConsistency { timeout }),
         ("request: keep replica", OperatorRequest::KeepReplica { keep: ServerId(2), timeout }),
+        ("request: abandon", OperatorRequest::Abandon { timeout }),
         ("request: snapshot", OperatorRequest::Snapshot),
         ("request: health", OperatorRequest::Health),
         ("request: events", OperatorRequest::Events { least: LogLevel::Warning }),

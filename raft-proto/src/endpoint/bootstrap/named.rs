@@ -203,8 +203,8 @@ pub(crate) fn check_ballot(cx: &Context<'_>, payload: &BootstrapEntry, is_chosen
         return Ok(());
     }
     Err("the first initial member lost its directory during bootstrap, and the group has not elected a leader since. \
-         If this persists while all initial members are running, the group never committed anything: start all \
-         initial members with empty directories"
+         If this persists while all initial members are running, run `raftctl status` against all of \
+         them, which shows how to abandon this bootstrap"
         .into())
 }
 

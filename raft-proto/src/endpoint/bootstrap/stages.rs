@@ -26,7 +26,7 @@ use crate::endpoint::event::{ConnectionId, HostEvent};
 use crate::endpoint::peers::Peers;
 use crate::raft::{Directory, Raft, Restored};
 use crate::transport::{Peer, PeerMessage};
-use crate::types::{Ballot, Entry, HardState, Lineage, Position, Role, ServerId};
+use crate::types::{Ballot, Entry, Lineage, Position, Role, ServerId};
 
 /// This server's progress toward obtaining a group's bootstrap entry.
 #[derive(Debug, Default)]
@@ -398,9 +398,11 @@ impl Bootstrap {
             ));
         }
 
+        // This server may have voted before it abandoned an earlier bootstrap, possibly with this same entry.
+        let hard_state = cx.log.storage.hard_state(cx.id());
         let restored = Restored {
-            max_lease: Duration::ZERO,
-            hard_state: HardState::default(),
+            max_lease: if hard_state.term > 0 { payload.lease() } else { Duration::ZERO },
+            hard_state,
             base: Position::default(),
             term_runs: vec![(bootstrap_entry.index, 0)],
             last: bootstrap_entry.index,

@@ -38,6 +38,7 @@ fn request_to_group(request: OperatorRequest) -> Option<(Request, Option<Duratio
         | OperatorRequest::Set { .. } => return None,
         OperatorRequest::CommitIndex { timeout } => (Request::CommitIndex, Some(timeout)),
         OperatorRequest::Stop { timeout } => (Request::Stop, Some(timeout)),
+        OperatorRequest::Abandon { timeout } => (Request::Abandon, Some(timeout)),
         OperatorRequest::Delete { timeout } => (Request::Delete, Some(timeout)),
         OperatorRequest::ChangeMembers { changes, timeout } => (Request::ChangeMembers { changes }, Some(timeout)),
         OperatorRequest::Upgrade { timeout } => (Request::Upgrade, Some(timeout)),

@@ -2,6 +2,7 @@
 
 use super::Group;
 use crate::apply::Work;
+use crate::endpoint::bootstrap::abandon;
 use crate::endpoint::context::Context;
 use crate::endpoint::event::HostEvent;
 use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId, Unknown};
@@ -22,7 +23,7 @@ impl Group {
     }
 
     /// Stops the group at the request of the application or an operator. A leader hands over leadership first.
-    pub(super) fn stop_for(&mut self, cx: &mut Context<'_>, request_id: RequestId) {
+    pub(super) fn stop_for(&mut self, cx: &mut Context<'_>, request_id: RequestId, action: &str) {
         if cx.server.is_closed {
             return cx.refuse([request_id], NotApplied::Closed);
         }
@@ -31,7 +32,7 @@ impl Group {
         self.execute_effects(cx);
 
         let (group, by) = (cx.id(), if request_id.is_from_client() { "an operator" } else { "the application" });
-        let reason = format!("{by} has stopped group {group} on this server");
+        let reason = format!("{by} has {action} group {group} on this server");
         if cx.common.stopped.is_none() {
             self.is_stop_notified = true;
             if request_id.is_from_client() {
@@ -44,6 +45,19 @@ impl Group {
             cx.log.stop(group);
         }
         cx.common.stops.push(request_id);
+    }
+
+    /// Stops the group and discards its bootstrap entry (`../bootstrap/abandon.rs`).
+    pub(super) fn abandon(&mut self, cx: &mut Context<'_>, request_id: RequestId) {
+        if let Err(refusal) = abandon::check(cx) {
+            return cx.refuse([request_id], refusal);
+        }
+
+        self.stop_for(cx, request_id, "abandoned the bootstrap of");
+        if cx.common.bootstrapped.is_some() {
+            cx.log.abandon(cx.id());
+            cx.peers.disown_to_all(cx.common.id, &PeerMessage::NotStored, cx.effects);
+        }
     }
 
     /// Deletes the group once the deletion entry of `lineage` is committed (`../deletion.rs`).

@@ -171,7 +171,7 @@ impl Group {
         let abort_after = time - (time / 4).min(ABORT_TIME);
 
         let is_operation =
-            !matches!(request, Request::Read { .. } | Request::CommitIndex | Request::Stop | Request::Delete);
+            !matches!(request, Request::Read { .. } | Request::CommitIndex | Request::Stop | Request::Abandon | Request::Delete);
         let is_allowed_on_witness = !matches!(request, Request::Stop | Request::Snapshot | Request::CommitIndex);
         if cx.settings.is_witness && !is_allowed_on_witness {
             let reason = "this server is a witness, which always runs all of its groups and does not have a state machine; \
@@ -188,7 +188,8 @@ impl Group {
                 cx.common.commit_queries.push(request_id);
                 self.read(cx, request_id, Consistency::Linearizable);
             }
-            Request::Stop => self.stop_for(cx, request_id),
+            Request::Stop => self.stop_for(cx, request_id, "stopped"),
+            Request::Abandon => self.abandon(cx, request_id),
             Request::Delete => {
                 cx.common.deletions.push(request_id);
                 self.propose_in_order(cx, vec![(request_id, NewEntry::deletion())]);

@@ -489,6 +489,12 @@ impl Group {
         }
     }
 
+    /// Binds the member IDs again, after another group has released some of them.
+    pub(super) fn bind_members_again(&mut self, cx: &mut Context<'_>) {
+        self.bound_index = 0;
+        self.bind_members(cx);
+    }
+
     // ---- the disk ----
 
     /// Called when the local log stalls or resumes. During a stall this server cannot apply entries, even if the group

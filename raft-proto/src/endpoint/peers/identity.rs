@@ -57,6 +57,12 @@ impl Identities {
         self.bound.insert(id, identity) != Some(identity)
     }
 
+    /// Releases an ID, so that any directory may use it.
+    pub(crate) fn unbind(&mut self, id: ServerId) {
+        self.names.remove(&id);
+        self.bound.remove(&id);
+    }
+
     /// Returns the directory to which an ID is bound.
     #[cfg(test)]
     pub(crate) fn bound(&self, id: ServerId) -> Option<Identity> {

@@ -79,6 +79,12 @@ pub enum Record {
         /// Its lineage.
         lineage: Lineage,
     },
+    /// Deletes all of a group's data except its term and vote. No further records may be appended for the group until
+    /// this one is durable.
+    Abandon {
+        /// The group.
+        group: GroupId,
+    },
 }
 
 /// A record other than an entry, as stored in a batch's control area. The variant order is part of the disk format.
@@ -100,6 +106,8 @@ pub(crate) enum Control {
     Snapshot { group: GroupId, meta: SnapshotMeta, bootstrap_entry: StoredEntry, lineage: Lineage },
     /// The group is deleted.
     Tombstone { group: GroupId, lineage: Lineage },
+    /// The group's bootstrap is abandoned.
+    Abandon { group: GroupId },
 }
 
 /// An entry as stored in a control record, checkpoint or snapshot header.

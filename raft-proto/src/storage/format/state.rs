@@ -66,8 +66,8 @@ pub(crate) enum LogChange {
     Marked { group: GroupId, through: Index },
     /// A snapshot replaced the whole log.
     Replaced { group: GroupId },
-    /// A tombstone replaced the group.
-    Deleted { group: GroupId, lineage: Lineage },
+    /// The group's log and snapshots were discarded. `lineage` is set if a tombstone replaced them.
+    Deleted { group: GroupId, lineage: Option<Lineage> },
 }
 
 impl State {
@@ -105,7 +105,12 @@ impl State {
             Control::Lineage { group, lineage } => self.group(*group).lineage = Some(*lineage),
             Control::Tombstone { group, lineage } => {
                 self.groups.remove(group);
-                return Ok(LogChange::Deleted { group: *group, lineage: *lineage });
+                return Ok(LogChange::Deleted { group: *group, lineage: Some(*lineage) });
+            }
+            Control::Abandon { group } => {
+                let state = self.group(*group);
+                *state = GroupState { hard_state: state.hard_state, ..GroupState::default() };
+                return Ok(LogChange::Deleted { group: *group, lineage: None });
             }
             Control::Snapshot { group, meta, bootstrap_entry, lineage } => {
                 let state = self.group(*group);

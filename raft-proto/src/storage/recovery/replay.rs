@@ -437,7 +437,7 @@ impl ReplayedLog {
             LogChange::Replaced { group } => locations.entry(group).or_default().truncate(0, live),
             LogChange::Deleted { group, lineage } => {
                 locations.remove(&group).unwrap_or_default().truncate(0, live);
-                self.tombstones.push((group, lineage));
+                self.tombstones.extend(lineage.map(|lineage| (group, lineage)));
             }
             LogChange::Marked { group, through } => locations.entry(group).or_default().compact(through, live),
         }

@@ -172,6 +172,10 @@ impl World {
             }
             Record::Lineage { group, .. } => drop(model.entry(group).or_default()),
             Record::Tombstone { group, .. } => drop(model.remove(&group)),
+            Record::Abandon { group } => {
+                let log = model.entry(group).or_default();
+                *log = GroupModel { hard_state: log.hard_state, ..GroupModel::default() };
+            }
             Record::PeerIncarnation { .. } => {}
         }
 

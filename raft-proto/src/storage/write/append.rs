@@ -63,6 +63,7 @@ impl Storage {
             }
             Record::PeerIncarnation { identity, incarnation } => Control::PeerIncarnation { identity, incarnation },
             Record::Tombstone { group, lineage } => Control::Tombstone { group, lineage },
+            Record::Abandon { group } => Control::Abandon { group },
         };
         self.append_control(control)
     }
@@ -85,7 +86,12 @@ impl Storage {
             }
             Control::Tombstone { group, lineage } => {
                 self.forget_reads(*group, 0);
-                self.deleting.insert(*group, *lineage);
+                self.deleting.insert(*group, Some(*lineage));
+                Ok(())
+            }
+            Control::Abandon { group } => {
+                self.forget_reads(*group, 0);
+                self.deleting.insert(*group, None);
                 Ok(())
             }
             _ => Ok(()),

@@ -33,7 +33,7 @@ pub(crate) struct WriteInFlight {
     moved: Vec<Move>,
     /// The snapshot marks in it.
     marks: Vec<(GroupId, SnapshotKey)>,
-    /// The groups whose tombstones are in it.
+    /// The groups that it deletes or abandons.
     deleted: Vec<GroupId>,
     is_done: bool,
 }
@@ -372,8 +372,9 @@ impl Storage {
         }
 
         for group in write.deleted {
-            let lineage = self.deleting.remove(&group).expect("a group is deleted once");
-            self.manifest.tombstones.insert(group, lineage);
+            if let Some(lineage) = self.deleting.remove(&group).expect("a group is deleted once") {
+                self.manifest.tombstones.insert(group, lineage);
+            }
             self.groups.remove(&group);
             self.remove_snapshots(group);
         }

@@ -1,5 +1,6 @@
 //! Membership tests: bootstrapping, named servers, copied directories, membership changes and removal.
 
+mod abandonment;
 mod bootstrapping;
 mod clones;
 mod contacts;

@@ -96,7 +96,7 @@ impl Cluster {
     }
 
     /// Delivers frames one at a time until the server has the bootstrap entry.
-    fn until_bootstrapped(&mut self, server: u64) {
+    pub(super) fn until_bootstrapped(&mut self, server: u64) {
         while self.known_members(server).is_none() {
             assert!(
                 self.now < Time(0) + Duration::from_secs(60),
