@@ -28,6 +28,9 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
     let finish = |(json, text): (Value, String)| output.finish(&json, &text);
 
     match change {
+        Change::Add { id, replace, .. } if replace == Some(id) => {
+            Err(Failure::usage(format_args!("server {id} cannot replace itself: give the new server another ID")))
+        }
         Change::Add { id, member_address: address, replace, learner, metadata } => {
             let role = if learner { MemberRole::Learner } else { MemberRole::Voter };
             let (priority, metadata) = (Priority::DEFAULT, metadata.map(String::into_bytes));

@@ -8,7 +8,7 @@ use raft_engine::{CheckResult, GroupStatus, Member, MemberRole, ServerId};
 use serde_json::{Value, json};
 
 use crate::arguments::Target;
-use crate::diagnosis::{Finding, Health, diagnose, latest_event, not_ready, spare_voters};
+use crate::diagnosis::{Finding, Health, command, diagnose, latest_event, not_ready, spare_voters};
 use crate::output::{Exit, Failure, Output, check_result_name, heading, list, table};
 use crate::survey::{Answer, QueriedServer, Scope, Survey};
 use crate::versions;
@@ -57,7 +57,7 @@ pub(crate) fn describe(survey: &Survey) -> (Value, String, Health) {
     rows.extend(survey.servers.iter().map(row));
     let mut text = format!("{}\n{}", headline(survey, &findings), table(&rows));
     if let Some(target) = changing_to(survey) {
-        text += &format!("\nThe membership is changing to {}. To abort, run `raftctl cancel`.\n", list(target));
+        text += &format!("\nThe membership is changing to {}. To abort, run {}.\n", list(target), command(survey, "cancel"));
     }
     text.extend(versions::describe(survey).map(|(_, text)| text));
 

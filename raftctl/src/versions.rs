@@ -4,6 +4,7 @@
 use raft_engine::{SupportedVersions, Versions};
 use serde_json::{Value, json};
 
+use crate::diagnosis::command;
 use crate::output::list;
 use crate::survey::{QueriedServer, Survey};
 
@@ -90,6 +91,7 @@ pub(crate) fn describe(survey: &Survey) -> Option<(Value, String)> {
     let mut text = format!("\nThe group uses format {format} and version {host}. {downgrade}\n");
 
     if let Some(Pending { next, held_by, causes }) = &formats {
+        let upgrade = command(survey, "upgrade");
         text += &match informed.answer().and_then(|answer| answer.setting("upgrade_after_ms")?.parse().ok()) {
             _ if !held_by.is_empty() => format!("The upgrade to format {next} is waiting for {causes}.\n"),
             Some(wait) => {
@@ -98,10 +100,10 @@ pub(crate) fn describe(survey: &Survey) -> Option<(Value, String)> {
                     .replace("day", " day");
                 format!(
                     "Format {next} will be enabled once all members have supported it for {wait}, or when you run \
-                     `raftctl upgrade`.\n"
+                     {upgrade}.\n"
                 )
             }
-            None => format!("Format {next} will be enabled when you run `raftctl upgrade`.\n"),
+            None => format!("Format {next} will be enabled when you run {upgrade}.\n"),
         };
     }
     if let Some(Pending { next, causes, .. }) = versions.as_ref().filter(|pending| !pending.held_by.is_empty()) {

@@ -74,7 +74,7 @@ pub(super) fn finding(survey: &Survey, asked: &QueriedServer, absence: &Absence)
         ConnectFailure::Refused => {
             Finding::degraded("wrong-server", format!("the connection to {place} was rejected: {message}"))
                 .step("Correct the cluster name, server ID or address, either in this command or on that server.")
-                .step(format!("If the server has moved, run {}.", command(survey, "move ID HOST:PORT")))
+                .step(format!("If the server has moved, run {}.", relocation(survey, asked)))
         }
         ConnectFailure::Other => Finding::degraded("unreachable", format!("{place} cannot be reached: {message}"))
             .step(format!("Check the address and the network. Make sure that {name} and its machine are running."))
@@ -83,6 +83,11 @@ pub(super) fn finding(survey: &Survey, asked: &QueriedServer, absence: &Absence)
     };
 
     finding.evidence(refusals_of(survey, asked))
+}
+
+/// Formats the command that records a member's new address.
+fn relocation(survey: &Survey, asked: &QueriedServer) -> String {
+    command(survey, format_args!("move {} HOST:PORT", list(asked.id())))
 }
 
 /// Returns whether the other members saw this server diverge. Applications often exit when their group stops, in which
@@ -103,7 +108,7 @@ fn heard_by_others(survey: &Survey, asked: &QueriedServer, Absence { message, ..
     Finding::degraded("not-asked", cause)
         .step("Try again, in case the server just went down. If it is slow to respond, increase --timeout.")
         .step("Check the network path from this machine and the credentials passed to raftctl.")
-        .step(format!("If its address has changed, run {}.", command(survey, "move ID HOST:PORT")))
+        .step(format!("If its address has changed, run {}.", relocation(survey, asked)))
 }
 
 /// Diagnoses a credential mismatch. TLS cannot show which side is wrong, so this assumes the side with fewer servers.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_engine::operator::{Abandonment, ConnectFailure, EventKind};
-use raft_engine::{CheckResult, Configuration, GroupId, GroupStatus, MemberHealth, ServerId};
+use raft_engine::{CheckResult, Configuration, GroupId, GroupStatus, MemberHealth, Role, ServerId};
 
 use super::{Finding, NOT_DETERMINISTIC, command, latest_event};
 use crate::abandon;
@@ -181,8 +181,9 @@ fn no_state(survey: &Survey) -> Option<Finding> {
             .step(NOT_DETERMINISTIC)
             .step("Restart at least one full voter with the code that originally ran the commands.")
             .step(
-                "If no server can reproduce the state, restore a backup or use `raftctl recover \
-                 --accept-replayed-state` (see docs/operating/monitoring.md).",
+                "If no server can reproduce the state, restore a backup. Alternatively, stop all servers, run `raftctl \
+                 inspect DIRECTORY` on their data directories, and add --accept-replayed-state to the command that it \
+                 prints (see docs/operating/monitoring.md).",
             ),
     )
 }
@@ -264,7 +265,7 @@ fn wall_time(survey: &Survey) -> Option<Finding> {
 /// Reports problems in groups other than the surveyed one, based on each server's group summaries.
 fn other_groups(survey: &Survey) -> Vec<Finding> {
     let mut is_led: BTreeMap<GroupId, bool> = BTreeMap::new();
-    let [mut stopped, mut unready, mut slow, mut lacking] = [const { BTreeSet::new() }; 4];
+    let [mut stopped, mut unready, mut slow, mut lacking, mut vacant] = [const { BTreeSet::new() }; 5];
     // Members of the surveyed group are reported separately.
     let is_unknown = |id| survey.configuration.as_ref().is_some_and(|config| config.member(id).is_none());
     let running = survey.answers().filter(|(_, answer)| answer.server.stopped.is_none());
@@ -283,6 +284,7 @@ fn other_groups(survey: &Survey) -> Vec<Finding> {
             _ => {}
         }
         lacking.extend(summary.unheard_voter.is_some_and(is_unknown).then_some(summary.id));
+        vacant.extend((summary.has_vacancies && summary.role == Role::Leader).then_some(summary.id));
     }
 
     let leaderless: BTreeSet<_> = is_led.into_iter().filter(|(_, is_led)| !is_led).map(|(id, _)| id).collect();
@@ -298,6 +300,7 @@ fn other_groups(survey: &Survey) -> Vec<Finding> {
         (unready, "cannot serve requests on at least one server"),
         (lacking, "have an unresponsive voter (a membership change affects only one group)"),
     ];
-    let slow = finding((slow, "are slow on at least one server")).map(Finding::still_ready);
-    kinds.into_iter().filter_map(finding).chain(slow).collect()
+    let serving = [(vacant, "are missing voters after a restore or recovery"), (slow, "are slow on at least one server")];
+    let serving = serving.into_iter().filter_map(finding).map(Finding::still_ready);
+    kinds.into_iter().filter_map(finding).chain(serving).collect()
 }

@@ -2,12 +2,13 @@
 //!
 //! `absent` diagnoses servers that did not respond, `present` those that did, and `group` the group as a whole.
 //! `member` explains the health that a member reports for itself, and `outsiders` covers addresses and servers that are
-//! not known to be members. The remedies match docs/operating/troubleshooting.md. A remedy that can lose data is
-//! always listed after the safe one.
+//! not known to be members. `joining` covers servers that have yet to join. The remedies match
+//! docs/operating/troubleshooting.md. A remedy that can lose data is always listed after the safe one.
 
 mod absent;
 mod finding;
 mod group;
+mod joining;
 mod member;
 mod outsiders;
 mod present;
@@ -53,6 +54,7 @@ pub(crate) fn diagnose(survey: &Survey) -> Vec<Finding> {
     }));
 
     findings.extend(outsiders::rival(survey));
+    findings.extend(joining::missing_voters(survey));
 
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     findings
@@ -108,17 +110,31 @@ fn refusals_of(survey: &Survey, asked: &QueriedServer) -> Vec<String> {
 }
 
 /// Formats a `raftctl` command for the surveyed group.
-fn command(survey: &Survey, words: impl std::fmt::Display) -> String {
+pub(crate) fn command(survey: &Survey, words: impl std::fmt::Display) -> String {
     match survey.group.0 {
         1 => format!("`raftctl {words}`"),
         group => format!("`raftctl {words} --group {group}`"),
     }
 }
 
+/// Returns whether the leader admits named servers without an operator, as far as is known.
+fn replaces_automatically(survey: &Survey) -> bool {
+    let leader = survey.best_informed().and_then(|(asked, _)| asked.answer());
+    leader.is_none_or(|leader| leader.setting("replace_after_ms") != Some("off"))
+}
+
+/// Returns an ID that neither the group nor any surveyed server uses, after skipping this many.
+fn free_id(survey: &Survey, skipped: usize) -> u64 {
+    let of_group = survey.configuration.iter().flat_map(|configuration| {
+        configuration.vacant.iter().map(|vacancy| vacancy.id).chain([configuration.highest_id()])
+    });
+    let highest = of_group.chain(survey.servers.iter().filter_map(QueriedServer::id)).max();
+    highest.map_or(0, |id| id.0).saturating_add(1 + skipped as u64)
+}
+
 /// Describes how an empty named server takes over from member `old`, as a clause that completes a sentence.
 fn succession(survey: &Survey, old: ServerId) -> String {
-    let leader = survey.best_informed().and_then(|(asked, _)| asked.answer());
-    if leader.is_none_or(|leader| leader.setting("replace_after_ms") != Some("off")) {
+    if replaces_automatically(survey) {
         return format!("it replaces server {old} automatically as long as the group has a leader");
     }
     let add = command(survey, format_args!("add ID HOST:PORT --replace {old}"));
@@ -138,9 +154,15 @@ fn replacement(survey: &Survey, old: Option<ServerId>) -> String {
         return format!("start {name} with the same arguments and an empty directory: {}", succession(survey, old));
     }
 
+    let is_member = configuration.member(old).is_some();
+    let answer = survey.answers().find(|(asked, _)| asked.id() == Some(old)).map(|(_, answer)| answer);
+    if !is_member && answer.is_some_and(|answer| answer.setting("id") == Some("auto")) {
+        return "start it with the same arguments and an empty directory".into();
+    }
+
     // Suggest a different ID for each absent member, because two new servers must not share an ID.
     let absent = survey.servers.iter().filter(|asked| asked.result.is_err()).filter_map(QueriedServer::id);
-    let new = configuration.highest_id().0.saturating_add(1 + absent.filter(|&id| id < old).count() as u64);
+    let new = free_id(survey, absent.filter(|&id| id < old).count());
     let has_metadata = configuration.member(old).is_some_and(|member| !member.metadata.is_empty());
     let metadata = if has_metadata { " --metadata TEXT" } else { "" };
     let (kind, join) = if configuration.is_witness(old) {
@@ -149,11 +171,13 @@ fn replacement(survey: &Survey, old: Option<ServerId>) -> String {
         ("server", format!(", have it join through {}", contact.address))
     };
 
+    let replace = if is_member { format!(" --replace {old}") } else { String::new() };
+
     format!(
         "replace server {old}{}: start a new {kind} with ID {new} and an empty directory{join}, then run {} with its \
          address and the same options as this command. Never reuse ID {old} with a different directory",
         if survey.leader().is_none() { " once the group has a leader" } else { "" },
-        command(survey, format_args!("add {new} HOST:PORT --replace {old}{metadata}")),
+        command(survey, format_args!("add {new} HOST:PORT{replace}{metadata}")),
     )
 }
 

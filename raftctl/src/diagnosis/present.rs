@@ -4,7 +4,7 @@ use raft_engine::operator::{EventKind, EventReport};
 use raft_engine::service::OS_ERROR_MARKER;
 use raft_engine::{Certificates, GroupStatus, ServerId};
 
-use super::{Finding, command, diverged, latest_event, member, refusals_of, replacement};
+use super::{Finding, command, diverged, joining, latest_event, member, refusals_of, replacement};
 use crate::abandon;
 use crate::output::list;
 use crate::survey::{Answer, QueriedServer, Survey};
@@ -168,7 +168,7 @@ impl RespondingServer<'_> {
                 "group-not-started",
                 format!("{name} is a witness, but no member has contacted it about group {group}"),
             )
-            .step(format!("If the group is running without it, add it: {}.", self.run("add ID HOST:PORT")))
+            .step(format!("If the group is running without it, add it: {}.", joining::add(self.survey, self.asked, None)))
             .step(
                 "Otherwise, start the full servers with the same secret and with this witness in their member list.",
             );
@@ -219,46 +219,7 @@ impl RespondingServer<'_> {
             let finding =
                 Finding::degraded("not-bootstrapped", format!("group {group} is not bootstrapped on {name}: {reason}"))
                     .evidence(self.latest(EventKind::Refused));
-            if self.answer.setting("id") == Some("auto") {
-                let add = self.run("add ID HOST:PORT");
-                return Some(
-                    finding
-                        .step(
-                            "A new group needs all its initial members running in order to bootstrap. If the group \
-                             already exists, the message above shows what this server is waiting for.",
-                        )
-                        .step(format!(
-                            "If this server has a new name, add the name to `initial_members` on the other servers, \
-                             then add the server: {add}."
-                        ))
-                        .step(
-                            "If no full server has the group's data anymore, restart all initial members, giving any \
-                             witness an empty directory. They will bootstrap a new, empty group.",
-                        ),
-                );
-            }
-
-            let finding = finding
-                .step(
-                    "A new group needs all its members running in order to bootstrap. Start them with the same member \
-                     list and secret.",
-                )
-                .step(format!(
-                    "If the group is already running or was restored from a backup, start this server in join mode \
-                     and add it: {}.",
-                    self.run("add ID HOST:PORT")
-                ));
-            return Some(
-                finding
-                    .step(format!(
-                        "If it was a member and has lost its data directory, stop it and {}.",
-                        self.replacement()
-                    ))
-                    .step(
-                        "If a data directory was lost and the group has never served requests, start all members with \
-                         empty directories.",
-                    ),
-            );
+            return Some(joining::steps(self.survey, self.asked, self.answer).into_iter().fold(finding, Finding::step));
         }
 
         if let Some(damage) = &status.damage {

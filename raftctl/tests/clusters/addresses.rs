@@ -63,7 +63,7 @@ fn a_split_brain_is_found_from_the_recovered_side() {
     for id in 1..=3 {
         cluster.start(id);
     }
-    cluster.until_problems(1, &[("other-lineage", None)]).says(1, &["may be a split brain"]);
+    cluster.until_problems(1, &[("other-lineage", None), ("missing-voters", None)]).says(1, &["may be a split brain"]);
 }
 
 #[test]

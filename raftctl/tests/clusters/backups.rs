@@ -58,7 +58,31 @@ fn follower_backup_contains_all_acknowledged_commands_and_empty_servers_join_aft
     cluster.change(1, &format!("add 4 {}", cluster.address(4)));
     cluster.until_items(4, &items);
     assert!(cluster.seen(2).items().len() > items.len() || cluster.node(2).status().leader.is_none());
-    cluster.until_healthy(4);
+    cluster.give_up_missing_voters(4);
+}
+
+#[test]
+fn the_advice_after_a_restore_brings_back_servers_with_fixed_ids() {
+    let mut cluster = Cluster::new();
+    let file = cluster.back_up(1);
+    for id in 1..=3 {
+        cluster.stop(id);
+        fs::remove_dir_all(cluster.directory(id)).unwrap();
+    }
+    run(&format!("restore {file} {} --id 1", cluster.directory(1))).says(0, &[]);
+
+    // Server 2 is started with its usual arguments by mistake.
+    for id in 1..=2 {
+        cluster.start(id);
+    }
+    let both = format!("status --address {},{}", cluster.address(1), cluster.address(2));
+    let status = cluster.until_says(1, &both, "Restart it in join mode");
+    assert!(!status.text.contains("--replace"), "{}", status.text);
+    cluster.follow_add(1, &status, 2);
+
+    let status = cluster.until_problems(1, &[("missing-voters", None)]);
+    cluster.follow_add(1, status.says(1, &["has only 2 of its 3 voters"]), 3);
+    cluster.until_healthy(3);
 }
 
 #[test]

@@ -10,16 +10,11 @@ use std::time::{Duration, Instant};
 use raft_engine::Config;
 use raft_tests::wait::retry;
 
+use crate::advice::advised;
 use crate::cluster::{Cluster, PRIVATE, RunResult, raftctl};
 use crate::company::Company;
 
 const ACCEPT: &str = "--i-accept-that-data-may-be-lost";
-
-/// Returns the arguments of the first suggested command that starts with `beginning`.
-fn advised(ran: &RunResult, beginning: &str) -> String {
-    let at = ran.text.find(&format!("raftctl {beginning}")).unwrap_or_else(|| panic!("no {beginning}: {}", ran.text));
-    ran.text[at + "raftctl ".len()..].split(['`', '\n']).next().unwrap().to_owned()
-}
 
 fn offline(words: &str) -> RunResult {
     RunResult::of(&mut raftctl(words))
@@ -28,8 +23,7 @@ fn offline(words: &str) -> RunResult {
 /// Replaces server 3 by following the advice in the status output.
 fn replace(cluster: &mut Cluster, status: &RunResult) {
     assert!(status.text.contains("start a new server with ID 4"), "{}", status.text);
-    cluster.start(4);
-    cluster.change(1, &advised(status, "add").replace("HOST:PORT", &cluster.address(4)));
+    cluster.follow_add(1, status, 4);
     cluster.until_healthy(4);
 }
 
@@ -114,11 +108,17 @@ fn a_lost_quorum_comes_back_or_is_recovered() {
     offline(&format!("{recover}-1 {ACCEPT}")).says(2, &["TERM:INDEX"]);
     assert_eq!(offline(&format!("{inspect} --json")).json(), before);
 
-    offline(&format!("{recover} {ACCEPT}")).says(0, &["Server 3 is now the only member", "IDs starting at 4,"]);
+    let recovered = offline(&format!("{recover} {ACCEPT}"));
+    recovered.says(0, &["Server 3 is now the only member", "IDs starting at 4,"]);
     offline(&format!("{recover} {ACCEPT}")).says(1, &["nothing to recover"]);
     cluster.start(3);
+    let says = ["has only 1 of its 3 voters", "losing one more voter would stop the group", "fewer than three voters"];
+    cluster.until_problems(3, &[("missing-voters", None)]).says(1, &says);
+    cluster.ask(3, "health --local").says(0, &[]);
+    cluster.follow_add(3, &recovered, 4);
+    let status = cluster.until_problems(3, &[("missing-voters", None)]);
+    cluster.follow_add(3, &status, 5);
     cluster.until_healthy(3);
-    cluster.ask(3, "status").says(0, &["losing one more voter would stop the group", "fewer than three voters"]);
 
     // If an old server comes back, the operator is advised to stop it.
     cluster.start(1);
@@ -238,7 +238,7 @@ fn rejected_directory_is_usable_only_in_a_new_lineage() {
     offline(&inspect).says(0, &["(recovered)"]);
 
     cluster.start(3);
-    cluster.until_healthy(3);
+    cluster.give_up_missing_voters(3);
 }
 
 #[test]
@@ -297,6 +297,7 @@ fn suggested_recovery_unblocks_a_group_that_lost_an_entry() {
     recover(offline(&format!("verify {}", cluster.directory(1))).says(1, &["no other member has a copy"])).says(0, &[]);
     cluster.start(1);
     cluster.propose(1, 100);
+    cluster.give_up_missing_voters(1);
 }
 
 #[test]
@@ -339,6 +340,7 @@ fn a_failed_state_machine_cannot_forge_a_problem() {
     cluster.propose(1, 1);
     let status = cluster.until_problems(1, &[("group-stopped", Some(3))]);
     status.says(1, &["no account", "fix the application", "Restart server 3"]);
+    cluster.follow(1, &status, "bundle");
     for text in [status.text, cluster.ask(1, "events").text] {
         assert!(text.contains("\u{fffd}\u{fffd}[2JPROBLEM: forged") && !text.contains('\x1b'), "{text}");
     }
@@ -386,6 +388,14 @@ fn quorum_lost_after_a_consistency_check_can_be_recovered() {
     cluster.stop(2);
     let status = cluster.until_problems(1, &[("no-quorum", None), ("server-down", Some(2)), ("diverged", Some(3))]);
     status.says(3, &["raftctl recover"]);
+
+    for id in [1, 3] {
+        cluster.stop(id);
+    }
+    let recover = advised(&offline(&advised(&status, "inspect")), "recover");
+    offline(&format!("{recover} {ACCEPT}")).says(0, &[]);
+    cluster.start(1);
+    cluster.give_up_missing_voters(1);
 }
 
 #[test]
@@ -408,6 +418,14 @@ fn a_group_in_which_every_replica_waits_for_a_snapshot_is_unavailable() {
     let waiting = |id| ("resynchronizing", Some(id));
     let status = cluster.until_problems(1, &[("no-state", None), waiting(1), waiting(2), waiting(3)]);
     status.says(3, &["--accept-replayed-state"]);
+
+    for id in 1..=3 {
+        cluster.stop(id);
+    }
+    let recover = advised(&offline(&advised(&status, "inspect").replace("DIRECTORY", &cluster.directory(1))), "recover");
+    offline(&format!("{recover} --accept-replayed-state {ACCEPT}")).says(0, &[]);
+    cluster.start(1);
+    cluster.give_up_missing_voters(1);
 }
 
 #[test]
@@ -417,12 +435,13 @@ fn replicas_without_a_majority_are_a_split_until_one_is_kept() {
         cluster.seen(id).change(|state| state.skew = 100 * id as u32);
     }
     cluster.ask_until(1, "check-consistency", |ran| ran.text.starts_with("split")).says(1, &[]);
-    cluster.until_problems(2, &[("split", None)]).says(1, &["choose the correct one", "--keep ID"]);
+    let status = cluster.until_problems(2, &[("split", None)]);
+    let keep = advised(status.says(1, &["choose the correct one"]), "check-consistency --keep").replace("ID", "2");
     cluster.propose(1, 1);
     let backup = format!("backup {}", cluster.path("split.backup").display());
     cluster.ask(2, &backup).says(0, &["This backup contains the state of server 2"]);
 
-    cluster.until_says(1, "check-consistency --keep 2", "server 1, server 3 is being replaced").says(0, &[]);
+    cluster.until_says(1, &keep, "server 1, server 3 is being replaced").says(0, &[]);
     cluster.until_healthy(2);
 }
 
@@ -434,6 +453,8 @@ fn unbootstrapped_group_reports_the_missing_server() {
     }
     let status = cluster.until_problems(1, &[("no-leader", None), ("not-bootstrapped", Some(1))]);
     status.says(3, &[&cluster.address(3), "needs all its members running"]);
+    cluster.start(3);
+    cluster.until_healthy(1);
 }
 
 #[test]
@@ -449,12 +470,17 @@ fn a_server_that_dials_a_wrong_address_is_cut_off() {
         1,
         &["server 3 is running but cannot reach server 1, server 2", "raftctl settings", "losing one more voter"],
     );
-    cluster.ask(1, "settings").says(0, &["peer.1", &cluster.address(9)]);
+    cluster.follow(1, &status, "members").says(0, &[&cluster.address(3)]);
+    cluster.follow(1, &status, "settings").says(0, &["peer.1", &cluster.address(9)]);
 
     // A majority is running but cannot elect a leader.
     cluster.stop(2);
     let status = cluster.until_problems(1, &[("no-leader", None), ("server-down", Some(2)), ("cut-off", Some(3))]);
     status.says(3, &["has no leader", "election_timeout_ms (now 300)"]);
+    for id in [2, 3] {
+        cluster.start(id);
+    }
+    cluster.until_healthy(1);
 }
 
 #[test]
@@ -463,8 +489,8 @@ fn a_moved_server_is_found_at_its_new_address() {
     let mut config = cluster.config(3);
     config.listen = cluster.address(7);
     cluster.start_with(config);
-    cluster.until_problems(1, &[("not-asked", Some(3))]).says(1, &["raftctl move ID HOST:PORT"]);
-    cluster.change(1, &format!("move 3 {}", cluster.address(7)));
+    let status = cluster.until_problems(1, &[("not-asked", Some(3))]);
+    cluster.change(1, &advised(status.says(1, &[]), "move").replace("HOST:PORT", &cluster.address(7)));
     cluster.until_healthy(1);
 }
 
@@ -475,6 +501,10 @@ fn other_groups_without_a_leader_are_reported() {
     let status = cluster.until_problems(2, &[("other-groups", None)]);
     cluster.ask(1, &advised(&status, "status")).says(3, &["group 7 is not bootstrapped on server 1"]);
     cluster.ask(2, "status --group 7").says(3, &["has not started group 7"]);
+    for id in [2, 3] {
+        cluster.start_group(id, 7);
+    }
+    cluster.until_healthy(2);
 }
 
 #[test]
@@ -486,7 +516,12 @@ fn other_groups_that_still_include_a_removed_server_are_reported() {
     cluster.until_says(3, "status --group 7", "is healthy");
     cluster.stop(3);
     cluster.change(1, "remove 3").says(0, &[]);
-    cluster.until_says(1, "status", "other groups have an unresponsive voter").says(1, &["--group 7"]);
+    let status = cluster.until_says(1, "status", "other groups have an unresponsive voter");
+    let status = cluster.until_says(1, &advised(status.says(1, &[]), "status"), "--replace 3");
+
+    cluster.join_group(4, 1, 7);
+    cluster.change(1, &advised(&status, "add").replace("HOST:PORT", &cluster.address(4)));
+    cluster.until_healthy(1);
 }
 
 #[test]

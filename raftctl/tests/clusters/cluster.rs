@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use raft_engine::{Config, GroupId, StartMode, StateMachine};
+use raft_engine::{Config, GroupId, StartError, StartMode, StateMachine};
 use raft_tests::machine::{List, Seen};
 use raft_tests::servers::{self, Node};
 use raft_tests::wait::retry;
@@ -53,7 +53,7 @@ pub(crate) fn raftctl(words: &str) -> Command {
     command
 }
 
-/// Three initial members and a slot for a fourth server. Each server has its own secret file.
+/// Three initial members and slots for two more servers. Each server has its own secret file.
 pub(crate) struct Cluster(servers::Cluster);
 
 impl Cluster {
@@ -61,9 +61,10 @@ impl Cluster {
     pub(crate) fn stopped() -> Self {
         let mut cluster = servers::Cluster::stopped(3, &[]);
         cluster.add();
+        cluster.add();
         cluster.set(&[("secret_file", cluster.path("secret-<id>").to_str().unwrap())]);
         RunResult::of(raftctl("secret").arg(cluster.path("secret"))).says(0, &[]);
-        for id in 1..=4 {
+        for id in 1..=5 {
             fs::copy(cluster.path("secret"), cluster.path(&format!("secret-{id}"))).unwrap();
         }
         Self(cluster)
@@ -120,7 +121,7 @@ impl Cluster {
         self.start_with(self.config(id));
     }
 
-    /// Servers 1 to 3 bootstrap the group, and server 4 joins it.
+    /// Servers 1 to 3 bootstrap the group, and the others join it.
     pub(crate) fn start_with(&mut self, config: Config) {
         let mut mode = if config.id <= 3 { self.0.bootstrap() } else { self.0.join() };
         if let StartMode::Bootstrap { members, .. } = &mut mode {
@@ -129,6 +130,19 @@ impl Cluster {
             }
         }
         self.0.nodes[config.id as usize - 1].open(config).start(mode);
+    }
+
+    /// Starts a server that joins the group through `contact`.
+    pub(crate) fn join(&mut self, id: u64, contact: u64) {
+        let (config, mode) = (self.config(id), StartMode::Join { contacts: vec![self.address(contact)] });
+        self.0.nodes[id as usize - 1].open(config).start(mode);
+    }
+
+    /// Starts a server that runs only another group, which it joins through `contact`.
+    pub(crate) fn join_group(&mut self, id: u64, contact: u64, group: u64) {
+        let (config, mode) = (self.config(id), StartMode::Join { contacts: vec![self.address(contact)] });
+        let server = self.0.nodes[id as usize - 1].open(config).server();
+        server.start_group(GroupId(group), List::new(&Default::default()), mode).unwrap();
     }
 
     /// Returns the configuration for a named server that uses the address of server `slot` and the given directory.
@@ -153,7 +167,11 @@ impl Cluster {
 
     /// Starts another group on an initial member.
     pub(crate) fn start_group(&self, id: u64, group: u64) {
-        self.node(id).server().start_group(GroupId(group), List::new(&Default::default()), self.0.bootstrap()).unwrap();
+        self.try_start_group(id, group).unwrap();
+    }
+
+    pub(crate) fn try_start_group(&self, id: u64, group: u64) -> Result<(), StartError> {
+        self.node(id).server().start_group(GroupId(group), List::new(&Default::default()), self.0.bootstrap()).map(drop)
     }
 
     /// Restarts an initial member with another state machine.

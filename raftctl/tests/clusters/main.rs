@@ -3,12 +3,15 @@
 //! `broken` reproduces the problems listed in docs/operating/troubleshooting.md, checks the reported cause, applies the
 //! remedy, and verifies that the cluster becomes healthy again. `disks` does the same for stalled disks. `backups`,
 //! `keys`, `named`, `witness` and `view` cover backups, coordination, named servers, witnesses and the web server.
-//! `addresses` covers wrong or additional addresses and credentials, and `commands` covers everything else.
+//! `addresses` covers wrong or additional addresses and credentials, `bootstraps` and `upgrades` cover stuck bootstraps
+//! and downgrades, and `commands` covers everything else. `advice` runs the commands that an output recommends.
 
 #![allow(clippy::disallowed_methods, reason = "these servers do not run in the simulator")]
 
 mod addresses;
+mod advice;
 mod backups;
+mod bootstraps;
 mod broken;
 mod cluster;
 mod commands;

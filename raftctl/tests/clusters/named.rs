@@ -1,6 +1,7 @@
 //! Tests with named servers that the group rejects or has not yet promoted to voters.
 
-use crate::cluster::Cluster;
+use crate::advice::advised;
+use crate::cluster::{Cluster, RunResult, raftctl};
 
 fn start_all(cluster: &mut Cluster, volume: &str) -> [u64; 3] {
     let ids = [1, 2, 3].map(|slot| cluster.start_named(slot, &format!("{volume}-{slot}")));
@@ -61,6 +62,25 @@ fn status_suggests_add_when_automatic_replacement_is_off() {
     let new = start(&mut cluster, 3, "second");
     let status = cluster.until_problems(1, &[("wrong-server", Some(old)), ("not-bootstrapped", Some(new))]);
     assert!(!status.says(1, &[&command]).text.contains("it replaces"), "{}", status.text);
-    cluster.change(1, &format!("add {new} {} --replace {old}", cluster.address(3)));
+    cluster.follow(1, &status, &format!("add {new}"));
     cluster.until_healthy(3);
+}
+
+#[test]
+fn named_servers_rejoin_a_recovered_group() {
+    let mut cluster = Cluster::stopped();
+    start_all(&mut cluster, "first");
+    for slot in 1..=3 {
+        cluster.stop(slot);
+    }
+    let inspected = RunResult::of(raftctl("inspect").arg(cluster.path("first-1")));
+    let recover = advised(&inspected, "recover") + " --i-accept-that-data-may-be-lost";
+    RunResult::of(&mut raftctl(&recover)).says(0, &["join automatically"]);
+
+    cluster.start_named(1, "first-1");
+    cluster.until_problems(1, &[("missing-voters", None)]).says(1, &["Start s2 with", "Start s3 with"]);
+    for slot in [3, 2] {
+        cluster.start_named(slot, &format!("second-{slot}"));
+    }
+    cluster.until_healthy(1);
 }

@@ -1,0 +1,123 @@
+//! Advice for servers that are waiting to join a group, and for groups that are waiting for servers.
+
+use raft_engine::{Configuration, ServerId, ServerName, Vacancy};
+
+use super::{Finding, command, free_id, replacement, replaces_automatically};
+use crate::output::{list, quoted};
+use crate::survey::{Answer, QueriedServer, Survey};
+
+/// The option that a command needs if the application stores something in the members' metadata.
+fn metadata(survey: &Survey, is_witness: bool) -> &'static str {
+    let mut members = survey.configuration.iter().flat_map(|configuration| &configuration.members);
+    if !is_witness && members.any(|member| !member.metadata.is_empty()) { " --metadata TEXT" } else { "" }
+}
+
+/// Formats the command that adds a server that responded.
+pub(super) fn add(survey: &Survey, asked: &QueriedServer, replaced: Option<ServerId>) -> String {
+    let (id, address, metadata) = (list(asked.id()), quoted(&asked.address), metadata(survey, asked.is_witness()));
+    let replace = replaced.map(|old| format!(" --replace {old}")).unwrap_or_default();
+    command(survey, format_args!("add {id} {address}{replace}{metadata}"))
+}
+
+/// Returns the remedy for a server that has started the group but is not part of it yet.
+pub(super) fn steps(survey: &Survey, asked: &QueriedServer, answer: &Answer) -> Vec<String> {
+    let name = answer.setting("name").filter(|_| answer.setting("id") == Some("auto"));
+    let running = survey.configuration.as_deref().zip(survey.best_informed()).filter(|_| survey.leader().is_some());
+    let Some((configuration, (contact, _))) = running else { return without_leader(survey, name.is_some()) };
+
+    let is_own = |other: Option<ServerName>| other.is_some_and(|other| Some(other.as_str()) == name);
+    let namesake = configuration.members.iter().find(|member| is_own(member.name)).map(|member| member.id);
+    let has_place = namesake.is_some() || configuration.vacant.iter().any(|vacancy| is_own(vacancy.name));
+    let add = add(survey, asked, namesake);
+
+    vec![match name {
+        None if configuration.removed.contains(&answer.server.id) => {
+            format!("Its ID cannot be reused. Stop it and {}.", replacement(survey, asked.id()))
+        }
+        None => format!(
+            "The group is already running, so this server must join through {} instead of bootstrapping it. Restart it \
+             in join mode if necessary, then run {add}.",
+            contact.address
+        ),
+        Some(_) if configuration.removed.contains(&answer.server.id) => "Restart it with an empty directory.".into(),
+        Some(_) if has_place && replaces_automatically(survey) => {
+            "Wait for it to join automatically. The message above shows what it is waiting for.".into()
+        }
+        Some(_) if has_place => format!("Automatic replacement is disabled, so run {add}."),
+        Some(name) => format!("Add {name} to `initial_members` on the other servers, then run {add}."),
+    }]
+}
+
+/// The remedy for a waiting server if no leader of the group is known.
+fn without_leader(survey: &Survey, is_named: bool) -> Vec<String> {
+    let (status, group) = (command(survey, "status"), survey.group);
+    let (start, last) = if is_named {
+        (
+            "A new group needs all its initial members running in order to bootstrap. If the group already exists, the \
+             message above shows what this server is waiting for.",
+            "If no full server has the group's data anymore, restart all initial members, and they will bootstrap a new, \
+             empty group. A witness that has entries of the old group needs an empty directory, so first replace it in \
+             its other groups."
+                .into(),
+        )
+    } else {
+        (
+            "A new group needs all its members running in order to bootstrap. Start them with the same member list and \
+             secret.",
+            format!(
+                "If a data directory was lost and the group has never had a leader, run `raftctl abandon-group {group}` \
+                 with the same addresses."
+            ),
+        )
+    };
+    vec![start.into(), format!("If that does not help, pass all members to --address and run {status} again."), last]
+}
+
+/// Reports the voters that a restore or a recovery left out.
+pub(super) fn missing_voters(survey: &Survey) -> Option<Finding> {
+    let configuration = survey.configuration.as_deref().filter(|configuration| !configuration.vacant.is_empty())?;
+    let (voters, missing) = (configuration.voters().count(), configuration.vacant.len());
+    let cause = format!(
+        "group {} was restored or recovered, and has only {voters} of its {} voters",
+        survey.group,
+        voters + missing
+    );
+
+    // A witness can become a voter only after enough full servers have.
+    let of_kind = |is_witness| configuration.vacant.iter().filter(move |vacancy| vacancy.is_witness == is_witness);
+    let absent = survey.servers.iter().filter(|asked| asked.member.is_some() && asked.result.is_err()).count();
+    let vacancies = of_kind(false).chain(of_kind(true)).zip(absent..);
+    let steps = vacancies.map(|(vacancy, skipped)| fill(survey, configuration, vacancy, skipped));
+
+    let remove = |vacancy: &Vacancy| {
+        let name = vacancy.name.map(|name| format!(" for {name}")).unwrap_or_default();
+        format!("{}{name}", command(survey, format_args!("remove {}", vacancy.id)))
+    };
+    let finding = steps.fold(Finding::degraded("missing-voters", cause), Finding::step);
+    Some(finding.step(format!(
+        "If the group is meant to have fewer voters, give up each one that will not return: {}.",
+        list(configuration.vacant.iter().map(remove))
+    )))
+}
+
+/// Describes how to fill a vacancy. If it needs a new ID, it skips this many free ones.
+fn fill(survey: &Survey, configuration: &Configuration, vacancy: &Vacancy, skipped: usize) -> String {
+    let metadata = metadata(survey, vacancy.is_witness);
+    if let Some(name) = vacancy.name {
+        let start = format!("Start {name} with its usual arguments and an empty directory, unless you already have");
+        if replaces_automatically(survey) {
+            return format!("{start}. It joins automatically.");
+        }
+        let add = command(survey, format_args!("add ID HOST:PORT{metadata}"));
+        return format!("{start}. Automatic replacement is disabled, so run {add} with the ID shown in its status.");
+    }
+
+    let id = if configuration.removed.contains(&vacancy.id) { free_id(survey, skipped) } else { vacancy.id.0 };
+    let (kind, join) = match survey.best_informed() {
+        _ if vacancy.is_witness => ("witness", String::new()),
+        Some((contact, _)) => ("server", format!(", have it join through {}", contact.address)),
+        None => ("server", " in join mode".into()),
+    };
+    let add = command(survey, format_args!("add {id} HOST:PORT{metadata}"));
+    format!("Start a {kind} with ID {id} and an empty directory{join}, then run {add} with its address.")
+}
