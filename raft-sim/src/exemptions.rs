@@ -78,7 +78,7 @@ exemptions! {
     /// A group does not converge if a majority of its volumes is lost.
     MajorityOfVolumesLost: "operating/membership.md",
         "If a majority of the directories is lost, the empty servers wait until";
-    /// A group fails to bootstrap if the bootstrap coordinator loses its volume and no initial member can tell that a
+    /// The operator abandons a bootstrap if its coordinator loses its volume and no initial member can tell that a
     /// bootstrap entry was chosen.
     CoordinatorLostWhileBootstrapping: "operating/membership.md",
         "If the first initial member loses its directory during the bootstrap, the others may be left without a \
@@ -120,10 +120,11 @@ exemptions! {
     /// A server with a fixed ID no longer participates after its directory is wiped. A majority is never wiped.
     WipedFixedId: "operating/membership.md",
         "**Never reuse a fixed ID with an empty directory.**";
-    /// If an initial member is wiped, the group may fail to bootstrap until the operator empties all directories.
+    /// If an initial member is wiped, the operator may have to abandon the bootstrap. The group must then bootstrap,
+    /// unless another group rejects the wiped server.
     WipedWhileBootstrapping: "operating/membership.md",
-        "If that happens before all groups have bootstrapped, some may never bootstrap, and you must restart all of \
-         their members with empty directories.";
+        "If that happens before all groups have bootstrapped, some may never bootstrap, and you must \
+         [abandon](#abandoning-a-bootstrap) them.";
     /// A removed server does not learn of its removal, and its requests remain pending.
     RemovedUnawares: "operating/membership.md",
         "It cannot learn of its removal if all the voters that it knows have also been removed.";
@@ -154,7 +155,7 @@ exemptions! {
     /// A quorum recovery loses committed entries or commits previously uncommitted ones.
     LostWithQuorum: "operating/disaster-recovery.md",
         "Entries that the lost majority committed, but that the chosen server does not have, are **lost**.";
-    /// No invariants are checked for servers that a quorum recovery has excluded.
+    /// No invariants are checked for the directories that a quorum recovery has excluded.
     OldGroup: "operating/disaster-recovery.md",
         "If the other servers are still running somewhere, they continue as the old group.";
     /// When a partition heals, a server with a higher term may depose the leader.

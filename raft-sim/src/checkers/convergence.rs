@@ -15,7 +15,7 @@ use crate::exemptions::Exemption;
 use crate::faults::{damage, full_disks};
 use crate::run::features::Feature;
 use crate::scenarios::remedies::REMEDIES;
-use crate::scenarios::{administration, digests, remedies, volumes};
+use crate::scenarios::{abandonment, administration, digests, remedies, volumes};
 
 /// Time limit for a connected majority to elect a leader: ten times the maximum election timeout, plus time to connect.
 const LEADER_WITHIN: Duration = Duration::from_secs(8);
@@ -108,15 +108,43 @@ impl Convergence {
         world.propose(leader, group, 1)
     }
 
+    /// If the bootstrap of `group` is stuck, abandons that of every group that is, and starts a new period. Returns
+    /// whether it did.
+    fn abandon_all(
+        &mut self,
+        world: &mut World,
+        group: usize,
+        exemption: Exemption,
+        is_stuck: &dyn Fn(&World, usize) -> bool,
+    ) -> Checked<bool> {
+        if !world.exemptions.grant(exemption, is_stuck(world, group)) || !abandonment::abandon(world, group)? {
+            return Ok(false);
+        }
+        for other in (0..world.profile.groups).filter(|&other| other != group) {
+            if is_stuck(world, other) {
+                abandonment::abandon(world, other)?;
+            }
+        }
+        *self = Self::new(world);
+        Ok(true)
+    }
+
     /// Checks whether a group has converged, and returns the reason if not. Proposes a command until one is applied.
     fn converged(&mut self, world: &mut World, group: usize, passed: Duration) -> Checked<Result<(), String>> {
         let takes_part: Vec<usize> =
             (0..world.profile.servers).filter(|&server| world.invariants[group].takes_part(server)).collect();
         if let Some(is_deleted) = administration::is_deleted_everywhere(world, group) {
+            if is_deleted.is_err() && passed > remedies::WAIT {
+                abandonment::confirm_deletion(world, group)?;
+            }
             return Ok(is_deleted);
         }
         if remedies::rebuild_diverged(world, group) {
             return Ok(Err(format!("group {group}: a diverged replica is restarting")));
+        }
+        let is_torn = |world: &World, group| volumes::is_bootstrap_torn(world, group, passed);
+        if self.abandon_all(world, group, Exemption::CoordinatorLostWhileBootstrapping, &is_torn)? {
+            return Ok(Err(format!("group {group} is being bootstrapped again")));
         }
         if world.extensions[REMEDIES].lost.contains(&group)
             || digests::lost_its_majority(world, group)
@@ -129,18 +157,24 @@ impl Convergence {
         }
 
         if !world.invariants[group].is_bootstrapped() {
-            if passed > remedies::WAIT && remedies::bootstrap_again_if_stuck(world, group) {
-                *self = Self::new(world);
-            }
-            // Wipes can leave two versions of the bootstrap entry, each on a minority, in which case the group must not
-            // bootstrap. In addition, a server that was wiped after another group bootstrapped with it is rejected by
-            // all its peers, so its remaining groups never bootstrap.
-            let is_split = world.invariants[group].first_entries() > 1 && world.coverage.wipes_while_bootstrapping > 0;
+            // A server that was wiped after another group bootstrapped with it is rejected by all its peers, so its
+            // remaining groups cannot bootstrap with this member list. The operator gives them up.
             let has_rejected = (0..world.profile.servers).any(|server| is_out_of_any_group(world, server));
-            let is_hopeless = (is_split || has_rejected) && !world.profile.has_names();
-            if world.exemptions.grant(Exemption::WipedWhileBootstrapping, is_hopeless && passed > CONVERGED_WITHIN) {
+            let (has_fixed_ids, is_late) = (!world.profile.has_names(), passed > CONVERGED_WITHIN);
+            if world.exemptions.grant(Exemption::WipedWhileBootstrapping, has_fixed_ids && has_rejected && is_late) {
+                abandonment::abandon(world, group)?;
+                world.extensions[REMEDIES].lost.insert(group);
                 return Ok(Ok(()));
             }
+
+            let is_stuck = |world: &World, group: usize| {
+                // Wipes can leave two versions of the bootstrap entry, each on a minority.
+                let invariants = &world.invariants[group];
+                let is_split = invariants.first_entries() > 1 && world.coverage.wipes_while_bootstrapping > 0;
+                let is_hopeless = is_split && is_late || abandonment::lacks_its_directories(world, group);
+                has_fixed_ids && passed > remedies::WAIT && !invariants.is_bootstrapped() && is_hopeless
+            };
+            self.abandon_all(world, group, Exemption::WipedWhileBootstrapping, &is_stuck)?;
             return Ok(Err(format!("group {group} is not bootstrapped")));
         }
 
@@ -165,9 +199,11 @@ impl Convergence {
         if remedies::replace_refused(world, leader, group, &configuration)? {
             return Ok(Err(format!("group {group} has a member that does not start")));
         }
-        let is_recovered =
-            world.exemptions.grant(Exemption::OldGroup, world.extensions[REMEDIES].recovered.contains(&group));
-        if !is_recovered && let Err(why) = volumes::are_all_placed(world, group, &configuration) {
+        if volumes::replace_left_out(world, group) {
+            *self = Self::new(world);
+            return Ok(Err(format!("group {group}: a server that the recovery left out is being replaced")));
+        }
+        if let Err(why) = volumes::are_all_placed(world, group, &configuration) {
             return Ok(Err(why));
         }
 

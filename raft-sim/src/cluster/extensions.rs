@@ -93,6 +93,8 @@ pub(crate) enum Notice<'a> {
     GroupStarting { group: usize },
     /// The application has closed the state machine of a stopped group.
     GroupReleased { group: usize },
+    /// The endpoint has unloaded a group. Its application may still be running.
+    GroupEnded { group: usize },
     /// An entry of commands is about to be proposed.
     Proposing { group: usize, payload_crc: u32 },
     /// The server is about to read part of a file in order to use it.

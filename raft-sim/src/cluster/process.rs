@@ -175,6 +175,7 @@ impl World {
         (process.started[group], process.hosts[group].has_ended) = (false, true);
         self.coverage.groups_stopped += u64::from(!is_deleted);
         self.invariants[group].opened(server);
+        self.notify(server, &Notice::GroupEnded { group });
         self.schedule_host(server, group);
         Ok(())
     }

@@ -131,6 +131,7 @@ counters! {
     log_writes_unsynced = "log writes left in the page cache by a crash",
     crashes_while_bootstrapping = "crashes during bootstrap",
     wipes_while_bootstrapping = "directories wiped during bootstrap",
+    bootstraps_abandoned = "bootstraps abandoned",
     wipes = "directories wiped after the bootstrap",
     volumes_lost = "volumes that named servers lost",
     volumes_lost_while_bootstrapping = "of these, before all initial members had the group",

@@ -22,6 +22,7 @@ use crate::faults::{attacks, damage, full_disks, injection, unknown_peers};
 use crate::random::Rng;
 use crate::run::features::Feature;
 use crate::run::options::Options;
+use crate::scenarios::abandonment::Abandonments;
 use crate::scenarios::administration::Administration;
 use crate::scenarios::ailing_member::AilingMember;
 use crate::scenarios::digests::Digests;
@@ -65,6 +66,7 @@ pub(crate) fn world_of(options: &Options, keep: usize) -> World {
     }
     extensions.add(Administration::new(stream(Feature::Administration)));
     extensions.add(Remedies::default());
+    extensions.add(Abandonments::default());
     extensions.add(SessionClients::new(profile));
     extensions.add(RemoteClients::new(stream(Feature::RemoteClients), profile.features.has(Feature::RemoteClients)));
     extensions.add(Digests::new(profile.groups));

@@ -15,7 +15,6 @@ use crate::checkers::liveness;
 use crate::cluster::{Checked, World};
 use crate::exemptions::Exemption;
 use crate::network::MAX_SERVERS;
-use crate::scenarios::remedies::REMEDIES;
 use crate::scenarios::volumes::VOLUMES;
 use crate::scenarios::{Progress, Scenario};
 
@@ -28,8 +27,7 @@ impl Scenario for Misuse {
         let (Some((leader, voters)), new) = (super::leader_and_voters(world), world.profile.servers) else {
             return Ok(Progress::Skipped);
         };
-        // A recovered group has no other member that could reject a clone.
-        let is_eligible = new < MAX_SERVERS && world.extensions[REMEDIES].recovered.is_empty();
+        let is_eligible = new < MAX_SERVERS;
         let Some(volumes) = world.extensions.get_mut(VOLUMES).filter(|state| state.misused.is_none() && is_eligible)
         else {
             return Ok(Progress::Skipped);

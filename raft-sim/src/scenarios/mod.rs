@@ -3,6 +3,7 @@
 //!
 //! The simulated operator can only do what is possible with `raftctl`.
 
+pub(crate) mod abandonment;
 pub(crate) mod administration;
 pub(crate) mod ailing_member;
 pub(crate) mod digests;

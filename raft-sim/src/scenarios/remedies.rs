@@ -34,9 +34,7 @@ pub(crate) struct Remedies {
     /// The servers that have rejected their data directories, each with its successor once that has been started.
     successors: BTreeMap<usize, Option<usize>>,
 
-    /// The groups that were recovered after fault injection ended.
-    pub(crate) recovered: BTreeSet<usize>,
-    /// The groups whose members have all lost their data directories.
+    /// The groups whose members have all lost their data directories, or that the operator has given up.
     pub(crate) lost: BTreeSet<usize>,
     /// A server rejected its data directory before any group was bootstrapped, and was given an empty one.
     pub(crate) has_emptied_early: bool,
@@ -70,25 +68,6 @@ impl Extension for Remedies {
         world.queue.after(Duration::ZERO, Scheduled::Start { server, epoch: this.epoch });
         true
     }
-}
-
-/// Restarts all members with empty directories if bootstrap is stuck and no group has been bootstrapped. Bootstrap
-/// is stuck when a server has a bootstrap entry, but too few of the directories listed in it remain to form a
-/// quorum. The server cannot distinguish this from a later quorum loss. Returns whether it restarted them.
-pub(crate) fn bootstrap_again_if_stuck(world: &mut World, group: usize) -> bool {
-    if world.profile.has_names() || world.invariants.iter().any(Invariants::is_bootstrapped) {
-        return false;
-    }
-    let is_left = |member: &Member| world.servers[server_at(member.id)].identity == Some(member.identity);
-    let endpoints = (0..world.profile.initial).filter_map(|server| world.endpoint(server));
-    let mut named = endpoints.filter_map(|endpoint| endpoint.observe_configurations(group_id(group)).first());
-    let is_stuck = named.any(|(_, members)| !is_quorum(members, |id| members.member(id).is_some_and(is_left)));
-    if world.exemptions.grant(Exemption::WipedWhileBootstrapping, is_stuck) {
-        for server in 0..world.profile.initial {
-            world.lose_directory(server);
-        }
-    }
-    is_stuck
 }
 
 /// Simulates `raftctl add NEW --replace OLD` for a member that fails to start, provided that a spare server is
@@ -143,26 +122,35 @@ pub(crate) fn recover_if_stuck(world: &mut World, group: usize) -> Checked<bool>
         return Ok(true);
     }
 
+    recover(world, group, &left, lacks_a_copy).map(|()| true)
+}
+
+/// Stops all servers, and recovers the group on one of those that are `left`.
+fn recover(world: &mut World, group: usize, left: &[usize], lacks_a_copy: bool) -> Checked {
     liveness::check_operations(world, group)?;
     world.invariants[group].old_group_elects |= left.iter().any(|&server| could_be_elected(world, server, group));
     for server in 0..world.profile.servers {
         world.kill(server);
     }
-    let Some((recovered, _)) = quorum::recover_one_of(world, group, &left)? else {
+    let Some((recovered, report)) = quorum::recover_one_of(world, group, left)? else {
         world.exemptions.grant(Exemption::NoDirectoryLeft, true);
         world.extensions[REMEDIES].lost.insert(group);
-        return Ok(true);
+        return Ok(());
     };
 
     world.exemptions.grant(if lacks_a_copy { Exemption::NoIntactCopy } else { Exemption::MajorityRefused }, true);
-    world.extensions[REMEDIES].recovered.insert(group);
     // A power failure can no longer undo the recovery.
     world.servers[recovered].has_unreported_recovery = false;
     world.profile.may_refuse = true;
     for other in (0..world.profile.servers).filter(|&other| other != recovered) {
-        world.invariants[group].is_of_old_group(other);
+        // A named server that the old group never listed is free to join the new one.
+        let id = Endpoint::id_in(&mut world.servers[other].disk).ok().flatten();
+        let is_listed = id.is_some_and(|id| report.configuration.removed.contains(&id));
+        if !world.profile.has_names() || is_listed || left.contains(&other) {
+            world.invariants[group].is_of_old_group(other);
+        }
     }
-    Ok(true)
+    Ok(())
 }
 
 /// The endpoint of a server, if the group runs there.
@@ -286,5 +274,25 @@ mod tests {
             helped += u32::from(world.exemptions.used().contains(&Exemption::WipedWhileBootstrapping));
         }
         assert!(helped > 0);
+    }
+
+    #[test]
+    fn named_servers_rejoin_a_recovered_group() {
+        for forced in [vec![Feature::LostVolumes], vec![Feature::LostVolumes, Feature::Witnesses]] {
+            let without = Feature::ALL.iter().filter(|feature| !forced.contains(feature));
+            let reductions = without.map(|&feature| Reduction::Feature(feature)).chain([Reduction::After(1_000)]);
+            let options = Options { seed: 1, reductions: reductions.collect(), forced, ..Options::default() };
+            let mut world = crate::run::script::world_of(&options, 0);
+            while world.phase == crate::cluster::Phase::Faults || world.leader(0).is_none() {
+                let next = world.queue.pop().unwrap();
+                world.counted_step(next).unwrap();
+            }
+
+            let left = Vec::from_iter((0..world.profile.servers).filter(|&server| active(&world, server, 0).is_some()));
+            recover(&mut world, 0, &left, true).unwrap();
+            crate::run::script::run(&mut world, None).unwrap();
+            let configuration = world.configuration_of(world.leader(0).unwrap(), 0).unwrap();
+            assert_eq!((configuration.voters().count(), configuration.vacant.len()), (world.profile.initial, 0));
+        }
     }
 }

@@ -55,6 +55,8 @@ pub(crate) struct Volumes {
     heard: BTreeMap<(usize, usize), Heard>,
     /// When each server's last iteration ended. Anything observed in the next iteration happened after this time.
     iterations: [Time; MAX_SERVERS],
+    /// How often the operator has emptied each server's directory.
+    emptied: [u64; MAX_SERVERS],
 }
 
 /// The acknowledgments that a leader has received during its term.
@@ -84,6 +86,7 @@ impl Volumes {
             clone_has_address: false,
             heard,
             iterations,
+            emptied: [0; MAX_SERVERS],
         }
     }
 }
@@ -99,7 +102,7 @@ pub(crate) fn address(place: usize) -> String {
 impl Extension for Volumes {
     /// Names the server. A new directory gets a random ID.
     fn configure(&mut self, world: &mut World, server: usize, Arguments { settings, me, .. }: &mut Arguments) {
-        let drawn = ServerId(self.rng.u64(..4) << SERVER_BITS | server_id(server).0);
+        let drawn = ServerId((self.rng.u64(..4) + 4 * self.emptied[server]) << SERVER_BITS | server_id(server).0);
         me.id = Endpoint::id_in(&mut world.servers[server].disk).ok().flatten().unwrap_or(drawn);
 
         let initial_member = |place| InitialMember::new(name(place), address(place), Vec::new());
@@ -295,20 +298,48 @@ fn have_quorum(world: &World, servers: &[usize], group: usize) -> Option<bool> {
 
 // ---- checks at the end of a run ----
 
-/// Whether a group needs an operator because it has lost its majority, or has lost its bootstrap coordinator at a
-/// point where the others cannot continue.
-pub(crate) fn needs_operator(world: &World, group: usize, passed: Duration) -> bool {
+/// Whether a group has lost its bootstrap coordinator at a point where the others cannot continue.
+pub(crate) fn is_bootstrap_torn(world: &World, group: usize, passed: Duration) -> bool {
     let Some(volumes) = world.extensions.get(VOLUMES).filter(|_| passed > NEEDS_OPERATOR_AFTER) else { return false };
     let last = |place: usize| world.status_of(volumes.holders[place], group).map_or(0, |status| status.last_index);
     let places = || 0..volumes.holders.len();
     let knows_of_majority = |place| last(place) > 1 || last(place) == 1 && place != COORDINATOR && places().len() <= 3;
-    let is_torn = volumes.lost_early == Some(COORDINATOR)
+    volumes.lost_early == Some(COORDINATOR)
         && (places().any(|place| last(place) == 1) || world.extensions[REMEDIES].has_emptied_early)
-        && !places().any(knows_of_majority);
-    world.exemptions.grant(Exemption::CoordinatorLostWhileBootstrapping, is_torn)
-        || world
-            .exemptions
-            .grant(Exemption::MajorityOfVolumesLost, have_quorum(world, &volumes.holders, group) == Some(false))
+        && !places().any(knows_of_majority)
+}
+
+/// Whether a group needs an operator because it has lost its majority.
+pub(crate) fn needs_operator(world: &World, group: usize, passed: Duration) -> bool {
+    let Some(volumes) = world.extensions.get(VOLUMES).filter(|_| passed > NEEDS_OPERATOR_AFTER) else { return false };
+    world.exemptions.grant(Exemption::MajorityOfVolumesLost, have_quorum(world, &volumes.holders, group) == Some(false))
+}
+
+/// Gives an empty directory to one server that a recovery of this group left out, as the operator would. It first waits
+/// until the other full servers are voters wherever they can be, because other groups may need them. Returns whether it
+/// replaced a directory.
+pub(crate) fn replace_left_out(world: &mut World, group: usize) -> bool {
+    let Some(Volumes { holders, .. }) = world.extensions.get(VOLUMES) else { return false };
+    let left_out = holders.iter().filter(|&&server| world.invariants[group].was_left_behind(server));
+    let Some(&server) = left_out.min_by_key(|&&server| world.is_witness(server)) else { return false };
+
+    let is_missing_in = |other: usize, &holder: &usize| {
+        let members = world.leader(other).and_then(|leader| world.configuration_of(leader, other));
+        let can_vote = world.invariants[other].takes_part(holder) && (other != group || !world.is_witness(holder));
+        can_vote && members.is_some_and(|members| members.change.is_some() || !members.is_voter(world.id_of(holder)))
+    };
+    if (0..world.profile.groups).any(|other| holders.iter().any(|holder| is_missing_in(other, holder))) {
+        return false;
+    }
+
+    world.exemptions.grant(Exemption::OldGroup, true);
+    world.empty_directory(server);
+    world.extensions[VOLUMES].emptied[server] += 1;
+    for other in 0..world.profile.groups {
+        world.invariants[other].is_new(server);
+        world.states[other].wiped(server);
+    }
+    true
 }
 
 /// Every holder must become a voter, and a clone must stop.
@@ -338,13 +369,17 @@ fn check_step(
 ) -> Result<(), &'static str> {
     let voters = |configuration: &Configuration| {
         let voters = configuration.members.iter().filter(|member| member.role == MemberRole::Voter);
-        std::collections::BTreeSet::from_iter(voters.map(|member| member.name))
+        let mut names = Vec::from_iter(voters.map(|member| member.name));
+        // A vacancy stands for its voter until the change that fills it has ended.
+        let vacant = configuration.vacant.iter().map(|vacancy| vacancy.name);
+        names.extend(Vec::from_iter(vacant.filter(|name| !configuration.is_joint() || !names.contains(name))));
+        (names.len(), std::collections::BTreeSet::from_iter(names))
     };
     let is_namesake_of_new = |old: &&Member| {
         after.members.iter().any(|member| member.name == old.name && before.member(member.id).is_none())
     };
 
-    if voters(before) != voters(after) || before.voters().count() != after.voters().count() {
+    if voters(before) != voters(after) {
         Err("a replacement keeps one voter of each name")
     } else if !before.members.iter().filter(is_namesake_of_new).all(|old| is_silent(old.id)) {
         Err("no member is replaced before the replacement delay has passed")
@@ -352,5 +387,47 @@ fn check_step(
         Err("a response from the predecessor cancels its replacement")
     } else {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::script;
+    use crate::{Feature, Options, Reduction};
+
+    fn step_until(world: &mut World, is_done: impl Fn(&World) -> bool) {
+        while !is_done(world) {
+            assert!(world.phase != Phase::Done, "the run ended early");
+            let next = world.queue.pop().unwrap();
+            world.counted_step(next).unwrap();
+        }
+    }
+
+    #[test]
+    fn the_operator_abandons_a_bootstrap_that_lost_its_coordinator() {
+        let without = Feature::ALL.iter().filter(|&&feature| feature != Feature::LostVolumes);
+        let reductions = Vec::from_iter(without.map(|&it| Reduction::Feature(it)).chain([Reduction::After(2_000)]));
+        let options = Options { reductions, forced: vec![Feature::LostVolumes], ..Options::default() };
+        let mut worlds = (0..).map(|seed| script::world_of(&Options { seed, ..options.clone() }, 0));
+        let mut world = worlds.find(|world| world.profile.initial == 5).unwrap();
+
+        let volumes = &mut world.extensions[VOLUMES];
+        (volumes.kept, volumes.lost_early, volumes.is_coordinator_doomed) = (1, Some(COORDINATOR), true);
+        step_until(&mut world, |world| world.coverage.coordinators_lost > 0);
+
+        // The servers with the entry stay down until the others have promised the next coordinator's ballot.
+        let holders = Vec::from_iter((1..5).filter(|&server| world.invariants[0].has_bootstrap_entry(server)));
+        for &server in &holders {
+            world.servers[server].is_gone = true;
+        }
+        step_until(&mut world, |world| world.queue.now() > Time(0) + Duration::from_secs(4));
+        for server in holders {
+            world.servers[server].is_gone = false;
+            world.queue.after(Duration::ZERO, Scheduled::Start { server, epoch: world.servers[server].epoch });
+        }
+
+        script::run(&mut world, None).unwrap();
+        assert!(world.coverage.bootstraps_abandoned > 0 && world.leader(0).is_some());
     }
 }

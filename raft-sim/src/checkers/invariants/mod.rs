@@ -208,6 +208,22 @@ impl Invariants {
         self.copies[server].wipe(is_out);
     }
 
+    /// Records that the operator abandons the group's bootstrap, so that another bootstrap entry may be committed. The
+    /// record is kept if it has a later entry, in which case losing that entry is a violation.
+    pub(crate) fn forget_bootstrap(&mut self) {
+        if self.committed() == FIRST_INDEX {
+            self.record = Record::default();
+        }
+    }
+
+    /// Records that a server has discarded its bootstrap entry. It must still remember its term.
+    pub(crate) fn discarded_bootstrap_entry(&mut self, server: usize) {
+        let copy = &mut self.copies[server];
+        let sent_term = copy.sent_term;
+        copy.wipe(false);
+        copy.sent_term = sent_term;
+    }
+
     /// Records that the group bootstrapped with an entry that lists a different identity for this server.
     pub fn not_named(&mut self, server: usize) {
         self.copies[server].wipe(true);
