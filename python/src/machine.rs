@@ -126,9 +126,9 @@ impl StateMachine for PythonMachine {
     }
 
     fn set_group_version(&mut self, version: Version) -> Result<(), String> {
-        let failure: Option<String> = self
-            .bridge
-            .with(|bridge| bridge.call_method1(pyo3::intern!(bridge.py(), "set_group_version"), (version,))?.extract())?;
+        let failure: Option<String> = self.bridge.with(|bridge| {
+            bridge.call_method1(pyo3::intern!(bridge.py(), "set_group_version"), (version,))?.extract()
+        })?;
         failure.map_or(Ok(()), Err)
     }
 

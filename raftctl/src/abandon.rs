@@ -64,7 +64,12 @@ fn select(survey: &Survey, is_accepted: bool) -> Result<Vec<&QueriedServer>, Fai
     Ok(started)
 }
 
-pub(crate) fn abandon_group(target: &Target, is_accepted: bool, limit: Duration, output: Output) -> Result<Exit, Failure> {
+pub(crate) fn abandon_group(
+    target: &Target,
+    is_accepted: bool,
+    limit: Duration,
+    output: Output,
+) -> Result<Exit, Failure> {
     let survey = answered(target, Scope::Reachable)?;
     let (group, servers) = (survey.group, select(&survey, is_accepted)?);
     let operators: Vec<_> = servers.iter().map(|asked| connect(target, &asked.address)).collect::<Result<_, _>>()?;

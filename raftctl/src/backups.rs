@@ -244,7 +244,9 @@ pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> R
     let (first, revision) =
         (&groups[0].configuration, groups.iter().map(|group| group.revision).max().unwrap_or_default());
     let mut others = match name {
-        Some(_) if first.vacant.iter().all(|vacancy| vacancy.name.is_none()) => "Start other servers with empty directories and add each one".into(),
+        Some(_) if first.vacant.iter().all(|vacancy| vacancy.name.is_none()) => {
+            "Start other servers with empty directories and add each one".into()
+        }
         Some(_) => format!(
             "Start {} with empty directories. If the cluster uses a secret or certificates, they join automatically; \
              otherwise use `raftctl add`",

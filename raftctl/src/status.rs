@@ -57,7 +57,11 @@ pub(crate) fn describe(survey: &Survey) -> (Value, String, Health) {
     rows.extend(survey.servers.iter().map(row));
     let mut text = format!("{}\n{}", headline(survey, &findings), table(&rows));
     if let Some(target) = changing_to(survey) {
-        text += &format!("\nThe membership is changing to {}. To abort, run {}.\n", list(target), command(survey, "cancel"));
+        text += &format!(
+            "\nThe membership is changing to {}. To abort, run {}.\n",
+            list(target),
+            command(survey, "cancel")
+        );
     }
     text.extend(versions::describe(survey).map(|(_, text)| text));
 

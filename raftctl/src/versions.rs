@@ -61,7 +61,8 @@ fn downgrade(survey: &Survey, current: Versions, formats: Option<&Pending>, vers
     // A server's groups share its build and its directory.
     let answers = || members().filter_map(QueriedServer::answer);
     let format = answers().map(|answer| answer.health.directory_format).fold(current.format, Ord::max);
-    let host = answers().flat_map(|answer| &answer.groups).map(|group| group.logged_version).fold(current.host, Ord::max);
+    let host =
+        answers().flat_map(|answer| &answer.groups).map(|group| group.logged_version).fold(current.host, Ord::max);
     if (format, host) != (current.format, current.host) {
         return format!(
             "Because of other groups on the same servers, a downgraded build must support format {format} and, in \
@@ -71,7 +72,10 @@ fn downgrade(survey: &Survey, current: Versions, formats: Option<&Pending>, vers
 
     let unknown = Vec::from_iter(members().filter(|asked| logged(asked).is_none()).map(QueriedServer::name));
     if !unknown.is_empty() {
-        format!("It is unknown whether all members can be downgraded, because {} may have logged an upgrade.", list(unknown))
+        format!(
+            "It is unknown whether all members can be downgraded, because {} may have logged an upgrade.",
+            list(unknown)
+        )
     } else if formats.is_some() || versions.is_some() {
         "Members can still be downgraded to any build that supports both.".into()
     } else {

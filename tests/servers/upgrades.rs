@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use raft_engine::{
-    ApplyBatch, ApplyFailure, CallError, Client, ClientConfig, NotApplied, Proposal, Query, SnapshotReader, SnapshotSource,
-    StartMode, StateMachine, Version,
+    ApplyBatch, ApplyFailure, CallError, Client, ClientConfig, NotApplied, Proposal, Query, SnapshotReader,
+    SnapshotSource, StartMode, StateMachine, Version,
 };
 
 use crate::{BOUND, Cluster, GROUP, retry, until};

@@ -109,7 +109,15 @@ impl Machine {
         let outlet = Outlet { host, cell, requests, completions, answered_commands: 0, panicked: None };
         // The group of a state machine without versions always has version 0.
         let known_version = (state.versions.newest == 0).then_some(0);
-        Self { executor, current: None, known_version, ready_at: Time(0), outlet, backlog: VecDeque::new(), is_scheduled: false }
+        Self {
+            executor,
+            current: None,
+            known_version,
+            ready_at: Time(0),
+            outlet,
+            backlog: VecDeque::new(),
+            is_scheduled: false,
+        }
     }
 
     /// Returns whether the executor has no tasks, or cannot continue until the group is resumed.

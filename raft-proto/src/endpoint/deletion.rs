@@ -139,7 +139,13 @@ impl Endpoint {
     }
 
     /// Handles a peer's report that the group with this lineage was deleted.
-    pub(super) fn on_deleted(&mut self, now: Time, (peer, connection): (&Peer, ConnectionId), id: GroupId, lineage: Lineage) {
+    pub(super) fn on_deleted(
+        &mut self,
+        now: Time,
+        (peer, connection): (&Peer, ConnectionId),
+        id: GroupId,
+        lineage: Lineage,
+    ) {
         if self.is_deleted(id) || self.shared.log.storage.is_discarding(id) {
             return;
         }

@@ -111,12 +111,14 @@ impl Context<'_> {
     /// does not need to be announced.
     pub(super) fn announce(&mut self, to: ServerId) {
         let versions = self.common.machine.versions;
-        let is_assumed = versions.newest == 0 && !self.settings.is_witness && self.settings.newest_format == Format::FIRST;
+        let is_assumed =
+            versions.newest == 0 && !self.settings.is_witness && self.settings.newest_format == Format::FIRST;
         if is_assumed || self.peers.peer(to).is_none() {
             return;
         }
         let range = Some(versions).filter(|_| self.common.stopped.is_none());
-        let message = PeerMessage::Versions { range, limit: self.settings.version_limit, first_format: self.first_format() };
+        let message =
+            PeerMessage::Versions { range, limit: self.settings.version_limit, first_format: self.first_format() };
         // If the message cannot be sent, reconnect, because every new connection starts with the announcement.
         if !self.peers.send(self.id(), None, (to, None), &message) {
             self.peers.hang_up(to, self.effects);

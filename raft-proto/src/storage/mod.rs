@@ -68,7 +68,9 @@ use self::write::batches::WriteInFlight;
 use self::write::closing::Closing;
 use self::write::retries::Retries;
 use self::write::rotation::{ActiveSegment, Rotation};
-use crate::types::{DiskDone, DiskError, DiskWork, DiskWorkId, FileName, Format, GroupId, GroupMap, HardState, Index, Lineage};
+use crate::types::{
+    DiskDone, DiskError, DiskWork, DiskWorkId, FileName, Format, GroupId, GroupMap, HardState, Index, Lineage,
+};
 
 /// The log and the snapshots of one server.
 #[derive(Debug)]

@@ -466,7 +466,10 @@ impl PeerMessage {
             Self::ServerHeartbeat(heartbeat) => plain!(heartbeat),
             Self::Newcomer(newcomer) => plain!(newcomer),
             Self::Disproof { newcomer, disproof } => plain!(newcomer, disproof),
-            Self::Lineage(lineage) | Self::LineageRefused(lineage) | Self::Deleted(lineage) | Self::LineageQuery(lineage) => plain!(lineage),
+            Self::Lineage(lineage)
+            | Self::LineageRefused(lineage)
+            | Self::Deleted(lineage)
+            | Self::LineageQuery(lineage) => plain!(lineage),
             Self::DeletionQuery | Self::NotStored | Self::Trial => plain!(),
             Self::Versions { range, limit, first_format } => plain!(range, limit, first_format),
             Self::FormatNeeded { format, release } => plain!(format, cut(release)),

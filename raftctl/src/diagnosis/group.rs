@@ -95,7 +95,9 @@ fn bootstrap_stuck(survey: &Survey, configuration: &Configuration) -> Option<Fin
     let cause = format!("the bootstrap of group {group} has not finished, because it is waiting for {missing}");
     Some(
         Finding::unavailable("bootstrap-stuck", cause)
-            .step("If those servers still have their data directories, start them. The group then starts automatically.")
+            .step(
+                "If those servers still have their data directories, start them. The group then starts automatically.",
+            )
             .step(format!(
                 "Otherwise, run `raftctl abandon-group {group}`, and have the applications start the group again. \
                  Other groups are not affected."
@@ -300,7 +302,8 @@ fn other_groups(survey: &Survey) -> Vec<Finding> {
         (unready, "cannot serve requests on at least one server"),
         (lacking, "have an unresponsive voter (a membership change affects only one group)"),
     ];
-    let serving = [(vacant, "are missing voters after a restore or recovery"), (slow, "are slow on at least one server")];
+    let serving =
+        [(vacant, "are missing voters after a restore or recovery"), (slow, "are slow on at least one server")];
     let serving = serving.into_iter().filter_map(finding).map(Finding::still_ready);
     kinds.into_iter().filter_map(finding).chain(serving).collect()
 }

@@ -168,7 +168,10 @@ impl RespondingServer<'_> {
                 "group-not-started",
                 format!("{name} is a witness, but no member has contacted it about group {group}"),
             )
-            .step(format!("If the group is running without it, add it: {}.", joining::add(self.survey, self.asked, None)))
+            .step(format!(
+                "If the group is running without it, add it: {}.",
+                joining::add(self.survey, self.asked, None)
+            ))
             .step(
                 "Otherwise, start the full servers with the same secret and with this witness in their member list.",
             );

@@ -422,7 +422,8 @@ fn a_group_in_which_every_replica_waits_for_a_snapshot_is_unavailable() {
     for id in 1..=3 {
         cluster.stop(id);
     }
-    let recover = advised(&offline(&advised(&status, "inspect").replace("DIRECTORY", &cluster.directory(1))), "recover");
+    let recover =
+        advised(&offline(&advised(&status, "inspect").replace("DIRECTORY", &cluster.directory(1))), "recover");
     offline(&format!("{recover} --accept-replayed-state {ACCEPT}")).says(0, &[]);
     cluster.start(1);
     cluster.give_up_missing_voters(1);

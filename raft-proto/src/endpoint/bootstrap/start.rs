@@ -342,8 +342,7 @@ fn check_program(recovered: &RecoveredGroup, program: SupportedVersions, applied
     let all = configurations_of(recovered.snapshot.as_ref(), &payload, &recovered.configurations)?;
     let version = version_at(&all, &recovered.configurations, applied);
     // A server that has only the bootstrap entry starts from whatever the leader sends.
-    let first =
-        program.check_old_enough(version).err().filter(|_| recovered.last.index > FIRST_INDEX);
+    let first = program.check_old_enough(version).err().filter(|_| recovered.last.index > FIRST_INDEX);
     let reason = program.check_new_enough(all[all.len() - 1].1.versions).err().or(first);
     reason.map_or(Ok(()), |reason| Err(format!("this server cannot run the group, because {reason}")))
 }

@@ -170,8 +170,10 @@ impl Group {
         let time = deadline.map_or(Duration::MAX, |deadline| deadline.since(cx.now));
         let abort_after = time - (time / 4).min(ABORT_TIME);
 
-        let is_operation =
-            !matches!(request, Request::Read { .. } | Request::CommitIndex | Request::Stop | Request::Abandon | Request::Delete);
+        let is_operation = !matches!(
+            request,
+            Request::Read { .. } | Request::CommitIndex | Request::Stop | Request::Abandon | Request::Delete
+        );
         let is_allowed_on_witness = !matches!(request, Request::Stop | Request::Snapshot | Request::CommitIndex);
         if cx.settings.is_witness && !is_allowed_on_witness {
             let reason = "this server is a witness, which always runs all of its groups and does not have a state machine; \

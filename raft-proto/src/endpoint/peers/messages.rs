@@ -134,12 +134,7 @@ impl Peers {
     // ---- supported versions ----
 
     /// Records the state machine versions that the peer announced on a connection, or their withdrawal.
-    pub(crate) fn note_versions(
-        &mut self,
-        connection: ConnectionId,
-        group: GroupId,
-        announced: Option<Announcement>,
-    ) {
+    pub(crate) fn note_versions(&mut self, connection: ConnectionId, group: GroupId, announced: Option<Announcement>) {
         let Some(Stream { versions, .. }) = self.streams.get_mut(&connection) else { return };
         versions.remove(&group);
         let has_place = versions.len() < MAX_GROUPS;
@@ -153,7 +148,11 @@ impl Peers {
         let range = announced.map(|announced| announced.range).unwrap_or_default();
         // A witness supports every version, so only an assumed limit can make the group wait for its announcement.
         let version_limit = announced.map_or(peer.is_witness.then_some(0), |announced| announced.limit);
-        Some(SupportedVersions { format: peer.format, versions: Some(range).filter(|_| !peer.is_witness), version_limit })
+        Some(SupportedVersions {
+            format: peer.format,
+            versions: Some(range).filter(|_| !peer.is_witness),
+            version_limit,
+        })
     }
 
     /// Returns the newest format in which a data directory allows a group to be bootstrapped.
@@ -181,7 +180,13 @@ impl Peers {
 
     /// Sends [`PeerMessage::Deleted`] or [`PeerMessage::NotStored`] on a connection. If the connection lacks capacity,
     /// it is closed so that the peer asks again.
-    pub(crate) fn disown(&mut self, on: ConnectionId, group: GroupId, message: &PeerMessage, effects: &mut Vec<Effect>) {
+    pub(crate) fn disown(
+        &mut self,
+        on: ConnectionId,
+        group: GroupId,
+        message: &PeerMessage,
+        effects: &mut Vec<Effect>,
+    ) {
         let peer = self.streams.get(&on).and_then(Stream::peer);
         if peer.is_some_and(|peer| peer.purpose == Purpose::Messages) && !self.send_on(on, group, None, message) {
             self.close(on, effects);

@@ -34,9 +34,9 @@ use crate::raft::Directory;
 use crate::transport::{Backoff, Connection, ConnectionEvent, ConnectionLimits, Local, Peer, Purpose};
 use crate::types::{GroupId, Identity, Incarnation, Lineage, ServerId, Subject, Time};
 
-pub(super) use self::messages::Announcement;
 pub(super) use self::capacity::Served;
 pub(super) use self::handshake::Established;
+pub(super) use self::messages::Announcement;
 
 /// How far ahead of [`Peers::deadline`] a server that is already awake checks its connections. This is longer than the
 /// usual heartbeat interval, so an idle server never wakes up just for this check.

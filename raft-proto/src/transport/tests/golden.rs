@@ -362,7 +362,14 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
         ("Lineage", PeerMessage::Lineage(lineage)),
         ("LineageRefused", PeerMessage::LineageRefused(lineage)),
         ("DeletionQuery", PeerMessage::DeletionQuery),
-        ("Versions", PeerMessage::Versions { range: Some(VersionRange { oldest: 1, newest: 3 }), limit: Some(2), first_format: Format::FIRST }),
+        (
+            "Versions",
+            PeerMessage::Versions {
+                range: Some(VersionRange { oldest: 1, newest: 3 }),
+                limit: Some(2),
+                first_format: Format::FIRST,
+            },
+        ),
         ("FormatNeeded", PeerMessage::FormatNeeded { format: Format(2), release: "1.1.0".into() }),
         ("Trial", PeerMessage::Trial),
         ("Deleted", PeerMessage::Deleted(lineage)),

@@ -54,7 +54,11 @@ fn named_servers_and_witnesses_rejoin_in_any_order() {
             cluster.advance(AFTER_MS);
         }
         cluster.advance(SOON_MS);
-        assert_eq!((cluster.voters_and_learners(1), cluster.vacancies()), ([vec![1, 12, 13], vec![]], vec![]), "{order:?}");
+        assert_eq!(
+            (cluster.voters_and_learners(1), cluster.vacancies()),
+            ([vec![1, 12, 13], vec![]], vec![]),
+            "{order:?}"
+        );
         assert_eq!(cluster.applied(12), [b"kept"]);
     }
 }
