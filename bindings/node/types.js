@@ -177,6 +177,7 @@ const WORK = Object.freeze({
   END: 8,
   VALIDATE: 9,
   UPGRADE: 10,
+  SET_GROUP_VERSION: 11,
 });
 exports.WORK = WORK;
 

@@ -743,6 +743,13 @@ typedef struct raft_state_machine {
     uint32_t version;
     /** The oldest version whose commands and snapshots this state machine still supports. */
     uint32_t oldest_version;
+    /**
+     * Optional. Receives the group's version, which applies to all following callbacks. Store it if a snapshot, query,
+     * validation or digest depends on it, but do not modify the replicated state. Called before the first callback
+     * that reads or changes the state, and again whenever the version changes, which is just before an `upgrade` or
+     * `restore`. Never called if `version` is 0.
+     */
+    void (*set_group_version)(void *user, uint32_t version);
 } raft_state_machine;
 
 /**

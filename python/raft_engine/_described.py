@@ -246,6 +246,8 @@ class GroupSummary:
         health: See `GroupStatus.health`.
         unheard_voter: The first voter that the leader has not heard from for three election timeouts. Set only on
             the leader.
+        has_vacancies: Whether the group is still missing voters(Configuration.vacant) after a restore or a
+            recovery.
     """
 
     id: int
@@ -256,3 +258,4 @@ class GroupSummary:
     applied_index: int
     health: MemberHealth
     unheard_voter: Optional[int]
+    has_vacancies: bool

@@ -53,5 +53,6 @@ pub(crate) fn of_summary<'py>(py: Python<'py>, status: &GroupSummary) -> PyResul
     fields.set_item("applied_index", status.applied_index)?;
     fields.set_item("health", status.health.to_string())?;
     fields.set_item("unheard_voter", status.unheard_voter.map(|id| id.0))?;
+    fields.set_item("has_vacancies", status.has_vacancies)?;
     Ok(fields)
 }

@@ -62,6 +62,11 @@ enum {
      * `version` and `revision`.
      */
     RAFT_WORK_UPGRADE = 10,
+    /**
+     * Store the group's version for the following work, like raft_state_machine.set_group_version, and answer without
+     * data. The single item holds the `version`.
+     */
+    RAFT_WORK_SET_GROUP_VERSION = 11,
 };
 
 /** The destination for a snapshot's data. Release it with raft_snapshot_writer_end. */

@@ -29,6 +29,7 @@ final class Constants {
     static final int WORK_END = 8;
     static final int WORK_VALIDATE = 9;
     static final int WORK_UPGRADE = 10;
+    static final int WORK_SET_GROUP_VERSION = 11;
     static final int COMMAND_PROPOSED_HERE = 1;
     static final int COMMAND_TICK = 2;
     static final int OP_GET = 1;
