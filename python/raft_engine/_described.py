@@ -246,8 +246,7 @@ class GroupSummary:
         health: See `GroupStatus.health`.
         unheard_voter: The first voter that the leader has not heard from for three election timeouts. Set only on
             the leader.
-        has_vacancies: Whether the group is still missing voters(Configuration.vacant) after a restore or a
-            recovery.
+        has_vacancies: Whether the group is still missing voters after a restore or a recovery.
     """
 
     id: int

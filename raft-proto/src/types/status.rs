@@ -203,6 +203,6 @@ pub struct GroupSummary {
     pub unheard_voter: Option<ServerId>,
     /// The latest application version in this server's log, even if it is not known to be committed.
     pub logged_version: Version,
-    /// Whether the group is still [missing voters](Configuration::vacant) after a restore or a recovery.
+    /// Whether the group is still missing voters after a restore or a recovery.
     pub has_vacancies: bool,
 }
