@@ -214,7 +214,7 @@ pub use raft_proto::types::{Certificates, ClientCounts};
 
 // Members.
 #[doc(inline)]
-pub use raft_proto::types::{Change, Configuration, Member, MemberChange, MemberRole, Priority};
+pub use raft_proto::types::{Change, Configuration, Member, MemberChange, MemberRole, Priority, Vacancy};
 
 // Upgrades.
 #[doc(inline)]
@@ -249,6 +249,8 @@ pub use raft_proto::types::{
 pub mod operator {
     #[doc(inline)]
     pub use crate::client::operator::{ConnectFailure, Credentials, Operator, OperatorError, ServerReport};
+    #[doc(inline)]
+    pub use raft_proto::endpoint::Abandonment;
     #[doc(inline)]
     pub use raft_proto::types::{Election, EventKind, EventReport, GroupSummary, PeerLink, ServerHealth};
 }

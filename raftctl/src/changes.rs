@@ -7,6 +7,7 @@ use raft_engine::operator::{Operator, OperatorError};
 use raft_engine::{CheckResult, GroupId, MemberChange, MemberRole, NotApplied, Priority, ServerId};
 use serde_json::{Value, json};
 
+use crate::abandon;
 use crate::arguments::{Change, Target};
 use crate::output::{Exit, Failure, Output, check_result_name, list};
 use crate::status::answered;
@@ -27,6 +28,9 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
     let finish = |(json, text): (Value, String)| output.finish(&json, &text);
 
     match change {
+        Change::Add { id, replace, .. } if replace == Some(id) => {
+            Err(Failure::usage(format_args!("server {id} cannot replace itself: give the new server another ID")))
+        }
         Change::Add { id, member_address: address, replace, learner, metadata } => {
             let role = if learner { MemberRole::Learner } else { MemberRole::Voter };
             let (priority, metadata) = (Priority::DEFAULT, metadata.map(String::into_bytes));
@@ -85,6 +89,9 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
             let text = format!("group {group} has stopped on server {id}; only the application can restart it");
             output.finish(&json!({ "server": id.0, "group": group.0 }), &text)
         }
+        Change::AbandonGroup { id, is_accepted } => {
+            abandon::abandon_group(&Target { group: id, ..target.clone() }, is_accepted, limit, output)
+        }
         Change::DeleteGroup { id, is_accepted } => {
             delete_group(&Target { group: id, ..target.clone() }, is_accepted, limit, output)
         }
@@ -103,6 +110,10 @@ fn delete_group(target: &Target, is_accepted: bool, limit: Duration, output: Out
             )));
         }
         connect_to_leader(target)?.delete_group(group, limit).map_err(explain)?;
+    } else if is_accepted {
+        for (waiting, _) in survey.answers().filter(|(_, answer)| answer.is_waiting_for_group()) {
+            connect(target, &waiting.address)?.delete_group(group, limit).map_err(explain)?;
+        }
     }
 
     let text = format!("group {group} has been deleted. Members that are down will be notified when they reconnect");
@@ -133,8 +144,14 @@ fn set(target: &Target, settings: &[(String, String)], output: Output) -> Result
         return Err(first);
     }
 
-    let text = format!("these servers will use the new settings until they restart: {}", list(&servers));
-    output.finish(&json!({ "servers": servers }), &text)
+    let sets_limit = settings.iter().any(|(name, value)| name == "version_limit" && value != "off");
+    let warning = sets_limit.then_some(
+        "version_limit does not survive a restart, and an upgrade restarts every server. Also set it in the servers' \
+         configuration. It does not lower the version of a group that has already been upgraded",
+    );
+    let mut text = format!("these servers will use the new settings until they restart: {}", list(&servers));
+    text.extend(warning.map(|warning| format!("\nWARNING: {warning}")));
+    output.finish(&json!({ "servers": servers, "warning": warning }), &text)
 }
 
 /// Cancels the membership change in progress. Returns the result as JSON and as text.
@@ -200,12 +217,12 @@ pub(crate) fn connect_to_named(target: &Target) -> Result<Operator, Failure> {
     connect(target, target.address.first().map_or("", String::as_str))
 }
 
-fn connect(target: &Target, address: &str) -> Result<Operator, Failure> {
+pub(crate) fn connect(target: &Target, address: &str) -> Result<Operator, Failure> {
     Operator::connect(address, &credentials(target)?.1, timeout(target)).map_err(explain)
 }
 
 /// Converts an error to a failure, adding a troubleshooting hint unless the error already explains what to do.
-fn explain(error: OperatorError) -> Failure {
+pub(crate) fn explain(error: OperatorError) -> Failure {
     let text = format!("{error}. Run `raftctl status` to see the state of the group and what to do");
     match error {
         OperatorError::Credentials(error) => Failure::usage(error),

@@ -116,6 +116,7 @@ pub trait StateMachine: Send {
     /// Returns the version of this state machine. The default is 0. Called once, at startup.
     ///
     /// Increase the version when you add a command, change the meaning of a command, or change the snapshot format.
+    /// Count up from 1. The maximum is 10,000, because the group upgrades through every number in between.
     ///
     /// The *group* also has a version, which increases once the state machines of all members support a higher one.
     /// Until then, behave as the group's version did; see [`Command::version`]. A state machine whose version is lower
@@ -128,6 +129,19 @@ pub trait StateMachine: Send {
     /// Called once, at startup.
     fn oldest_version(&self) -> Version {
         0
+    }
+
+    /// Receives the group's version, which applies to all following calls. Store it if a method such as `snapshot`,
+    /// `query`, `validate` or `digest` depends on it. Must not modify the replicated state.
+    ///
+    /// Called before the first call that reads or changes the state, and again whenever the version changes, which is
+    /// just before an `upgrade` or `restore`. It is never called if [`StateMachine::version`] is 0.
+    ///
+    /// # Errors
+    /// An error stops the group on this server. The message appears in the group's status.
+    fn set_group_version(&mut self, version: Version) -> Result<(), String> {
+        let _ = version;
+        Ok(())
     }
 
     /// Migrates the state, if necessary, when the group's version increases by one to `to`.

@@ -97,6 +97,11 @@ pub enum OperatorRequest {
     Inventory { from: GroupId },
     /// Reports that a held snapshot was corrupt. The server checks its latest snapshot, and replaces it if necessary.
     CheckSnapshot,
+    /// Stops the group on this server and discards its bootstrap entry. Completes within `timeout`.
+    Abandon {
+        #[serde(with = "nanoseconds")]
+        timeout: Duration,
+    },
 }
 
 impl OperatorRequest {

@@ -15,7 +15,7 @@ use super::event_throttle::{About, Topic};
 use super::multi::groups::Slot;
 use super::omitted::REPORTED_MARK;
 use super::peers::validation::{self, GroupViolation};
-use super::peers::{Ended, Established};
+use super::peers::{Announcement, Ended, Established};
 use crate::client::wire::PREFACE;
 use crate::raft;
 use crate::transport::{ALL_GROUPS, ConnectionEvent, Local, Peer, PeerMessage, Purpose, Violation};
@@ -336,8 +336,9 @@ impl Endpoint {
         }
 
         match message {
-            PeerMessage::Versions { range, limit } => {
-                self.shared.peers.note_versions(connection, id, range.map(|range| (range, limit)));
+            PeerMessage::Versions { range, limit, first_format } => {
+                let announced = range.map(|range| Announcement { range, limit, first_format });
+                self.shared.peers.note_versions(connection, id, announced);
                 self.with_group(now, id, |_, _| ());
             }
             PeerMessage::Deleted(REPORTED_MARK) => self.on_omitted(now, peer, id),
@@ -345,10 +346,12 @@ impl Endpoint {
                 if self.shared.peers.is_accepted(connection) {
                     self.shared.peers.forget_lineage(connection, id);
                 }
-                self.on_deleted(now, peer, id, lineage);
+                self.on_deleted(now, (peer, connection), id, lineage);
             }
+            PeerMessage::NotStored => self.on_not_stored(now, connection, id),
             _ if own.is_none() && id != ALL_GROUPS && self.answer_if_deleted(connection, id) => {}
             PeerMessage::DeletionQuery => {}
+            PeerMessage::LineageQuery(deleted) => self.on_lineage_query(connection, id, deleted),
             PeerMessage::Heartbeats(rows) => {
                 return self.on_frequent(now, connection, peer, rows.into_iter().map(|row| row.message()));
             }

@@ -123,6 +123,7 @@ impl Endpoint {
                 servers: left(self.certificates.servers),
                 clients: left(self.certificates.clients),
             },
+            directory_format: log.storage.format(),
         }
     }
 

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raft_engine::operator::{ConnectFailure, EventKind};
-use raft_engine::{CheckResult, Configuration, GroupId, GroupStatus, MemberHealth, ServerId};
+use raft_engine::operator::{Abandonment, ConnectFailure, EventKind};
+use raft_engine::{CheckResult, Configuration, GroupId, GroupStatus, MemberHealth, Role, ServerId};
 
 use super::{Finding, NOT_DETERMINISTIC, command, latest_event};
+use crate::abandon;
 use crate::output::list;
 use crate::survey::{Answer, QueriedServer, Survey};
 
@@ -14,8 +15,9 @@ pub(super) fn findings(survey: &Survey) -> Vec<Finding> {
         return vec![super::outsiders::no_answer(survey)];
     }
 
-    let of_majority =
-        survey.configuration.as_ref().and_then(|config| no_quorum(survey, config).or_else(|| no_disks(survey, config)));
+    let of_majority = survey.configuration.as_ref().and_then(|config| {
+        bootstrap_stuck(survey, config).or_else(|| no_quorum(survey, config)).or_else(|| no_disks(survey, config))
+    });
     let mut findings: Vec<_> = of_majority
         .or_else(|| no_state(survey))
         .or_else(|| no_leader(survey))
@@ -78,6 +80,29 @@ pub(crate) fn spare_voters(survey: &Survey, findings: &[Finding]) -> Option<usiz
 
 fn lacks_state_machine(status: &GroupStatus) -> bool {
     matches!(status.health, MemberHealth::Restoring | MemberHealth::CatchingUp | MemberHealth::StateMachineStalled)
+}
+
+/// Reports a group that has never had a leader on any responding server, and whose bootstrap entry lacks a majority.
+fn bootstrap_stuck(survey: &Survey, configuration: &Configuration) -> Option<Finding> {
+    if matches!(abandon::assess(&survey.servers), Abandonment::TooLate(_)) {
+        return None;
+    }
+    let has_entry = |asked: &QueriedServer| works(survey, asked) && !survey.has_other_lineage(asked);
+    let (holders, voters) = lacks_majority(survey, configuration, has_entry)?;
+
+    let group = survey.group;
+    let missing = list(voters.iter().filter(|id| !holders.contains(id)).map(|id| format!("server {id}")));
+    let cause = format!("the bootstrap of group {group} has not finished, because it is waiting for {missing}");
+    Some(
+        Finding::unavailable("bootstrap-stuck", cause)
+            .step(
+                "If those servers still have their data directories, start them. The group then starts automatically.",
+            )
+            .step(format!(
+                "Otherwise, run `raftctl abandon-group {group}`, and have the applications start the group again. \
+                 Other groups are not affected."
+            )),
+    )
 }
 
 fn no_quorum(survey: &Survey, configuration: &Configuration) -> Option<Finding> {
@@ -158,8 +183,9 @@ fn no_state(survey: &Survey) -> Option<Finding> {
             .step(NOT_DETERMINISTIC)
             .step("Restart at least one full voter with the code that originally ran the commands.")
             .step(
-                "If no server can reproduce the state, restore a backup or use `raftctl recover \
-                 --accept-replayed-state` (see docs/operating/monitoring.md).",
+                "If no server can reproduce the state, restore a backup. Alternatively, stop all servers, run `raftctl \
+                 inspect DIRECTORY` on their data directories, and add --accept-replayed-state to the command that it \
+                 prints (see docs/operating/monitoring.md).",
             ),
     )
 }
@@ -241,7 +267,7 @@ fn wall_time(survey: &Survey) -> Option<Finding> {
 /// Reports problems in groups other than the surveyed one, based on each server's group summaries.
 fn other_groups(survey: &Survey) -> Vec<Finding> {
     let mut is_led: BTreeMap<GroupId, bool> = BTreeMap::new();
-    let [mut stopped, mut unready, mut slow, mut lacking] = [const { BTreeSet::new() }; 4];
+    let [mut stopped, mut unready, mut slow, mut lacking, mut vacant] = [const { BTreeSet::new() }; 5];
     // Members of the surveyed group are reported separately.
     let is_unknown = |id| survey.configuration.as_ref().is_some_and(|config| config.member(id).is_none());
     let running = survey.answers().filter(|(_, answer)| answer.server.stopped.is_none());
@@ -260,6 +286,7 @@ fn other_groups(survey: &Survey) -> Vec<Finding> {
             _ => {}
         }
         lacking.extend(summary.unheard_voter.is_some_and(is_unknown).then_some(summary.id));
+        vacant.extend((summary.has_vacancies && summary.role == Role::Leader).then_some(summary.id));
     }
 
     let leaderless: BTreeSet<_> = is_led.into_iter().filter(|(_, is_led)| !is_led).map(|(id, _)| id).collect();
@@ -275,6 +302,8 @@ fn other_groups(survey: &Survey) -> Vec<Finding> {
         (unready, "cannot serve requests on at least one server"),
         (lacking, "have an unresponsive voter (a membership change affects only one group)"),
     ];
-    let slow = finding((slow, "are slow on at least one server")).map(Finding::still_ready);
-    kinds.into_iter().filter_map(finding).chain(slow).collect()
+    let serving =
+        [(vacant, "are missing voters after a restore or recovery"), (slow, "are slow on at least one server")];
+    let serving = serving.into_iter().filter_map(finding).map(Finding::still_ready);
+    kinds.into_iter().filter_map(finding).chain(serving).collect()
 }

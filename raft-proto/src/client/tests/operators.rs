@@ -32,6 +32,7 @@ const VALUES: &[(&str, &str)] = &[
     ("request: cancel transfer", "05000000"),
     ("request: check consistency", "0600000000f2052a 01000000"),
     ("request: keep replica", "1300000002000000 0000000000f2052a 01000000"),
+    ("request: abandon", "1400000000f2052a 01000000"),
     ("request: snapshot", "07000000"),
     (
         "answer: server status",
@@ -40,7 +41,7 @@ const VALUES: &[(&str, &str)] = &[
          0000000000000000 0000000000000000 0000000000000000 0000000000000000 0000000000000000 000000000000 \
          0000000000000000 0000000000000000 0500000000000000 302e312e30 0100 \
          0000000000000700 0000000000000100 0000050000000000 0000010200000000 0000001400000000 0000001200000000 \
-         0000000000 000000 010800 000000000000",
+         0000000000 000000 03000000 01 010800 000000000000",
     ),
     (
         "answer: group status",
@@ -104,7 +105,7 @@ const VALUES: &[(&str, &str)] = &[
     (
         "answer: health",
         "0400000001000101 0000000000000002 0000000000000001 0000000000000002 0000000000000001 fa00000000000000 \
-         2800000000000000 01ffffffffffffff ff00",
+         2800000000000000 01ffffffffffffff ff00 0100",
     ),
     (
         "answer: events",
@@ -142,6 +143,7 @@ pub(crate) fn requests() -> Vec<(&'static str, OperatorRequest)> {
         ("request: cancel transfer", OperatorRequest::CancelTransfer),
         ("request: check consistency", OperatorRequest::CheckConsistency { timeout }),
         ("request: keep replica", OperatorRequest::KeepReplica { keep: ServerId(2), timeout }),
+        ("request: abandon", OperatorRequest::Abandon { timeout }),
         ("request: snapshot", OperatorRequest::Snapshot),
         ("request: health", OperatorRequest::Health),
         ("request: events", OperatorRequest::Events { least: LogLevel::Warning }),
@@ -230,6 +232,8 @@ pub(crate) fn answers() -> Vec<(&'static str, OperatorAnswer)> {
         applied_index: 18,
         health: crate::types::MemberHealth::Healthy,
         unheard_voter: None,
+        logged_version: 3,
+        has_vacancies: true,
     };
 
     let heard_peers = vec![ServerId(2)];
@@ -242,6 +246,7 @@ pub(crate) fn answers() -> Vec<(&'static str, OperatorAnswer)> {
         heard_peers,
         links,
         certificates,
+        directory_format: crate::types::Format::FIRST,
     };
 
     let (ended, index, to) = (OperatorAnswer::Ended, 18, ServerId(2));

@@ -17,7 +17,7 @@ use crate::storage::RecoveredGroup;
 use crate::types::phrases::{DIFFERENT_ARGUMENTS, DROPPED_BY_RECOVERY, SERVER_NOT_RUNNING};
 use crate::types::{
     Configuration, Entry, EntryKind, FIRST_INDEX, FileName, GroupId, GroupSettings, Index, Lineage, Member, MemberRole,
-    Position, QuorumRecovery, Reached, Revision, SnapshotMeta, SupportedVersions, Time, VersionRange,
+    Position, QuorumRecovery, Reached, Revision, SnapshotMeta, SupportedVersions, Time, Version, VersionRange,
 };
 
 /// Returns the configurations in a group's log in ascending index order. The last one is in effect.
@@ -67,12 +67,7 @@ impl Endpoint {
         mode: StartMode,
         (applied, versions): (Revision, VersionRange),
     ) -> Result<(), String> {
-        if versions.oldest > versions.newest {
-            let VersionRange { oldest, newest } = versions;
-            return Err(format!(
-                "the state machine's oldest version, {oldest}, is higher than its current version, {newest}"
-            ));
-        }
+        versions.check()?;
         if self.groups.get(id).is_some() {
             return Err(format!("group {id} is already started"));
         }
@@ -217,8 +212,8 @@ impl Endpoint {
         contacts: Vec<String>,
         named: Option<NamedBootstrap>,
     ) {
-        self.groups
-            .insert(GroupState::new(id, versions, None), Group::new(now, Bootstrap::Joining(Joining::new(named))));
+        let joining = Joining::new(contacts.clone(), named);
+        self.groups.insert(GroupState::new(id, versions, None), Group::new(now, Bootstrap::Joining(joining)));
         for address in contacts {
             let seed = self.shared.random.u64(..);
             self.shared.peers.know_contact(address, seed);
@@ -246,6 +241,7 @@ impl Endpoint {
         let bootstrap_entry = recovered.bootstrap_entry.ok_or("the bootstrap entry is missing")?;
         let payload = BootstrapEntry::read(&bootstrap_entry)?;
         let configurations = configurations_of(recovered.snapshot.as_ref(), &payload, &recovered.configurations)?;
+        let version = version_at(&configurations, &recovered.configurations, applied);
         let restored = Restored {
             max_lease: recovered.max_lease.max(payload.lease()),
             hard_state: recovered.hard_state,
@@ -279,6 +275,8 @@ impl Endpoint {
         let mut group = Group::new(now, Bootstrap::Done);
         group.snapshots.replays_through(recovered.last.index);
         self.shared.log.set_recorded_commit(id, recovered.commit);
+
+        self.shared.context(now, &mut common).start_at_version(version);
 
         // The application may already have its state, but the sessions must be rebuilt by replaying every entry after
         // the snapshot or the bootstrap entry.
@@ -333,15 +331,21 @@ fn check_recovered_initial_member(recovered: &RecoveredGroup, settings: &Setting
     }
 }
 
+/// Returns the version of the state that an application continues from, if it has applied command `applied`. `all` is
+/// the result of [`configurations_of`] for `entries`.
+fn version_at(all: &[(Index, Configuration)], entries: &[Entry], applied: Revision) -> Version {
+    let included = entries.iter().take_while(|entry| entry.last_revision <= applied).count();
+    all[included].1.versions.host
+}
+
 /// Checks that this server supports every format and version in the group's log, from the application's starting state
 /// onward.
 fn check_program(recovered: &RecoveredGroup, program: SupportedVersions, applied: Revision) -> Result<(), String> {
     let payload = BootstrapEntry::read(recovered.bootstrap_entry.as_ref().ok_or("the bootstrap entry is missing")?)?;
     let all = configurations_of(recovered.snapshot.as_ref(), &payload, &recovered.configurations)?;
-    let included = recovered.configurations.iter().take_while(|entry| entry.last_revision <= applied).count();
+    let version = version_at(&all, &recovered.configurations, applied);
     // A server that has only the bootstrap entry starts from whatever the leader sends.
-    let first =
-        program.check_old_enough(all[included].1.versions.host).err().filter(|_| recovered.last.index > FIRST_INDEX);
+    let first = program.check_old_enough(version).err().filter(|_| recovered.last.index > FIRST_INDEX);
     let reason = program.check_new_enough(all[all.len() - 1].1.versions).err().or(first);
     reason.map_or(Ok(()), |reason| Err(format!("this server cannot run the group, because {reason}")))
 }

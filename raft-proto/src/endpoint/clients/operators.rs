@@ -42,6 +42,7 @@ fn request_to_group(request: OperatorRequest) -> Option<(Request, Option<Duratio
         | OperatorRequest::Set { .. } => return None,
         OperatorRequest::CommitIndex { timeout } => (Request::CommitIndex, Some(timeout)),
         OperatorRequest::Stop { timeout } => (Request::Stop, Some(timeout)),
+        OperatorRequest::Abandon { timeout } => (Request::Abandon, Some(timeout)),
         OperatorRequest::Delete { timeout } => (Request::Delete, Some(timeout)),
         OperatorRequest::ChangeMembers { changes, timeout } => (Request::ChangeMembers { changes }, Some(timeout)),
         OperatorRequest::Upgrade { timeout } => (Request::Upgrade, Some(timeout)),
@@ -193,6 +194,8 @@ impl Endpoint {
             applied_index: status.applied_index,
             health: status.health,
             unheard_voter: unheard_voter(id),
+            logged_version: status.configuration.as_ref().map_or(0, |configuration| configuration.versions.host),
+            has_vacancies: status.configuration.as_ref().is_some_and(|configuration| !configuration.vacant.is_empty()),
         });
         let groups = groups.collect();
         OperatorAnswer::ServerStatus { server: self.server_status(), groups, next: ids.next() }

@@ -2,9 +2,11 @@
 
 use super::Group;
 use crate::apply::Work;
+use crate::endpoint::bootstrap::abandon;
 use crate::endpoint::context::Context;
 use crate::endpoint::event::HostEvent;
 use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId, Unknown};
+use crate::transport::PeerMessage;
 use crate::types::Lineage;
 
 impl Group {
@@ -21,7 +23,7 @@ impl Group {
     }
 
     /// Stops the group at the request of the application or an operator. A leader hands over leadership first.
-    pub(super) fn stop_for(&mut self, cx: &mut Context<'_>, request_id: RequestId) {
+    pub(super) fn stop_for(&mut self, cx: &mut Context<'_>, request_id: RequestId, action: &str) {
         if cx.server.is_closed {
             return cx.refuse([request_id], NotApplied::Closed);
         }
@@ -30,7 +32,7 @@ impl Group {
         self.execute_effects(cx);
 
         let (group, by) = (cx.id(), if request_id.is_from_client() { "an operator" } else { "the application" });
-        let reason = format!("{by} has stopped group {group} on this server");
+        let reason = format!("{by} has {action} group {group} on this server");
         if cx.common.stopped.is_none() {
             self.is_stop_notified = true;
             if request_id.is_from_client() {
@@ -45,6 +47,19 @@ impl Group {
         cx.common.stops.push(request_id);
     }
 
+    /// Stops the group and discards its bootstrap entry (`../bootstrap/abandon.rs`).
+    pub(super) fn abandon(&mut self, cx: &mut Context<'_>, request_id: RequestId) {
+        if let Err(refusal) = abandon::check(cx) {
+            return cx.refuse([request_id], refusal);
+        }
+
+        self.stop_for(cx, request_id, "abandoned the bootstrap of");
+        if cx.common.bootstrapped.is_some() {
+            cx.log.abandon(cx.id());
+            cx.peers.disown_to_all(cx.common.id, &PeerMessage::NotStored, cx.effects);
+        }
+    }
+
     /// Deletes the group once the deletion entry of `lineage` is committed (`../deletion.rs`).
     pub(crate) fn delete(&mut self, cx: &mut Context<'_>, lineage: Lineage) {
         let group = cx.id();
@@ -54,7 +69,7 @@ impl Group {
         cx.common.stopped = Some(reason.clone());
         self.stop(cx, reason);
         cx.log.delete(group, lineage);
-        cx.peers.announce_deletion((group, lineage), cx.effects);
+        cx.peers.disown_to_all(group, &PeerMessage::Deleted(lineage), cx.effects);
     }
 
     /// Releases the server resources held by a stopped group that is being unloaded.

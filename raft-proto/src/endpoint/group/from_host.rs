@@ -150,6 +150,13 @@ impl Group {
         request: Request,
         deadline: Option<Time>,
     ) {
+        // The request stands in for the confirmation of servers that cannot be reached (`../deletion.rs`).
+        let reported = || cx.common.deletion_reports.undisputed(cx.peers).filter(|_| cx.common.stopped.is_none());
+        if let Some(lineage) = matches!(request, Request::Delete).then(reported).flatten() {
+            self.delete(cx, lineage);
+            return cx.complete([request_id], Outcome::GroupDeleted);
+        }
+
         if let Some(deadline) = deadline {
             let asked = match request {
                 Request::Read { consistency } => Asked::Read(consistency),
@@ -163,8 +170,10 @@ impl Group {
         let time = deadline.map_or(Duration::MAX, |deadline| deadline.since(cx.now));
         let abort_after = time - (time / 4).min(ABORT_TIME);
 
-        let is_operation =
-            !matches!(request, Request::Read { .. } | Request::CommitIndex | Request::Stop | Request::Delete);
+        let is_operation = !matches!(
+            request,
+            Request::Read { .. } | Request::CommitIndex | Request::Stop | Request::Abandon | Request::Delete
+        );
         let is_allowed_on_witness = !matches!(request, Request::Stop | Request::Snapshot | Request::CommitIndex);
         if cx.settings.is_witness && !is_allowed_on_witness {
             let reason = "this server is a witness, which always runs all of its groups and does not have a state machine; \
@@ -181,7 +190,8 @@ impl Group {
                 cx.common.commit_queries.push(request_id);
                 self.read(cx, request_id, Consistency::Linearizable);
             }
-            Request::Stop => self.stop_for(cx, request_id),
+            Request::Stop => self.stop_for(cx, request_id, "stopped"),
+            Request::Abandon => self.abandon(cx, request_id),
             Request::Delete => {
                 cx.common.deletions.push(request_id);
                 self.propose_in_order(cx, vec![(request_id, NewEntry::deletion())]);

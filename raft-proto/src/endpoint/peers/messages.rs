@@ -6,7 +6,15 @@
 use super::{Peers, Stream};
 use crate::endpoint::event::{ConnectionId, Effect};
 use crate::transport::{Connection, MAX_GROUPS, Peer, PeerMessage, Purpose};
-use crate::types::{GroupId, Identity, Lineage, ServerId, SupportedVersions, Time, Version, VersionRange};
+use crate::types::{Format, GroupId, Identity, Lineage, ServerId, SupportedVersions, Time, Version, VersionRange};
+
+/// The contents of a peer's [`PeerMessage::Versions`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Announcement {
+    pub(crate) range: VersionRange,
+    pub(crate) limit: Option<Version>,
+    pub(crate) first_format: Format,
+}
 
 impl Peers {
     /// Sends a group message to a peer. `identity` is the peer's data directory according to the group's configuration,
@@ -126,12 +134,7 @@ impl Peers {
     // ---- supported versions ----
 
     /// Records the state machine versions that the peer announced on a connection, or their withdrawal.
-    pub(crate) fn note_versions(
-        &mut self,
-        connection: ConnectionId,
-        group: GroupId,
-        announced: Option<(VersionRange, Option<Version>)>,
-    ) {
+    pub(crate) fn note_versions(&mut self, connection: ConnectionId, group: GroupId, announced: Option<Announcement>) {
         let Some(Stream { versions, .. }) = self.streams.get_mut(&connection) else { return };
         versions.remove(&group);
         let has_place = versions.len() < MAX_GROUPS;
@@ -141,15 +144,28 @@ impl Peers {
     /// Returns the versions that a data directory has announced for a group on its current inbound connection, if there
     /// is one.
     pub(crate) fn program(&self, group: GroupId, id: ServerId, identity: Identity) -> Option<SupportedVersions> {
+        let (peer, announced) = self.announcement(group, id, identity)?;
+        let range = announced.map(|announced| announced.range).unwrap_or_default();
+        // A witness supports every version, so only an assumed limit can make the group wait for its announcement.
+        let version_limit = announced.map_or(peer.is_witness.then_some(0), |announced| announced.limit);
+        Some(SupportedVersions {
+            format: peer.format,
+            versions: Some(range).filter(|_| !peer.is_witness),
+            version_limit,
+        })
+    }
+
+    /// Returns the newest format in which a data directory allows a group to be bootstrapped.
+    pub(crate) fn first_format(&self, group: GroupId, id: ServerId, identity: Identity) -> Format {
+        let announced = self.announcement(group, id, identity).and_then(|(_, announced)| announced);
+        announced.map_or(Format::FIRST, |announced| announced.first_format)
+    }
+
+    fn announcement(&self, group: GroupId, id: ServerId, identity: Identity) -> Option<(&Peer, Option<Announcement>)> {
         self.streams.values().filter(|stream| stream.dialed.is_none()).find_map(|stream| {
             let peer =
                 stream.peer().filter(|it| (it.id, it.identity, it.purpose) == (id, identity, Purpose::Messages))?;
-            let (range, version_limit) = stream.versions.get(&group).copied().unwrap_or_default();
-            Some(SupportedVersions {
-                format: peer.format,
-                versions: Some(range).filter(|_| !peer.is_witness),
-                version_limit,
-            })
+            Some((peer, stream.versions.get(&group).copied()))
         })
     }
 
@@ -162,32 +178,31 @@ impl Peers {
         stream.is_some_and(|stream| stream.lineages.insert(group, lineage) != Some(lineage))
     }
 
-    /// Reports on a connection that a group is deleted. If the connection lacks capacity, it is closed so that the peer
-    /// asks again.
-    pub(crate) fn send_deleted(
+    /// Sends [`PeerMessage::Deleted`] or [`PeerMessage::NotStored`] on a connection. If the connection lacks capacity,
+    /// it is closed so that the peer asks again.
+    pub(crate) fn disown(
         &mut self,
         on: ConnectionId,
-        (group, lineage): (GroupId, Lineage),
+        group: GroupId,
+        message: &PeerMessage,
         effects: &mut Vec<Effect>,
     ) {
         let peer = self.streams.get(&on).and_then(Stream::peer);
-        if peer.is_some_and(|peer| peer.purpose == Purpose::Messages)
-            && !self.send_on(on, group, None, &PeerMessage::Deleted(lineage))
-        {
+        if peer.is_some_and(|peer| peer.purpose == Purpose::Messages) && !self.send_on(on, group, None, message) {
             self.close(on, effects);
         }
     }
 
-    /// Reports a group's deletion to all peers, because even non-members may still store its lineage for their
+    /// Sends such a message to all peers, because even non-members may still store the group's lineage for their
     /// connection.
-    pub(crate) fn announce_deletion(&mut self, group: (GroupId, Lineage), effects: &mut Vec<Effect>) {
+    pub(crate) fn disown_to_all(&mut self, group: GroupId, message: &PeerMessage, effects: &mut Vec<Effect>) {
         for dialed in Vec::from_iter(self.links.values().filter_map(|link| link.dialed)) {
-            self.forget_lineage(dialed, group.0);
-            self.send_deleted(dialed, group, effects);
+            self.forget_lineage(dialed, group);
+            self.disown(dialed, group, message, effects);
         }
     }
 
-    /// Discards a connection's state for a group that the dialer has reported as deleted.
+    /// Discards a connection's state for a group that the dialer no longer has.
     pub(crate) fn forget_lineage(&mut self, connection: ConnectionId, group: GroupId) {
         if let Some(stream) = self.streams.get_mut(&connection) {
             stream.lineages.remove(&group);

@@ -32,10 +32,11 @@ use super::event_throttle::EventLimit;
 use super::settings::Settings;
 use crate::raft::Directory;
 use crate::transport::{Backoff, Connection, ConnectionEvent, ConnectionLimits, Local, Peer, Purpose};
-use crate::types::{GroupId, Identity, Incarnation, Lineage, ServerId, Subject, Time, Version, VersionRange};
+use crate::types::{GroupId, Identity, Incarnation, Lineage, ServerId, Subject, Time};
 
 pub(super) use self::capacity::Served;
 pub(super) use self::handshake::Established;
+pub(super) use self::messages::Announcement;
 
 /// How far ahead of [`Peers::deadline`] a server that is already awake checks its connections. This is longer than the
 /// usual heartbeat interval, so an idle server never wakes up just for this check.
@@ -109,7 +110,7 @@ struct Stream {
     /// The group lineages that the peer has announced on this connection.
     lineages: BTreeMap<GroupId, Lineage>,
     /// The state machine versions and `version_limit` that the peer has announced on this connection.
-    versions: BTreeMap<GroupId, (VersionRange, Option<Version>)>,
+    versions: BTreeMap<GroupId, Announcement>,
     /// The groups waiting for capacity to send entries.
     queue: Queue,
     /// The size of the forwarded proposals that are awaiting a response, in bytes.
@@ -240,6 +241,11 @@ impl Peers {
     /// Returns the address at which a peer is dialed.
     pub(super) fn address_of(&self, id: ServerId) -> Option<String> {
         self.links.get(&id)?.address.clone()
+    }
+
+    /// Returns the server that last responded at the address of a contact.
+    pub(super) fn server_at(&self, address: &str) -> Option<ServerId> {
+        self.contacts.iter().find(|contact| contact.address == address)?.leads_to
     }
 
     /// Returns all known peers.

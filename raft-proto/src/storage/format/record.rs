@@ -79,6 +79,12 @@ pub enum Record {
         /// Its lineage.
         lineage: Lineage,
     },
+    /// Deletes all of a group's data except its term and vote. No further records may be appended for the group until
+    /// this one is durable.
+    Abandon {
+        /// The group.
+        group: GroupId,
+    },
     /// Discards a group's snapshot mark and all of its entries, so that an earlier log can be appended in their place.
     Rewind {
         /// The group.
@@ -105,6 +111,8 @@ pub(crate) enum Control {
     Snapshot { group: GroupId, meta: SnapshotMeta, bootstrap_entry: StoredEntry, lineage: Lineage },
     /// The group is deleted.
     Tombstone { group: GroupId, lineage: Lineage },
+    /// The group's bootstrap is abandoned.
+    Abandon { group: GroupId },
     /// The group's log is empty again.
     Rewind { group: GroupId },
 }

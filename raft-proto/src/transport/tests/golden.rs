@@ -73,8 +73,8 @@ const FRAMES: &[(&str, &str)] = &[
     ),
     (
         "Versions",
-        "726674 01 14 000000 0700000000000000 0e000000 00000000 09430fee \
-         01 01000000 03000000 01 02000000",
+        "726674 01 14 000000 0700000000000000 10000000 00000000 241d42e8 \
+         01 01000000 03000000 01 02000000 0100",
     ),
     (
         "FormatNeeded",
@@ -88,6 +88,12 @@ const FRAMES: &[(&str, &str)] = &[
         "726674 01 13 000000 0700000000000000 20000000 00000000 5e395c8a \
          000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f",
     ),
+    (
+        "LineageQuery",
+        "726674 01 16 000000 0700000000000000 20000000 00000000 bef251b4 \
+         000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f",
+    ),
+    ("NotStored", "726674 01 17 000000 0700000000000000 00000000 00000000 9e57c5a5"),
     (
         "Introduce, not bootstrapped",
         "726674 01 18 000000 0700000000000000 21000000 00000000 e129cd69 \
@@ -356,10 +362,19 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
         ("Lineage", PeerMessage::Lineage(lineage)),
         ("LineageRefused", PeerMessage::LineageRefused(lineage)),
         ("DeletionQuery", PeerMessage::DeletionQuery),
-        ("Versions", PeerMessage::Versions { range: Some(VersionRange { oldest: 1, newest: 3 }), limit: Some(2) }),
+        (
+            "Versions",
+            PeerMessage::Versions {
+                range: Some(VersionRange { oldest: 1, newest: 3 }),
+                limit: Some(2),
+                first_format: Format::FIRST,
+            },
+        ),
         ("FormatNeeded", PeerMessage::FormatNeeded { format: Format(2), release: "1.1.0".into() }),
         ("Trial", PeerMessage::Trial),
         ("Deleted", PeerMessage::Deleted(lineage)),
+        ("LineageQuery", PeerMessage::LineageQuery(lineage)),
+        ("NotStored", PeerMessage::NotStored),
         ("Introduce, not bootstrapped", PeerMessage::Introduce { digest, bootstrapped: None }),
         ("Introduce, bootstrapped", PeerMessage::Introduce { digest, bootstrapped: Some(lineage) }),
         ("BootstrapEntryRequest", PeerMessage::BootstrapEntryRequest { digest: Some(digest) }),
