@@ -23,7 +23,7 @@ pub(super) fn add(survey: &Survey, asked: &QueriedServer, replaced: Option<Serve
 pub(super) fn steps(survey: &Survey, asked: &QueriedServer, answer: &Answer) -> Vec<String> {
     let name = answer.setting("name").filter(|_| answer.setting("id") == Some("auto"));
     let running = survey.configuration.as_deref().zip(survey.best_informed()).filter(|_| survey.leader().is_some());
-    let Some((configuration, (contact, _))) = running else { return without_leader(survey, name.is_some()) };
+    let Some((configuration, (contact, _))) = running else { return without_leader(survey, asked, name.is_some()) };
 
     let is_own = |other: Option<ServerName>| other.is_some_and(|other| Some(other.as_str()) == name);
     let namesake = configuration.members.iter().find(|member| is_own(member.name)).map(|member| member.id);
@@ -49,7 +49,7 @@ pub(super) fn steps(survey: &Survey, asked: &QueriedServer, answer: &Answer) -> 
 }
 
 /// The remedy for a waiting server if no leader of the group is known.
-fn without_leader(survey: &Survey, is_named: bool) -> Vec<String> {
+fn without_leader(survey: &Survey, asked: &QueriedServer, is_named: bool) -> Vec<String> {
     let (status, group) = (command(survey, "status"), survey.group);
     let (start, last) = if is_named {
         (
@@ -66,11 +66,16 @@ fn without_leader(survey: &Survey, is_named: bool) -> Vec<String> {
              secret.",
             format!(
                 "If a data directory was lost and the group has never had a leader, run `raftctl abandon-group {group}` \
-                 with the same addresses."
+                 with all members in --address."
             ),
         )
     };
-    vec![start.into(), format!("If that does not help, pass all members to --address and run {status} again."), last]
+    let join = format!(
+        "If the group is already running elsewhere, pass one of its members to --address as well and run {status} \
+         again. A server that is waiting to be added needs {}.",
+        add(survey, asked, None)
+    );
+    vec![start.into(), join, last]
 }
 
 /// Reports the voters that a restore or a recovery left out.
