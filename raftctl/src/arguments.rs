@@ -245,7 +245,7 @@ pub(crate) enum Change {
         #[arg(long, value_name = "TEXT")]
         metadata: Option<String>,
     },
-    /// Remove a member, or stop expecting a voter that a restore or recovery left out. A member's ID can never be reused
+    /// Remove a member, or give up a voter that a restore or recovery left out. A member's ID can never be reused
     Remove {
         /// Member ID
         id: u64,

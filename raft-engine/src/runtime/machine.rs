@@ -70,7 +70,7 @@ struct StoredSnapshot {
 pub(crate) struct Machine {
     executor: Executor,
     current: Option<Current>,
-    /// The group version that the application knows. If the current task has another one, the application is told first.
+    /// The group version that the application knows. It is told first if the current task has another one.
     known_version: Option<Version>,
     /// When the current part of a batch became ready for the application.
     ready_at: Time,

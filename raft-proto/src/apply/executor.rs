@@ -571,7 +571,7 @@ impl Executor {
     pub fn version(&self) -> Version {
         match &self.running {
             Some(Running::Restore(meta)) => meta.configuration.versions.host,
-            // The applier lags until it has seen the first entry, and until it catches up with application-managed state.
+            // The applier lags before the first entry, and until it catches up with application-managed state.
             _ => self.applier.version.max(self.first_version),
         }
     }

@@ -29,8 +29,8 @@ use crate::storage::RecoveredGroup;
 use crate::transport::{Peer, PeerMessage};
 use crate::types::{ConnectionId, GroupId, Lineage, ServerId, Time};
 
-/// What a server that does not have a group has heard about its deletion. Each response holds the deleted lineage, if it
-/// reports one, and is valid until its connection closes, because the peer may return with a restored directory.
+/// What a server that does not have a group has heard about its deletion. Each response holds the deleted lineage, if
+/// it reports one, and is valid until its connection closes, because the peer may return with a restored directory.
 #[derive(Debug, Default)]
 pub(super) struct DeletionReports(Vec<(ConnectionId, Option<Lineage>)>);
 

@@ -1,8 +1,8 @@
 //! The voters that a group is missing after a restore or a recovery from quorum loss.
 //!
 //! Both leave a group with one member. The configuration remembers the other voters as *vacancies*, so that named
-//! servers can take their places again (`raft/replacement.rs`), and so that the group is not considered healthy until it
-//! has as many voters as before. A vacancy never counts toward a quorum.
+//! servers can take their places again (`raft/replacement.rs`), and so that the group is not considered healthy until
+//! it has as many voters as before. A vacancy never counts toward a quorum.
 
 use serde::{Deserialize, Serialize};
 

@@ -55,7 +55,7 @@ fn without_leader(survey: &Survey, asked: &QueriedServer, is_named: bool) -> Vec
         (
             "A new group needs all its initial members running in order to bootstrap. If the group already exists, the \
              message above shows what this server is waiting for.",
-            "If no full server has the group's data anymore, restart all initial members, and they will bootstrap a new, \
+            "If no full server has the group's data anymore, restart all initial members, which then bootstrap a new, \
              empty group. A witness that has entries of the old group needs an empty directory, so first replace it in \
              its other groups."
                 .into(),
@@ -65,7 +65,7 @@ fn without_leader(survey: &Survey, asked: &QueriedServer, is_named: bool) -> Vec
             "A new group needs all its members running in order to bootstrap. Start them with the same member list and \
              secret.",
             format!(
-                "If a data directory was lost and the group has never had a leader, run `raftctl abandon-group {group}` \
+                "If a data directory was lost and the group never had a leader, run `raftctl abandon-group {group}` \
                  with all members in --address."
             ),
         )

@@ -34,8 +34,8 @@ pub(crate) fn diagnose(survey: &Survey) -> Vec<Finding> {
             return vec![finding];
         };
         return vec![finding.step(format!(
-            "Start the remaining servers, because {} is waiting to learn whether one of them has a restored copy of the \
-             group. If none has, and they are permanently gone, run `raftctl delete-group {} \
+            "Start the remaining servers, because {} is waiting to learn whether one of them has a restored copy of \
+             the group. If none has, and they are permanently gone, run `raftctl delete-group {} \
              --i-accept-that-its-data-is-lost`.",
             waiting.name(),
             survey.group

@@ -4,8 +4,8 @@
 //! start the group again, they bootstrap it as if for the first time. Other groups are not affected.
 //!
 //! Architecture invariant: abandoning never makes a server forget a vote or an acknowledged entry. It is allowed only
-//! while the log ends at the bootstrap entry, and it keeps the term and vote. If the server obtains the same entry again
-//! later, it is therefore in the same state as before.
+//! while the log ends at the bootstrap entry, and it keeps the term and vote. If the server obtains the same entry
+//! again later, it is therefore in the same state as before.
 
 use crate::endpoint::context::Context;
 use crate::types::{Configuration, FIRST_INDEX, GroupStatus, Identity, NotApplied, ServerId};
@@ -34,8 +34,8 @@ impl Abandonment {
             let has_responded = |id, identity| servers.iter().any(|server| (server.0, server.1) == (id, identity));
             let unknown = members.iter().filter(|member| !has_responded(member.id, member.identity));
             let unknown = Vec::from_iter(unknown.map(|member| member.id));
-            // In a small group, one named server can convince another that its entry was chosen (`named.rs`), even after
-            // its name has moved to a new directory.
+            // In a small group, one named server can convince another that its entry was chosen (`named.rs`), even
+            // after its name has moved to a new directory.
             let is_one_enough = members.len() <= 3 && members.iter().any(|member| member.name.is_some());
             (2 * unknown.len() > members.len() || is_one_enough && !unknown.is_empty()).then_some(unknown)
         };

@@ -209,8 +209,8 @@ fn only_a_member_of_the_same_lineage_deletes_a_group() {
     cluster.assert_applies(2, b"x", 5);
 }
 
-/// Returns three stopped named servers. Server 3 has the group's tombstone, and server 1 has a new lineage of the group,
-/// as after a restore.
+/// Returns three stopped named servers. Server 3 has the group's tombstone, and server 1 has a new lineage of the
+/// group, as after a restore.
 fn with_an_old_tombstone() -> Cluster {
     let mut cluster = Cluster::with_named_servers(3);
     cluster.kill(1);
