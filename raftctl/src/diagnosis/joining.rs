@@ -23,7 +23,7 @@ pub(super) fn add(survey: &Survey, asked: &QueriedServer, replaced: Option<Serve
 pub(super) fn steps(survey: &Survey, asked: &QueriedServer, answer: &Answer) -> Vec<String> {
     let name = answer.setting("name").filter(|_| answer.setting("id") == Some("auto"));
     let running = survey.configuration.as_deref().zip(survey.best_informed()).filter(|_| survey.leader().is_some());
-    let Some((configuration, (contact, _))) = running else { return without_leader(survey, name.is_some()) };
+    let Some((configuration, (contact, _))) = running else { return without_leader(survey, asked, name.is_some()) };
 
     let is_own = |other: Option<ServerName>| other.is_some_and(|other| Some(other.as_str()) == name);
     let namesake = configuration.members.iter().find(|member| is_own(member.name)).map(|member| member.id);
@@ -49,13 +49,13 @@ pub(super) fn steps(survey: &Survey, asked: &QueriedServer, answer: &Answer) -> 
 }
 
 /// The remedy for a waiting server if no leader of the group is known.
-fn without_leader(survey: &Survey, is_named: bool) -> Vec<String> {
+fn without_leader(survey: &Survey, asked: &QueriedServer, is_named: bool) -> Vec<String> {
     let (status, group) = (command(survey, "status"), survey.group);
     let (start, last) = if is_named {
         (
             "A new group needs all its initial members running in order to bootstrap. If the group already exists, the \
              message above shows what this server is waiting for.",
-            "If no full server has the group's data anymore, restart all initial members, and they will bootstrap a new, \
+            "If no full server has the group's data anymore, restart all initial members, which then bootstrap a new, \
              empty group. A witness that has entries of the old group needs an empty directory, so first replace it in \
              its other groups."
                 .into(),
@@ -65,12 +65,17 @@ fn without_leader(survey: &Survey, is_named: bool) -> Vec<String> {
             "A new group needs all its members running in order to bootstrap. Start them with the same member list and \
              secret.",
             format!(
-                "If a data directory was lost and the group has never had a leader, run `raftctl abandon-group {group}` \
-                 with the same addresses."
+                "If a data directory was lost and the group never had a leader, run `raftctl abandon-group {group}` \
+                 with all members in --address."
             ),
         )
     };
-    vec![start.into(), format!("If that does not help, pass all members to --address and run {status} again."), last]
+    let join = format!(
+        "If the group is already running elsewhere, pass one of its members to --address as well and run {status} \
+         again. A server that is waiting to be added needs {}.",
+        add(survey, asked, None)
+    );
+    vec![start.into(), join, last]
 }
 
 /// Reports the voters that a restore or a recovery left out.
