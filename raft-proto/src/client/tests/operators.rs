@@ -32,7 +32,7 @@ const VALUES: &[(&str, &str)] = &[
     ("request: cancel transfer", "05000000"),
     ("request: check consistency", "0600000000f2052a 01000000"),
     ("request: keep replica", "1300000002000000 0000000000f2052a 01000000"),
-    ("request: abandon", "1400000000f2052a 01000000"),
+    ("request: abandon", "1600000000f2052a 01000000"),
     ("request: snapshot", "07000000"),
     (
         "answer: server status",
