@@ -160,8 +160,7 @@ impl Storage {
     /// Creates a delta for this snapshot if both it and the base contain application files.
     pub(super) fn delta_for(&self, group: GroupId, meta: &SnapshotMeta) -> Option<Box<Delta>> {
         let has_files = |meta: &&SnapshotMeta| (1..meta.file_bytes).contains(&meta.hashes_end);
-        let (base, meta) =
-            self.snapshot(group).filter(has_files).zip(Some(meta).filter(has_files))?;
+        let (base, meta) = self.snapshot(group).filter(has_files).zip(Some(meta).filter(has_files))?;
         let is_usable =
             self.holds_snapshot(group, base) && self.snapshots.failed_bases.get(&group) != Some(&base.into());
         is_usable.then(|| {
