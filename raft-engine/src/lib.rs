@@ -110,6 +110,7 @@
 //! | Write and restore snapshots | [`SnapshotSource`], [`SnapshotFile`], [`SnapshotReader`] |
 //! | Encrypt peer connections | [`Config::set`], [`generate_secret`], [`Server::reload_credentials`] |
 //! | Start or join a group | [`Server::start_group`], [`StartMode`], [`GroupSettings`] |
+//! | Start a group from existing data | [`StartMode::Adopt`], [`EXISTING_DATA`], [`StartMode::Restore`] |
 //! | Propose, read or take a snapshot | [`Group`], [`Proposal`], [`Consistency`] |
 //! | Handle errors | [`CallError`], [`NotApplied`], [`Unknown`] |
 //! | Retry safely | [`Group::session`], [`Session`] |
@@ -184,8 +185,8 @@ pub use machine::state_machine::{
 #[doc(inline)]
 pub use raft_proto::{
     apply::Command,
-    endpoint::{HostEvent as Event, MemberSpec, StartMode},
-    types::{Deadline, ElectionReason, GroupSettings, GroupStatus, GroupTime, MemberHealth, Role},
+    endpoint::{BackupSource, HostEvent as Event, MemberSpec, StartMode},
+    types::{Deadline, EXISTING_DATA, ElectionReason, GroupSettings, GroupStatus, GroupTime, MemberHealth, Role},
 };
 
 // Poll mode, in which the application fetches its state machine's tasks.

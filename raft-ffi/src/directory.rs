@@ -210,6 +210,7 @@ impl From<OfflineError> for Failure {
                     | RecoveryRefusal::OnlyVoter { .. }
                     | RecoveryRefusal::NotInHistory { .. }
                     | RecoveryRefusal::Unfinished { .. }
+                    | RecoveryRefusal::NoFirstSnapshot(_)
                     | RecoveryRefusal::HighFloor
                     | RecoveryRefusal::NoTerm { .. } => RAFT_ERR_INVALID_STATE,
                     _ => unreachable!("Clippy checks that every variant is handled"),

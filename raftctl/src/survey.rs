@@ -124,6 +124,16 @@ pub(crate) struct QueriedServer {
 }
 
 impl QueriedServer {
+    /// Whether this is a voter that has the bootstrap entry, but not the existing data that the group starts from.
+    pub(crate) fn awaits_first_snapshot(&self) -> bool {
+        let Some((member, answer)) = self.member.as_ref().zip(self.answer()) else { return false };
+        let is_waiting = |status: &GroupStatus| {
+            let is_voter = status.configuration.as_ref().is_some_and(|own| own.is_voter(member.id));
+            is_voter && status.not_bootstrapped.is_some() && status.last_index == status.first_index
+        };
+        answer.server.identity == member.identity && answer.group.as_ref().is_some_and(is_waiting)
+    }
+
     pub(crate) fn id(&self) -> Option<ServerId> {
         self.member.as_ref().map(|member| member.id).or(self.answer().map(|answer| answer.server.id))
     }

@@ -4,6 +4,7 @@
 #![allow(clippy::disallowed_methods, reason = "real servers need the real clock")]
 
 mod administration;
+mod adoption;
 mod budgets;
 mod callbacks;
 #[path = "../../raft-engine/src/net/tls/tests/company.rs"]

@@ -18,6 +18,7 @@ use crate::disk::lock::DirectoryLock;
 use crate::disk::opening::open_log;
 use crate::disk::{Directory, Disk};
 use crate::error::{CloseError, DispatchError, OpenError, Refused, ReloadError, SetError, StartError};
+use crate::machine::backup_source::VerifiedBackup;
 use crate::machine::state_machine::StateMachine;
 use crate::machine::task::InitialState;
 use crate::monitoring::metrics::{Latencies, Metrics};
@@ -87,6 +88,8 @@ struct Open {
     poller: Arc<Poller>,
     /// One credentials watcher for each encrypted port.
     watches: Vec<(Port, Arc<Watch>)>,
+    /// The groups that had a snapshot when the server was opened, and therefore do not need a backup.
+    stored_groups: Vec<GroupId>,
     lifecycle: Mutex<Lifecycle>,
     closed: Condvar,
 }
@@ -133,6 +136,7 @@ impl Server {
 
         let clock = Clock::new();
         let endpoint = open_log(&config, directory)?;
+        let stored_groups = endpoint.groups_with_snapshots();
         let (event_loop, threads) = assemble(&config, directory, clock, endpoint, (listener, for_clients))?;
         let (shared, queue) = (event_loop.shared.clone(), event_loop.queue.clone());
         let lifecycle = Mutex::new(Lifecycle::Open { threads, directory_lock: directory_lock.clone() });
@@ -152,6 +156,7 @@ impl Server {
             queue: queue.clone(),
             poller,
             watches,
+            stored_groups,
             lifecycle,
             closed: Condvar::new(),
         });
@@ -182,7 +187,8 @@ impl Server {
     /// Starts a group on this server. `mode` determines whether the group is bootstrapped, resumed or joined.
     ///
     /// Blocks for a few milliseconds, and fails if it is called from a callback. It does not wait for a leader to be
-    /// elected; see [`Group::wait_for_leader`].
+    /// elected; see [`Group::wait_for_leader`]. With [`StartMode::Restore`], it first reads the whole backup, unless the
+    /// group has already been restored.
     ///
     /// # Errors
     /// See [`StartError`] for the possible causes. After an error, nothing has been started and `machine` is dropped.
@@ -214,15 +220,24 @@ impl Server {
         self.start(group, Host::Polls(Vec::new()), state, mode)
     }
 
-    fn start(&self, group: GroupId, host: Host, state: InitialState, mode: StartMode) -> Result<Group, StartError> {
+    fn start(&self, group: GroupId, host: Host, state: InitialState, mut mode: StartMode) -> Result<Group, StartError> {
         let shared = self.shared();
         shared.check_process()?;
         if is_in_callback() {
             return Err(Refused::InCallback.into());
         }
 
+        let backup = match &mut mode {
+            StartMode::Restore { backup, .. } if !self.handle.open.stored_groups.contains(&group) => {
+                let verified = VerifiedBackup::open(backup);
+                backup.contents = verified.as_ref().map(|verified| verified.state).map_err(String::clone);
+                verified.ok().map(Arc::new)
+            }
+            _ => None,
+        };
+
         let answer = Arc::new(Waiter::default());
-        let start = Box::new(Start { group, host, state, mode, answer: answer.clone() });
+        let start = Box::new(Start { group, host, state, mode, backup, answer: answer.clone() });
         shared.submit(&Gate::new(), Input::Start(start), START_BYTES)?;
         let cell = answer.wait(0, Duration::MAX).expect("a wait without a timeout cannot time out")?;
         Ok(Group::new(shared.clone(), cell))

@@ -246,7 +246,9 @@ impl Dispatcher {
         }
 
         match (work, self.machines.get_mut(&group)) {
-            (Work::Start { cell, host, state }, _) => _ = self.machines.insert(group, Machine::new(cell, host, state)),
+            (Work::Start { cell, host, state, backup }, _) => {
+                _ = self.machines.insert(group, Machine::new(cell, host, state, backup))
+            }
             (Work::Close { .. }, Some(machine)) => {
                 machine.close(shared);
                 machine.advance(&mut self.resources, shared);

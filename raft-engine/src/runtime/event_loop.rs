@@ -403,7 +403,7 @@ impl EventLoop {
     }
 
     fn start(&mut self, start: Start) {
-        let Start { group, host, state, mode, answer } = start;
+        let Start { group, host, state, mode, backup, answer } = start;
         let is_deleted = self.endpoint.is_deleted(group);
         if is_deleted || self.cells.get(&group).is_some() {
             let _ = call(|| drop(host));
@@ -419,7 +419,7 @@ impl EventLoop {
 
         self.polled_groups += usize::from(cell.is_polled);
         self.cells.insert(group, cell.clone());
-        self.work_of(group).push(Work::Start { cell, host, state });
+        self.work_of(group).push(Work::Start { cell, host, state, backup });
         self.events.push(Event::StartGroup { group, mode, applied: state.applied_revision, versions: state.versions });
         self.starting.push((group, answer));
     }

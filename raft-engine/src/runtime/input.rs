@@ -10,6 +10,7 @@ use super::cell::GroupCell;
 use super::host::Host;
 use crate::disk::{Completed, Written};
 use crate::error::StartError;
+use crate::machine::backup_source::VerifiedBackup;
 use crate::machine::task::InitialState;
 use crate::net::ports::Port;
 use crate::net::resolve::Resolved;
@@ -79,5 +80,6 @@ pub(crate) struct Start {
     pub(crate) host: Host,
     pub(crate) state: InitialState,
     pub(crate) mode: StartMode,
+    pub(crate) backup: Option<Arc<VerifiedBackup>>,
     pub(crate) answer: StartAnswer,
 }

@@ -11,7 +11,7 @@ use raft_proto::apply::{
     self, Completion, EntryOutcomes, Executor, Failure, FrozenSessions, Recipient, Report, Sessions, StateAt,
 };
 use raft_proto::endpoint::{Event, HostEvent};
-use raft_proto::types::{AppliedTime, FileName, Reached, RequestId, SnapshotMeta, Time, Unknown, Version};
+use raft_proto::types::{AppliedTime, FIRST_INDEX, FileName, Reached, RequestId, SnapshotMeta, Time, Unknown, Version};
 
 use super::cell::GroupCell;
 use super::host::{Host, Ready};
@@ -21,6 +21,7 @@ use super::snapshots::{self, SnapshotWriter};
 use super::work::Work;
 use crate::callback::call;
 use crate::disk::{Directory, may_open_later};
+use crate::machine::backup_source::VerifiedBackup;
 use crate::machine::state_machine::{ApplyBatch, ApplyFailure, Query, SnapshotReader};
 use crate::machine::task::{InitialState, Task, TaskResult};
 use crate::machine::validate::ValidateBatch;
@@ -75,6 +76,8 @@ pub(crate) struct Machine {
     /// When the current part of a batch became ready for the application.
     ready_at: Time,
     outlet: Outlet,
+    /// The source of the first snapshot, until a snapshot has been restored.
+    backup: Option<Arc<VerifiedBackup>>,
     /// The work that the dispatcher has accepted for this group but has not processed yet, in order.
     pub(super) backlog: VecDeque<Work>,
     /// Whether the group is waiting for a turn or is having one.
@@ -102,7 +105,12 @@ struct Delivery<'a> {
 }
 
 impl Machine {
-    pub(crate) fn new(cell: Arc<GroupCell>, host: Host, state: InitialState) -> Self {
+    pub(crate) fn new(
+        cell: Arc<GroupCell>,
+        host: Host,
+        state: InitialState,
+        backup: Option<Arc<VerifiedBackup>>,
+    ) -> Self {
         let mut executor = Executor::new(state.applied_revision, MIN_RESULT_LIMIT_BYTES);
         executor.set_deadline(state.deadline);
         let (requests, completions) = (OpenRequests::new(), Vec::new());
@@ -115,6 +123,7 @@ impl Machine {
             known_version,
             ready_at: Time(0),
             outlet,
+            backup,
             backlog: VecDeque::new(),
             is_scheduled: false,
         }
@@ -186,9 +195,16 @@ impl Machine {
                 apply::Task::Read { .. } => self.finish(apply::TaskResult::Read(Ok(Bytes::new())), shared),
                 apply::Task::Query { at } => self.current = Some(Current::Query { at, prefix: OnceLock::new() }),
                 apply::Task::Check => self.current = Some(Current::Check { has_check: true }),
-                apply::Task::BeginSnapshot { sessions, .. } => self.current = Some(Current::Snapshot(sessions)),
+                apply::Task::BeginSnapshot { index, sessions } => match &self.backup {
+                    Some(backup) if index == FIRST_INDEX => {
+                        resources.snapshots.run(snapshots::Task::BeginFromBackup(group, sessions, backup.clone()));
+                        self.finish(apply::TaskResult::BeginSnapshot(Ok(())), shared);
+                    }
+                    _ => self.current = Some(Current::Snapshot(sessions)),
+                },
                 apply::Task::WriteSnapshot => resources.snapshots.run(snapshots::Task::Step(group)),
                 apply::Task::Restore { file, meta, with_host } => {
+                    self.backup = None;
                     self.open(StoredSnapshot { file, meta, with_host }, false, resources, shared);
                 }
                 apply::Task::Digest { .. } => self.current = Some(Current::Digest),

@@ -1,6 +1,6 @@
 //! Writes snapshots one step at a time. The steps normally run on a dedicated thread so that entries can be applied
 //! concurrently. With [`crate::Dispatch::Host`], they run on the dispatching thread between batches. In both cases,
-//! files that the application adds to a snapshot are read on a separate thread.
+//! files that the application adds to a snapshot, and backups, are read on a separate thread.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,6 +14,7 @@ use raft_proto::types::{GroupId, SnapshotSection};
 
 use super::input::Input;
 use crate::callback::{call, caught};
+use crate::machine::backup_source::{Pass, VerifiedBackup};
 use crate::machine::snapshot_files::{Packing, SnapshotFile};
 use crate::machine::state_machine::SnapshotSource;
 use crate::os::sync::{Mutex, lock};
@@ -25,6 +26,8 @@ const STEP_BYTES: usize = 256 << 10;
 /// An operation on a group's snapshot.
 pub(crate) enum Task {
     Begin(GroupId, Box<FrozenSessions>, Box<dyn SnapshotSource>),
+    /// Like `Begin`, but the state comes from a backup.
+    BeginFromBackup(GroupId, Box<FrozenSessions>, Arc<VerifiedBackup>),
     Step(GroupId),
     Release(GroupId),
     /// Like `Release`, but also sends [`Input::Released`] after the group's last report.
@@ -86,11 +89,11 @@ struct Source {
     files: Option<Arc<Files>>,
 }
 
-/// The files of a snapshot.
-struct Files {
-    named: Vec<SnapshotFile>,
-    /// Initialized by the first step, and used only by `raft-pack`.
-    packing: Mutex<Option<Packing>>,
+/// The part of a snapshot that `raft-pack` reads. Only that thread takes the locks.
+enum Files {
+    /// The application's files. The first step initializes the packing.
+    Named(Vec<SnapshotFile>, Mutex<Option<Packing>>),
+    Backup(Arc<VerifiedBackup>, Mutex<Pass>),
 }
 
 /// The `raft-pack` thread. For each message, it reads the next piece of the given files; `None` represents
@@ -113,16 +116,19 @@ impl Source {
         }
         buffer.truncate(step.bytes);
         let named = if step.is_last { self.host.files()? } else { Vec::new() };
-        self.files = (!named.is_empty()).then(|| Arc::new(Files { named, packing: Mutex::new(None) }));
+        self.files = (!named.is_empty()).then(|| Arc::new(Files::Named(named, Mutex::new(None))));
         Ok((SnapshotSection::Host, buffer.into(), step.is_last && self.files.is_none()))
     }
 }
 
 impl Files {
     fn read(&self) -> Result<(SnapshotSection, Bytes, bool), String> {
-        match &mut *lock(&self.packing) {
-            Some(packing) => packing.next_piece(STEP_BYTES),
-            none => none.insert(Packing::new(&self.named)?).next_piece(STEP_BYTES),
+        match self {
+            Self::Named(named, packing) => match &mut *lock(packing) {
+                Some(packing) => packing.next_piece(STEP_BYTES),
+                none => none.insert(Packing::new(named)?).next_piece(STEP_BYTES),
+            },
+            Self::Backup(backup, pass) => backup.next_block(&mut lock(pass)),
         }
     }
 }
@@ -162,6 +168,12 @@ impl Sources {
             Task::Begin(group, sessions, host) => {
                 let former = self.sources.insert(group, Source { sessions: Some(sessions), host, files: None });
                 let _ = call(|| drop(former));
+            }
+            Task::BeginFromBackup(group, mut sessions, backup) => {
+                sessions.continue_clocks(&backup.sessions);
+                let files = Some(Arc::new(Files::Backup(backup, Mutex::default())));
+                let host = Box::new(io::Cursor::new([]));
+                self.sources.insert(group, Source { sessions: Some(sessions), host, files });
             }
             Task::Step(group) => self.step(group),
             Task::Release(group) => {

@@ -9,13 +9,14 @@ use raft_proto::types::{GroupId, RequestId};
 
 use super::cell::GroupCell;
 use super::host::Host;
+use crate::machine::backup_source::VerifiedBackup;
 use crate::machine::task::InitialState;
 use crate::requests::table::Open;
 
 /// A work item for a state machine.
 pub(crate) enum Work {
     /// A group starts.
-    Start { cell: Arc<GroupCell>, host: Host, state: InitialState },
+    Start { cell: Arc<GroupCell>, host: Host, state: InitialState, backup: Option<Arc<VerifiedBackup>> },
     /// The group was stopped or deleted, so its state machine receives no more tasks.
     Close { group: GroupId },
     /// The final item for a group that was stopped or deleted, or that failed to start.

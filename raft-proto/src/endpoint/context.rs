@@ -8,6 +8,7 @@ use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
+use super::bootstrap::bootstrap_entry::{BootstrapEntry, lineage_of};
 use super::counts::Counts;
 use super::deletion::DeletionReports;
 use super::event::{ConnectionId, Effect, HostEvent};
@@ -25,8 +26,9 @@ use crate::raft::Raft;
 use crate::storage::Record;
 use crate::transport::{Peer, PeerMessage};
 use crate::types::{
-    ClusterId, Entry, FileName, Format, GroupId, Identity, Incarnation, Index, LeaderContact, Lineage, LogTime, Member,
-    Reached, ReadPoint, Revision, Role, ServerId, SnapshotMeta, Time, VersionRange, WallTime, first_revision,
+    ClusterId, Entry, FileName, FirstState, Format, GroupId, Identity, Incarnation, Index, LeaderContact, Lineage,
+    LogTime, Member, Origin, Reached, ReadPoint, Revision, Role, ServerId, SnapshotMeta, Time, VersionRange, WallTime,
+    first_revision,
 };
 
 /// How long a group waits for other servers before it emits a warning. A wait this long suggests that an address is
@@ -75,9 +77,30 @@ pub(super) struct Bootstrapped {
     pub(super) lineage: Lineage,
     /// The hash of the arguments that bootstrapped the group.
     pub(super) digest: [u8; 32],
-    /// Whether the lineage began with a recovery and this server has not been told that the holders of older leases are
-    /// gone.
+    /// Whether the lineage began with a recovery or a backup, and this server has not been told that the holders of
+    /// older leases are gone.
     pub(super) may_have_old_holders: bool,
+    /// Set if the group started from existing data.
+    pub(super) origin: Option<Origin>,
+}
+
+impl Bootstrapped {
+    /// `are_holders_gone` is the operator's assertion about the recovery that began `lineage`, if any.
+    pub(super) fn new(
+        mut raft: Raft,
+        (bootstrap_entry, payload): (Entry, &BootstrapEntry),
+        lineage: Lineage,
+        are_holders_gone: bool,
+    ) -> Self {
+        let origin = payload.origin;
+        if origin.is_some() {
+            raft.require_first_snapshot();
+        }
+
+        let is_restored = origin.is_some_and(|origin| origin.state != FirstState::Application);
+        let may_have_old_holders = (is_restored || lineage != lineage_of(&bootstrap_entry)) && !are_holders_gone;
+        Self { raft, bootstrap_entry, lineage, digest: payload.digest(), may_have_old_holders, origin }
+    }
 }
 
 /// The end of the log prefix that has been delivered to the state machine.
@@ -154,6 +177,8 @@ pub(super) struct GroupState {
     /// Describes what this named server is waiting for, after a member reported that the group does not count it as a
     /// member. Contact with a leader ends the wait.
     pub(super) left_out: Option<String>,
+    /// The existing data from which this server wants the group to start (`bootstrap/adoption.rs`).
+    pub(super) offer: Option<FirstState>,
     pub(super) outdated: Option<Outdated>,
     pub(super) machine: Machine,
     pub(super) contact: LeaderContact,
@@ -172,6 +197,7 @@ impl GroupState {
             commit_queries: Vec::new(),
             stops: Vec::new(),
             left_out: None,
+            offer: None,
             outdated: None,
             machine: Machine { versions, ..Machine::default() },
             contact: LeaderContact::default(),
@@ -203,7 +229,7 @@ impl GroupState {
     pub(super) fn role(&self) -> Role {
         let waits = |raft: &Raft| raft.waits_to_be_added() || self.left_out.is_some() && raft.leader().is_none();
         let raft = self.bootstrapped.as_ref().map(|bootstrapped| &bootstrapped.raft);
-        raft.filter(|raft| !waits(raft)).map_or(Role::Bootstrapping, Raft::role)
+        raft.filter(|raft| !waits(raft) && !raft.awaits_first_snapshot()).map_or(Role::Bootstrapping, Raft::role)
     }
 
     /// Runs `step` on the Raft instance. This is the only way to mutate it.
@@ -343,6 +369,11 @@ impl Context<'_> {
         first_revision(self.wall_clock, self.settings.revision_floor, None)
     }
 
+    /// Like [`Context::first_revision`], for a group that starts from data with this revision.
+    pub(super) fn first_revision_after(&self, revision: Revision) -> Revision {
+        first_revision(self.wall_clock, self.settings.revision_floor, Some(revision))
+    }
+
     /// This server's ID.
     pub(super) fn me(&self) -> ServerId {
         self.server.me.id
@@ -442,10 +473,10 @@ impl Context<'_> {
     }
 
     /// The position that the state machine will have applied by the time it reaches work submitted now, or `None`
-    /// during a restore.
+    /// during a restore and before the first snapshot.
     fn delivered(&self) -> Option<Reached> {
         let Machine { delivered, is_restoring, .. } = self.common.machine;
-        let raft = self.common.raft().filter(|_| !is_restoring)?;
+        let raft = self.common.raft().filter(|raft| !is_restoring && !raft.awaits_first_snapshot())?;
         Some(Reached { index: raft.delivered_index(), revision: delivered.last_revision })
     }
 

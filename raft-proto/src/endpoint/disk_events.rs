@@ -39,6 +39,9 @@ impl Endpoint {
                 }
                 StorageEvent::SnapshotStored { group, origin, meta, bootstrap_entry, lineage, file } => {
                     self.with_group(now, group, |group, cx| match origin {
+                        SnapshotOrigin::Host if cx.common.awaited_origin().is_some() => {
+                            group.snapshots.on_first_taken(cx, meta, file);
+                        }
                         SnapshotOrigin::Host => group.snapshots.on_taken(cx, meta, bootstrap_entry, lineage),
                         SnapshotOrigin::Peer => group.snapshots.on_received(cx, meta, &bootstrap_entry, file),
                     });

@@ -5,6 +5,7 @@
 //! result, also add a variant to [`super::Outcome`].
 
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,9 +16,9 @@ use crate::apply::{Report, Work};
 use crate::client::{OperatorAnswer, OperatorRequest};
 use crate::transport::Frame;
 use crate::types::{
-    Configuration, ConsistencyCheck, DiskDone, DiskError, DiskWork, DiskWorkId, ElectionReason, GroupId, GroupSettings,
-    GroupStatus, Identity, Index, LogLevel, Member, MemberChange, MemberRole, NewEntry, Restrictions, Revision, Role,
-    ServerId, Subject, Term, Time, VersionRange,
+    Configuration, ConsistencyCheck, DiskDone, DiskError, DiskWork, DiskWorkId, ElectionReason, FirstState, GroupId,
+    GroupSettings, GroupStatus, Identity, Index, LogLevel, Member, MemberChange, MemberRole, NewEntry, Restrictions,
+    Revision, Role, ServerId, Subject, Term, Time, VersionRange,
 };
 pub use crate::types::{ConnectionId, Consistency};
 
@@ -42,6 +43,50 @@ pub enum StartMode {
         /// Addresses of some of the group's members. Not all of them need to be reachable.
         contacts: Vec<String>,
     },
+    /// Like `Bootstrap`, but the current state of this server's state machine becomes the group's first snapshot, which
+    /// the other members receive. The state machine must report [`EXISTING_DATA`](crate::types::EXISTING_DATA) as its
+    /// applied revision.
+    ///
+    /// Exactly one initial member adopts. The others use `Bootstrap` with the same arguments, and must be empty.
+    Adopt {
+        /// All initial members. Empty on a named server.
+        members: Vec<MemberSpec>,
+        /// The settings shared by all replicas of the group.
+        settings: GroupSettings,
+    },
+    /// Like `Bootstrap`, but a group in a backup file becomes the new group's first snapshot. The file is no longer
+    /// needed once the group has had a leader.
+    ///
+    /// Exactly one initial member restores. The others use `Bootstrap` with the same arguments. All state machines must
+    /// be empty.
+    Restore {
+        /// All initial members. Empty on a named server.
+        members: Vec<MemberSpec>,
+        /// The settings shared by all replicas of the group.
+        settings: GroupSettings,
+        /// The data to restore.
+        backup: BackupSource,
+    },
+}
+
+/// A group in a backup file, for [`StartMode::Restore`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct BackupSource {
+    /// The backup file.
+    pub path: PathBuf,
+    /// The ID that the group has in the backup.
+    pub group: GroupId,
+    /// What the I/O layer found in the file. An error matters only if the file is needed.
+    #[doc(hidden)]
+    pub contents: Result<FirstState, String>,
+}
+
+impl BackupSource {
+    /// Selects `group` in the backup file at `path`.
+    pub fn new(path: impl Into<PathBuf>, group: GroupId) -> Self {
+        Self { path: path.into(), group, contents: Err("the backup has not been read".into()) }
+    }
 }
 
 /// An application request to a group. Each request completes exactly once, under its request ID.

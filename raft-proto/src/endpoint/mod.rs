@@ -69,7 +69,9 @@ pub use self::bootstrap::abandon::Abandonment;
 pub use self::clients::SLOTS_WHILE_SCARCE;
 pub use self::context::LocalServer;
 pub use self::counts::{ForwardCounts, RareCounts};
-pub use self::event::{AdminQuery, ConnectionId, Consistency, Effect, Event, HostEvent, Request, StartMode};
+pub use self::event::{
+    AdminQuery, BackupSource, ConnectionId, Consistency, Effect, Event, HostEvent, Request, StartMode,
+};
 pub use self::event_throttle::{About, EventLimit, Topic};
 pub use self::observe::{Observed, ObservedEntry, answer_challenge, frame_of, raft_messages};
 pub use self::offline::log::{LogReader, LogRecord, LogRecordKind};

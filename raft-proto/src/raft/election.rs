@@ -63,7 +63,7 @@ impl Raft {
 
     /// Whether this server may campaign. All of the following must hold:
     ///
-    /// - It is a voter, and its log is not corrupted.
+    /// - It is a voter, its log is not corrupted, and it is not waiting for the first snapshot.
     /// - The term numbers are not exhausted, and no upgrade blocks the server (`upgrade.rs`).
     /// - The voters that have not reported its removal form a quorum, because it could not win otherwise. A single
     ///   incorrect report therefore does not prevent it from campaigning.
@@ -73,6 +73,9 @@ impl Raft {
     /// that can replicate that entry to the remaining voters (dissertation §4.2.2).
     pub fn may_campaign(&self) -> bool {
         if self.replica.is_upgrade_blocked {
+            return false;
+        }
+        if self.awaits_first_snapshot() {
             return false;
         }
 

@@ -44,6 +44,7 @@
 //! | Leadership transfer (dissertation §3.10) | `transfer.rs` |
 //! | Keeping leadership away from slow members (extension) | `fitness.rs` |
 //! | Snapshots and compaction (§7) | `snapshot.rs` |
+//! | Starting a group from existing data (extension) | `first_snapshot.rs` |
 //! | Repairing corrupted log entries (Alagappan et al., FAST 2018) | `repair.rs` |
 //! | Simple and joint quorums (§5.1, §6) | `quorum.rs` |
 //! | Early elections when the leader is known to be down (extension) | `suspicion.rs` |
@@ -62,6 +63,7 @@ mod commit;
 mod durability;
 mod effect;
 mod election;
+mod first_snapshot;
 mod fitness;
 mod heartbeat;
 mod joint;
@@ -256,6 +258,7 @@ impl Raft {
             is_disk_stuck: false,
             is_upgrade_blocked: false,
             is_suspended: false,
+            has_origin: false,
             health: HealthReport::default(),
             damaged: BTreeSet::new(),
             effects: Vec::new(),

@@ -61,6 +61,8 @@ pub(super) struct Replica {
     /// Whether the state machine has diverged and is waiting for a snapshot (`apply.rs`). If so, this server remains
     /// leader only if no other voter takes over.
     pub(super) is_suspended: bool,
+    /// Whether the group starts from existing data (`first_snapshot.rs`).
+    pub(super) has_origin: bool,
     /// This server's health, as last reported by the caller (`fitness.rs`).
     pub(super) health: HealthReport,
     /// The indexes of the entries that are corrupted on disk (`repair.rs`).

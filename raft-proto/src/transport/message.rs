@@ -15,8 +15,8 @@ use super::frame::{Frame, FrameDecoder, FrameDraft, MAX_FRAME_BYTES, check_lengt
 use super::heartbeats::{HeartbeatReplyRow, HeartbeatRow, ROW_BYTES, ServerHeartbeat};
 use super::kind::FrameKind;
 use crate::types::{
-    AppendOutcome, Ballot, Entry, EntryKind, FIRST_INDEX, Format, GroupId, Incarnation, Index, Lineage, LogTime,
-    Message, NewEntry, Position, Revision, ServerId, SnapshotMeta, StateDigest, Term, Version, VersionRange,
+    AppendOutcome, Ballot, Entry, EntryKind, FIRST_INDEX, FirstState, Format, GroupId, Incarnation, Index, Lineage,
+    LogTime, Message, NewEntry, Position, Revision, ServerId, SnapshotMeta, StateDigest, Term, Version, VersionRange,
 };
 use crate::types::{cut, received};
 
@@ -76,6 +76,8 @@ pub enum PeerMessage {
         digest: [u8; 32],
         /// The lineage, once the sender has synced the bootstrap entry.
         bootstrapped: Option<Lineage>,
+        /// The existing data from which the sender wants the group to start.
+        offer: Option<FirstState>,
     },
     /// Requests an exact copy of the bootstrap entry from a member of the bootstrapped group.
     BootstrapEntryRequest {
@@ -120,6 +122,8 @@ pub enum PeerMessage {
         digest: [u8; 32],
         /// The ballot.
         ballot: Ballot,
+        /// The existing data from which the sender wants the group to start.
+        offer: Option<FirstState>,
     },
     /// Starts a snapshot transfer. The chunks follow on the same connection (§7).
     SnapshotStart {
@@ -473,7 +477,7 @@ impl PeerMessage {
             Self::DeletionQuery | Self::NotStored | Self::Trial => plain!(),
             Self::Versions { range, limit, first_format } => plain!(range, limit, first_format),
             Self::FormatNeeded { format, release } => plain!(format, cut(release)),
-            Self::Introduce { digest, bootstrapped } => plain!(digest, bootstrapped),
+            Self::Introduce { digest, bootstrapped, offer } => plain!(digest, bootstrapped, offer),
             Self::BootstrapEntryRequest { digest } => plain!(digest),
             Self::BootstrapEntry { lineage, is_chosen, entry } => {
                 let fields = (lineage, is_chosen, bootstrap_entry_row(entry));
@@ -483,7 +487,7 @@ impl PeerMessage {
             Self::BootstrapRefused { reason } => plain!(cut(reason)),
             Self::NotMember { index, leader, reason } => plain!(index, leader, cut(reason)),
             Self::PlaceRequest { lineage } => plain!(lineage),
-            Self::NamedBootstrap { digest, ballot } => plain!(digest, ballot),
+            Self::NamedBootstrap { digest, ballot, offer } => plain!(digest, ballot, offer),
             Self::SnapshotStart { term, number, meta, bootstrap_entry } => {
                 let fields = (*term, *number, meta, bootstrap_entry_row(bootstrap_entry));
                 let payloads = gather(std::slice::from_ref(bootstrap_entry), |entry| &entry.payload);
@@ -573,7 +577,9 @@ impl PeerMessage {
                 check_length(kind, 0, &payload)?;
                 read_metadata(kind, metadata).map(|()| Self::NotStored)?
             }
-            FrameKind::Introduce => plain!(|digest, bootstrapped| Self::Introduce { digest, bootstrapped }),
+            FrameKind::Introduce => {
+                plain!(|digest, bootstrapped, offer| Self::Introduce { digest, bootstrapped, offer })
+            }
             FrameKind::BootstrapEntryRequest => plain!(|digest| Self::BootstrapEntryRequest { digest }),
             FrameKind::BootstrapEntry => {
                 let (lineage, is_chosen, row): (_, _, EntryRow) = read_metadata(kind, metadata)?;
@@ -585,7 +591,7 @@ impl PeerMessage {
                 plain!(|index, leader, reason| Self::NotMember { index, leader, reason: received(reason) })
             }
             FrameKind::PlaceRequest => plain!(|lineage| Self::PlaceRequest { lineage }),
-            FrameKind::NamedBootstrap => plain!(|digest, ballot| Self::NamedBootstrap { digest, ballot }),
+            FrameKind::NamedBootstrap => plain!(|digest, ballot, offer| Self::NamedBootstrap { digest, ballot, offer }),
             FrameKind::SnapshotStart => {
                 let (term, number, meta, row): (_, _, _, EntryRow) = read_metadata(kind, metadata)?;
                 check_length(kind, row.length.into(), &payload)?;

@@ -42,6 +42,8 @@ pub use log::commands::{Commands, CommandsBuilder, PackedCommand};
 pub use log::deadline::{AppliedTime, Deadline, GroupTime};
 pub use log::entry::{Entry, EntryKind, NewEntry, Reading};
 pub use log::group_clock::GroupClock;
+pub(crate) use log::origin::Origin;
+pub use log::origin::{EXISTING_DATA, FIRST_SNAPSHOT, FirstState};
 pub use log::position::{FIRST_INDEX, HardState, Index, MAX_INDEX, MAX_STEP, MAX_TERM, Position, Revision, Term};
 pub use log::reached::{Reached, ReadPoint};
 pub use log::recovery::{QuorumRecovery, RecoveryOptions, TERMS_PER_AGE};

@@ -16,7 +16,10 @@ pub(super) fn findings(survey: &Survey) -> Vec<Finding> {
     }
 
     let of_majority = survey.configuration.as_ref().and_then(|config| {
-        bootstrap_stuck(survey, config).or_else(|| no_quorum(survey, config)).or_else(|| no_disks(survey, config))
+        first_snapshot(survey, config)
+            .or_else(|| bootstrap_stuck(survey, config))
+            .or_else(|| no_quorum(survey, config))
+            .or_else(|| no_disks(survey, config))
     });
     let mut findings: Vec<_> = of_majority
         .or_else(|| no_state(survey))
@@ -80,6 +83,27 @@ pub(crate) fn spare_voters(survey: &Survey, findings: &[Finding]) -> Option<usiz
 
 fn lacks_state_machine(status: &GroupStatus) -> bool {
     matches!(status.health, MemberHealth::Restoring | MemberHealth::CatchingUp | MemberHealth::StateMachineStalled)
+}
+
+/// Reports a group that starts from existing data, and has a majority as soon as that data has arrived.
+fn first_snapshot(survey: &Survey, configuration: &Configuration) -> Option<Finding> {
+    lacks_majority(survey, configuration, |asked| works(survey, asked))?;
+    let will_work = |asked: &QueriedServer| works(survey, asked) || asked.awaits_first_snapshot();
+    if lacks_majority(survey, configuration, will_work).is_some() {
+        return None;
+    }
+
+    let group = survey.group;
+    let cause = format!("group {group} starts from existing data, which a majority of its voters does not have yet");
+    let finding =
+        Finding::unavailable("not-bootstrapped", cause).step("Fix the problems below, or wait if they say so.");
+    Some(match abandon::assess(&survey.servers) {
+        Abandonment::TooLate(_) => finding,
+        _ => finding.step(format!(
+            "Only if the server that provides the data has lost it, run `raftctl abandon-group {group}`, and have the \
+             applications start the group again."
+        )),
+    })
 }
 
 /// Reports a group that has never had a leader on any responding server, and whose bootstrap entry lacks a majority.

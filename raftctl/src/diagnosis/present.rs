@@ -216,6 +216,14 @@ impl RespondingServer<'_> {
             return Some(self.other_lineage(status));
         }
 
+        if let Some(reason) = status.not_bootstrapped.as_ref().filter(|_| self.asked.awaits_first_snapshot()) {
+            let cause = format!("group {group} is not bootstrapped on {name}: {reason}");
+            return Some(
+                Finding::degraded("not-bootstrapped", cause)
+                    .step("Wait for the data to be stored and sent. The time that this takes depends on its size."),
+            );
+        }
+
         // A newly added member stays in the bootstrapping role until it receives the log.
         let is_added = self.asked.member.is_some() && self.survey.leader().is_some();
         if let Some(reason) = status.not_bootstrapped.as_ref().filter(|_| !is_added) {

@@ -43,7 +43,7 @@ use self::table::{Bounds, Classification, Table};
 use crate::codec;
 use crate::types::{
     Ballot, ClientName, ClusterId, Commands, Configuration, Entry, EntryKind, GroupClock, GroupId, GroupTime, Index,
-    LogTime, PackedCommand, Reached, Revision, SessionId, SessionKey, Term, Version, WallTime,
+    LogTime, Origin, PackedCommand, Reached, Revision, SessionId, SessionKey, Term, Version, WallTime,
 };
 
 /// Maximum size of a reply that is cached for retries, in bytes.
@@ -582,9 +582,9 @@ impl CommandLocation {
 pub(super) fn configuration_of(entry: &Entry) -> Option<Configuration> {
     match entry.kind {
         EntryKind::BootstrapEntry => {
-            let payload =
-                codec::decode::<(ClusterId, GroupId, Configuration, Option<Ballot>, Revision)>(&entry.payload);
-            payload.ok().map(|payload| payload.2)
+            type Payload = (ClusterId, GroupId, Configuration, Option<Ballot>, Revision);
+            let with_origin = |_| codec::decode::<(Payload, Origin)>(&entry.payload).map(|(payload, _)| payload);
+            codec::decode::<Payload>(&entry.payload).or_else(with_origin).ok().map(|payload| payload.2)
         }
         EntryKind::Configuration | EntryKind::Upgrade => codec::decode(&entry.payload).ok(),
         _ => None,

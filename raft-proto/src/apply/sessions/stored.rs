@@ -101,6 +101,14 @@ impl FrozenSessions {
         }
     }
 
+    /// Continues the log time and the wall time of a group in a backup, because the restored state may depend on them.
+    /// Must be called before the first chunk.
+    pub fn continue_clocks(&mut self, backup: &Sessions) {
+        if let Some(head) = &mut self.head {
+            (head.log_time, head.clock) = (backup.table.now, backup.clock);
+        }
+    }
+
     /// Returns the next chunk of approximately `about` bytes, and whether it is the last. Must not be called again
     /// after the last chunk.
     pub fn next_piece(&mut self, about: usize) -> (Bytes, bool) {

@@ -15,8 +15,9 @@ use crate::endpoint::peers::validation::{check_configuration, check_received_con
 use crate::endpoint::settings::{InitialMember, MemberSpec};
 use crate::raft::Directories;
 use crate::types::{
-    Ballot, ClusterId, Configuration, Entry, EntryKind, FIRST_INDEX, GroupId, GroupSettings, Lineage, LogTime,
-    MAX_REVISION_FLOOR, Member, MemberRole, NewEntry, Position, Priority, Revision, ServerId, Versions,
+    Ballot, ClusterId, Configuration, Entry, EntryKind, FIRST_INDEX, FirstState, GroupId, GroupSettings, Lineage,
+    LogTime, MAX_REVISION_FLOOR, Member, MemberRole, NewEntry, Origin, Position, Priority, Revision, ServerId,
+    Versions,
 };
 
 /// The payload of the bootstrap entry.
@@ -29,6 +30,9 @@ pub(crate) struct BootstrapEntry {
     pub(crate) ballot: Option<Ballot>,
     /// The first command gets the revision after this one.
     revision: Revision,
+    /// Set if the group starts from existing data. It is encoded after the other fields, and omitted if it is not set.
+    #[serde(skip)]
+    pub(crate) origin: Option<Origin>,
 }
 
 /// The bootstrap arguments in the form that is hashed. Members are sorted by ID.
@@ -82,13 +86,21 @@ impl BootstrapEntry {
             settings: settings.clone(),
             versions: Versions::default(),
         };
-        Self { cluster: cluster.clone(), group, configuration, ballot: None, revision }
+        Self { cluster: cluster.clone(), group, configuration, ballot: None, revision, origin: None }
     }
 
     /// Sets the group's format and version, which `versions_for` computes from the members.
     pub(crate) fn with_versions(mut self, versions_for: impl FnOnce(&[Member]) -> Versions) -> Self {
         self.configuration.versions = versions_for(&self.configuration.members);
         self
+    }
+
+    /// Makes the group start from existing data, at `revision`.
+    pub(crate) fn with_origin(mut self, origin: Origin, revision: Revision) -> Self {
+        if let FirstState::Backup { version, .. } = origin.state {
+            self.configuration.versions.host = version;
+        }
+        Self { origin: Some(origin), revision, ..self }
     }
 
     /// Decodes and validates the payload of a bootstrap entry.
@@ -98,8 +110,11 @@ impl BootstrapEntry {
             return Err("the received entry is not a bootstrap entry".into());
         }
 
-        let payload: Self =
-            codec::decode(&entry.payload).map_err(|error| format!("cannot decode the bootstrap entry: {error}"))?;
+        let with_origin = |error| match codec::decode::<(Self, Origin)>(&entry.payload) {
+            Ok((payload, origin)) => Ok(Self { origin: Some(origin), ..payload }),
+            Err(_) => Err(format!("cannot decode the bootstrap entry: {error}")),
+        };
+        let payload: Self = codec::decode(&entry.payload).or_else(with_origin)?;
         check_configuration(&payload.configuration).map_err(|what| format!("the bootstrap entry has {what}"))?;
         if payload.revision != entry.last_revision || payload.revision > MAX_REVISION_FLOOR {
             return Err("the bootstrap entry has an invalid initial revision".into());
@@ -110,7 +125,11 @@ impl BootstrapEntry {
     /// Creates the log entry that contains this payload.
     pub(crate) fn to_entry(&self) -> Entry {
         let position = Position { term: 0, index: FIRST_INDEX };
-        let new = NewEntry::of_engine(EntryKind::BootstrapEntry, Bytes::from(codec::encode(self)));
+        let mut payload = codec::encode(self);
+        if let Some(origin) = &self.origin {
+            codec::encode_into(origin, &mut payload);
+        }
+        let new = NewEntry::of_engine(EntryKind::BootstrapEntry, Bytes::from(payload));
         Entry::numbered(position, LogTime(0), self.revision, new)
     }
 

@@ -9,7 +9,7 @@ use crate::endpoint::event::ConnectionId;
 use crate::endpoint::settings::{MemberSpec, Settings};
 use crate::raft::{Directories, Directory};
 use crate::types::phrases::{DIFFERENT_ARGUMENTS, DUPLICATE_ADDRESS};
-use crate::types::{ClusterId, Configuration, Entry, GroupId, GroupSettings, Identity, ServerId};
+use crate::types::{ClusterId, Configuration, Entry, FirstState, GroupId, GroupSettings, Identity, ServerId};
 
 /// An introduction received from a member that was started with the same arguments.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -17,6 +17,8 @@ pub(crate) struct Introduction {
     pub(crate) directory: Directory,
     /// Whether the member already has a bootstrap entry.
     pub(crate) is_bootstrapped: bool,
+    /// The existing data from which the member wants the group to start.
+    pub(crate) offer: Option<FirstState>,
     /// The introduction is valid until this connection closes.
     pub(crate) connection: ConnectionId,
 }
@@ -178,7 +180,12 @@ mod tests {
     }
 
     fn introduction(id: u8, is_bootstrapped: bool) -> Introduction {
-        Introduction { directory: Directory::plain(Identity([id; 16])), is_bootstrapped, connection: CONNECTION }
+        Introduction {
+            directory: Directory::plain(Identity([id; 16])),
+            is_bootstrapped,
+            offer: None,
+            connection: CONNECTION,
+        }
     }
 
     #[test]

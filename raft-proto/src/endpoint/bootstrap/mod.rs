@@ -2,9 +2,10 @@
 //! volume (`replacement`).
 //!
 //! `start` handles the application's request. `stages` obtains the bootstrap entry, using `fixed` for servers with
-//! fixed IDs and `named` for named servers. `abandon` gives up a bootstrap that cannot finish.
+//! fixed IDs and `named` for named servers. `adoption` lets a new group start from existing data. `abandon` gives up a bootstrap that cannot finish.
 
 pub(super) mod abandon;
+pub(super) mod adoption;
 pub(super) mod bootstrap_entry;
 pub(super) mod fixed;
 pub(super) mod named;

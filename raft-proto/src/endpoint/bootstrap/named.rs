@@ -24,7 +24,7 @@ use crate::endpoint::peers::Peers;
 use crate::endpoint::settings::{InitialMember, Settings};
 use crate::transport::{Peer, PeerMessage};
 use crate::types::{
-    Ballot, ClusterId, FIRST_INDEX, GroupId, GroupSettings, Member, MemberRole, Priority, ServerId, ServerName, Time,
+    Ballot, ClusterId, FirstState, GroupId, GroupSettings, Member, MemberRole, Priority, ServerId, ServerName, Time,
 };
 
 /// The number of election timeouts for which the coordinator trusts a member's report that it is empty. Members repeat
@@ -47,9 +47,9 @@ pub(crate) struct NamedBootstrap {
     digest: [u8; 32],
     /// Coordinator only: the current ballot number.
     number: u64,
-    /// Coordinator only: the connection and time of each initial member's latest report, under this ballot, that it is
-    /// empty.
-    empty: BTreeMap<ServerName, (ConnectionId, Time)>,
+    /// Coordinator only: the connection, time and offer of each initial member's latest report, under this ballot, that
+    /// it is empty.
+    empty: BTreeMap<ServerName, (ConnectionId, Time, Option<FirstState>)>,
 }
 
 impl NamedBootstrap {
@@ -90,7 +90,7 @@ impl NamedBootstrap {
             }
         };
         if let Some(ballot) = ballot {
-            cx.send(to, &PeerMessage::NamedBootstrap { digest: self.digest, ballot });
+            cx.send(to, &PeerMessage::NamedBootstrap { digest: self.digest, ballot, offer: cx.common.offer });
         }
     }
 
@@ -101,7 +101,7 @@ impl NamedBootstrap {
         cx: &mut Context<'_>,
         (peer, connection): (&Peer, ConnectionId),
         digest: [u8; 32],
-        ballot: Ballot,
+        (ballot, offer): (Ballot, Option<FirstState>),
     ) -> Result<(), String> {
         if cx.settings.is_witness && peer.name == Some(self.coordinator()) {
             self.digest = digest;
@@ -120,7 +120,7 @@ impl NamedBootstrap {
                 self.empty.clear();
             }
             if Some(ballot) == self.ballot(cx) {
-                self.empty.insert(name, (connection, cx.now));
+                self.empty.insert(name, (connection, cx.now, offer));
             }
             if Some(own) != self.ballot(cx) {
                 for to in cx.peers.ids() {
@@ -146,7 +146,7 @@ impl NamedBootstrap {
     /// connected in both directions and reports being empty.
     pub(crate) fn bootstrap_entry(&self, cx: &Context<'_>) -> Option<BootstrapEntry> {
         let empty = |name| {
-            let &(connection, at) = self.empty.get(&name)?;
+            let &(connection, at, _) = self.empty.get(&name)?;
             let said = cx.peers.peer_at(connection)?;
             let is_fresh = cx.now.since(at) < cx.settings.election_timeout * EMPTY_REPORT_TIMEOUTS;
             let is_reached = cx.peers.peer(said.id).is_some_and(|peer| peer.identity == said.identity);
@@ -166,6 +166,11 @@ impl NamedBootstrap {
             BootstrapEntry::of_members(&cx.server.me.cluster, cx.id(), members, &self.settings, cx.first_revision());
         payload.ballot = Some(ballot);
         Some(payload.with_versions(|members| cx.first_versions(members)))
+    }
+
+    /// Coordinator only: the other initial members that have reported being empty, and the data that they offer.
+    pub(crate) fn offers(&self, peers: &Peers) -> Vec<(ServerId, Option<FirstState>)> {
+        self.empty.values().filter_map(|&(connection, _, offer)| Some((peers.peer_at(connection)?.id, offer))).collect()
     }
 
     /// Explains why the group has not been bootstrapped yet.
@@ -192,8 +197,7 @@ pub(crate) fn is_chosen(bootstrapped: &Bootstrapped) -> bool {
             configuration.member(me).is_some() && payload.ballot.is_some_and(|ballot| ballot.coordinator != me);
         is_second && configuration.members.len() <= 3
     };
-    bootstrapped.raft.last().index > FIRST_INDEX
-        || BootstrapEntry::read(&bootstrapped.bootstrap_entry).is_ok_and(are_majority)
+    bootstrapped.raft.last().term > 0 || BootstrapEntry::read(&bootstrapped.bootstrap_entry).is_ok_and(are_majority)
 }
 
 /// Checks a bootstrap entry received from a peer. If the entry lists this server as an initial member, it must either

@@ -17,6 +17,7 @@
 
 use std::time::Duration;
 
+use super::adoption;
 use super::fixed::{Bootstrapping, Introduction};
 use super::named::{NamedBootstrap, check_ballot, is_chosen};
 use super::replacement;
@@ -26,7 +27,7 @@ use crate::endpoint::event::{ConnectionId, HostEvent};
 use crate::endpoint::peers::Peers;
 use crate::raft::{Directory, Raft, Restored};
 use crate::transport::{Peer, PeerMessage};
-use crate::types::{Ballot, Entry, Lineage, Position, Role, ServerId};
+use crate::types::{Ballot, Entry, FirstState, Lineage, Position, Role, ServerId};
 
 /// This server's progress toward obtaining a group's bootstrap entry.
 #[derive(Debug, Default)]
@@ -86,7 +87,11 @@ impl Bootstrap {
                  missing"
                     .into()
             }
-            (None, Self::Joining(_) | Self::Done) => "this server is waiting for the group's leader to add it".into(),
+            (None, Self::Joining(_) | Self::Done) => {
+                let is_member = common.raft().is_some_and(|raft| !raft.waits_to_be_added());
+                let obstacle = common.first_snapshot_obstacle(me).filter(|_| is_member);
+                obstacle.unwrap_or_else(|| "this server is waiting for the group's leader to add it".into())
+            }
         }
     }
 
@@ -145,12 +150,12 @@ impl Bootstrap {
                     named.introduce(cx, to);
                 }
                 if let Some(digest) = joining.agreed.filter(|_| joining.entry.is_none()) {
-                    cx.send(to, &PeerMessage::Introduce { digest, bootstrapped: None });
+                    cx.send(to, &PeerMessage::Introduce { digest, bootstrapped: None, offer: None });
                 }
                 return self.ask_to_join(cx, to);
             }
             Self::Bootstrapping(bootstrapping) if bootstrapping.others(cx.me()).any(|other| other == to) => {
-                PeerMessage::Introduce { digest: bootstrapping.digest, bootstrapped: None }
+                PeerMessage::Introduce { digest: bootstrapping.digest, bootstrapped: None, offer: cx.common.offer }
             }
             Self::Bootstrapping(_) => return,
             Self::Done => {
@@ -162,7 +167,7 @@ impl Bootstrap {
                 if cx.peers.has_other_lineage(to, cx.common.id, lineage) {
                     PeerMessage::LineageRefused(lineage)
                 } else if configuration.member(to).is_some() || has_place {
-                    PeerMessage::Introduce { digest: bootstrapped.digest, bootstrapped: Some(lineage) }
+                    PeerMessage::Introduce { digest: bootstrapped.digest, bootstrapped: Some(lineage), offer: None }
                 } else {
                     return;
                 }
@@ -225,7 +230,7 @@ impl Bootstrap {
 
         let Self::Bootstrapping(bootstrapping) = self else {
             if !said.is_bootstrapped {
-                cx.send(from, &PeerMessage::Introduce { digest, bootstrapped });
+                cx.send(from, &PeerMessage::Introduce { digest, bootstrapped, offer: None });
             }
             return;
         };
@@ -256,11 +261,11 @@ impl Bootstrap {
         cx: &mut Context<'_>,
         from: (&Peer, ConnectionId),
         digest: [u8; 32],
-        ballot: Ballot,
+        report: (Ballot, Option<FirstState>),
     ) {
         let Self::Joining(Joining { named: Some(named), refusal, .. }) = self else { return };
         let id = from.0.id;
-        if let Err(reason) = named.on_named_bootstrap(cx, from, digest, ballot) {
+        if let Err(reason) = named.on_named_bootstrap(cx, from, digest, report) {
             cx.send(id, &PeerMessage::BootstrapRefused { reason: reason.clone() });
             return self.on_refused(cx, id, reason);
         }
@@ -296,8 +301,9 @@ impl Bootstrap {
         let payload =
             BootstrapEntry::new(&cx.server.me.cluster, cx.id(), members, settings, &directories, cx.first_revision());
         let payload = payload.with_versions(|members| cx.first_versions(members));
-        match cx.check_first_members(payload.configuration()) {
-            Ok(()) => bootstrapping.take_entry(cx, payload.to_entry(), &payload),
+        let offers = Vec::from_iter(bootstrapping.others(cx.me()).map(|id| (id, bootstrapping.introduced[&id].offer)));
+        match complete(cx, payload, &offers) {
+            Ok(payload) => bootstrapping.take_entry(cx, payload.to_entry(), &payload),
             Err(reason) => self.on_refused(cx, cx.me(), reason),
         }
     }
@@ -335,13 +341,19 @@ impl Bootstrap {
             _ if is_new_enough.is_err() => is_new_enough,
             Self::Bootstrapping(bootstrapping) if bootstrapping.entry.is_none() => {
                 let checked = bootstrapping.check_entry(&entry, cx.me(), cx.server.identity);
-                checked.map(|payload| bootstrapping.take_entry(cx, entry, &payload))
-            }
-            Self::Joining(joining) => BootstrapEntry::read(&entry)
-                .and_then(|payload| {
-                    payload.check_join(&cx.server.me.cluster, cx.id()).and(check_ballot(cx, &payload, is_chosen))
+                checked.map(|payload| {
+                    if adoption::admits(cx, payload.origin) {
+                        bootstrapping.take_entry(cx, entry, &payload);
+                    }
                 })
-                .map(|()| joining.take_entry(cx, entry, lineage)),
+            }
+            Self::Joining(joining) => BootstrapEntry::read(&entry).and_then(|payload| {
+                payload.check_join(&cx.server.me.cluster, cx.id()).and(check_ballot(cx, &payload, is_chosen))?;
+                if joining.entry.is_some() || adoption::admits(cx, payload.origin) {
+                    joining.take_entry(cx, entry, lineage);
+                }
+                Ok(())
+            }),
             _ => Ok(()),
         };
 
@@ -413,9 +425,7 @@ impl Bootstrap {
             tail: vec![bootstrap_entry.clone()],
         };
         let raft = Raft::new(cx.me(), cx.settings.raft_options(), restored, seed, cx.now);
-        let may_have_old_holders = lineage != lineage_of(&bootstrap_entry);
-        let bootstrapped =
-            Bootstrapped { raft, bootstrap_entry, lineage, digest: payload.digest(), may_have_old_holders };
+        let bootstrapped = Bootstrapped::new(raft, (bootstrap_entry, &payload), lineage, false);
         cx.common.bootstrapped = Some(Box::new(bootstrapped));
         (*self, cx.common.left_out, cx.common.deletion_reports) = (Self::Done, None, Default::default());
 
@@ -438,12 +448,15 @@ impl Joining {
     /// Creates the bootstrap entry if this server is the bootstrap coordinator and all other initial members are empty.
     fn bootstrap_if_ready(&mut self, cx: &mut Context<'_>) {
         let named = self.named.as_ref().filter(|_| cx.server.takes_part() && cx.common.stopped.is_none());
-        let Some(payload) = named.and_then(|named| named.bootstrap_entry(cx)) else { return };
-        if let Err(reason) = cx.check_first_members(payload.configuration()) {
-            self.refusal = Some((cx.me(), reason.clone()));
-            return cx.report_refusal(cx.me(), reason);
-        }
-        let entry = payload.to_entry();
+        let Some((named, payload)) = named.and_then(|named| Some((named, named.bootstrap_entry(cx)?))) else { return };
+        let offers = named.offers(cx.peers);
+        let entry = match complete(cx, payload, &offers) {
+            Ok(payload) => payload.to_entry(),
+            Err(reason) => {
+                self.refusal = Some((cx.me(), reason.clone()));
+                return cx.report_refusal(cx.me(), reason);
+            }
+        };
         let lineage = lineage_of(&entry);
         self.take_entry(cx, entry, lineage);
     }
@@ -456,6 +469,17 @@ impl Joining {
             self.entry = Some((entry, lineage));
         }
     }
+}
+
+/// Adds the origin to a new bootstrap entry, given the other members' `offers`, and checks that all of them can run the
+/// group.
+fn complete(
+    cx: &mut Context<'_>,
+    payload: BootstrapEntry,
+    offers: &[(ServerId, Option<FirstState>)],
+) -> Result<BootstrapEntry, String> {
+    let payload = adoption::with_origin(cx, payload, offers)?;
+    cx.check_first_members(payload.configuration()).map(|()| payload)
 }
 
 /// Describes the members that this server is not connected to. Returns `None` if it is connected to all of them.

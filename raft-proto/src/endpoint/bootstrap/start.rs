@@ -1,5 +1,6 @@
 //! Starts a group on this server. The group may be new, running elsewhere, or stored in the data directory.
 
+use super::adoption;
 use super::bootstrap_entry::{BootstrapEntry, lineage_of};
 use super::fixed::Bootstrapping;
 use super::named::{NamedBootstrap, check_voters};
@@ -16,8 +17,9 @@ use crate::raft::{Raft, Restored, configuration_in};
 use crate::storage::RecoveredGroup;
 use crate::types::phrases::{DIFFERENT_ARGUMENTS, DROPPED_BY_RECOVERY, SERVER_NOT_RUNNING};
 use crate::types::{
-    Configuration, Entry, EntryKind, FIRST_INDEX, FileName, GroupId, GroupSettings, Index, Lineage, Member, MemberRole,
-    Position, QuorumRecovery, Reached, Revision, SnapshotMeta, SupportedVersions, Time, Version, VersionRange,
+    Configuration, Entry, EntryKind, FIRST_INDEX, FileName, FirstState, GroupId, GroupSettings, Index, Lineage, Member,
+    MemberRole, Position, QuorumRecovery, Reached, Revision, SnapshotMeta, SupportedVersions, Time, Version,
+    VersionRange,
 };
 
 /// Returns the configurations in a group's log in ascending index order. The last one is in effect.
@@ -58,6 +60,11 @@ impl Endpoint {
         self.recovered.values().filter(is_damaged).any(|group| is_alone(group) == Some(true))
     }
 
+    /// Returns the groups that have a snapshot in the data directory. Must be called before any group is started.
+    pub fn groups_with_snapshots(&self) -> Vec<GroupId> {
+        self.recovered.values().filter(|group| group.snapshot.is_some()).map(|group| group.group).collect()
+    }
+
     /// Starts a group. `applied` is the revision of the last command included in the application-managed state, and
     /// `versions` is the range of versions that the state machine supports.
     pub(crate) fn start_group(
@@ -93,8 +100,9 @@ impl Endpoint {
 
         let me = &server.me;
         let recovered = self.recovered.get(&id).filter(|recovered| recovered.bootstrap_entry.is_some());
+        let (mode, request) = adoption::split(mode);
+        let (applied, offer) = adoption::check_start(recovered, me.id, request, applied)?;
         let bootstrapping = match &mode {
-            StartMode::Restart | StartMode::Join { .. } => None,
             StartMode::Bootstrap { members, .. } if self.shared.settings.name.is_some() => {
                 if !members.is_empty() {
                     return Err(
@@ -107,6 +115,7 @@ impl Endpoint {
             StartMode::Bootstrap { members, settings } => {
                 Some(Bootstrapping::new(&me.cluster, id, me.id, members.clone(), settings.clone())?)
             }
+            _ => None,
         };
 
         match (recovered, bootstrapping, mode) {
@@ -118,7 +127,7 @@ impl Endpoint {
                     .recovered
                     .remove(&id)
                     .ok_or("internal error: the group's state was loaded from disk but is no longer available")?;
-                self.continue_group(now, recovered, applied, versions)
+                self.continue_group(now, recovered, applied, (versions, offer))
             }
             (None, _, _) if applied > 0 => {
                 let why = self
@@ -133,17 +142,17 @@ impl Endpoint {
             }
             (None, Some(bootstrapping), _) => {
                 bootstrapping.check_new(&self.shared.settings)?;
-                self.begin_bootstrapping(now, (id, versions), bootstrapping);
+                self.begin_bootstrapping(now, (id, versions, offer), bootstrapping);
                 Ok(())
             }
             (None, None, StartMode::Join { contacts }) => {
-                check_contacts(&contacts).map(|()| self.begin_joining(now, (id, versions), contacts, None))
+                check_contacts(&contacts).map(|()| self.begin_joining(now, (id, versions, offer), contacts, None))
             }
             (None, None, StartMode::Bootstrap { settings, .. }) => {
-                self.begin_named_bootstrap(now, (id, versions), settings)
+                self.begin_named_bootstrap(now, (id, versions, offer), settings)
             }
             (None, None, _) if self.shared.settings.name.is_some() => {
-                self.begin_named_bootstrap(now, (id, versions), GroupSettings::default())
+                self.begin_named_bootstrap(now, (id, versions, offer), GroupSettings::default())
             }
             (None, None, _) => {
                 Err("the group is not in the data directory: specify its members to bootstrap it, or join it".into())
@@ -155,13 +164,15 @@ impl Endpoint {
     fn begin_bootstrapping(
         &mut self,
         now: Time,
-        (id, versions): (GroupId, VersionRange),
+        (id, versions, offer): (GroupId, VersionRange, Option<FirstState>),
         bootstrapping: Bootstrapping,
     ) {
         let me = self.shared.server.me.id;
         let members = bootstrapping.members.clone();
-        self.groups
-            .insert(GroupState::new(id, versions, None), Group::new(now, Bootstrap::Bootstrapping(bootstrapping)));
+        self.groups.insert(
+            GroupState { offer, ..GroupState::new(id, versions, None) },
+            Group::new(now, Bootstrap::Bootstrapping(bootstrapping)),
+        );
 
         let Some((group, mut cx)) = self.groups.enter(&mut self.shared, now, id) else { return };
         for member in &members {
@@ -180,7 +191,7 @@ impl Endpoint {
     fn begin_named_bootstrap(
         &mut self,
         now: Time,
-        (id, versions): (GroupId, VersionRange),
+        (id, versions, offer): (GroupId, VersionRange, Option<FirstState>),
         group: GroupSettings,
     ) -> Result<(), String> {
         let settings = &self.shared.settings;
@@ -193,7 +204,7 @@ impl Endpoint {
         if named.is_none() {
             check_contacts(&contacts)?;
         }
-        self.begin_joining(now, (id, versions), contacts, named);
+        self.begin_joining(now, (id, versions, offer), contacts, named);
         Ok(())
     }
 
@@ -208,12 +219,15 @@ impl Endpoint {
     pub(super) fn begin_joining(
         &mut self,
         now: Time,
-        (id, versions): (GroupId, VersionRange),
+        (id, versions, offer): (GroupId, VersionRange, Option<FirstState>),
         contacts: Vec<String>,
         named: Option<NamedBootstrap>,
     ) {
         let joining = Joining::new(contacts.clone(), named);
-        self.groups.insert(GroupState::new(id, versions, None), Group::new(now, Bootstrap::Joining(joining)));
+        self.groups.insert(
+            GroupState { offer, ..GroupState::new(id, versions, None) },
+            Group::new(now, Bootstrap::Joining(joining)),
+        );
         for address in contacts {
             let seed = self.shared.random.u64(..);
             self.shared.peers.know_contact(address, seed);
@@ -235,7 +249,7 @@ impl Endpoint {
         now: Time,
         recovered: RecoveredGroup,
         applied: Revision,
-        versions: VersionRange,
+        (versions, offer): (VersionRange, Option<FirstState>),
     ) -> Result<(), String> {
         let id = recovered.group;
         let bootstrap_entry = recovered.bootstrap_entry.ok_or("the bootstrap entry is missing")?;
@@ -263,11 +277,9 @@ impl Endpoint {
         let recovery = recovered.configurations.iter().rfind(|entry| lineage_of(entry) == lineage);
         let recovery = recovery.and_then(|entry| codec::decode::<QuorumRecovery>(&entry.payload).ok());
         let are_holders_gone = recovery.is_some_and(|recovery| recovery.options.are_holders_gone);
-        let may_have_old_holders = lineage != lineage_of(&bootstrap_entry) && !are_holders_gone;
-        let bootstrapped =
-            Bootstrapped { raft, bootstrap_entry, lineage, digest: payload.digest(), may_have_old_holders };
+        let bootstrapped = Bootstrapped::new(raft, (bootstrap_entry, &payload), lineage, are_holders_gone);
 
-        let mut common = GroupState::new(id, versions, Some(bootstrapped));
+        let mut common = GroupState { offer, ..GroupState::new(id, versions, Some(bootstrapped)) };
         common.machine =
             Machine { applied: Reached { index: 0, revision: applied }, included: applied, ..common.machine };
         common.machine.recovered_index = recovered.last.index;

@@ -75,7 +75,12 @@ impl Endpoint {
         let is_stored = self.recovered.get(&id).is_some_and(|group| group.bootstrap_entry.is_some());
         if !is_stored && !self.is_started(id) && !self.is_deleted(id) {
             let named = self.named_bootstrap(id, GroupSettings::default());
-            self.begin_joining(now, (id, Default::default()), self.shared.settings.other_initial_addresses(), named);
+            self.begin_joining(
+                now,
+                (id, Default::default(), None),
+                self.shared.settings.other_initial_addresses(),
+                named,
+            );
         }
     }
 }

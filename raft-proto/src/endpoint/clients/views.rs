@@ -9,7 +9,7 @@ use super::Clients;
 use super::connection::Client;
 use crate::client::wire::{Reply, View, write_frame};
 use crate::endpoint::Endpoint;
-use crate::types::{ConnectionId, FIRST_INDEX, GroupId, Member, MemberHealth, ServerId, Time};
+use crate::types::{ConnectionId, GroupId, Member, MemberHealth, ServerId, Time};
 
 /// A group that has clients.
 pub(super) struct Served {
@@ -63,7 +63,7 @@ impl Endpoint {
         let bootstrapped = slot.common.active().ok_or_else(|| format!("group {group} is not bootstrapped yet"))?;
         // Until the first leader is elected, the other servers may bootstrap the group again. A client that had seen
         // this lineage would then reject theirs.
-        if bootstrapped.raft.last().index <= FIRST_INDEX {
+        if bootstrapped.raft.last().term == 0 {
             return Err("the member has not received any entries from a leader yet".into());
         }
         let first_revision = slot.common.machine.beginning.of(bootstrapped.lineage);

@@ -4,10 +4,10 @@ use super::forwarding::Taken;
 use super::reads::PeerRead;
 use super::{Group, forwarding, snapshots};
 use crate::endpoint::bootstrap::fixed::Introduction;
-use crate::endpoint::bootstrap::replacement;
 use crate::endpoint::bootstrap::stages::Bootstrap;
+use crate::endpoint::bootstrap::{adoption, replacement};
 use crate::endpoint::context::Context;
-use crate::endpoint::event::ConnectionId;
+use crate::endpoint::event::{ConnectionId, HostEvent};
 use crate::endpoint::event_throttle::Topic;
 use crate::endpoint::peers::validation::Follows;
 use crate::endpoint::requests::outcome::{Outcome, Unknown};
@@ -28,12 +28,16 @@ impl Group {
     /// Handles a message about bootstrapping the group.
     pub(crate) fn bootstrap_message(&mut self, cx: &mut Context<'_>, connection: ConnectionId, message: PeerMessage) {
         let Some(peer) = cx.peers.peer_at(connection).cloned() else { return };
-        let from = peer.id;
+        let (from, was_running) = (peer.id, cx.common.stopped.is_none());
 
         match message {
-            PeerMessage::Introduce { digest, bootstrapped } => {
-                let introduction =
-                    Introduction { directory: (&peer).into(), is_bootstrapped: bootstrapped.is_some(), connection };
+            PeerMessage::Introduce { digest, bootstrapped, offer } => {
+                let introduction = Introduction {
+                    directory: (&peer).into(),
+                    is_bootstrapped: bootstrapped.is_some(),
+                    offer,
+                    connection,
+                };
                 match cx.settings.name {
                     Some(_) => self.bootstrap.ask_to_join(cx, from),
                     None => self.bootstrap.on_introduce(cx, from, digest, introduction),
@@ -41,8 +45,8 @@ impl Group {
                 // Request the peer's vote again, because until now it did not have a connection on which to respond.
                 cx.common.run(|raft| raft.ask_again(from));
             }
-            PeerMessage::NamedBootstrap { digest, ballot } => {
-                self.bootstrap.on_named_bootstrap(cx, (&peer, connection), digest, ballot)
+            PeerMessage::NamedBootstrap { digest, ballot, offer } => {
+                self.bootstrap.on_named_bootstrap(cx, (&peer, connection), digest, (ballot, offer))
             }
             PeerMessage::BootstrapEntryRequest { digest } => Bootstrap::on_bootstrap_entry_request(cx, from, digest),
             PeerMessage::PlaceRequest { lineage } => {
@@ -53,6 +57,7 @@ impl Group {
             }
             PeerMessage::NotMember { index, leader, reason } => {
                 self.bootstrap.end_named_bootstrap();
+                adoption::on_not_member(cx);
                 replacement::on_not_member(cx, index, leader, reason);
             }
             PeerMessage::BootstrapEntry { lineage, is_chosen, entry } => {
@@ -62,6 +67,12 @@ impl Group {
             // A server that announces a lineage is a member, and may not know yet that this server wants to join.
             PeerMessage::Lineage(_) => self.bootstrap.ask_to_join(cx, from),
             _ => {}
+        }
+
+        // The message may have shown that the group exists without the data that this server offers.
+        if let Some(reason) = cx.common.stopped.clone().filter(|_| was_running && cx.common.bootstrapped.is_none()) {
+            self.stop(cx, reason.clone());
+            cx.host_event(HostEvent::GroupStopped { group: cx.id(), reason });
         }
     }
 

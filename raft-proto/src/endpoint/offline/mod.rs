@@ -171,6 +171,12 @@ pub enum RecoveryRefusal {
     /// The directory belongs to a witness, so it does not contain the group's state.
     #[error("this is the directory of a witness, which has no state machine: recover the group on a full server")]
     Witness,
+    /// The group starts from existing data, which this server has not stored.
+    #[error(
+        "group {0} starts from existing data, but this server does not have its first snapshot: recover the group on a \
+         server that does, or run `raftctl abandon-group {0}` and start it again"
+    )]
+    NoFirstSnapshot(GroupId),
     /// According to its own log, the server is not a member of the group.
     #[error(
         "server {server}, with this data directory, is not a member of group {group} according to the last \
@@ -460,6 +466,11 @@ impl Recovery {
         let report = report(&storage, found)?;
         if report.lineage == Lineage::UNFINISHED {
             return Err(RecoveryRefusal::Unfinished { group });
+        }
+
+        let payload = found.bootstrap_entry.as_ref().and_then(|entry| BootstrapEntry::read(entry).ok());
+        if found.snapshot.is_none() && payload.is_some_and(|payload| payload.origin.is_some()) {
+            return Err(RecoveryRefusal::NoFirstSnapshot(group));
         }
 
         let index = report.configuration_index;

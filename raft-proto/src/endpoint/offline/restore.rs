@@ -22,8 +22,8 @@ use crate::storage::{
 };
 use crate::types::{
     ClusterId, Configuration, DiskDone, DiskError, DiskWork, DiskWorkId, Entry, EntryKind, Format, GroupId, HardState,
-    Lineage, MAX_REVISION_FLOOR, Member, NewEntry, Position, Priority, QuorumRecovery, ReadFiles, RecoveryOptions,
-    Revision, ServerId, ServerName, WallTime, first_revision,
+    Lineage, MAX_REVISION_FLOOR, Member, NewEntry, Origin, Position, Priority, QuorumRecovery, ReadFiles,
+    RecoveryOptions, Revision, ServerId, ServerName, WallTime, first_revision,
 };
 
 /// Describes the server that a restore creates.
@@ -222,7 +222,10 @@ impl<'a> Restore<'a> {
         let members = vec![self.member(group, former)?];
         let payload =
             BootstrapEntry::of_members(&cluster, group, members, &former.settings, head.bootstrap_entry.last_revision);
-        let payload = payload.with_versions(|_| former.versions);
+        let mut payload = payload.with_versions(|_| former.versions);
+        // Applications may keep the option that started the group from existing data, but no server provides it again.
+        let origin = BootstrapEntry::read(&head.bootstrap_entry).ok().and_then(|former| former.origin);
+        payload.origin = origin.map(|origin| Origin { server: ServerId(0), ..origin });
         let vacant = former.vacancies_beside(&payload.configuration().members[0]);
         let configuration = Configuration { vacant, ..payload.configuration().clone() };
 

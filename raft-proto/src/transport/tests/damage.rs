@@ -25,7 +25,7 @@ fn every_flipped_bit_of_a_message_is_detected() {
     let samples = [
         (Purpose::Messages, append(12, entries())),
         (Purpose::Messages, heartbeat(1)),
-        (Purpose::Messages, PeerMessage::Introduce { digest: [1; 32], bootstrapped: None }),
+        (Purpose::Messages, PeerMessage::Introduce { digest: [1; 32], bootstrapped: None, offer: None }),
         (
             Purpose::Messages,
             PeerMessage::BootstrapEntry { lineage: super::LINEAGE, is_chosen: true, entry: first.clone() },

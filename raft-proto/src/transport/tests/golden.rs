@@ -16,8 +16,9 @@ use super::samples::{from_hex, hex};
 use super::{GROUP, NOW, Side, TestRegistry, append, entry, exchange, limits, snapshot_meta};
 use crate::transport::{Load, NoCopy, ServerHeartbeat};
 use crate::types::{
-    AppendOutcome, Ballot, Entry, EntryKind, Fitness, Format, GroupId, HealthReport, HostDigest, Incarnation, Lineage,
-    LogTime, Message, NewEntry, Position, ServerId, SnapshotMeta, StateDigest, VersionRange, WallTime,
+    AppendOutcome, Ballot, Entry, EntryKind, FirstState, Fitness, Format, GroupId, HealthReport, HostDigest,
+    Incarnation, Lineage, LogTime, Message, NewEntry, Position, ServerId, SnapshotMeta, StateDigest, VersionRange,
+    WallTime,
 };
 
 /// Named frames in hex: magic, layout, kind, reserved, group, metadata length, payload length, CRC, metadata, payload.
@@ -96,14 +97,14 @@ const FRAMES: &[(&str, &str)] = &[
     ("NotStored", "726674 01 17 000000 0700000000000000 00000000 00000000 9e57c5a5"),
     (
         "Introduce, not bootstrapped",
-        "726674 01 18 000000 0700000000000000 21000000 00000000 e129cd69 \
-         dddddddddddddddddddddddddddddddddddddddddddddddddddddddddddddddd 00",
+        "726674 01 18 000000 0700000000000000 22000000 00000000 2048db52 \
+         dddddddddddddddddddddddddddddddddddddddddddddddddddddddddddddddd 00 00",
     ),
     (
         "Introduce, bootstrapped",
-        "726674 01 18 000000 0700000000000000 41000000 00000000 0d4dd631 \
+        "726674 01 18 000000 0700000000000000 42000000 00000000 d71da1eb \
          dddddddddddddddddddddddddddddddddddddddddddddddddddddddddddddddd 01 \
-         000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f",
+         000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f 00",
     ),
     (
         "BootstrapEntryRequest",
@@ -133,8 +134,9 @@ const FRAMES: &[(&str, &str)] = &[
     ),
     (
         "NamedBootstrap",
-        "726674 01 1e 000000 0700000000000000 30000000 00000000 f8e0970f \
-         dddddddddddddddd dddddddddddddddd dddddddddddddddd dddddddddddddddd 0300000000000000 0200000000000000",
+        "726674 01 1e 000000 0700000000000000 49000000 00000000 6dca09cf \
+         dddddddddddddddd dddddddddddddddd dddddddddddddddd dddddddddddddddd 0300000000000000 0200000000000000 \
+         01 01000000 0900000000000000 0500000000000000 04000000",
     ),
     (
         "PreVote",
@@ -375,8 +377,8 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
         ("Deleted", PeerMessage::Deleted(lineage)),
         ("LineageQuery", PeerMessage::LineageQuery(lineage)),
         ("NotStored", PeerMessage::NotStored),
-        ("Introduce, not bootstrapped", PeerMessage::Introduce { digest, bootstrapped: None }),
-        ("Introduce, bootstrapped", PeerMessage::Introduce { digest, bootstrapped: Some(lineage) }),
+        ("Introduce, not bootstrapped", PeerMessage::Introduce { digest, bootstrapped: None, offer: None }),
+        ("Introduce, bootstrapped", PeerMessage::Introduce { digest, bootstrapped: Some(lineage), offer: None }),
         ("BootstrapEntryRequest", PeerMessage::BootstrapEntryRequest { digest: Some(digest) }),
         ("BootstrapEntry", PeerMessage::BootstrapEntry { lineage, is_chosen: true, entry: first() }),
         ("BootstrapRefused", PeerMessage::BootstrapRefused { reason: "other members".to_owned() }),
@@ -387,7 +389,11 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
         ("PlaceRequest", PeerMessage::PlaceRequest { lineage: Some(lineage) }),
         (
             "NamedBootstrap",
-            PeerMessage::NamedBootstrap { digest, ballot: Ballot { number: 3, coordinator: ServerId(2) } },
+            PeerMessage::NamedBootstrap {
+                digest,
+                ballot: Ballot { number: 3, coordinator: ServerId(2) },
+                offer: Some(FirstState::Backup { revision: 9, log_time: LogTime(5), version: 4 }),
+            },
         ),
         ("PreVote", raft(Message::PreVote { campaign_term: 4, last })),
         ("PreVoteReply", raft(Message::PreVoteReply { term: 3, campaign_term: 4, granted: true })),

@@ -14,7 +14,11 @@ use crate::types::{EntryKind, GroupId, ServerId, Time};
 
 fn small_messages() -> Vec<PeerMessage> {
     let entries = (13..16).map(|index| entry(index, 4, EntryKind::Commands, vec![index as u8; 20])).collect();
-    vec![PeerMessage::Introduce { digest: [1; 32], bootstrapped: Some(LINEAGE) }, heartbeat(1), append(12, entries)]
+    vec![
+        PeerMessage::Introduce { digest: [1; 32], bootstrapped: Some(LINEAGE), offer: None },
+        heartbeat(1),
+        append(12, entries),
+    ]
 }
 
 #[test]
@@ -163,7 +167,7 @@ fn slow_bytes_do_not_extend_the_deadline() {
 fn a_group_sends_its_lineage_once_before_its_messages() {
     let (mut dialer, mut acceptor) = open(Purpose::Messages, limits());
     let other = GroupId(8);
-    let introduce = PeerMessage::Introduce { digest: [1; 32], bootstrapped: None };
+    let introduce = PeerMessage::Introduce { digest: [1; 32], bootstrapped: None, offer: None };
 
     assert!(dialer.connection.send(other, None, &introduce), "a group that is not bootstrapped has no lineage");
     dialer.send(&heartbeat(1));

@@ -6,6 +6,7 @@
 //! log truncated up to the snapshot.
 
 mod backup;
+mod first;
 mod receive;
 mod request;
 mod retain;
@@ -23,7 +24,7 @@ use crate::endpoint::event::ConnectionId;
 use crate::endpoint::multi::snapshot_permits::Urgency;
 use crate::endpoint::requests::outcome::RequestId;
 use crate::storage::{SnapshotError, SnapshotOrigin};
-use crate::types::{Index, Role, ServerId, Time};
+use crate::types::{FileName, Index, Role, ServerId, Time};
 
 pub(crate) use self::receive::Start;
 
@@ -36,6 +37,8 @@ pub(crate) struct Snapshots {
     retained: Retained,
     held: Vec<backup::Held>,
     requested: Option<Requested>,
+    /// The first snapshot that this server has created, until its record is durable.
+    first_file: Option<FileName>,
     /// The member that is waiting for the snapshot in progress.
     requested_by: Option<ServerId>,
     /// The last index of the latest snapshot whose record is durable, whether this server took it or installed it.
@@ -81,6 +84,7 @@ impl Snapshots {
             self.upgraded_at = None;
         }
         self.take_periodically(cx);
+        self.take_first(cx);
 
         if cx.common.machine.accepted_at.take_if(|index| *index <= self.recorded).is_some() {
             self.compact_all(cx);

@@ -232,6 +232,10 @@ impl Snapshots {
         self.recorded = index;
         self.retained.stop_checking();
         self.receiving.end_if_dropped(cx, index);
+        if let Some(file) = self.first_file.take() {
+            return cx.effects.push(cx.common.machine.restore(group, file, meta));
+        }
+
         let Some((file, stream)) = self.receiving.installing.take() else { return };
         if !cx.settings.is_witness {
             cx.effects.push(cx.common.machine.restore(group, file, meta));

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Snapshots, is_damaged};
+use super::{Snapshots, first, is_damaged};
 use crate::apply::Work;
 use crate::endpoint::context::Context;
 use crate::endpoint::multi::snapshot_permits::{Ticket, Urgency};
@@ -205,6 +205,13 @@ impl Snapshots {
             return false;
         }
 
+        // Before the first snapshot, this server does not have the group's state. No request waits for that snapshot,
+        // because it completes as an installation.
+        let first_state = cx.common.state_to_store(cx.me()).filter(|_| urgency.is_some());
+        if bootstrapped.raft.awaits_first_snapshot() && first_state.is_none() {
+            return false;
+        }
+
         let (configuration_index, configuration) = bootstrapped.raft.configuration_at(index);
         if !cx.log.storage.allow_format(configuration.versions.format) {
             return false;
@@ -230,8 +237,9 @@ impl Snapshots {
             bootstrap_entry: bootstrapped.bootstrap_entry.clone(),
             lineage: bootstrapped.lineage,
         };
+        let head = if let Some(state) = first_state { first::head(head, state) } else { head };
         self.taking.writing = Some(Writing {
-            index,
+            index: head.position.index,
             is_complete: false,
             unwritten: 1,
             written_at: cx.now,
@@ -346,6 +354,11 @@ impl Taking {
         if wants_chunk && !std::mem::replace(&mut self.is_asked, true) {
             cx.execute(Work::WriteSnapshot);
         }
+    }
+
+    /// Ends the writing of the current snapshot. Returns false if there is none.
+    pub(super) fn finish_writing(&mut self) -> bool {
+        self.writing.take().is_some()
     }
 
     pub(super) fn take_waiting(&mut self) -> Vec<RequestId> {

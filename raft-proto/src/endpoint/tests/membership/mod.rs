@@ -1,6 +1,7 @@
 //! Membership tests: bootstrapping, named servers, copied directories, membership changes and removal.
 
 mod abandonment;
+mod adoption;
 mod bootstrapping;
 mod clones;
 mod contacts;

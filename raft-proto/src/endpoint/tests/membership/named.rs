@@ -597,8 +597,11 @@ fn the_maximum_ballot_does_not_prevent_bootstrapping() {
 
     let initial_members = &cluster.settings[&1].initial_members;
     let digest = digest_of_initial_members(&cluster_id(), GROUP, initial_members, &GroupSettings::default());
-    let max_ballot =
-        PeerMessage::NamedBootstrap { digest, ballot: Ballot { number: u64::MAX, coordinator: ServerId(11) } };
+    let max_ballot = PeerMessage::NamedBootstrap {
+        digest,
+        ballot: Ballot { number: u64::MAX, coordinator: ServerId(11) },
+        offer: None,
+    };
     cluster.send_message(11, 2, &max_ballot);
     cluster.advance(SOON_MS);
     assert!(cluster.promised(2).unwrap().number > 0);

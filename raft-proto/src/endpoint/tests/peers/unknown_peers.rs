@@ -146,7 +146,7 @@ fn only_unknown_peers_that_no_group_has_listened_to_are_deferred() {
 fn an_unknown_peer_does_not_flood_the_application_with_events() {
     let mut cluster = Cluster::new(3);
     cluster.connect_unknown_peer(1, 100, None);
-    let introduction = PeerMessage::Introduce { digest: [1; 32], bootstrapped: None };
+    let introduction = PeerMessage::Introduce { digest: [1; 32], bootstrapped: None, offer: None };
     let mut host_events = 0;
     for _ in 0..1_000 {
         for message in [&PeerMessage::LineageRefused(Lineage([7; 32])), &introduction] {

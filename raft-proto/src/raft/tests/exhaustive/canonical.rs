@@ -237,6 +237,7 @@ impl Words<'_> {
             has_capacity,
             is_disk_stuck,
             damaged: _,      // Disks are never corrupted.
+            has_origin: _,   // The models start empty.
             is_suspended: _, // The models have no consistency checks.
             health: _,       // Every server is healthy.
             effects,
