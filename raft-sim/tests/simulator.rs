@@ -483,6 +483,12 @@ fn seeds_with_upgrades_pass() {
 }
 
 #[test]
+fn seeds_with_existing_data_pass() {
+    let coverage = coverage_of(30, &[Feature::Adoption]);
+    assert!(coverage.first_snapshots > 0, "{coverage}");
+}
+
+#[test]
 fn seeds_with_witnesses_pass() {
     let coverage = coverage_of(100, &[Feature::Witnesses]);
     assert!(coverage.witnesses_elected > 0 && coverage.snapshots_for_witnesses > 0, "{coverage}");

@@ -76,6 +76,7 @@ impl World {
         this.saved.fill(State::default());
         this.synced_terms.fill(0);
         this.deleted.clear();
+        self.profile.adopter.take_if(|adopter| *adopter == server);
         self.profile.may_refuse = true;
     }
 

@@ -133,6 +133,11 @@ pub(crate) fn has_expected_outcome(Completion { outcome, result, .. }: &Completi
 }
 
 impl State {
+    /// The data that an application has before its group exists.
+    pub(crate) fn existing() -> Self {
+        Self { chain: 0x0ad0_b7ed, ..Self::default() }
+    }
+
     /// Applies one command. The response varies in length and uniquely identifies this effect.
     pub(crate) fn apply(&mut self, revision: Revision, data: &[u8]) -> Vec<u8> {
         self.revision = revision;

@@ -27,7 +27,7 @@ use crate::cluster::request_ids::{origin_of, request_id, tag_of};
 use crate::exemptions::Exemption;
 use crate::faults::damage;
 use crate::run::trace::Kind;
-use crate::scenarios::administration;
+use crate::scenarios::{administration, adoption};
 
 /// Executor output that the simulator has not processed yet.
 #[derive(Default)]
@@ -174,9 +174,12 @@ impl World {
                 Task::Query { .. } | Task::Check => self
                     .first_extension(|it, world| it.run_task(world, (server, group), &task, &mut executor).transpose())
                     .expect("only remote clients cause these tasks")?,
-                Task::BeginSnapshot { index, sessions } => {
-                    TaskResult::BeginSnapshot(Ok(self.begin_snapshot(server, group, index, *sessions)?))
-                }
+                Task::BeginSnapshot { index, sessions } => TaskResult::BeginSnapshot(Ok(self.begin_snapshot(
+                    (server, group),
+                    index,
+                    *sessions,
+                    &mut executor,
+                )?)),
                 Task::WriteSnapshot => {
                     output.reports.push(self.write_snapshot(server, group)?);
                     continue;
@@ -236,7 +239,13 @@ impl World {
             .try_for_each(|report| self.feed(server, Event::Report { group: group_id(group), report }))
     }
 
-    fn begin_snapshot(&mut self, server: usize, group: usize, index: Index, sessions: FrozenSessions) -> Checked {
+    fn begin_snapshot(
+        &mut self,
+        (server, group): (usize, usize),
+        index: Index,
+        sessions: FrozenSessions,
+        executor: &mut Executor,
+    ) -> Checked {
         // The application-managed state may be ahead of the log by entries that contain no commands.
         let Reached { index: applied, revision } = self.host(server, group).state.reached();
         // A server has independent revisions if a recovery from quorum loss excluded it, or if its bootstrap entry
@@ -251,6 +260,7 @@ impl World {
             ));
         }
 
+        let index = adoption::note_snapshot(self, (server, group), (index, revision), executor)?;
         let state = self.host(server, group).state.at(index);
         let mut source = Source::new(&state, sessions, self.profile.min_snapshot_bytes, &mut self.rng);
         if self.profile.has_files {
@@ -495,6 +505,10 @@ impl World {
     fn save_state(&mut self, server: usize, group: usize) {
         let this = &mut self.servers[server];
         let Some(process) = &this.process else { return };
+        if self.invariants[group].has_origin && process.hosts[group].state.applied <= FIRST_INDEX {
+            // A real application is not called before the first snapshot, so it has no revision to save.
+            return;
+        }
         this.saved[group] = process.hosts[group].state.clone();
         self.states[group].saved(server);
     }
@@ -539,6 +553,7 @@ impl World {
         if !with_host && index > host.held.index {
             // There are no commands between the application-managed state and the end of the snapshot.
             (host.state.applied, host.held.index) = (index, index);
+            host.state.revision = host.state.revision.max(meta.last_revision);
         }
         if with_host {
             if let (Some(calls), Some(snapshot)) = (&mut self.calls, name) {

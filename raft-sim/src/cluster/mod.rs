@@ -211,7 +211,10 @@ impl World {
             network: Network::new(profile.network.clone()),
             servers: (0..profile.servers).map(|place| Server::new(&profile, place)).collect(),
             invariants: (0..profile.groups)
-                .map(|_| Invariants::new(profile.servers, profile.initial, limits))
+                .map(|group| {
+                    Invariants::new(profile.servers, profile.initial, limits)
+                        .with_origin(group == 0 && profile.adopter.is_some())
+                })
                 .collect(),
             history: History::default(),
             operations: (0..profile.groups).map(|_| Operations::default()).collect(),

@@ -16,6 +16,7 @@ use crate::cluster::extensions::{Arguments, Notice, Rejection};
 use crate::faults::moments::{Moment, NOMINAL_RATE};
 use crate::run::trace::Kind;
 use crate::scenarios::administration;
+use crate::scenarios::adoption;
 
 impl Process {
     /// The reading of the process's clock at simulated time `now`.
@@ -149,6 +150,7 @@ impl World {
             StartMode::Bootstrap { members, settings: self.profile.group_settings.clone() }
         };
 
+        let (mode, state, applied) = adoption::adapt_start(self, (server, group), (mode, state, applied));
         self.note(server, Kind::StartGroup, [group as u64, mode_number, applied]);
         self.invariants[group].started(server, held.index);
         let process = self.servers[server].process.as_mut().expect("the process is running");

@@ -20,6 +20,7 @@ use crate::cluster::{Checked, Phase, World, group_id};
 use crate::exemptions::Exemption;
 use crate::random::Rng;
 use crate::run::trace::Kind;
+use crate::scenarios::adoption;
 use crate::scenarios::remedies::REMEDIES;
 
 const BLOCK_BYTES: usize = 4096;
@@ -183,7 +184,7 @@ impl Damage {
     /// Called before a server reads part of a file in order to use it. May corrupt that part if the file is a snapshot.
     fn damage_before_read(&mut self, world: &mut World, server: usize, file: &FileName, part: Range<usize>) {
         let is_due = world.profile.damaged_reads > 0 && !world.profile.has_names() && is_snapshot(&file.0);
-        if is_due && !part.is_empty() && self.rng.u8(..4) == 0 {
+        if is_due && !part.is_empty() && !adoption::is_in_progress(world) && self.rng.u8(..4) == 0 {
             world.profile.damaged_reads -= 1;
             let offset = self.rng.usize(part);
             inject_corruption(
@@ -198,6 +199,10 @@ impl Damage {
     /// Injects one instance of corruption. Because most runs must keep a quorum, corruption that may make a directory
     /// unusable is rare. Named servers lose their directories in `volumes.rs` instead.
     fn damage_disk(&mut self, world: &mut World, server: usize) {
+        if adoption::is_in_progress(world) {
+            return;
+        }
+
         let Some((corruption, bits)) = self.draw_corruption(world, server) else { return };
         let corruptions = &mut world.servers[server].corruptions;
         // If earlier corruption destroyed the header of the affected batch, scanning the file no longer finds that

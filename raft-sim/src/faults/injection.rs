@@ -12,6 +12,7 @@ use crate::cluster::{Checked, World};
 use crate::faults::{damage, full_disks};
 use crate::network::Masks;
 use crate::run::trace::Kind;
+use crate::scenarios::adoption;
 
 /// Injects a random fault and schedules the next one.
 pub(crate) fn inject_random(world: &mut World) -> Checked {
@@ -131,7 +132,7 @@ fn wipe(world: &mut World, server: usize) {
         *other != server && world.invariants.iter().all(|group| !group.is_bootstrapped() || group.takes_part(*other))
     };
     let left = (0..world.profile.servers).filter(takes_part).count();
-    if others_wiped + 1 > minority || left <= world.profile.servers / 2 {
+    if others_wiped + 1 > minority || left <= world.profile.servers / 2 || adoption::is_in_progress(world) {
         return;
     }
     world.lose_directory(server);

@@ -95,6 +95,7 @@ counters! {
     snapshots_taken = "snapshots taken",
     snapshots_restored_at_start = "snapshots restored at startup",
     snapshots_installed = "snapshots installed from a leader",
+    first_snapshots = "first snapshots of existing data begun",
     snapshots_resumed = "snapshot streams resumed",
     snapshots_resumed_after_restart = "snapshot streams resumed after a restart",
     snapshots_kept = "snapshots already complete when their next stream began",

@@ -125,6 +125,8 @@ features! {
     Backups = "backups", 33;
     /// Retained history and, together with a quorum loss, point-in-time recovery.
     History = "history", 50;
+    /// A group that starts from one member's existing data.
+    Adoption = "adoption", 15;
 }
 
 /// The features that cannot be combined. A seed that picks both keeps the one that comes first in [`Feature::ALL`].

@@ -62,6 +62,8 @@ pub(crate) struct Profile {
     pub(crate) host_latency: Duration,
     /// The application persists its state across kills, and reports what it has applied.
     pub(crate) durable_host: bool,
+    /// The server whose existing data the first group starts from, for as long as it has its directory.
+    pub(crate) adopter: Option<usize>,
     /// The application's snapshots include files.
     pub(crate) has_files: bool,
     /// The state machines have timers.
@@ -295,6 +297,10 @@ impl Profile {
             Feature::History => {
                 settings.history = Some(Duration::from_secs(1 << rng.u8(1..8)));
                 settings.history_bytes = settings.segment_bytes << rng.u8(..6);
+            }
+            Feature::Adoption => {
+                let full = Vec::from_iter((0..self.initial).filter(|server| self.witnesses >> server & 1 == 0));
+                self.adopter = Some(full[rng.usize(..full.len())]);
             }
         }
     }

@@ -5,6 +5,7 @@
 
 pub(crate) mod abandonment;
 pub(crate) mod administration;
+pub(crate) mod adoption;
 pub(crate) mod ailing_member;
 pub(crate) mod backups;
 pub(crate) mod digests;

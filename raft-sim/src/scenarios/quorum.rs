@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use raft_proto::endpoint::{Endpoint, GroupReport, Recovery, RecoveryRefusal, RecoveryRequest, inspect_in};
-use raft_proto::types::{ClusterId, Format, RecoveryOptions, ServerId};
+use raft_proto::types::{ClusterId, FIRST_SNAPSHOT, Format, RecoveryOptions, ServerId};
 
 use super::rewind::rewind;
 use crate::checkers::invariants::{at as server_at, is_quorum};
@@ -18,6 +18,7 @@ use crate::cluster::{Checked, Server, World, group_id, server_id};
 use crate::exemptions::Exemption;
 use crate::faults::full_disks;
 use crate::run::trace::Kind;
+use crate::scenarios::adoption;
 
 /// The group that loses its quorum.
 const GROUP: usize = 0;
@@ -125,7 +126,7 @@ fn repeat_undone_recovery(world: &mut World, server: usize) -> Checked {
 /// Picks the surviving servers. They do not form a quorum in any configuration known to any server, and at least
 /// one is a member according to its own log.
 fn draw_survivors(world: &mut World) -> Option<Vec<usize>> {
-    if !world.invariants[GROUP].is_bootstrapped() {
+    if !world.invariants[GROUP].is_bootstrapped() || adoption::is_in_progress(world) {
         return None;
     }
 
@@ -140,7 +141,8 @@ fn draw_survivors(world: &mut World) -> Option<Vec<usize>> {
         let durable = process.endpoint.observe(group_id(GROUP)).map_or(0, |observed| observed.durable);
         // A learner will do if its log is the longest. Only durable configurations count: the server is stopped
         // before it is recovered.
-        let is_member = last.member(server_id(server)).is_some() && *index <= durable;
+        let has_state = !world.invariants[GROUP].has_origin || durable >= FIRST_SNAPSHOT.index;
+        let is_member = last.member(server_id(server)).is_some() && *index <= durable && has_state;
         if world.invariants[GROUP].takes_part(server) && is_member && !process.endpoint.is_deleted(group_id(GROUP)) {
             eligible.push(server);
         }
@@ -211,6 +213,7 @@ fn recover_on(world: &mut World, group: usize, server: usize) -> Checked<Option<
         let recovery = match Recovery::open_in(&mut world.servers[server].disk, &request, Format::TRIAL, seed) {
             Ok(recovery) => recovery,
             Err(RecoveryRefusal::NotMember { .. } | RecoveryRefusal::OnlyVoter { .. }) => return Ok(None),
+            Err(RecoveryRefusal::NoFirstSnapshot(_)) if world.invariants[group].has_origin => return Ok(None),
             Err(RecoveryRefusal::Witness) if world.is_witness(server) => return Ok(None),
             Err(refusal) => return Err(broken(server, &refusal)),
         };

@@ -254,7 +254,8 @@ mod tests {
 
     #[test]
     fn the_operator_bootstraps_a_lost_group_again() {
-        let without = [Feature::Groups, Feature::Operators, Feature::Mistake].map(Reduction::Feature);
+        let without =
+            [Feature::Groups, Feature::Operators, Feature::Mistake, Feature::Adoption].map(Reduction::Feature);
         let reductions = [&without[..], &[Reduction::After(1_000)]].concat();
         let worlds = (0..).map(|seed| {
             crate::run::script::world_of(&Options { seed, reductions: reductions.clone(), ..Options::default() }, 0)

@@ -21,6 +21,7 @@ use crate::exemptions::Exemption;
 use crate::network::MAX_SERVERS;
 use crate::random::Rng;
 use crate::run::trace::Kind;
+use crate::scenarios::adoption;
 use crate::scenarios::misuse;
 use crate::scenarios::remedies::REMEDIES;
 
@@ -183,6 +184,10 @@ impl Volumes {
 
     /// Reassigns a place to another server and schedules that server's start. Returns the previous holder.
     fn reassign_place(&mut self, world: &mut World, place: usize) -> Option<usize> {
+        if adoption::is_in_progress(world) {
+            return None;
+        }
+
         let server = self.draw_holder(world, place)?;
         let old = std::mem::replace(&mut self.holders[place], server);
         world.note(server, Kind::TakesPlace, [old as u64 + 1]);

@@ -21,7 +21,7 @@ use super::history::History;
 use super::violation::{Checked, LEADER_COMPLETENESS, STATE_MACHINE_SAFETY, Violation};
 use raft_proto::endpoint::{Observed, ObservedEntry, Role};
 use raft_proto::types::{
-    Configuration, Entry, EntryKind, FIRST_INDEX, Index, Position, Revision, ServerId, SessionKey, Term,
+    Configuration, Entry, EntryKind, FIRST_INDEX, FIRST_SNAPSHOT, Index, Position, Revision, ServerId, SessionKey, Term,
 };
 
 /// The identity of the entry at some index.
@@ -91,6 +91,8 @@ pub struct Invariants {
     pub(crate) waits_for_harm: bool,
     /// The group was recovered, and the excluded servers can elect a witness, which has no member to hand its log to.
     pub(crate) old_group_elects: bool,
+    /// The group starts from existing data.
+    pub(crate) has_origin: bool,
 }
 
 impl Invariants {
@@ -105,7 +107,13 @@ impl Invariants {
             copies,
             waits_for_harm: false,
             old_group_elects: false,
+            has_origin: false,
         }
+    }
+
+    /// Sets whether the group starts from existing data.
+    pub(crate) fn with_origin(self, has_origin: bool) -> Self {
+        Self { has_origin, ..self }
     }
 
     /// Allows any server to be an initial member, as is the case with named servers.
@@ -322,7 +330,7 @@ impl Invariants {
             changed.elected = true;
         }
 
-        changed.bootstrapped = self.note_bootstrap_entry(server, view)?;
+        changed.bootstrapped = self.note_bootstrap_entry(server, view)? | self.note_first_snapshot(server, view)?;
         if before.is_none_or(|before| before.commit < view.commit) {
             let from = before.map_or(0, |before| before.commit);
             changed.committed = self.advance(server, from, view, configurations, history)?;
@@ -386,6 +394,18 @@ impl Invariants {
             return Ok(false);
         }
         self.record.commit(server, FIRST_INDEX, first, 0)
+    }
+
+    /// Records the first snapshot as a committed entry, so that any other entry at its index is a violation. Returns
+    /// whether this also committed the bootstrap entry.
+    fn note_first_snapshot(&mut self, server: usize, view: &Observed) -> Checked<bool> {
+        let is_due = self.has_origin && view.commit >= FIRST_SNAPSHOT.index && self.committed() <= FIRST_INDEX;
+        let Some(first) = self.copies[server].bootstrap_entry.filter(|_| is_due) else { return Ok(false) };
+
+        let is_new = self.record.commit(server, FIRST_INDEX, first, 0)?;
+        let entry = ObservedEntry { kind: EntryKind::NoOp, ..first.entry };
+        self.record.commit(server, FIRST_SNAPSHOT.index, EntryId { term: FIRST_SNAPSHOT.term, entry }, 0)?;
+        Ok(is_new)
     }
 
     fn advance(
@@ -577,10 +597,12 @@ impl Invariants {
 
     /// Whether a state belongs to this group. A server applies its bootstrap entry immediately, even if that entry
     /// never reaches a majority, so a snapshot at the bootstrap entry may contain a state that was never recorded.
+    /// If the group starts from existing data, only one server has the state at that point.
     fn is_comparable(&self, server: usize, index: Index, is_restored: bool) -> bool {
         let has_chosen =
             || self.record.committed(FIRST_INDEX).is_some_and(|it| self.copies[server].bootstrap_entry == Some(it));
-        !self.copies[server].is_of_old_group && (index != FIRST_INDEX || (has_chosen() && !is_restored))
+        !self.copies[server].is_of_old_group
+            && (index != FIRST_INDEX || (has_chosen() && !is_restored && !self.has_origin))
     }
 
     /// Checks the state `digest` of an application that has reached `index`, either by applying entries or by restoring

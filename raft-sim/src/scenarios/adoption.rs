@@ -1,0 +1,60 @@
+//! Starts the first group from existing data, which one initial member adopts.
+//!
+//! The existing data is part of the state's digest, so a member that misses it violates the usual checks. The adopter's
+//! application keeps the option at every restart, and reports existing data until it has saved a later state.
+//!
+//! Crashes, partitions, full disks and all other transient faults strike at any time. Faults that destroy data wait
+//! until the group has committed an entry, because the existing data has only one copy before then.
+
+use raft_proto::apply::Executor;
+use raft_proto::endpoint::StartMode;
+use raft_proto::types::{EXISTING_DATA, FIRST_INDEX, FIRST_SNAPSHOT, Index, Revision};
+
+use crate::cluster::host::State;
+use crate::cluster::{Checked, World};
+
+const GROUP: usize = 0;
+
+/// Whether the existing data may not have reached a majority yet.
+pub(crate) fn is_in_progress(world: &World) -> bool {
+    world.profile.adopter.is_some() && world.invariants[GROUP].committed() <= FIRST_SNAPSHOT.index
+}
+
+/// Adapts the start mode, initial state and applied revision if this application is the adopter.
+pub(crate) fn adapt_start(
+    world: &World,
+    (server, group): (usize, usize),
+    (mode, state, applied): (StartMode, State, Revision),
+) -> (StartMode, State, Revision) {
+    if (Some(server), group) != (world.profile.adopter, GROUP) {
+        return (mode, state, applied);
+    }
+
+    let mode = match mode {
+        StartMode::Bootstrap { members, settings } => StartMode::Adopt { members, settings },
+        other => other,
+    };
+    if applied == 0 { (mode, State::existing(), EXISTING_DATA) } else { (mode, state, applied) }
+}
+
+/// Returns the index at which a snapshot of the state at `index` ends. If it is the first snapshot, records its
+/// expected contents as the reference for all other members.
+pub(crate) fn note_snapshot(
+    world: &mut World,
+    (server, group): (usize, usize),
+    (index, revision): (Index, Revision),
+    executor: &mut Executor,
+) -> Checked<Index> {
+    let invariants = &mut world.invariants[group];
+    if !invariants.has_origin || index != FIRST_INDEX {
+        return Ok(index);
+    }
+
+    let (index, (decisions, replies)) = (FIRST_SNAPSHOT.index, executor.sessions().digests());
+    let mut expected = State::existing().at(index);
+    expected.revision = revision;
+    invariants.state(server, index, expected.digest(), false)?;
+    invariants.sessions(server, index, decisions, Some(replies).filter(|_| !world.profile.durable_host), false)?;
+    world.coverage.first_snapshots += 1;
+    Ok(index)
+}
