@@ -151,6 +151,8 @@ const START = Object.freeze({
   BOOTSTRAP: 1,
   RESTART: 2,
   JOIN: 3,
+  ADOPT: 4,
+  RESTORE: 5,
 });
 exports.START = START;
 

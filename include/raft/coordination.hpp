@@ -110,6 +110,17 @@ public:
         return open(given, raft_server_start_coordination, on.get(), &wanted);
     }
 
+    /// Like `bootstrap`, but the new group starts from a group in a backup file. See server::restore_group.
+    static returned<kv> restore(server &on, std::uint64_t id, const std::vector<member> &members,
+                                const std::string &backup_path, std::uint64_t backup_group,
+                                const setting_list &given = {}) {
+        const std::vector<raft_member> native = detail::native(members);
+        raft_group_options wanted = detail::restoring(id, backup_path, backup_group);
+        wanted.members = native.data();
+        wanted.member_count = native.size();
+        return open(given, raft_server_start_coordination, on.get(), &wanted);
+    }
+
     /// Resumes a group that exists in the data directory.
     static returned<kv> restart(server &on, std::uint64_t id, const setting_list &given = {}) {
         const raft_group_options wanted = detail::restarting(id);

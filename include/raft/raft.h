@@ -913,6 +913,32 @@ enum {
      * contains the group, that group is resumed.
      */
     RAFT_START_JOIN = 3,
+    /**
+     * Like RAFT_START_BOOTSTRAP, but the state machine's current state becomes the group's first snapshot, which the
+     * other members receive. Requires the snapshot callbacks, and RAFT_EXISTING_DATA as `applied_revision`.
+     *
+     * Exactly one initial member adopts. The others use RAFT_START_BOOTSTRAP with the same members and settings, and
+     * must be empty. If the directory already contains the group, that group is resumed. See
+     * docs/developing/existing-data.md.
+     */
+    RAFT_START_ADOPT = 4,
+    /**
+     * Like RAFT_START_BOOTSTRAP, but the group `backup_group` in the file `backup_path` becomes the new group's first
+     * snapshot. The call reads and verifies the whole file first. If the directory already contains the restored group,
+     * that group is resumed, and the file is not needed.
+     *
+     * Exactly one initial member restores. The others use RAFT_START_BOOTSTRAP with the same members and settings. All
+     * state machines must be empty. See docs/operating/backups.md.
+     */
+    RAFT_START_RESTORE = 5,
+};
+
+enum {
+    /**
+     * The `applied_revision` of a state that is not empty but has no revision, because it predates the group.
+     * RAFT_START_ADOPT requires it. Every other way of entering a group then fails instead of overwriting the data.
+     */
+    RAFT_EXISTING_DATA = 1,
 };
 
 /** Options for starting a group. Initialize the struct with RAFT_GROUP_OPTIONS_INIT. */
@@ -926,8 +952,8 @@ typedef struct raft_group_options {
     /** Reserved; always 0. */
     uint32_t reserved0;
     /**
-     * For RAFT_START_BOOTSTRAP, all initial members, including this server. NULL in other modes, or if the server has
-     * the `initial_members` setting.
+     * For a new group, all initial members, including this server. NULL for RAFT_START_RESTART and RAFT_START_JOIN, or
+     * if the server has the `initial_members` setting.
      */
     const raft_member *members;
     /** The number of members. */
@@ -936,10 +962,10 @@ typedef struct raft_group_options {
     size_t member_stride;
     /**
      * If the state machine persists its own state, the revision of the last command in that state; otherwise 0. The
-     * group fails to start if the log ends before that command.
+     * group fails to start if the log ends before that command. See also RAFT_EXISTING_DATA.
      */
     uint64_t applied_revision;
-    /** For RAFT_START_BOOTSTRAP, the group settings to override (see raft_group_setting); otherwise NULL. */
+    /** For a new group, the group settings to override (see raft_group_setting); otherwise NULL. */
     const raft_setting *settings;
     /** The number of settings. */
     size_t setting_count;
@@ -950,6 +976,10 @@ typedef struct raft_group_options {
     const char *const *contacts;
     /** The number of addresses. */
     size_t contact_count;
+    /** For RAFT_START_RESTORE, the path of the backup file; otherwise NULL. */
+    const char *backup_path;
+    /** For RAFT_START_RESTORE, the ID that the group has in the backup; otherwise 0. */
+    uint64_t backup_group;
 } raft_group_options;
 
 /**

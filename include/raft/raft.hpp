@@ -447,12 +447,24 @@ public:
     /// arguments on every start. If the server has the `name` and `initial_members` settings, leave `members` empty.
     returned<group> bootstrap_group(std::uint64_t id, const std::vector<member> &members,
                                     std::unique_ptr<state_machine> machine, const raft::setting_list &settings = {}) {
-        const std::vector<raft_member> native = detail::native(members);
-        const detail::native_settings shared(settings);
-        raft_group_options wanted = detail::bootstrapping(id, native);
-        wanted.settings = shared.all.data();
-        wanted.setting_count = shared.all.size();
-        return start(wanted, std::move(machine));
+        return start_new(detail::starting(id, RAFT_START_BOOTSTRAP), members, std::move(machine), settings);
+    }
+
+    /// Like bootstrap_group, but the current state of `machine` becomes the group's first snapshot. Its
+    /// `applied_revision` must be RAFT_EXISTING_DATA. Exactly one initial member adopts. The others call
+    /// bootstrap_group with the same members and settings, and must be empty.
+    returned<group> adopt_group(std::uint64_t id, const std::vector<member> &members,
+                                std::unique_ptr<state_machine> machine, const raft::setting_list &settings = {}) {
+        return start_new(detail::starting(id, RAFT_START_ADOPT), members, std::move(machine), settings);
+    }
+
+    /// Like bootstrap_group, but the group `backup_group` in the file `backup_path` becomes the new group's first
+    /// snapshot. Exactly one initial member restores. The others call bootstrap_group with the same members and
+    /// settings. All state machines must be empty.
+    returned<group> restore_group(std::uint64_t id, const std::vector<member> &members, const std::string &backup_path,
+                                  std::uint64_t backup_group, std::unique_ptr<state_machine> machine,
+                                  const raft::setting_list &settings = {}) {
+        return start_new(detail::restoring(id, backup_path, backup_group), members, std::move(machine), settings);
     }
 
     /// Resumes a group that exists in the data directory.
@@ -506,6 +518,17 @@ public:
 private:
     friend class kv;
     raft_server *get() const { return opened_ ? opened_->handle : nullptr; }
+
+    returned<group> start_new(raft_group_options wanted, const std::vector<member> &members,
+                              std::unique_ptr<state_machine> machine, const raft::setting_list &settings) {
+        const std::vector<raft_member> native = detail::native(members);
+        const detail::native_settings shared(settings);
+        wanted.members = native.data();
+        wanted.member_count = native.size();
+        wanted.settings = shared.all.data();
+        wanted.setting_count = shared.all.size();
+        return start(wanted, std::move(machine));
+    }
 
     returned<group> start(raft_group_options wanted, std::unique_ptr<state_machine> machine) {
         const bool has_machine = machine != nullptr;

@@ -256,7 +256,7 @@ public:
     virtual void event(const raft::event &) {}
 
     /// If the state machine persists its own state, returns the revision of the last command in that state. Called at
-    /// startup.
+    /// startup. Return RAFT_EXISTING_DATA if the state is not empty but predates the group (see server::adopt_group).
     virtual std::uint64_t applied_revision() const { return 0; }
 
     /// Applies a batch of commands. The default implementation calls `apply` for each one. Override it to do work once

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, Optional, Union
 
 from .errors import ConfigError
-from .types import GroupSettings, Member
+from .types import BackupSource, GroupSettings, Member
 
 __all__ = ["Config", "Settings"]
 
@@ -53,6 +53,8 @@ class Config:
         settings: Engine settings by name.
         group_settings: The settings for a new group. Must be identical on all members.
         group: The group's ID within the cluster.
+        adopt: Start a new group from the current state of this server's state machine. See `Server.start_group`.
+        restore: Start a new group from a group in a backup file. See `Server.start_group`.
     """
 
     cluster: str
@@ -64,6 +66,8 @@ class Config:
     settings: Settings = field(default_factory=dict, repr=False)  # May contain the secret.
     group_settings: Optional[GroupSettings] = None
     group: int = 1
+    adopt: bool = False
+    restore: Optional[BackupSource] = None
 
     def __post_init__(self) -> None:
         if type(self.id) is not int:

@@ -270,5 +270,8 @@ class StateMachine:
 
         Override this method if your application persists the state itself. It must then store the revision together
         with the state. The group fails to start if the state is ahead of the log.
+
+        Return `EXISTING_DATA` if the state is not empty but has no revision, because it predates the group. Adopting
+        the state requires this, and every other way of entering a group then fails instead of overwriting the data.
         """
         return 0

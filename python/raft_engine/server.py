@@ -25,7 +25,7 @@ from .config import Config, Settings
 from .errors import ClosedError, ConfigError, InCallbackError, StoppedError
 from .group import Group
 from .machine import StateMachine
-from .types import GroupSettings, Member, ServerStatus
+from .types import BackupSource, GroupSettings, Member, ServerStatus
 
 __all__ = ["Node", "Opening", "Server", "generate_secret"]
 
@@ -109,6 +109,8 @@ class Server(ProcessLocal):
         *,
         group_settings: Optional[GroupSettings] = None,
         join: Optional[Iterable[str]] = None,
+        adopt: bool = False,
+        restore: Optional[BackupSource] = None,
     ) -> Group:
         """Start a group on this server by bootstrapping it, joining it, or resuming it after a restart.
 
@@ -126,6 +128,10 @@ class Server(ProcessLocal):
             join: The `host:port` addresses of one or more members of an existing group to join. Replaces `members`, and
                 may include this server's own address. The server waits until the leader adds it with
                 `Group.change_members`.
+            adopt: Make the current state of `state_machine` the first snapshot of a new group. Its `applied_revision`
+                must be `EXISTING_DATA`. Exactly one initial member adopts, and the others must be empty.
+            restore: Make a group in a backup file the first snapshot of a new group. The call first verifies the whole
+                file. Exactly one initial member restores, and all of them must be empty.
 
         Raises:
             StartError: The group failed to start.
@@ -138,10 +144,12 @@ class Server(ProcessLocal):
         kind = type(state_machine)
         if kind.apply is StateMachine.apply and kind.apply_command is StateMachine.apply_command:
             raise TypeError(f"{kind.__qualname__} must override `apply` or `apply_command`")
+        if (adopt or restore is not None) and kind.restore is StateMachine.restore:
+            raise TypeError(f"{kind.__qualname__} must override `snapshot` and `restore` to start from existing data")
 
         applied = state_machine.applied_revision()
         initial = None if members is None else list(members)
-        start = start_row(initial, group_settings, join)
+        start = start_row(initial, group_settings, join, adopt, restore)
         bridge = Bridge(state_machine, initial or (), is_joining=join is not None)
 
         native = self._native.start_group(group, bridge, (applied, bridge.deadline(), bridge.versions()), start)
@@ -348,7 +356,13 @@ class Node(Group):
         try:
             self._before_start(server)
             started = server.start_group(
-                state_machine, members, config.group, group_settings=config.group_settings, join=config.join
+                state_machine,
+                members,
+                config.group,
+                group_settings=config.group_settings,
+                join=config.join,
+                adopt=config.adopt,
+                restore=config.restore,
             )
         except BaseException:
             server.close()

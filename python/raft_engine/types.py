@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+import os
 from dataclasses import dataclass
 from typing import NamedTuple, Optional, Union
 
@@ -19,12 +20,14 @@ from ._described import (
 from .errors import RequestError
 
 __all__ = [
+    "EXISTING_DATA",
     "LEASE",
     "LINEARIZABLE",
     "STALE",
     "AddMember",
     "Applied",
     "AtLeast",
+    "BackupSource",
     "Change",
     "CheckResult",
     "Completion",
@@ -80,6 +83,22 @@ class Member:
     role: MemberRole = MemberRole.VOTER
     priority: int = 1
     is_witness: bool = False
+
+
+EXISTING_DATA = 1
+"""The `StateMachine.applied_revision` of a state that is not empty but has no revision, because it predates the group."""
+
+
+class BackupSource(NamedTuple):
+    """A group in a backup file, from which a new group starts. See `Server.start_group`.
+
+    Attributes:
+        path: The backup file.
+        group: The ID that the group has in the backup.
+    """
+
+    path: Union[str, os.PathLike[str]]
+    group: int
 
 
 @dataclass(frozen=True)

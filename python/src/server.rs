@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
-use raft_engine::{ApplyBudget, Config, Dispatch, DispatchError, GroupId, Log, MemberSpec, ServerId, StartMode};
+use raft_engine::{
+    ApplyBudget, BackupSource, Config, Dispatch, DispatchError, GroupId, Log, MemberSpec, ServerId, StartMode,
+};
 
 use crate::change::{MemberRow, SettingsRow, priority_from, settings};
 use crate::coordination::{self, Kv};
@@ -17,8 +19,9 @@ use crate::machine::{PythonMachine, StateRow};
 use crate::process::Process;
 use crate::{error, status};
 
-/// A group's start options: the initial members, the group settings and the addresses to join.
-type StartRow = (Option<Vec<MemberRow>>, SettingsRow, Option<Vec<String>>);
+/// A group's start options: the initial members, the group settings, the addresses to join, whether to adopt the state,
+/// and the path and group of a backup to restore.
+type StartRow = (Option<Vec<MemberRow>>, SettingsRow, Option<Vec<String>>, bool, Option<(String, u64)>);
 
 /// The engine's server. Dropping it closes it.
 #[pyclass(frozen, module = "raft_engine._native")]
@@ -124,7 +127,7 @@ impl Server {
     }
 }
 
-fn start_mode((members, group_settings, contacts): StartRow) -> PyResult<StartMode> {
+fn start_mode((members, group_settings, contacts, adopts, backup): StartRow) -> PyResult<StartMode> {
     Ok(match (members, contacts) {
         (_, Some(contacts)) => StartMode::Join { contacts },
         (None, None) => StartMode::Restart,
@@ -133,9 +136,12 @@ fn start_mode((members, group_settings, contacts): StartRow) -> PyResult<StartMo
                 let priority = priority_from(priority)?;
                 Ok(MemberSpec::new(ServerId(id), address).with_priority(priority).with_metadata(metadata))
             };
-            StartMode::Bootstrap {
-                members: members.into_iter().map(member).collect::<PyResult<_>>()?,
-                settings: settings(group_settings)?,
+            let members = members.into_iter().map(member).collect::<PyResult<_>>()?;
+            let settings = settings(group_settings)?;
+            match backup.map(|(path, group)| BackupSource::new(path, GroupId(group))) {
+                Some(backup) => StartMode::Restore { members, settings, backup },
+                None if adopts => StartMode::Adopt { members, settings },
+                None => StartMode::Bootstrap { members, settings },
             }
         }
     })

@@ -3,7 +3,9 @@
 use std::ffi::c_char;
 use std::ptr;
 
-use raft_engine::{Group, GroupId, GroupSettings, InitialState, MemberSpec, ServerId, StartError, StartMode};
+use raft_engine::{
+    BackupSource, Group, GroupId, GroupSettings, InitialState, MemberSpec, ServerId, StartError, StartMode,
+};
 
 use crate::config::{raft_setting, read_settings};
 use crate::edge::call::{
@@ -44,6 +46,25 @@ pub const RAFT_START_RESTART: u32 = 2;
 /// raft_group_change_members on the leader. Its ID must never have been used in the group. If the directory already
 /// contains the group, that group is resumed.
 pub const RAFT_START_JOIN: u32 = 3;
+/// Like RAFT_START_BOOTSTRAP, but the state machine's current state becomes the group's first snapshot, which the other
+/// members receive. Requires the snapshot callbacks, and RAFT_EXISTING_DATA as `applied_revision`.
+///
+/// Exactly one initial member adopts. The others use RAFT_START_BOOTSTRAP with the same members and settings, and must
+/// be empty. If the directory already contains the group, that group is resumed. See
+/// docs/developing/existing-data.md.
+pub const RAFT_START_ADOPT: u32 = 4;
+/// Like RAFT_START_BOOTSTRAP, but the group `backup_group` in the file `backup_path` becomes the new group's first
+/// snapshot. The call reads and verifies the whole file first. If the directory already contains the restored group,
+/// that group is resumed, and the file is not needed.
+///
+/// Exactly one initial member restores. The others use RAFT_START_BOOTSTRAP with the same members and settings. All
+/// state machines must be empty. See docs/operating/backups.md.
+pub const RAFT_START_RESTORE: u32 = 5;
+
+/// The `applied_revision` of a state that is not empty but has no revision, because it predates the group.
+/// RAFT_START_ADOPT requires it. Every other way of entering a group then fails instead of overwriting the data.
+pub const RAFT_EXISTING_DATA: u64 = 1;
+const _: () = assert!(RAFT_EXISTING_DATA == raft_engine::EXISTING_DATA);
 
 /// Options for starting a group. Initialize the struct with RAFT_GROUP_OPTIONS_INIT.
 #[repr(C)]
@@ -57,17 +78,17 @@ pub struct raft_group_options {
     pub mode: u32,
     /// Reserved; always 0.
     pub reserved0: u32,
-    /// For RAFT_START_BOOTSTRAP, all initial members, including this server. NULL in other modes, or if the server has
-    /// the `initial_members` setting.
+    /// For a new group, all initial members, including this server. NULL for RAFT_START_RESTART and RAFT_START_JOIN, or
+    /// if the server has the `initial_members` setting.
     pub members: *const raft_member,
     /// The number of members.
     pub member_count: usize,
     /// sizeof(raft_member).
     pub member_stride: usize,
     /// If the state machine persists its own state, the revision of the last command in that state; otherwise 0. The
-    /// group fails to start if the log ends before that command.
+    /// group fails to start if the log ends before that command. See also RAFT_EXISTING_DATA.
     pub applied_revision: u64,
-    /// For RAFT_START_BOOTSTRAP, the group settings to override (see raft_group_setting); otherwise NULL.
+    /// For a new group, the group settings to override (see raft_group_setting); otherwise NULL.
     pub settings: *const raft_setting,
     /// The number of settings.
     pub setting_count: usize,
@@ -76,12 +97,16 @@ pub struct raft_group_options {
     pub contacts: *const *const c_char,
     /// The number of addresses.
     pub contact_count: usize,
+    /// For RAFT_START_RESTORE, the path of the backup file; otherwise NULL.
+    pub backup_path: *const c_char,
+    /// For RAFT_START_RESTORE, the ID that the group has in the backup; otherwise 0.
+    pub backup_group: u64,
 }
 
 // SAFETY: only integers and pointers, starting with the size, with no padding.
 unsafe impl Growing for raft_group_options {
     const NAME: &str = "raft_group_options";
-    const FIRST_BYTES: usize = 88;
+    const FIRST_BYTES: usize = 104;
 }
 
 /// Starts a group on a server.
@@ -183,6 +208,10 @@ pub(crate) unsafe fn run(
     // SAFETY: the caller guarantees that the members are valid.
     let mode = unsafe { mode(start) }?;
     let functions = if let Machine::Called(machine) = &machine { Some(machine.functions()) } else { None };
+    let needs_snapshots = matches!(start.mode, RAFT_START_ADOPT | RAFT_START_RESTORE);
+    if needs_snapshots && functions.is_some_and(|functions| functions.restore.is_none()) {
+        return Err(argument("starting a group from existing data requires the snapshot callbacks"));
+    }
     let has_completed = functions.is_none_or(|functions| functions.completed.is_some());
     let has_query = functions.is_none_or(|functions| functions.query.is_some());
 
@@ -222,8 +251,13 @@ pub(crate) unsafe fn mode(start: &raft_group_options) -> Result<StartMode, Failu
         RAFT_START_RESTART | RAFT_START_JOIN if start.member_count != 0 || start.setting_count != 0 => {
             Err(argument("members and settings require RAFT_START_BOOTSTRAP; an existing group already has them"))
         }
-        RAFT_START_RESTART | RAFT_START_BOOTSTRAP if start.contact_count != 0 => {
+        RAFT_START_RESTART | RAFT_START_BOOTSTRAP | RAFT_START_ADOPT | RAFT_START_RESTORE
+            if start.contact_count != 0 =>
+        {
             Err(argument("contacts require RAFT_START_JOIN"))
+        }
+        mode if mode != RAFT_START_RESTORE && (!start.backup_path.is_null() || start.backup_group != 0) => {
+            Err(argument("`backup_path` and `backup_group` require RAFT_START_RESTORE"))
         }
         RAFT_START_RESTART => Ok(StartMode::Restart),
         RAFT_START_JOIN if start.contact_count <= MAX_MEMBERS => {
@@ -234,7 +268,11 @@ pub(crate) unsafe fn mode(start: &raft_group_options) -> Result<StartMode, Failu
             Ok(StartMode::Join { contacts: contacts.collect::<Result<_, _>>()? })
         }
         RAFT_START_JOIN => Err(argument(format!("too many contacts; the maximum is {MAX_MEMBERS}"))),
-        RAFT_START_BOOTSTRAP if start.member_count <= MAX_MEMBERS => {
+        RAFT_START_BOOTSTRAP | RAFT_START_ADOPT | RAFT_START_RESTORE => {
+            if start.member_count > MAX_MEMBERS {
+                return Err(argument(format!("too many initial members; the maximum is {MAX_MEMBERS}")));
+            }
+
             // SAFETY: guaranteed by the caller.
             let members = unsafe { elements(start.members, start.member_count, start.member_stride, "members") }?;
             // SAFETY: as above.
@@ -242,9 +280,18 @@ pub(crate) unsafe fn mode(start: &raft_group_options) -> Result<StartMode, Failu
             let members = members.collect::<Result<_, _>>()?;
             // SAFETY: as above.
             let settings = unsafe { read_settings(start.settings, start.setting_count, GroupSettings::set) }?;
-            Ok(StartMode::Bootstrap { members, settings })
+
+            Ok(match start.mode {
+                RAFT_START_ADOPT => StartMode::Adopt { members, settings },
+                RAFT_START_RESTORE => {
+                    // SAFETY: as above.
+                    let path = unsafe { text(start.backup_path, "backup_path") }?;
+                    let backup = BackupSource::new(path, GroupId(start.backup_group));
+                    StartMode::Restore { members, settings, backup }
+                }
+                _ => StartMode::Bootstrap { members, settings },
+            })
         }
-        RAFT_START_BOOTSTRAP => Err(argument(format!("too many initial members; the maximum is {MAX_MEMBERS}"))),
         other => Err(argument(format!("`mode` is {other}: expected RAFT_START_..."))),
     }
 }

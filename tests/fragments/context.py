@@ -62,6 +62,9 @@ self: Shop
 shop: Shop
 jobs: Shop
 node: raft_engine.Node
+server: raft_engine.Server
+members: list[raft_engine.Member]
+Tenant: type[raft_engine.StateMachine]
 client: Kv
 JsonResponse: Any
 FastAPI: Any

@@ -160,12 +160,23 @@ inline std::string joined(const std::vector<std::string> &addresses) {
 
 // These functions build the options for starting a group. The options point into the vectors passed in.
 
-inline raft_group_options restarting(std::uint64_t id) {
+inline raft_group_options starting(std::uint64_t id, std::uint32_t mode) {
     raft_group_options start{};
     start.size = sizeof start;
     start.member_stride = sizeof(raft_member);
     start.group = id;
-    start.mode = RAFT_START_RESTART;
+    start.mode = mode;
+    return start;
+}
+
+inline raft_group_options restarting(std::uint64_t id) {
+    return starting(id, RAFT_START_RESTART);
+}
+
+inline raft_group_options restoring(std::uint64_t id, const std::string &backup_path, std::uint64_t backup_group) {
+    raft_group_options start = starting(id, RAFT_START_RESTORE);
+    start.backup_path = backup_path.c_str();
+    start.backup_group = backup_group;
     return start;
 }
 

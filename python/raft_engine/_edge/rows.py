@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterable
 from typing import Any, Optional
 
@@ -9,6 +10,7 @@ from ..errors import ConfigError
 from ..types import (
     AddMember,
     AtLeast,
+    BackupSource,
     Change,
     CheckResult,
     Consistency,
@@ -115,18 +117,25 @@ def initial_member_row(member: Member) -> tuple[int, str, bytes, int]:
 
 
 def start_row(
-    members: Optional[Iterable[Member]], settings: Optional[GroupSettings], join: Optional[Iterable[str]]
+    members: Optional[Iterable[Member]],
+    settings: Optional[GroupSettings],
+    join: Optional[Iterable[str]],
+    adopt: bool,
+    restore: Optional[BackupSource],
 ) -> tuple[Any, ...]:
-    """Return a group's start options: the initial members, the group settings and the addresses to join."""
+    """Return a group's start options: its initial members and settings, the addresses to join, and its source."""
+    if sum([join is not None, bool(adopt), restore is not None]) > 1:
+        raise ConfigError("specify at most one of `join`, `adopt` and `restore`")
     if members is not None and join is not None:
         raise ConfigError("`members` bootstraps a new group and `join` joins an existing one: specify only one")
     if settings is not None and join is not None:
         raise ConfigError("`group_settings` applies only to a new group: use `SetSettings` to change an existing one")
-    if settings is not None and members is None:
+    if members is None and (settings is not None or adopt or restore is not None):
         # A server with `initial_members` bootstraps its group without a list of members.
         members = ()
     rows = None if members is None else [initial_member_row(member) for member in members]
-    return rows, settings_row(settings or GroupSettings()), None if join is None else list(join)
+    backup = None if restore is None else (os.fsdecode(restore.path), restore.group)
+    return rows, settings_row(settings or GroupSettings()), None if join is None else list(join), bool(adopt), backup
 
 
 def change_row(change: MemberChange) -> tuple[Any, ...]:

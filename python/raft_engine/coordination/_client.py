@@ -63,7 +63,7 @@ class Kv(ProcessLocal):
             raise ConfigError(f"no listen address: set `listen`, or add server {config.id} to `members`")
 
         members: Any = config.members  # `Config` has converted this to a tuple of `Member`.
-        start = start_row(members, config.group_settings, config.join)
+        start = start_row(members, config.group_settings, config.join, config.adopt, config.restore)
         pairs = _setting_pairs(config.settings)
         own = [pair for pair in pairs if pair[0] in ("state_bytes", "max_ttl_ms")]
         engine = [pair for pair in pairs if pair not in own]

@@ -34,7 +34,7 @@ const HEADERS: [Header; 8] = [
                 "command query apply_results reply snapshot_reader state_machine apply_results_set \
                  apply_results_reject reply_set snapshot_reader_read_to_end snapshot_reader_version fail",
             ),
-            ("Starting a group", "group member setting START group_options server_start_group"),
+            ("Starting a group", "group member setting START EXISTING group_options server_start_group"),
             (
                 "Proposing and reading",
                 "result group_propose READ group_query group_read_barrier result_data result_length result_revision \

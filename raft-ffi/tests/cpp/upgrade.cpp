@@ -1,4 +1,4 @@
-// Tests backups and upgrading a group one version at a time on a single server.
+// Tests backups, starting from existing data, and upgrading a group one version at a time on a single server.
 #include "support.hpp"
 
 /// Responds to each command with a history of the versions passed to its callbacks.
@@ -30,6 +30,12 @@ private:
     }
 };
 
+/// Has data that predates its group.
+class existing : public versioned {
+    using versioned::versioned;
+    std::uint64_t applied_revision() const override { return RAFT_EXISTING_DATA; }
+};
+
 int main() {
     std::promise<void> reached;
     raft::server server = raft::server::open(options_of(1));
@@ -40,6 +46,12 @@ int main() {
 
     group.backup("backup");
     CHECK(thrown_by([&] { group.backup("backup"); }).code() == raft::errc::io);
+
+    CHECK(server.restore_group(2, members(1), "backup", 1, std::make_unique<versioned>(0, 1)).propose("").data ==
+          "restore 1;apply 1;");
+    CHECK(thrown_by([&] { return server.bootstrap_group(3, members(1), std::make_unique<existing>(0, 1)); }).code() ==
+          raft::errc::group_start);
+    CHECK(server.adopt_group(3, members(1), std::make_unique<existing>(0, 1)).propose("").data == "apply 1;");
 
     group.stop();
     CHECK(thrown_by([&] { return server.restart_group(1, std::make_unique<versioned>(2, 3)); }).code() ==

@@ -63,7 +63,7 @@ AT(raft_member, lag_ms, 56);
 AT(raft_member, is_alive, 64);
 AT(raft_member, is_witness, 68);
 
-SIZE(raft_group_options, 88);
+SIZE(raft_group_options, 104);
 AT(raft_group_options, size, 0);
 AT(raft_group_options, group, 8);
 AT(raft_group_options, mode, 16);
@@ -76,6 +76,8 @@ AT(raft_group_options, settings, 56);
 AT(raft_group_options, setting_count, 64);
 AT(raft_group_options, contacts, 72);
 AT(raft_group_options, contact_count, 80);
+AT(raft_group_options, backup_path, 88);
+AT(raft_group_options, backup_group, 96);
 
 SIZE(raft_item, 56);
 AT(raft_item, key, 0);

@@ -11,6 +11,8 @@ final class Constants {
     static final int START_BOOTSTRAP = 1;
     static final int START_RESTART = 2;
     static final int START_JOIN = 3;
+    static final int START_ADOPT = 4;
+    static final int START_RESTORE = 5;
     static final int CHANGE_ADD = 1;
     static final int CHANGE_REMOVE = 2;
     static final int CHANGE_SET_ROLE = 3;
