@@ -28,6 +28,12 @@ type Config struct {
 	// Join lists member addresses of a running group to join instead of bootstrapping a new group. The server waits
 	// until it is added with [Group.ChangeMembers] on the leader.
 	Join []string
+	// Adopt makes the current state of this server's state machine the first snapshot of a new group. The state machine
+	// must be [Persistent] and report [ExistingData]. Exactly one initial member adopts, and the others must be empty.
+	Adopt bool
+	// Restore makes a group in a backup file the first snapshot of a new group. Exactly one initial member restores, and
+	// all of them must be empty.
+	Restore *BackupSource
 	// Settings holds named settings, such as "election_timeout_ms" or "secret_file" (a path relative to the working
 	// directory). See docs/reference/settings.md for the full list.
 	//
@@ -38,6 +44,14 @@ type Config struct {
 	Group uint64
 	// Logger receives the server's events. If it is nil, warnings and errors go to [slog.Default].
 	Logger *slog.Logger
+}
+
+// BackupSource identifies a group in a backup file.
+type BackupSource struct {
+	// Path is the backup file.
+	Path string
+	// Group is the ID that the group has in the backup.
+	Group uint64
 }
 
 // String describes the server. It omits the settings because they may contain the cluster secret.
@@ -140,6 +154,15 @@ func (c *Config) start(frees *[]unsafe.Pointer) *C.raft_group_options {
 		start.mode, start.members, start.member_count = C.RAFT_START_BOOTSTRAP, unsafe.SliceData(members), C.size_t(len(members))
 		start.member_stride = C.sizeof_raft_member
 		start.settings, start.setting_count = cSettings(frees, c.Settings, isGroupSetting)
+	}
+
+	// The library rejects these options if they are combined with each other or with Join.
+	if c.Restore != nil {
+		start.mode = C.RAFT_START_RESTORE
+		start.backup_path, start.backup_group = cString(frees, c.Restore.Path), C.uint64_t(c.Restore.Group)
+	}
+	if c.Adopt {
+		start.mode = C.RAFT_START_ADOPT
 	}
 	return start
 }

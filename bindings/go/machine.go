@@ -139,6 +139,11 @@ func (c Command) Wake(key string) {
 	}
 }
 
+// ExistingData is the applied revision of a [Persistent] state that is not empty but has no revision, because it
+// predates the group. Adopting the state requires it. Every other way of entering a group then fails instead of
+// overwriting the data.
+const ExistingData uint64 = 1
+
 // Persistent is a [StateMachine] that stores its own state on disk, for example in a database. It must store each
 // command's revision in the same transaction as the command's effects. Snapshots are still required so that lagging
 // servers can catch up.

@@ -88,3 +88,27 @@ func TestPersistentStateReceivesOnlyLaterCommands(t *testing.T) {
 		t.Fatal(trace)
 	}
 }
+
+func TestStartsFromExistingDataOrFromABackup(t *testing.T) {
+	ctx, settings := testContext(t), config(t.TempDir(), 1, addresses(t, 1))
+	existing := &persistent{versioned{version: 1, trace: "old;"}, raft.ExistingData}
+	if _, err := raft.Open(settings, existing); err == nil {
+		t.Fatal("Open must fail because the existing data is not adopted")
+	}
+
+	settings.Adopt = true
+	node, backup := open(t, settings, existing), t.TempDir()+"/backup"
+	if trace := string(must(node.Propose(ctx, nil)).Result); trace != "old;apply 1;" {
+		t.Fatal(trace)
+	}
+	if err := node.Backup(ctx, backup); err != nil {
+		t.Fatal(err)
+	}
+
+	settings = config(t.TempDir(), 1, addresses(t, 1))
+	settings.Restore = &raft.BackupSource{Path: backup, Group: 1}
+	node = open(t, settings, &versioned{version: 1})
+	if trace := string(must(node.Propose(ctx, nil)).Result); trace != "restore 1;apply 1;" {
+		t.Fatal(trace)
+	}
+}

@@ -170,6 +170,16 @@ export interface Config {
   /** Member addresses of a running group to join instead of bootstrapping. The leader must add this server. */
   join?: string[];
   /**
+   * Makes the current state of this server's state machine the first snapshot of a new group. Its `appliedRevision` must
+   * be `EXISTING_DATA`. Exactly one initial member adopts, and the others must be empty.
+   */
+  adopt?: boolean;
+  /**
+   * Makes a group in a backup file the first snapshot of a new group. `group` is its ID in the backup. Exactly one
+   * initial member restores, and all of them must be empty.
+   */
+  restore?: { path: string; group: number };
+  /**
    * Named settings, such as `election_timeout_ms` or `secret_file`.
    *
    * `lease_ms`, `session_expiry_ms`, `max_sessions` and `session_reply_bytes` are group settings. They take effect at
@@ -377,3 +387,9 @@ export function generateSecret(): string;
 
 /** The version of the C library. */
 export const version: string;
+
+/**
+ * The `appliedRevision` of a state that is not empty but has no revision, because it predates the group. `adopt`
+ * requires it. Every other way of entering a group then fails instead of overwriting the data.
+ */
+export const EXISTING_DATA: 1;

@@ -461,6 +461,7 @@ function changeRow({ add, remove, set, address, metadata, learner, priority }) {
 
 const generateSecret = () => call('secret');
 const version = native.version();
+const EXISTING_DATA = 1;
 
 // Keep this a literal list of names, or `import { Node } from 'raft-engine'` will not find them.
-module.exports = { Client, Kv, Node, RaftError, Rejected, Session, generateSecret, version };
+module.exports = { Client, EXISTING_DATA, Kv, Node, RaftError, Rejected, Session, generateSecret, version };

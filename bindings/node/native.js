@@ -108,11 +108,21 @@ async function openServer(config, include = () => true) {
   }
 }
 
+function startMode(config) {
+  if ([config.join, config.adopt, config.restore].filter(Boolean).length > 1)
+    throw new TypeError('specify at most one of `join`, `adopt` and `restore`');
+  if (config.join) return START.JOIN;
+  if (config.adopt) return START.ADOPT;
+  if (config.restore) return START.RESTORE;
+
+  const bootstraps = Object.keys(config.members ?? {}).length > 0 || config.settings?.initial_members !== undefined;
+  return bootstraps ? START.BOOTSTRAP : START.RESTART;
+}
+
 /** Starts the group and returns its handle, or a `Kv` handle if `coordination` settings are passed. */
 function startGroup(server, config, coordination = undefined, deadline = undefined, versions = [0, 0], applied = 0) {
   const members = Object.entries(config.members ?? {});
-  const bootstraps = members.length > 0 || config.settings?.initial_members !== undefined;
-  const mode = config.join ? START.JOIN : bootstraps ? START.BOOTSTRAP : START.RESTART;
+  const mode = startMode(config);
   const addresses = config.join ?? members.map(([, address]) => address);
   const shared = encodeSettings(config.settings, isGroupSetting);
 
@@ -128,6 +138,8 @@ function startGroup(server, config, coordination = undefined, deadline = undefin
     deadline,
     ...versions,
     applied,
+    config.restore?.path,
+    config.restore?.group ?? 0,
   );
 }
 

@@ -316,7 +316,8 @@ static napi_value read_snapshot(napi_env env, napi_callback_info info) {
 /* ---- Requests ---- */
 
 /*
- * start(server, group, mode, ids, addresses, settings, coordination, deadline, oldest, version, applied)
+ * start(server, group, mode, ids, addresses, settings, coordination, deadline, oldest, version, applied, backupPath,
+ *       backupGroup)
  *
  * Returns the group handle, or a raft_kv handle if `coordination` is an array of settings.
  */
@@ -324,21 +325,27 @@ static napi_value start(napi_env env, napi_callback_info info) {
     arguments args = get_arguments(env, info);
     list addresses = texts(env, args.value[4]);
     uint32_t count = addresses.count, mode = (uint32_t)INTEGER(2);
+    bool is_new = mode != RAFT_START_RESTART && mode != RAFT_START_JOIN;
+    char *backup_path = text(env, args.value[11]);
     raft_member *members = calloc(count + 1, sizeof *members);
-    for (uint32_t i = 0; i < count && mode == RAFT_START_BOOTSTRAP; i++) {
+    for (uint32_t i = 0; i < count && is_new; i++) {
         napi_value id = NULL;
         napi_get_element(env, args.value[3], i, &id);
         members[i] = (raft_member){
             .id = (uint64_t)integer(env, id), .address = addresses.texts[i], .priority = RAFT_PRIORITY_DEFAULT};
     }
 
-    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = (uint64_t)INTEGER(1), .mode = mode,
-                                .applied_revision = (uint64_t)INTEGER(10)};
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT,
+                                .group = (uint64_t)INTEGER(1),
+                                .mode = mode,
+                                .applied_revision = (uint64_t)INTEGER(10),
+                                .backup_path = backup_path,
+                                .backup_group = (uint64_t)INTEGER(12)};
     raft_time next;
     const raft_time *first = deadline_of(env, args.value[7], &next);
     uint32_t oldest_version = (uint32_t)INTEGER(8), version = (uint32_t)INTEGER(9);
     list settings = texts(env, args.value[5]);
-    if (mode == RAFT_START_BOOTSTRAP) {
+    if (is_new) {
         start.members = members, start.member_count = count;
         start.settings = SETTINGS(settings), start.setting_count = settings.count / 2;
     }
@@ -362,6 +369,7 @@ static napi_value start(napi_env env, napi_callback_info info) {
     free_texts(settings);
     free_texts(addresses);
     free(members);
+    free(backup_path);
     return number(env, (double)(is_coordination ? (intptr_t)client : (intptr_t)group));
 }
 

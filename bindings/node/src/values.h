@@ -9,7 +9,7 @@
 
 #include <raft/unstable/bindings.h>
 
-enum { MAX_ARGUMENTS = 11 };
+enum { MAX_ARGUMENTS = 13 };
 
 typedef struct arguments {
     napi_env env;

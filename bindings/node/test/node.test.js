@@ -10,7 +10,7 @@ const path = require('node:path');
 const { test } = require('node:test');
 const { Worker } = require('node:worker_threads');
 
-const { Node, RaftError, Rejected, generateSecret } = require('..');
+const { EXISTING_DATA, Node, RaftError, Rejected, generateSecret } = require('..');
 
 const TIMEOUT_MS = 60_000;
 
@@ -194,6 +194,23 @@ test('persistent state receives only later commands', { timeout: TIMEOUT_MS }, a
   await assert.rejects(open(1, members, { ...versioned(0, 1), appliedRevision: '1' }), TypeError);
   node = await open(1, members, { ...versioned(0, 1), appliedRevision: revision });
   assert.equal(String((await node.propose('')).result), 'apply 1;apply 1;');
+});
+
+test('a group starts from existing data or from a backup', { timeout: TIMEOUT_MS }, async (t) => {
+  const [open, members, empty] = [opener(t), await addresses(2), new Journal()];
+  const existing = Object.assign(new Journal(), { applied: ['old'], appliedRevision: EXISTING_DATA });
+  await assert.rejects(open(1, members, existing), /would be overwritten/);
+  await open(1, members, existing, { adopt: true });
+  const node = await open(2, members, empty);
+  await node.propose('new');
+  assert.deepEqual(empty.applied, ['old', 'new']);
+
+  const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'libraft-'));
+  t.after(() => fs.rmSync(directory, { recursive: true }));
+  const restore = { path: path.join(directory, 'backup'), group: 1 };
+  await node.backup(restore.path);
+  const restored = await opener(t)(1, await addresses(1), new Journal(), { restore });
+  assert.equal(String((await restored.propose('third')).result), '3');
 });
 
 test('settings can be changed and a group can be deleted', { timeout: TIMEOUT_MS }, async (t) => {

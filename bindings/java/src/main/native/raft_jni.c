@@ -131,23 +131,26 @@ NATIVE(jlong, open)
 /* Returns the group handle, or a raft_kv handle if `coordination` is not NULL. */
 NATIVE(jlong, start)
 (JNIEnv *env, jclass class, jlong server, jlong group, jint mode, jlongArray ids, jobjectArray addresses,
- jobjectArray shared, jobjectArray coordination, jlongArray deadline, jlong applied, jint oldest_version,
- jint version) {
+ jobjectArray shared, jobjectArray coordination, jlongArray deadline, jlong applied, jint oldest_version, jint version,
+ jbyteArray backup_path, jlong backup_group) {
+    bool is_new = mode != RAFT_START_RESTART && mode != RAFT_START_JOIN;
+    bytes backup = borrow(env, backup_path);
     list contacts = borrow_all(env, addresses);
     size_t count = contacts.count;
     jlong *numbers = (*env)->GetLongArrayElements(env, ids, NULL);
     raft_member *members = calloc(count + 1, sizeof *members);
-    for (size_t i = 0; i < count && mode == RAFT_START_BOOTSTRAP; i++) {
+    for (size_t i = 0; i < count && is_new; i++) {
         members[i] =
             (raft_member){.id = (uint64_t)numbers[i], .address = contacts.texts[i], .priority = RAFT_PRIORITY_DEFAULT};
     }
 
-    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = (uint64_t)group, .mode = (uint32_t)mode,
-                                .applied_revision = (uint64_t)applied};
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT,     .group = (uint64_t)group,
+                                .mode = (uint32_t)mode,      .applied_revision = (uint64_t)applied,
+                                .backup_path = text(backup), .backup_group = (uint64_t)backup_group};
     raft_time next;
     const raft_time *first = deadline_of(env, deadline, &next);
     list settings = borrow_all(env, shared);
-    if (mode == RAFT_START_BOOTSTRAP) {
+    if (is_new) {
         start.members = members, start.member_count = count;
         start.settings = SETTINGS(settings), start.setting_count = settings.count / 2;
     }
@@ -167,6 +170,7 @@ NATIVE(jlong, start)
 
     release_list(env, settings);
     release_list(env, contacts);
+    release_bytes(env, backup);
     (*env)->ReleaseLongArrayElements(env, ids, numbers, JNI_ABORT);
     free(members);
     return coordination == NULL ? (jlong)(intptr_t)started : (jlong)(intptr_t)client;

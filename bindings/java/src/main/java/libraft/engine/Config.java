@@ -17,9 +17,12 @@ import java.util.function.Predicate;
  * @param listen the address on which to accept peer connections
  * @param join member addresses of a running group to join instead of bootstrapping a new group
  * @param settings named engine settings, such as {@code election_timeout_ms} or {@code secret_file}
+ * @param adopt whether a new group starts from the current state of this server's state machine
+ * @param backup the backup file from which a new group starts, or null
+ * @param backupGroup the ID that the group has in that backup
  */
 public record Config(String cluster, long id, Path dataDir, Map<Long, String> members, String listen, List<String> join,
-                     Map<String, String> settings) {
+                     Map<String, String> settings, boolean adopt, Path backup, long backupGroup) {
 
     /** Group settings, which the members agree on at bootstrap. */
     private static final List<String> GROUP_SETTINGS =
@@ -45,11 +48,15 @@ public record Config(String cluster, long id, Path dataDir, Map<Long, String> me
         boolean joins = !join.isEmpty();
         boolean bootstraps = !members.isEmpty() || settings.containsKey("initial_members");
         int mode = joins ? Constants.START_JOIN : bootstraps ? Constants.START_BOOTSTRAP : Constants.START_RESTART;
+        if (adopt) mode = Constants.START_ADOPT;
+        if (backup != null) mode = Constants.START_RESTORE;
+
+        byte[] backupPath = backup == null ? null : Native.text(backup.toString());
         long[] ids = members.keySet().stream().mapToLong(Long::longValue).toArray();
         var addresses = joins ? join.stream() : members.keySet().stream().map(members::get);
         byte[][] shared = Native.encodeSettings(settings, GROUP_SETTINGS::contains);
         return Native.start(server, 1, mode, ids, addresses.map(Native::text).toArray(byte[][] ::new), shared,
-                            coordination, deadline, applied, oldestVersion, version);
+                            coordination, deadline, applied, oldestVersion, version, backupPath, backupGroup);
     }
 
     /** Builds a {@link Config}. */
@@ -61,6 +68,9 @@ public record Config(String cluster, long id, Path dataDir, Map<Long, String> me
         private final Map<String, String> settings = new LinkedHashMap<>();
         private List<String> join = List.of();
         private String listen;
+        private boolean adopt;
+        private Path backup;
+        private long backupGroup;
 
         private Builder(String cluster, long id, Path dataDir) {
             this.cluster = cluster;
@@ -90,6 +100,26 @@ public record Config(String cluster, long id, Path dataDir, Map<Long, String> me
         }
 
         /**
+         * Makes the current state of this server's state machine the first snapshot of a new group. The state machine
+         * must report {@link StateMachine#EXISTING_DATA}. Exactly one initial member adopts, and the others must be
+         * empty.
+         */
+        public Builder adopt() {
+            adopt = true;
+            return this;
+        }
+
+        /**
+         * Makes a group in a backup file the first snapshot of a new group. Exactly one initial member restores, and
+         * all of them must be empty.
+         */
+        public Builder restore(Path backup, long group) {
+            this.backup = backup;
+            this.backupGroup = group;
+            return this;
+        }
+
+        /**
          * Sets a named setting. {@code lease_ms}, {@code session_expiry_ms}, {@code max_sessions} and
          * {@code session_reply_bytes} are group settings, which take effect at bootstrap and must be the same on all
          * members.
@@ -105,7 +135,11 @@ public record Config(String cluster, long id, Path dataDir, Map<Long, String> me
             if (address == null) {
                 throw new IllegalArgumentException("missing address for server " + id + ": call member() or listen()");
             }
-            return new Config(cluster, id, dataDir, Map.copyOf(members), address, join, Map.copyOf(settings));
+            if ((join.isEmpty() ? 0 : 1) + (adopt ? 1 : 0) + (backup == null ? 0 : 1) > 1) {
+                throw new IllegalArgumentException("call at most one of join(), adopt() and restore()");
+            }
+            return new Config(cluster, id, dataDir, Map.copyOf(members), address, join, Map.copyOf(settings), adopt,
+                              backup, backupGroup);
         }
     }
 }

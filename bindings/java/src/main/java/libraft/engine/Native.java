@@ -103,7 +103,8 @@ final class Native {
     static native long open(byte[] cluster, long id, byte[] directory, byte[] listen, byte[][] settings);
 
     static native long start(long server, long group, int mode, long[] ids, byte[][] addresses, byte[][] settings,
-                             byte[][] coordination, long[] deadline, long applied, int oldestVersion, int version);
+                             byte[][] coordination, long[] deadline, long applied, int oldestVersion, int version,
+                             byte[] backupPath, long backupGroup);
 
     static native void close(long server);
 

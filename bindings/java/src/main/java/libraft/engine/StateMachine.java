@@ -50,6 +50,13 @@ public interface StateMachine {
      */
     default long appliedRevision() { return 0; }
 
+    /**
+     * The {@link #appliedRevision} of a state that is not empty but has no revision, because it predates the group.
+     * {@link Config.Builder#adopt} requires it. Every other way of entering a group then fails instead of overwriting
+     * the data.
+     */
+    long EXISTING_DATA = 1;
+
     /** Returns the oldest version whose commands and snapshots this state machine still supports, 0 by default. */
     default int oldestVersion() { return 0; }
 

@@ -280,6 +280,22 @@ class NodeTest {
     }
 
     @Test
+    void startsFromExistingDataOrFromABackup() throws Exception {
+        Config.Builder config = config(1, addresses(1));
+        Versioned existing = new Versioned(0, 1, StateMachine.EXISTING_DATA, new StringBuilder("old;"));
+        assertThrows(RaftException.class, () -> open(config, existing));
+
+        Path backup = directory.resolve("backup");
+        try (Node first = open(config.adopt(), existing)) {
+            assertEquals("old;version 1;apply 1;", new String(get(first.propose(new byte[0])).result()));
+            get(first.backup(backup, java.time.Duration.ofMinutes(1)));
+        }
+
+        Node node = open(config(2, Map.of(2L, addresses(1).get(1L))).restore(backup, 1), new Versioned(0, 1));
+        assertEquals("version 1;restore 1;apply 1;", new String(get(node.propose(new byte[0])).result()));
+    }
+
+    @Test
     void timerFiresAfterRestoreAndAfterCommand() throws Exception {
         Config.Builder config = config(1, addresses(1));
         try (Node first = open(config, new Alarm())) {
