@@ -19,13 +19,13 @@ fn restore(contents: Result<FirstState, String>) -> StartMode {
 
 impl Cluster {
     /// Starts or restarts a server with a fixed ID, without its group.
-    fn reopen(&mut self, id: u64) {
+    fn reopen_directory(&mut self, id: u64) {
         self.kill(id);
         let seed = [self.next_tag() as u8; 32];
         self.run(id, id, self.settings[&id].clone(), seed);
     }
 
-    fn try_start(&mut self, id: u64, mode: StartMode, applied: Revision) -> Result<(), String> {
+    fn try_start_with(&mut self, id: u64, mode: StartMode, applied: Revision) -> Result<(), String> {
         let (now, versions) = (self.now, self.versions.get(&id).copied().unwrap_or_default());
         self.endpoint(id).start_group(now, GROUP, mode, (applied, versions))
     }
@@ -33,11 +33,11 @@ impl Cluster {
     /// Starts three servers, of which the `adopters` have existing data.
     fn start_adopting(&mut self, adopters: &[u64]) {
         for id in 1..=3 {
-            self.reopen(id);
+            self.reopen_directory(id);
             if adopters.contains(&id) {
-                self.try_start(id, adopt(bootstrap(1..=3)), EXISTING_DATA).unwrap();
+                self.try_start_with(id, adopt(bootstrap(1..=3)), EXISTING_DATA).unwrap();
             } else if !self.settings[&id].is_witness {
-                self.try_start(id, bootstrap(1..=3), 0).unwrap();
+                self.try_start_with(id, bootstrap(1..=3), 0).unwrap();
             }
         }
     }
@@ -47,7 +47,7 @@ impl Cluster {
         let groups = std::mem::take(&mut self.groups);
         self.start_at(slot, server);
         self.groups = groups;
-        self.try_start(server, adopt(bootstrap([])), EXISTING_DATA).unwrap();
+        self.try_start_with(server, adopt(bootstrap([])), EXISTING_DATA).unwrap();
     }
 
     /// Returns three servers, of which server 2 is in the middle of storing the first snapshot.
@@ -73,8 +73,8 @@ impl Cluster {
 
     /// Restarts a server, and returns whether its state machine is restored from the snapshot.
     fn restores_at_restart(&mut self, id: u64, mode: StartMode, applied: Revision) -> bool {
-        self.reopen(id);
-        self.try_start(id, mode, applied).unwrap();
+        self.reopen_directory(id);
+        self.try_start_with(id, mode, applied).unwrap();
         let is_restore =
             |effect: &Effect| matches!(effect, Effect::Execute { work: Work::Restore { with_host: true, .. }, .. });
         self.endpoint(id).shared.effects.iter().any(is_restore)
@@ -117,10 +117,12 @@ fn members_without_the_first_snapshot_do_not_lead_or_serve() {
 #[test]
 fn an_interrupted_adoption_resumes() {
     let mut cluster = Cluster::while_adopting();
-    cluster.reopen(2);
-    assert!(cluster.try_start(2, adopt(bootstrap(1..=3)), 0).unwrap_err().contains("EXISTING_DATA"));
-    cluster.reopen(1);
-    assert!(cluster.try_start(1, adopt(bootstrap(1..=3)), EXISTING_DATA).unwrap_err().contains("would be overwritten"));
+    cluster.reopen_directory(2);
+    assert!(cluster.try_start_with(2, adopt(bootstrap(1..=3)), 0).unwrap_err().contains("EXISTING_DATA"));
+    cluster.reopen_directory(1);
+    assert!(
+        cluster.try_start_with(1, adopt(bootstrap(1..=3)), EXISTING_DATA).unwrap_err().contains("would be overwritten")
+    );
 
     cluster.snapshot_not_ready = None;
     cluster.start_adopting(&[2]);
@@ -131,8 +133,8 @@ fn an_interrupted_adoption_resumes() {
 fn an_adoption_whose_data_is_lost_can_only_be_abandoned() {
     let mut cluster = Cluster::while_adopting();
     cluster.snapshot_not_ready = None;
-    cluster.reopen(2);
-    cluster.try_start(2, bootstrap(1..=3), 0).unwrap();
+    cluster.reopen_directory(2);
+    cluster.try_start_with(2, bootstrap(1..=3), 0).unwrap();
     cluster.advance(3_000);
     assert!(cluster.leader().is_none() && cluster.waits_for(2).contains("abandon-group"));
 
@@ -171,17 +173,17 @@ fn a_restart_keeps_the_adopted_state_unless_commands_may_have_changed_it() {
 #[test]
 fn existing_data_is_rejected_unless_it_is_adopted() {
     let mut cluster = Cluster::unstarted(3, 1, |_, _| ());
-    cluster.reopen(1);
+    cluster.reopen_directory(1);
     for mode in [bootstrap(1..=3), StartMode::Join { contacts: vec!["host:2".into()] }, restore(Ok(BACKUP))] {
-        assert!(cluster.try_start(1, mode, EXISTING_DATA).unwrap_err().contains("would be overwritten"));
+        assert!(cluster.try_start_with(1, mode, EXISTING_DATA).unwrap_err().contains("would be overwritten"));
     }
-    assert!(cluster.try_start(1, adopt(bootstrap([1])), 0).unwrap_err().contains("EXISTING_DATA"));
-    assert!(cluster.try_start(1, adopt(bootstrap([1])), 77).unwrap_err().contains("original directory"));
+    assert!(cluster.try_start_with(1, adopt(bootstrap([1])), 0).unwrap_err().contains("EXISTING_DATA"));
+    assert!(cluster.try_start_with(1, adopt(bootstrap([1])), 77).unwrap_err().contains("original directory"));
 
     let mut cluster = Cluster::new(3);
-    cluster.reopen(1);
+    cluster.reopen_directory(1);
     for (mode, applied) in [(adopt(bootstrap(1..=3)), EXISTING_DATA), (restore(Ok(BACKUP)), 0)] {
-        assert!(cluster.try_start(1, mode, applied).unwrap_err().contains("already exists"));
+        assert!(cluster.try_start_with(1, mode, applied).unwrap_err().contains("already exists"));
     }
 }
 
@@ -194,8 +196,8 @@ fn two_adopters_do_not_bootstrap_until_one_gives_up() {
         assert!(cluster.status(id).lineage.is_none() && cluster.waits_for(id).contains("servers 2 and 3"), "{id}");
     }
 
-    cluster.reopen(2);
-    cluster.try_start(2, bootstrap(1..=3), 0).unwrap();
+    cluster.reopen_directory(2);
+    cluster.try_start_with(2, bootstrap(1..=3), 0).unwrap();
     cluster.assert_adopted(&[1, 2, 3]);
 }
 
@@ -204,8 +206,8 @@ fn a_member_with_data_does_not_accept_an_entry_that_was_created_without_it() {
     let mut cluster = Cluster::unstarted(3, 1, |_, _| ());
     cluster.start_adopting(&[]);
     cluster.until_bootstrapped(1);
-    cluster.reopen(2);
-    cluster.try_start(2, adopt(bootstrap(1..=3)), EXISTING_DATA).unwrap();
+    cluster.reopen_directory(2);
+    cluster.try_start_with(2, adopt(bootstrap(1..=3)), EXISTING_DATA).unwrap();
     cluster.advance(3_000);
 
     assert!(cluster.status(2).lineage.is_none() && cluster.status(2).stopped.unwrap().contains("already exists"));
@@ -238,15 +240,15 @@ fn a_restored_group_continues_the_revisions_time_and_version_of_the_backup() {
         (1..=3).map(|id| (id, VersionRange { oldest: 0, newest: if id == 1 { 1 } else { 5 } })).collect();
     cluster.start(1);
     cluster.start(2);
-    cluster.reopen(3);
-    assert_eq!(cluster.try_start(3, restore(Err("corrupt".into())), 0), Err("corrupt".into()));
-    cluster.try_start(3, restore(Ok(BACKUP)), 0).unwrap();
+    cluster.reopen_directory(3);
+    assert_eq!(cluster.try_start_with(3, restore(Err("corrupt".into())), 0), Err("corrupt".into()));
+    cluster.try_start_with(3, restore(Ok(BACKUP)), 0).unwrap();
     cluster.advance(1_000);
     assert!(cluster.waits_for(3).contains("server 1 cannot run the group in the backup"));
 
     cluster.versions.insert(1, VersionRange { oldest: 0, newest: 2 });
-    cluster.reopen(1);
-    cluster.try_start(1, bootstrap(1..=3), 0).unwrap();
+    cluster.reopen_directory(1);
+    cluster.try_start_with(1, bootstrap(1..=3), 0).unwrap();
     cluster.assert_adopted(&[1, 2, 3]);
 
     let command = cluster.server(1).applied[0].clone();
