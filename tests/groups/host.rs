@@ -158,7 +158,8 @@ pub(super) fn serve() {
     let (listen, count) = (addresses[id.parse::<usize>().unwrap() - 1], count.parse().unwrap());
 
     let mut config = Config::new("groups", id.parse().unwrap(), id, listen);
-    for (key, value) in [("segment_bytes", "4194304"), ("log_target_bytes", "33554432")] {
+    // The retained history has its own size limit, and would hide what a deleted group leaves behind.
+    for (key, value) in [("segment_bytes", "4194304"), ("log_target_bytes", "33554432"), ("history_ms", "off")] {
         config.set(key, value).unwrap();
     }
     let server = Server::open(config).unwrap();

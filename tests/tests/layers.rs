@@ -82,8 +82,8 @@ fn only_the_codec_uses_bincode() {
 }
 
 /// The public types that will never gain another field or variant.
-const COMPLETE: &str = "Deadline Format GroupId GroupTime HostDigest Identity Incarnation Lineage LogTime Position \
-    ServerId VersionRange WallTime";
+const COMPLETE: &str = "Abandonment Deadline Format GroupId GroupTime HostDigest Identity Incarnation Lineage LogTime \
+    Position ServerId VersionRange WallTime";
 
 /// Whether an application could exhaustively list the variants or fields of the named type. Returns `None` if the code
 /// does not define the type.

@@ -10,9 +10,7 @@ use raft_proto::endpoint::{
     SnapshotReader, StartMode,
 };
 use raft_proto::memory_disk::Disk;
-use raft_proto::types::{
-    FileName, Format, GroupId, Identity, Revision, SnapshotSection, Time, Version, VersionRange, WallTime,
-};
+use raft_proto::types::{FileName, Format, GroupId, Identity, Revision, SnapshotSection, Time, WallTime};
 
 use crate::checkers::violation::Violation;
 use crate::cluster::host::State;
@@ -108,7 +106,7 @@ fn check_restored(world: &World, report: &BackupReport, disk: &mut Disk) -> Resu
     let mode = StartMode::Bootstrap { members: vec![MemberSpec::new(me.id, ADDRESS)], settings: Default::default() };
     let mut endpoint = Endpoint::open(settings, me, disk, [2; 32])?;
     let mut start = |group| {
-        let versions = VersionRange { oldest: 0, newest: Version::MAX };
+        let versions = crate::scenarios::upgrades::ALL_VERSIONS;
         endpoint.handle(Time(0), Event::StartGroup { group, mode: mode.clone(), applied: 0, versions });
         endpoint.take_effects()
     };

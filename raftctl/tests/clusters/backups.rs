@@ -174,7 +174,8 @@ fn one_backup_stream_contains_all_groups() {
     for id in 1..=3 {
         cluster.start_group(id, 7);
     }
-    cluster.ask_until(1, "snapshot --group 7", |ran| ran.code == 0);
+    // A group that has never had a leader does not have any data to back up.
+    cluster.change(1, "check-consistency --group 7");
     let mut backup = cluster.command(1, "backup - --all-groups --timeout 30").stdout(Stdio::piped()).spawn().unwrap();
     let words = format!("restore - {} --id 3 --json", cluster.file("restored"));
     let restored = RunResult::of(raftctl(&words).stdin(backup.stdout.take().unwrap())).json();
