@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Optional, Union
+from typing import Optional, Union
 
 from .errors import ConfigError
 from .types import BackupSource, GroupSettings, Member
@@ -14,6 +14,19 @@ __all__ = ["Config", "Settings"]
 
 Settings = Mapping[str, Union[str, int]]
 """Engine settings by name. See `Config` for the common ones. The error for an unknown name lists all valid names."""
+
+
+def to_members(given: Union[Mapping[int, str], Iterable[Member]]) -> tuple[Member, ...]:
+    """Convert either form of a member list, or raise `TypeError` if it is neither."""
+    if isinstance(given, Mapping):
+        if wrong := next((id for id in given if type(id) is not int), None):
+            raise TypeError(f"members must have ints as keys, not {wrong!r}")
+        return tuple(Member(id, address) for id, address in given.items())
+
+    rows = tuple(given)
+    if other := next((row for row in rows if not isinstance(row, Member)), None):
+        raise TypeError(f"members must be a dict of addresses by ID or a list of `Member`, but it contains {other!r}")
+    return rows
 
 
 @dataclass(frozen=True)
@@ -80,18 +93,7 @@ class Config:
         if self.members is None:
             return
 
-        given: Any = self.members
-        rows: tuple[Member, ...]
-        if isinstance(given, Mapping):
-            if wrong := next((id for id in given if type(id) is not int), None):
-                raise TypeError(f"members must have ints as keys, not {wrong!r}")
-            rows = tuple(Member(id, address) for id, address in given.items())
-        else:
-            rows = tuple(given)
-            if wrong := next((row for row in rows if not isinstance(row, Member)), None):
-                raise TypeError(
-                    f"members must be a dict of addresses by ID or a list of `Member`, but it contains {wrong!r}"
-                )
+        rows = to_members(self.members)
         object.__setattr__(self, "members", rows)
 
         if self.listen is None:

@@ -9,7 +9,7 @@ import threading
 import warnings
 import weakref
 from _queue import SimpleQueue  # gevent and eventlet replace the one in `queue`.
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Callable, Generator, Iterable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Generic, Optional, Protocol, TypeVar, Union
 
@@ -21,7 +21,7 @@ from ._edge.rows import start_row
 from ._log import write_log
 from ._process import ProcessLocal, refuse_greenlets
 from .aio import AsyncGroup
-from .config import Config, Settings
+from .config import Config, Settings, to_members
 from .errors import ClosedError, ConfigError, InCallbackError, StoppedError
 from .group import Group
 from .machine import StateMachine
@@ -104,7 +104,7 @@ class Server(ProcessLocal):
     def start_group(
         self,
         state_machine: StateMachine,
-        members: Optional[Iterable[Member]] = None,
+        members: Union[Mapping[int, str], Iterable[Member], None] = None,
         group: int = 1,
         *,
         group_settings: Optional[GroupSettings] = None,
@@ -122,7 +122,8 @@ class Server(ProcessLocal):
 
         Args:
             state_machine: The state machine that the group replicates.
-            members: The initial members of a new group, including this server. All of them must pass the same list.
+            members: The initial members of a new group, including this server, as a dict of addresses by ID or a list
+                of `Member`. All of them must pass the same members.
             group: The group's ID within the cluster.
             group_settings: The settings for a new group. Must be identical on all members.
             join: The `host:port` addresses of one or more members of an existing group to join. Replaces `members`, and
@@ -140,7 +141,10 @@ class Server(ProcessLocal):
         """
         refuse_in_callback("start_group")
         if not isinstance(state_machine, StateMachine):
-            raise TypeError(f"state_machine must be a StateMachine, not {type(state_machine).__qualname__}")
+            raise TypeError(
+                f"state_machine must be a StateMachine, not {type(state_machine).__qualname__}; a replicated object "
+                "runs on a server of its own, which `raft_engine.open` starts"
+            )
         kind = type(state_machine)
         if kind.apply is StateMachine.apply and kind.apply_command is StateMachine.apply_command:
             raise TypeError(f"{kind.__qualname__} must override `apply` or `apply_command`")
@@ -148,7 +152,7 @@ class Server(ProcessLocal):
             raise TypeError(f"{kind.__qualname__} must override `snapshot` and `restore` to start from existing data")
 
         applied = state_machine.applied_revision()
-        initial = None if members is None else list(members)
+        initial = None if members is None else to_members(members)
         start = start_row(initial, group_settings, join, adopt, restore)
         bridge = Bridge(state_machine, initial or (), is_joining=join is not None)
 

@@ -66,3 +66,11 @@ def test_a_restored_coordination_group_waits_for_old_lease_holders(cluster):
         assert kv.get("key").value == b"value"
         with pytest.raises(raft_engine.RaftError, match="will not grant leases"):
             kv.grant(5, timeout=SECONDS)
+
+
+def test_start_group_accepts_the_same_member_lists_as_config(tmp_path):
+    with raft_engine.Server(cluster="test", id=1, data_dir=tmp_path / "data", listen="127.0.0.1:0") as server:
+        address = server.status().listen
+        server.start_group(Journal(), {1: address}, group=2).propose(b"a", timeout=SECONDS)
+        with pytest.raises(TypeError, match="a dict of addresses by ID or a list of `Member`"):
+            server.start_group(Journal(), [address], group=3)

@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use raft_engine::operator::{EventKind, GroupSummary};
-use raft_engine::{CheckResult, GroupStatus, Member, MemberRole, ServerId};
+use raft_engine::{CheckResult, Configuration, GroupStatus, Member, MemberRole, ServerId};
 use serde_json::{Value, json};
 
 use crate::arguments::Target;
@@ -77,7 +77,8 @@ pub(crate) fn describe(survey: &Survey) -> (Value, String, Health) {
 
     if spare_voters(survey, &findings) == Some(0) {
         text += "\nWARNING: losing one more voter would stop the group. ";
-        text += if survey.configuration.as_ref().is_some_and(|config| config.voters().count() < 3) {
+        let is_small = |config: &Configuration| config.voters().count() + config.vacant.len() < 3;
+        text += if survey.configuration.as_deref().is_some_and(is_small) {
             "It has fewer than three voters. Use `raftctl add` to add a server or a witness.\n"
         } else {
             "Do not stop any other voter until the problems above are fixed.\n"
@@ -107,8 +108,12 @@ fn headline(survey: &Survey, findings: &[Finding]) -> String {
         return format!("the health of group {group} of cluster {cluster} is unknown: no server could be queried\n");
     }
 
-    let leader = survey.leader().map_or_else(|| "no leader is known".into(), |id| format!("server {id} is the leader"));
-    format!("group {} of cluster {} is {}: {leader}\n", survey.group, survey.cluster, Health::of(findings).name())
+    let detail = match survey.leader() {
+        Some(id) => format!("server {id} is the leader"),
+        None if survey.is_deleted() => "it has been deleted".into(),
+        None => "no leader is known".into(),
+    };
+    format!("group {} of cluster {} is {}: {detail}\n", survey.group, survey.cluster, Health::of(findings).name())
 }
 
 /// Describes the specified addresses that do not lead to an additional server.
@@ -161,8 +166,9 @@ fn state_of(asked: &QueriedServer) -> String {
 }
 
 fn row(asked: &QueriedServer) -> Vec<String> {
-    let mut row =
-        vec![list(asked.id()), asked.address.clone(), list(asked.member.as_ref().map(role_of)), state_of(asked)];
+    let name = asked.member.as_ref().and_then(|member| member.name).map(|name| format!(" ({name})"));
+    let server = list(asked.id()) + &name.unwrap_or_default();
+    let mut row = vec![server, asked.address.clone(), list(asked.member.as_ref().map(role_of)), state_of(asked)];
     if let Some(Answer { server, group: Some(status), .. }) = asked.answer() {
         row.extend([status.term, status.commit_index, status.durable_index].map(|number| number.to_string()));
         let applied = Some(status.applied_index).filter(|_| !asked.is_witness());

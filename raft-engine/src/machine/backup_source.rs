@@ -64,7 +64,13 @@ impl Pass {
 impl VerifiedBackup {
     /// Reads and verifies the entire file.
     pub(crate) fn open(source: &BackupSource) -> Result<Self, String> {
-        Self::verify(source).map_err(|error| format!("cannot restore from {}: {error}", source.path.display()))
+        Self::verify(source).map_err(|error| {
+            format!(
+                "cannot restore from {}: {error}. If the group is already running on other servers, start it without \
+                 the backup",
+                source.path.display()
+            )
+        })
     }
 
     fn verify(BackupSource { path, group, .. }: &BackupSource) -> Result<Self, Error> {

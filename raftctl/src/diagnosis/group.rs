@@ -234,7 +234,11 @@ fn no_leader(survey: &Survey) -> Option<Finding> {
 
     let group = survey.group;
     let Some((asked, status)) = survey.best_informed() else {
-        let cause = format!("group {group} is not running on any server that responded");
+        let cause = if survey.answers().any(|(_, answer)| answer.is_waiting_for_group()) {
+            format!("group {group} has been started, but is not bootstrapped on any server that responded")
+        } else {
+            format!("group {group} is not running on any server that responded")
+        };
         return Some(Finding::unavailable("no-leader", cause).step("Fix the problems below."));
     };
 

@@ -29,7 +29,9 @@ const RECENT: Duration = Duration::from_secs(11 * 60);
 pub(crate) fn diagnose(survey: &Survey) -> Vec<Finding> {
     if survey.is_deleted() {
         let finding = Finding::unavailable("group-deleted", format!("group {} has been deleted", survey.group));
-        let finding = finding.step("If you meant another group, specify it with --group. A new group needs a new ID.");
+        let finding = finding
+            .step("If you meant another group, specify it with --group. A new group needs a new ID.")
+            .step("If it was deleted by mistake, see \"Restoring one group\" in docs/operating/backups.md.");
         let Some((waiting, _)) = survey.answers().find(|(_, answer)| answer.is_waiting_for_group()) else {
             return vec![finding];
         };
