@@ -170,8 +170,8 @@ export interface Config {
   /** Member addresses of a running group to join instead of bootstrapping. The leader must add this server. */
   join?: string[];
   /**
-   * Makes the current state of this server's state machine the first snapshot of a new group. Its `appliedRevision` must
-   * be `EXISTING_DATA`. Exactly one initial member adopts, and the others must be empty.
+   * Makes the current state of this server's state machine the first snapshot of a new group. Its `appliedRevision`
+   * must be `EXISTING_DATA`. Exactly one initial member adopts, and the others must be empty.
    */
   adopt?: boolean;
   /**

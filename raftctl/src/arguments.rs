@@ -182,8 +182,8 @@ pub(crate) enum Command {
     ///
     /// The directory is not modified, and its server may be running. The output contains user data.
     Log(LogOptions),
-    /// Make a stopped server the only member of a group, after a permanent quorum loss or to undo a mistake. Data may be
-    /// lost
+    /// Make a stopped server the only member of a group, after a permanent quorum loss or to undo a mistake. Data may
+    /// be lost
     ///
     /// After a quorum loss, `raftctl inspect` prints the complete command. To undo a mistake, find its revision with
     /// `raftctl log` and use --before. See docs/operating/point-in-time-recovery.md.

@@ -283,7 +283,7 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
         (Some(revision), _) => {
             if !recovery.is_accepted {
                 let preview = preview(directory, group, revision, recovery.decode)?;
-                return Err(unconfirmed(&(preview + REWIND_WARNING)));
+                return Err(unconfirmed(&(preview + REWIND_WARNING + &other_groups(directory, group))));
             }
             check_owner(directory, target.cluster.as_deref(), recovery.id)?;
             let recovered = offline::recover_before(directory, group, revision, options)?;
@@ -328,9 +328,11 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
 
     let locks = if *holders_gone {
         ""
+    } else if recovery.before.is_some() {
+        "\n  If this is a coordination group, it does not grant leases or locks for `max_ttl_ms` after it starts."
     } else {
-        "\n  A coordination group does not grant leases or locks for `max_ttl_ms` after it starts. If no previous \
-         holder is running, you can skip the wait: rerun `raftctl inspect`, then repeat this command with \
+        "\n  If this is a coordination group, it does not grant leases or locks for `max_ttl_ms` after it starts. If \
+         no previous holder is running, you can skip the wait: rerun `raftctl inspect`, then repeat this command with \
          --holders-gone."
     };
     let original = directory.join(original);
@@ -356,7 +358,8 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
          What to do:\n    \
          1. {start} and check your data.\n    \
          2. {add}.\n    \
-         3. Do not restart the other old servers. The group will reject them.{locks}{warnings}"
+         3. Do not start group {group} from the other old directories, where it could continue as the old group.\
+         {locks}{warnings}"
     );
 
     output.finish(
@@ -398,9 +401,12 @@ fn other_groups(directory: &Path, recovered: GroupId) -> String {
     if others.is_empty() {
         String::new()
     } else if stopped.is_empty() {
-        "\n  Other groups may still need the old servers. If so, start those servers and replace them one at a time in \
-         those groups."
-            .into()
+        let others = list(others.iter().take(10).map(|group| group.group));
+        format!(
+            "\n  WARNING: Other groups may still need the old directories, including these: {others}. Do not empty \
+             them all at once. Start their servers without group {recovered}, and then replace the servers one at a \
+             time. See \"Servers with other groups\" in docs/operating/disaster-recovery.md."
+        )
     } else {
         format!(
             "\n  The directory is a copy, so these groups cannot start on it: {}. Replace this server in those groups. \

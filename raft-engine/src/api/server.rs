@@ -187,8 +187,8 @@ impl Server {
     /// Starts a group on this server. `mode` determines whether the group is bootstrapped, resumed or joined.
     ///
     /// Blocks for a few milliseconds, and fails if it is called from a callback. It does not wait for a leader to be
-    /// elected; see [`Group::wait_for_leader`]. With [`StartMode::Restore`], it first reads the whole backup, unless the
-    /// group has already been restored.
+    /// elected; see [`Group::wait_for_leader`]. With [`StartMode::Restore`], it first reads the whole backup, unless
+    /// the group has already been restored.
     ///
     /// # Errors
     /// See [`StartError`] for the possible causes. After an error, nothing has been started and `machine` is dropped.

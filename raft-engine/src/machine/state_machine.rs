@@ -234,9 +234,9 @@ pub trait StateMachine: Send {
     /// Called once by [`Server::start_group`](crate::Server::start_group), which fails if the log ends before that
     /// command.
     ///
-    /// Return [`EXISTING_DATA`](crate::EXISTING_DATA) if the state is not empty but has no revision, because it predates
-    /// the group. [`StartMode::Adopt`](crate::StartMode::Adopt) requires this, and every other way of entering a group
-    /// then fails instead of overwriting the data.
+    /// Return [`EXISTING_DATA`](crate::EXISTING_DATA) if the state is not empty but has no revision, because it
+    /// predates the group. [`StartMode::Adopt`](crate::StartMode::Adopt) requires this, and every other way of entering
+    /// a group then fails instead of overwriting the data.
     fn applied_revision(&self) -> Revision {
         0
     }

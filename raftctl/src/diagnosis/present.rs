@@ -203,7 +203,11 @@ impl RespondingServer<'_> {
             let finding = Finding::degraded("group-stopped", format!("group {group} has stopped on {name}: {reason}"))
                 .step("If the state machine failed, fix the application. If reading the log failed, check the disk.")
                 .step(format!("Restart {name} with the same arguments. It resumes at the command that failed."))
-                .step(format!("If it stops again but other members do not, {}.", self.replacement()));
+                .step(format!("If it stops again but other members do not, {}.", self.replacement()))
+                .step(
+                    "If one command stops every member and you cannot fix the application, find it with `raftctl log \
+                     DIRECTORY`, and discard it as described in docs/operating/point-in-time-recovery.md.",
+                );
             return Some(
                 finding.step(format!(
                     "If the error indicates a bug, report it with the output of {}.",

@@ -201,6 +201,7 @@ impl Backup {
     fn end_survey(&mut self) {
         match self.survey.conclude(&self.plan) {
             Ok((fetches, absent)) => {
+                self.warnings.extend(fetches.iter().flat_map(|fetch| self.survey.left_behind(fetch.group)));
                 (self.fetches, self.absent) = (Some(fetches), absent);
                 let silent = self.survey.reasons().into_iter();
                 self.warnings.extend(silent.map(|reason| format!("a server did not list its groups ({reason})")));

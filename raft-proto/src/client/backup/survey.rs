@@ -48,6 +48,12 @@ fn voters(log: &StoredLog) -> impl Iterator<Item = &Member> {
     log.members.iter().filter(|member| member.role == MemberRole::Voter)
 }
 
+/// Whether `log` has not been left behind by a recovery or a restore that led to `latest`.
+fn is_current(log: &StoredLog, latest: &StoredLog) -> bool {
+    let age = |log: &StoredLog| log.last.term / TERMS_PER_AGE;
+    log.lineage == latest.lineage || age(log) == age(latest)
+}
+
 /// Appends the addresses that are not in the list yet.
 fn extend<'a>(list: &mut Vec<String>, addresses: impl IntoIterator<Item = &'a String>) {
     for address in addresses {
@@ -137,6 +143,22 @@ impl Survey {
         self.silent.iter().map(|(address, reason)| format!("{address}: {reason}")).collect()
     }
 
+    /// Describes the servers that are still running a group as it was before a recovery or a restore. They may have
+    /// acknowledged commands, which the backup does not include.
+    pub(super) fn left_behind(&self, group: GroupId) -> Vec<String> {
+        let Some((found, latest)) = self.groups.get(&group).and_then(|found| Some((found, found.latest()?))) else {
+            return Vec::new();
+        };
+        let describe = |(server, _): &(usize, StoredLog)| {
+            format!(
+                "server {} is still running group {group} as it was before a recovery or a restore. The backup does \
+                 not include any commands that it has accepted since: stop it, and see `raftctl status`",
+                self.servers[*server].id
+            )
+        };
+        found.live_logs().filter(|(_, log)| log.is_running && !is_current(log, latest)).map(describe).collect()
+    }
+
     /// Returns the groups to copy, and the groups that the backup will not contain.
     pub(super) fn conclude(&self, plan: &Plan) -> Result<(VecDeque<Fetch>, AbsentGroups), IncompleteBackup> {
         let is_unknown = |group: &&GroupId| !self.groups.contains_key(group);
@@ -206,9 +228,8 @@ impl Survey {
 
     /// The servers that may provide a group. Those that a recovery or a restore has left behind are not among them.
     fn sources(&self, found: &Found, latest: &StoredLog) -> Vec<Source> {
-        let age = |log: &StoredLog| log.last.term / TERMS_PER_AGE;
-        let is_current = |log: &StoredLog| log.lineage == latest.lineage || age(log) == age(latest);
-        let logs = found.live_logs().filter(|(server, log)| is_current(log) && !self.servers[*server].is_witness);
+        let logs =
+            found.live_logs().filter(|(server, log)| is_current(log, latest) && !self.servers[*server].is_witness);
         logs.map(|(server, log)| Source::new(*server, log)).collect()
     }
 }

@@ -2,32 +2,34 @@
 //!
 //! This is an ordinary bootstrap, so it has the same protection against a second lineage. In addition:
 //!
-//! 1. An initial member that has the data *offers* it in its introductions. If there is exactly one offer, the bootstrap
-//!    entry records it as the group's *origin*.
+//! 1. An initial member that has the data *offers* it in its introductions. If there is exactly one offer, the
+//!    bootstrap entry records it as the group's *origin*.
 //! 2. That member stores the data as the *first snapshot* (`group/snapshots/first.rs`). Until then, the group does not
 //!    have a leader (`raft/first_snapshot.rs`).
 //! 3. The other members receive the snapshot from the leader. They do not serve reads before they have it.
 //!
-//! Architecture invariant: a state machine that reports [`EXISTING_DATA`] enters a group only as its origin, so its data
-//! is never merged with the group's state or replaced by it.
+//! Architecture invariant: a state machine that reports [`EXISTING_DATA`] enters a group only as its origin, so its
+//! data is never merged with the group's state or replaced by it.
 
 use super::bootstrap_entry::BootstrapEntry;
 use crate::endpoint::context::{Context, GroupState};
 use crate::endpoint::event::StartMode;
 use crate::storage::RecoveredGroup;
 use crate::transport::PeerMessage;
-use crate::types::{EXISTING_DATA, FIRST_INDEX, FirstState, MAX_REVISION_FLOOR, Origin, Revision, ServerId};
+use crate::types::{
+    EXISTING_DATA, Entry, EntryKind, FIRST_INDEX, FirstState, MAX_REVISION_FLOOR, Origin, Revision, ServerId,
+};
 
-const UNEXPECTED_DATA: &str = "the state machine holds existing data from outside the group, which would be overwritten. \
-    If a new group should start from this data, adopt it on this server only. Otherwise, move the data elsewhere and \
-    start with an empty state";
+const UNEXPECTED_DATA: &str = "the state machine holds existing data from outside the group, which would be \
+    overwritten. If a new group should start from this data, adopt it on this server only. Otherwise, move the data \
+    elsewhere and start with an empty state";
 
 const NOTHING_TO_ADOPT: &str = "cannot adopt the state, because the state machine does not report existing data: its \
     applied revision must be EXISTING_DATA (1) while it holds data from outside the group. If this server is empty, \
     start it without adopting";
 
-const ALREADY_REPLICATED: &str = "cannot adopt the state, because it has applied commands of a group that is not in the \
-    data directory. Put the original directory back, or move the state elsewhere and rejoin without adopting";
+const ALREADY_REPLICATED: &str = "cannot adopt the state, because it has applied commands of a group that is not in \
+    the data directory. Put the original directory back, or move the state elsewhere and rejoin without adopting";
 
 const EXISTS_WITHOUT_DATA: &str = "the group already exists, and was not started from this server's data or backup. To \
     start from that data, use a new group ID. To be a member of the existing group, move the data elsewhere and start \
@@ -70,21 +72,20 @@ pub(super) fn check_start(
         };
     };
 
+    // A directory that was restored from a backup, and has not run yet, cannot have given the state machine this data.
+    let is_recovery = |entry: &Entry| entry.kind == EntryKind::Recovery && entry.position() == recovered.last;
+    let is_unused = origin.server == ServerId(0) && recovered.configurations.last().is_some_and(is_recovery);
+    if is_unused && applied == EXISTING_DATA && !matches!(request, Some(Ok(FirstState::Application))) {
+        return Err(UNEXPECTED_DATA.into());
+    }
+
     if recovered.last.index > FIRST_INDEX {
         // The first snapshot does not contain any revision of this group, so a state machine that has restored it still
         // reports an older one. That state is kept unless it might have changed since.
         let is_first_state = (1..=origin.state.revision()).contains(&applied);
         let is_unchanged = recovered.last_revision == first;
-        return Ok((
-            if !is_first_state {
-                applied
-            } else if is_unchanged {
-                first
-            } else {
-                0
-            },
-            None,
-        ));
+        let from_first_state = if is_unchanged { first } else { 0 };
+        return Ok((if is_first_state { from_first_state } else { applied }, None));
     }
 
     match applied {

@@ -2,7 +2,8 @@
 //! volume (`replacement`).
 //!
 //! `start` handles the application's request. `stages` obtains the bootstrap entry, using `fixed` for servers with
-//! fixed IDs and `named` for named servers. `adoption` lets a new group start from existing data. `abandon` gives up a bootstrap that cannot finish.
+//! fixed IDs and `named` for named servers. `adoption` lets a new group start from existing data. `abandon` gives up a
+//! bootstrap that cannot finish.
 
 pub(super) mod abandon;
 pub(super) mod adoption;

@@ -219,9 +219,9 @@ pub enum RecoveryRefusal {
     },
     /// The history does not contain a command with this revision.
     #[error(
-        "this directory's history of group {group} covers revisions {earliest} to {last}, and has no command with \
-         revision {revision}. Check the revision with `raftctl log`, try the directory of another member, or restore a \
-         backup"
+        "this directory's history of group {group} has no command with revision {revision}. It starts at revision \
+         {earliest}, and the log ends at {last}. Check the revision with `raftctl log`, try the directory of another \
+         member, or restore a backup"
     )]
     NotInHistory {
         /// The group.

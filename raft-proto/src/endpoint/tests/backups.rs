@@ -144,6 +144,14 @@ impl Cluster {
         self.reopen(1, Vec::new());
     }
 
+    /// Replaces the cluster with server 1, restored from a backup of it. No group is started.
+    pub(super) fn back_up_and_restore(&mut self) {
+        let (taken, settings) = (self.back_up(plan(&[1])), self.settings[&1].clone());
+        self.restore(&taken);
+        self.kill(1);
+        self.run(1, 1, settings, [77; 32]);
+    }
+
     /// Restarts a server without starting any group.
     fn reopen(&mut self, id: u64, start_empty_groups: Vec<GroupId>) {
         self.kill(id);
@@ -407,4 +415,19 @@ fn servers_that_join_a_restored_server_do_not_bootstrap_an_omitted_group() {
     cluster.handle(2, Event::Configure(settings.into()));
     cluster.advance(1_500);
     assert!(cluster.leader_of(SECOND).is_some());
+}
+
+#[test]
+fn a_backup_warns_about_servers_that_still_run_the_group_from_before_a_recovery() {
+    let mut cluster = Cluster::new(3);
+    cluster.wait_for_leader();
+    assert!(cluster.back_up(plan(&[1, 2, 3])).warnings.is_empty());
+
+    cluster.kill(1);
+    cluster.recover(1);
+    cluster.start(1);
+    cluster.advance(2_000);
+    let taken = cluster.back_up(plan(&[1, 2, 3]));
+    assert_eq!(taken.included(), [GROUP]);
+    assert!(taken.has_warned("server 2 is still running group") && !taken.has_warned("server 1 is"));
 }

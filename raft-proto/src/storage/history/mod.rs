@@ -10,7 +10,7 @@
 
 pub(super) mod reader;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::format::names::{retired, retired_name, stored_snapshot};
@@ -45,6 +45,8 @@ pub(super) struct History {
     /// When the free disk space was last checked, and whether that check is still in progress.
     space_check: (u64, bool),
     has_reported_large_snapshot: bool,
+    /// For each group whose log was replaced by a snapshot, the index of that snapshot.
+    starts: BTreeMap<GroupId, Index>,
 }
 
 /// A file in the queue.
@@ -177,6 +179,7 @@ impl Storage {
         }
 
         match snapshot {
+            Some((group, index)) if self.history.starts.get(&group).is_some_and(|&start| index < start) => false,
             Some((group, _)) if bytes > limit_bytes => {
                 if !std::mem::replace(&mut self.history.has_reported_large_snapshot, true) {
                     self.events.push(StorageEvent::SnapshotExceedsHistory { group, bytes });
@@ -239,8 +242,18 @@ impl Storage {
         true
     }
 
-    /// Removes the retired snapshots of a deleted group.
+    /// Starts a group's history over, because the snapshot at `index` has replaced its log. Earlier snapshots can no
+    /// longer be replayed, and would keep later ones from being retained.
+    pub(super) fn restart_history(&mut self, group: GroupId, index: Index) {
+        if !self.history.is_frozen {
+            self.forget_history(group);
+            self.history.starts.insert(group, index);
+        }
+    }
+
+    /// Removes the retired snapshots of a group.
     pub(super) fn forget_history(&mut self, group: GroupId) {
+        self.history.starts.remove(&group);
         let (History { files, bytes, .. }, mut removed) = (&mut self.history, Vec::new());
         files.retain(|retired| {
             let is_kept = retired.snapshot.is_none_or(|(other, _)| other != group);

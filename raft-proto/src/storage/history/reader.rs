@@ -20,8 +20,8 @@ use crate::storage::format::state::State;
 use crate::storage::recovery::torn_or_damaged::is_torn;
 use crate::storage::{SnapshotHead, SnapshotReader, Storage, StorageError};
 use crate::types::{
-    DiskStep, Entry, EntryKind, FIRST_INDEX, FileName, GroupId, Index, Lineage, Position, ReadFiles, Revision,
-    SnapshotMeta, SnapshotSection,
+    DiskStep, Entry, EntryKind, FIRST_INDEX, FileName, GroupId, Index, Lineage, Position, QuorumRecovery, ReadFiles,
+    Revision, SnapshotMeta, SnapshotSection,
 };
 
 /// The part of a group's log that a directory still contains, and the states from which it can be replayed.
@@ -75,9 +75,11 @@ impl GroupHistory {
             history.read_segment(files, segment, &mut next_sequence)?;
         }
         history.drop_entries_before_gap();
+        let restored = history.restored_position(files);
 
         for file in listed.iter().filter(|file| stored_snapshot(&original(file)).is_some_and(|(of, _)| of == group)) {
-            if let Some(head) = read_head(files, file, group)?.filter(|head| history.continues(head)) {
+            let is_base = |head: &SnapshotHead| Some(head.position) == restored || history.continues(head);
+            if let Some(head) = read_head(files, file, group)?.filter(is_base) {
                 let at = history.snapshots.partition_point(|other| other.head.position < head.position);
                 history.snapshots.insert(at, BaseSnapshot { head, file: file.clone() });
             }
@@ -208,7 +210,8 @@ impl GroupHistory {
                     self.entries.clear();
                 }
             }
-            // The old entries stay until the recovery entry replaces them, so that an interrupted rewind can be repeated.
+            // The old entries stay until the recovery entry replaces them, so that an interrupted rewind can be
+            // repeated.
             Control::Rewind { group } if group == self.group => self.outline = LogOutline::default(),
             Control::Tombstone { group, .. } | Control::Abandon { group } if group == self.group => {
                 self.outline = LogOutline::default();
@@ -229,6 +232,14 @@ impl GroupHistory {
         let expected = (0..=self.last_index()).rev();
         let count = self.entries.keys().rev().zip(expected).take_while(|(found, expected)| *found == expected).count();
         self.entries = self.entries.split_off(&(self.last_index() + 1 - count as u64));
+    }
+
+    /// If the history starts with a recovery entry, as it does after a restore, returns the position that precedes it.
+    /// Such an entry skips revisions, so they do not show which snapshot it follows.
+    fn restored_position(&mut self, files: &mut dyn ReadFiles) -> Option<Position> {
+        let (&first, _) = self.entries.first_key_value().filter(|(_, first)| first.row.kind == EntryKind::Recovery)?;
+        let entry = self.entry(files, first).ok()??;
+        codec::decode::<QuorumRecovery>(&entry.payload).ok().map(|recovery| recovery.kept)
     }
 
     /// Whether the log continues from this snapshot. It does not if entries are missing in between, or if an earlier

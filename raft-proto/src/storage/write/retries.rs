@@ -81,7 +81,8 @@ impl Retries {
 }
 
 impl Storage {
-    /// Retries work that hit a shortage: immediately if removing the history or the spare files frees space, and later otherwise.
+    /// Retries work that hit a shortage: immediately if removing the history or the spare files frees space, and later
+    /// otherwise.
     ///
     /// # Errors
     /// Fails if the work cannot be retried because it would be reordered after later work.

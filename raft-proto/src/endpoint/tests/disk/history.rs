@@ -223,6 +223,53 @@ fn an_interrupted_rewind_never_starts_with_part_of_the_log_and_can_be_repeated()
 }
 
 #[test]
+fn a_restored_group_is_rewound_past_later_snapshots() {
+    let mut cluster = Cluster::with_history(8 << 20);
+    cluster.commit_in(GROUP, b"in the backup");
+    cluster.back_up_and_restore();
+    cluster.start_group(1, GROUP, StartMode::Restart);
+    cluster.wait_for_leader();
+
+    let mistake = cluster.commit_in(GROUP, b"mistake");
+    for _ in 0..3 {
+        cluster.write_and_snapshot();
+    }
+    assert!(cluster.reaches(mistake));
+}
+
+#[test]
+fn the_history_starts_over_when_a_member_catches_up_by_snapshot() {
+    let mut cluster = Cluster::with_groups(3, 1, |_, settings| {
+        (settings.segment_bytes, settings.log_target_bytes) = (64 << 10, 256 << 10);
+        (settings.history, settings.history_bytes) = (Some(Duration::from_secs(24 * HOUR_S)), 8 << 20);
+    });
+    let leader = cluster.wait_for_leader();
+    let follower = leader % 3 + 1;
+    let commit_and_snapshot = |cluster: &mut Cluster, command: &[u8], id| {
+        cluster.assert_applies(leader, command, 200);
+        cluster.submit(id, Request::Snapshot);
+        cluster.advance(200);
+    };
+    for _ in 0..2 {
+        commit_and_snapshot(&mut cluster, b"early", follower);
+    }
+
+    cluster.kill(follower);
+    for _ in 0..20 {
+        commit_and_snapshot(&mut cluster, &[b'x'; 40_000], leader);
+    }
+    cluster.start(follower);
+    cluster.advance(3_000);
+    for _ in 0..3 {
+        commit_and_snapshot(&mut cluster, b"late", follower);
+    }
+
+    let log = read_log(cluster.disk(follower));
+    let count = |command: &[u8]| log.iter().filter(|record| record.data == command).count();
+    assert_eq!((count(b"early"), count(b"late")), (0, 3));
+}
+
+#[test]
 fn the_history_covers_the_whole_period_and_then_expires() {
     let mut cluster = Cluster::with_history(64 << 20);
     let mut revisions = Vec::new();

@@ -188,6 +188,17 @@ fn existing_data_is_rejected_unless_it_is_adopted() {
 }
 
 #[test]
+fn a_restored_directory_does_not_overwrite_existing_data() {
+    let mut cluster = Cluster::unstarted(3, 1, |_, _| ());
+    cluster.start_adopting(&[1]);
+    cluster.assert_adopted(&[1, 2, 3]);
+    cluster.back_up_and_restore();
+
+    assert!(cluster.try_start_with(1, StartMode::Restart, EXISTING_DATA).unwrap_err().contains("would be overwritten"));
+    cluster.try_start_with(1, StartMode::Restart, 0).unwrap();
+}
+
+#[test]
 fn two_adopters_do_not_bootstrap_until_one_gives_up() {
     let mut cluster = Cluster::unstarted(3, 1, |_, _| ());
     cluster.start_adopting(&[2, 3]);
