@@ -5,7 +5,7 @@ use super::offline;
 use crate::apply::sessions::{Decision, Sessions};
 use crate::endpoint::bootstrap::bootstrap_entry::BootstrapEntry;
 use crate::endpoint::{BlockingDisk, LogReader, LogRecord, LogRecordKind, RecoveryRefusal, Rewind, RewindRequest};
-use crate::storage::{Record, Storage};
+use crate::storage::{GroupHistory, Record, Storage};
 use crate::types::{
     DiskDone, DiskError, FileName, Format, Identity, Member, PortableSession, Position, ReadFiles, RecoveryOptions,
     Revision, SessionId, SessionKey, WallTime,
@@ -227,7 +227,9 @@ fn a_restored_group_is_rewound_past_later_snapshots() {
     let mut cluster = Cluster::with_history(8 << 20);
     cluster.commit_in(GROUP, b"in the backup");
     cluster.back_up_and_restore();
-    cluster.start_group(1, GROUP, StartMode::Restart);
+    for group in [GROUP, OTHER] {
+        cluster.start_group(1, group, StartMode::Restart);
+    }
     cluster.wait_for_leader();
 
     let mistake = cluster.commit_in(GROUP, b"mistake");
@@ -246,7 +248,7 @@ fn the_history_starts_over_when_a_member_catches_up_by_snapshot() {
     let leader = cluster.wait_for_leader();
     let follower = leader % 3 + 1;
     let commit_and_snapshot = |cluster: &mut Cluster, command: &[u8], id| {
-        cluster.assert_applies(leader, command, 200);
+        cluster.assert_applies(cluster.leader().expect("a leader"), command, 200);
         cluster.submit(id, Request::Snapshot);
         cluster.advance(200);
     };
@@ -255,18 +257,26 @@ fn the_history_starts_over_when_a_member_catches_up_by_snapshot() {
     }
 
     cluster.kill(follower);
-    for _ in 0..20 {
-        commit_and_snapshot(&mut cluster, &[b'x'; 40_000], leader);
+    let others = [leader, follower % 3 + 1];
+    for id in others.repeat(10) {
+        commit_and_snapshot(&mut cluster, &[b'x'; 40_000], id);
     }
+    // A restart empties the caches, from which the missing entries could otherwise be sent.
+    for id in others {
+        cluster.kill(id);
+        cluster.start(id);
+    }
+    cluster.advance(2_000);
     cluster.start(follower);
     cluster.advance(3_000);
+    let received = cluster.status(follower).snapshot_index;
+    assert!(received > 20);
     for _ in 0..3 {
         commit_and_snapshot(&mut cluster, b"late", follower);
     }
 
-    let log = read_log(cluster.disk(follower));
-    let count = |command: &[u8]| log.iter().filter(|record| record.data == command).count();
-    assert_eq!((count(b"early"), count(b"late")), (0, 3));
+    let bases = GroupHistory::read(cluster.disk(follower), GROUP).unwrap().bases();
+    assert_eq!(bases[0].as_ref().map(|base| base.head.position.index), Some(received));
 }
 
 #[test]
