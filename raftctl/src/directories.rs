@@ -24,7 +24,8 @@ Other members may have more recent commands, which are discarded as well. This s
   - Clients were told that the discarded commands were applied. Their effects outside the state machine are NOT undone.
   - All client sessions, leases and watches are terminated.
   - Stop all other servers of the group first. Otherwise they continue as the old group (split brain). They can rejoin \
-only with empty data directories.";
+only with empty data directories.
+  - If those directories also hold other groups, you must replace them one at a time, to preserve those groups.";
 
 /// A data directory and the result of inspecting it. Inspection verifies every checksum in the log and snapshots.
 struct Inspection<'a> {
@@ -283,7 +284,7 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
         (Some(revision), _) => {
             if !recovery.is_accepted {
                 let preview = preview(directory, group, revision, recovery.decode)?;
-                return Err(unconfirmed(&(preview + REWIND_WARNING + &other_groups(directory, group))));
+                return Err(unconfirmed(&(preview + REWIND_WARNING)));
             }
             check_owner(directory, target.cluster.as_deref(), recovery.id)?;
             let recovered = offline::recover_before(directory, group, revision, options)?;

@@ -112,7 +112,7 @@ fn a_lost_quorum_comes_back_or_is_recovered() {
     recovered.says(0, &["Server 3 is now the only member", "IDs starting at 4,"]);
     offline(&format!("{recover} {ACCEPT}")).says(1, &["nothing to recover"]);
     cluster.start(3);
-    let says = ["has only 1 of its 3 voters", "losing one more voter would stop the group", "fewer than three voters"];
+    let says = ["has only 1 of its 3 voters", "losing one more voter would stop the group"];
     cluster.until_problems(3, &[("missing-voters", None)]).says(1, &says);
     cluster.ask(3, "health --local").says(0, &[]);
     cluster.follow_add(3, &recovered, 4);

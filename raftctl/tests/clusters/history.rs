@@ -56,7 +56,9 @@ fn a_mistake_is_found_and_undone_even_after_more_snapshots() {
 
     run(&recover).says(1, &["DISCARDS", r"delete\teverything", "later", "Nothing was changed"]);
     run(&format!("recover {directory} --before 5")).says(1, &["no command with revision 5", "starts at revision"]);
-    assert!(contents(&directory) == original, "reading must not modify the directory");
+    let after = contents(&directory);
+    let changed = Vec::from_iter(original.keys().chain(after.keys()).filter(|it| original.get(*it) != after.get(*it)));
+    assert!(changed.is_empty(), "reading must not modify the directory: {changed:?}");
     run(&format!("{confirmed} --id 2")).says(1, &["belongs to server 1"]);
 
     let copy = format!("{directory}/original-1-{mistake}");
