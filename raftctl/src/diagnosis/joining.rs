@@ -98,7 +98,11 @@ pub(super) fn missing_voters(survey: &Survey) -> Option<Finding> {
         let name = vacancy.name.map(|name| format!(" for {name}")).unwrap_or_default();
         format!("{}{name}", command(survey, format_args!("remove {}", vacancy.id)))
     };
-    let finding = steps.fold(Finding::degraded("missing-voters", cause), Finding::step);
+    let mut finding = Finding::degraded("missing-voters", cause);
+    if survey.answers().any(|(_, answer)| answer.groups.iter().any(|other| other.id != survey.group)) {
+        finding = finding.step("If other groups still use the old directories, replace only one server at a time.");
+    }
+    let finding = steps.fold(finding, Finding::step);
     Some(finding.step(format!(
         "If the group is meant to have fewer voters, give up each one that will not return: {}.",
         list(configuration.vacant.iter().map(remove))

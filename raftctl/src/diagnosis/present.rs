@@ -163,6 +163,16 @@ impl RespondingServer<'_> {
             ));
         }
 
+        let configuration = self.survey.configuration.as_deref().filter(|it| !it.vacant.is_empty());
+        if configuration.is_some_and(|it| it.removed.contains(&self.answer.server.id)) {
+            return Finding::degraded("group-not-started", format!("the recovery of group {group} left out {name}"))
+                .step(format!("Do not start group {group} from its directory. It could continue as the old group."))
+                .step(
+                    "If it has other groups, replace only one server at a time. See \"Servers with other groups\" in \
+                     docs/operating/disaster-recovery.md.",
+                );
+        }
+
         if self.asked.is_witness() {
             return Finding::degraded(
                 "group-not-started",
@@ -184,7 +194,10 @@ impl RespondingServer<'_> {
         )
         .evidence([format!("groups on {name} (up to 10 shown): {others}")])
         .step("If you meant another group, specify it with --group.")
-        .step("Otherwise, check the application's output and restart it with its usual arguments.")
+        .step(
+            "Otherwise, check the application's output and restart it with its usual arguments, unless the group has \
+             been recovered without this server.",
+        )
         .step("If it reports that its data directory is a copy, replace the server in this group.")
     }
 

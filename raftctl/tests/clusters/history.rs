@@ -92,3 +92,20 @@ fn a_command_that_stops_every_replica_is_removed() {
     cluster.commit("new");
     assert_eq!(cluster.seen(1).items(), [items, vec![b"new".to_vec()]].concat());
 }
+
+#[test]
+fn status_does_not_advise_starting_a_rewound_group_on_the_old_servers() {
+    let mut cluster = Cluster::new();
+    let mistake = cluster.commit("mistake");
+    for id in 1..=3 {
+        cluster.stop(id);
+    }
+    run(&format!("recover {} --before {mistake} --i-accept-that-data-may-be-lost", cluster.directory(1))).says(0, &[]);
+    cluster.start(1);
+    cluster.start(2);
+    cluster.change(2, "stop-group");
+
+    let status = format!("status --address {},{}", cluster.address(1), cluster.address(2));
+    let advice = cluster.until_says(1, &status, "Do not start group 1 from its directory");
+    assert!(!advice.text.contains("usual arguments"), "{}", advice.text);
+}

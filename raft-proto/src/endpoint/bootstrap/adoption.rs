@@ -75,7 +75,7 @@ pub(super) fn check_start(
     // A directory that was restored from a backup, and has not run yet, cannot have given the state machine this data.
     let is_recovery = |entry: &Entry| entry.kind == EntryKind::Recovery && entry.position() == recovered.last;
     let is_unused = origin.server == ServerId(0) && recovered.configurations.last().is_some_and(is_recovery);
-    if is_unused && applied == EXISTING_DATA && !matches!(request, Some(Ok(FirstState::Application))) {
+    if is_unused && applied == EXISTING_DATA {
         return Err(UNEXPECTED_DATA.into());
     }
 

@@ -194,7 +194,9 @@ fn a_restored_directory_does_not_overwrite_existing_data() {
     cluster.assert_adopted(&[1, 2, 3]);
     cluster.back_up_and_restore();
 
-    assert!(cluster.try_start_with(1, StartMode::Restart, EXISTING_DATA).unwrap_err().contains("would be overwritten"));
+    for mode in [StartMode::Restart, adopt(bootstrap(1..=3))] {
+        assert!(cluster.try_start_with(1, mode, EXISTING_DATA).unwrap_err().contains("would be overwritten"));
+    }
     cluster.try_start_with(1, StartMode::Restart, 0).unwrap();
 }
 
