@@ -31,8 +31,8 @@ type Config struct {
 	// Adopt makes the current state of this server's state machine the first snapshot of a new group. The state machine
 	// must be [Persistent] and report [ExistingData]. Exactly one initial member adopts, and the others must be empty.
 	Adopt bool
-	// Restore makes a group in a backup file the first snapshot of a new group. Exactly one initial member restores, and
-	// all of them must be empty.
+	// Restore makes a group in a backup file the first snapshot of a new group. Exactly one initial member restores,
+	// and all of them must be empty.
 	Restore *BackupSource
 	// Settings holds named settings, such as "election_timeout_ms" or "secret_file" (a path relative to the working
 	// directory). See docs/reference/settings.md for the full list.

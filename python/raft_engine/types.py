@@ -86,7 +86,7 @@ class Member:
 
 
 EXISTING_DATA = 1
-"""The `StateMachine.applied_revision` of a state that is not empty but has no revision, because it predates the group."""
+"""The `StateMachine.applied_revision` of a state that is not empty but predates the group, so it has no revision."""
 
 
 class BackupSource(NamedTuple):
