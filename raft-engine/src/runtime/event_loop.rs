@@ -491,7 +491,7 @@ impl EventLoop {
                     let answer = Box::new(super::admin::answer(&self.shared, group, question));
                     self.events.push(Event::Answered { request_id, answer });
                 }
-                Effect::Operated { call, answer } => _ = self.operations.remove(&call).map(|to| to.send(*answer)),
+                Effect::Operated { call, answer } => _ = self.operations.remove(&call).map(|to| to.send(*answer).ok()),
                 Effect::HostEvent(host_event) => self.notify(host_event),
             }
         }

@@ -93,7 +93,7 @@ struct Source {
 enum Files {
     /// The application's files. The first step initializes the packing.
     Named(Vec<SnapshotFile>, Mutex<Option<Packing>>),
-    Backup(Arc<VerifiedBackup>, Mutex<Pass>),
+    Backup(Arc<VerifiedBackup>, Box<Mutex<Pass>>),
 }
 
 /// The `raft-pack` thread. For each message, it reads the next piece of the given files; `None` represents
@@ -171,7 +171,7 @@ impl Sources {
             }
             Task::BeginFromBackup(group, mut sessions, backup) => {
                 sessions.continue_clocks(&backup.sessions);
-                let files = Some(Arc::new(Files::Backup(backup, Mutex::default())));
+                let files = Some(Arc::new(Files::Backup(backup, Box::default())));
                 let host = Box::new(io::Cursor::new([]));
                 self.sources.insert(group, Source { sessions: Some(sessions), host, files });
             }
