@@ -127,10 +127,10 @@ fn many(arguments: &Arguments) -> ExitCode {
             done += 1;
 
             if let Some(failure) = &report.failure {
+                // Shrinking can take minutes, so the failure is reported first.
+                println!("seed {} failed: {}", failure.seed, failure.what);
                 if failed.len() < 3 {
                     println!("{}\n", shrink(&report).as_ref().unwrap_or(failure));
-                } else {
-                    println!("seed {} failed: {}", failure.seed, failure.what);
                 }
                 failed.push(failure.seed);
             }

@@ -16,6 +16,8 @@ use crate::checkers::violation::Violation;
 use crate::cluster::host::State;
 use crate::cluster::{Checked, World, group_at, group_id};
 
+/// The server onto which every backup is restored, and its address. It is not part of the simulated cluster.
+const SPARE_SERVER: usize = crate::network::MAX_SERVERS;
 const ADDRESS: &str = "restored:1";
 
 /// What a backup must contain.
@@ -46,7 +48,8 @@ impl Expected {
         world.coverage.backups_restored += 1;
         world.coverage.backups_with_omissions += u64::from(!report.omitted.is_empty());
         world.coverage.backups_with_deletions += u64::from(!report.deleted.is_empty());
-        let checked = restore(report, output).and_then(|mut disk| check_restored(world, report, &mut disk));
+        let restored = restore(report, output, (SPARE_SERVER, ADDRESS.into()), WallTime::default());
+        let checked = restored.and_then(|mut disk| check_restored(world, report, &mut disk));
         checked.map_err(|error| Violation::new("a restore reproduces the backup", error.to_string()))
     }
 
@@ -70,23 +73,28 @@ impl Expected {
 }
 
 /// Restores a backup onto a new disk, which then loses everything that was not synced.
-fn restore(report: &BackupReport, output: &[u8]) -> Result<Disk, Box<dyn Error>> {
+pub(crate) fn restore(
+    report: &BackupReport,
+    output: &[u8],
+    (server, address): (usize, String),
+    clock: WallTime,
+) -> Result<Disk, Box<dyn Error>> {
     let mut reader = BackupReader::default();
     let parts = reader.push(Bytes::copy_from_slice(output))?;
     if reader.finish()? != *report {
         return Err("the output does not match the report".into());
     }
 
-    let me = World::me(crate::network::MAX_SERVERS);
+    let me = World::me(server);
     let request = RestoreRequest {
         cluster: me.cluster,
         server: me.id,
         newest_format: Format::TRIAL,
         name: None,
-        address: Some(ADDRESS.into()),
+        address: Some(address),
         metadata: None,
         options: Default::default(),
-        clock: WallTime::default(),
+        clock,
     };
     let mut disk = Disk::default();
     let mut perform = |_, work| disk.perform(work);
@@ -100,7 +108,7 @@ fn restore(report: &BackupReport, output: &[u8]) -> Result<Disk, Box<dyn Error>>
 
 /// Opens a server on a restored directory, and starts every group that the backup lists as an application would.
 fn check_restored(world: &World, report: &BackupReport, disk: &mut Disk) -> Result<(), Box<dyn Error>> {
-    let me = World::me(crate::network::MAX_SERVERS);
+    let me = World::me(SPARE_SERVER);
     let mut settings = Settings::default();
     settings.newest_format = Format::TRIAL;
     let mode = StartMode::Bootstrap { members: vec![MemberSpec::new(me.id, ADDRESS)], settings: Default::default() };

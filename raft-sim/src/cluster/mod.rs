@@ -174,6 +174,8 @@ pub(crate) struct World {
 
     /// The last known leader of each group.
     pub(crate) leaders: Vec<Option<usize>>,
+    /// The server onto which the operator has restored a backup. The others then join it.
+    pub(crate) restored: Option<usize>,
     pub(crate) phase: Phase,
     /// Which replicas of each group have a correct state.
     pub(crate) states: Vec<States>,
@@ -220,6 +222,7 @@ impl World {
             operations: (0..profile.groups).map(|_| Operations::default()).collect(),
             exactly_once: (0..profile.groups).map(|_| ExactlyOnce::default()).collect(),
             leaders: vec![None; profile.groups],
+            restored: None,
             phase: Phase::Faults,
             states: (0..profile.groups).map(|_| States::default()).collect(),
             calls: options.records_calls.then(Calls::default),

@@ -142,9 +142,9 @@ impl World {
             StartMode::Restart
         } else if self.profile.has_names() {
             StartMode::Bootstrap { members: Vec::new(), settings: self.profile.group_settings.clone() }
-        } else if server >= self.profile.initial {
+        } else if server >= self.profile.initial || self.restored.is_some_and(|restored| server != restored) {
             mode_number = 3;
-            contacts.extend((0..2).map(|_| self.rng.usize(..self.profile.initial)));
+            contacts.extend((0..2).map(|_| self.rng.usize(..self.profile.initial)).chain(self.restored));
             StartMode::Join { contacts: contacts.iter().map(|contact| format!("s{contact}:1")).collect() }
         } else {
             StartMode::Bootstrap { members, settings: self.profile.group_settings.clone() }

@@ -184,7 +184,7 @@ impl Damage {
     /// Called before a server reads part of a file in order to use it. May corrupt that part if the file is a snapshot.
     fn damage_before_read(&mut self, world: &mut World, server: usize, file: &FileName, part: Range<usize>) {
         let is_due = world.profile.damaged_reads > 0 && !world.profile.has_names() && is_snapshot(&file.0);
-        if is_due && !part.is_empty() && !adoption::is_in_progress(world) && self.rng.u8(..4) == 0 {
+        if is_due && !part.is_empty() && !adoption::has_only_copy(world, server) && self.rng.u8(..4) == 0 {
             world.profile.damaged_reads -= 1;
             let offset = self.rng.usize(part);
             inject_corruption(
@@ -199,7 +199,7 @@ impl Damage {
     /// Injects one instance of corruption. Because most runs must keep a quorum, corruption that may make a directory
     /// unusable is rare. Named servers lose their directories in `volumes.rs` instead.
     fn damage_disk(&mut self, world: &mut World, server: usize) {
-        if adoption::is_in_progress(world) {
+        if adoption::has_only_copy(world, server) {
             return;
         }
 

@@ -132,7 +132,7 @@ fn wipe(world: &mut World, server: usize) {
         *other != server && world.invariants.iter().all(|group| !group.is_bootstrapped() || group.takes_part(*other))
     };
     let left = (0..world.profile.servers).filter(takes_part).count();
-    if others_wiped + 1 > minority || left <= world.profile.servers / 2 || adoption::is_in_progress(world) {
+    if others_wiped + 1 > minority || left <= world.profile.servers / 2 || adoption::has_only_copy(world, server) {
         return;
     }
     world.lose_directory(server);

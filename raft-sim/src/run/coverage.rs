@@ -229,6 +229,7 @@ counters! {
     backups_with_omissions = "of these, with omitted groups",
     backups_with_deletions = "of these, with deleted groups",
     backups_with_failover = "of these, for which a server failed",
+    clusters_restored = "clusters replaced by their latest backup",
     backups_failed = "backups that failed",
     timers_ended = "timers fired by a tick, at a server",
     ticks_in_vain = "ticks whose timers were canceled, at a server",

@@ -3,8 +3,8 @@
 //! The existing data is part of the state's digest, so a member that misses it violates the usual checks. The adopter's
 //! application keeps the option at every restart, and reports existing data until it has saved a later state.
 //!
-//! Crashes, partitions, full disks and all other transient faults strike at any time. Faults that destroy data wait
-//! until the group has committed an entry, because the existing data has only one copy before then.
+//! All faults strike at any time, except that the adopter's disk is not destroyed or corrupted until the group has
+//! committed an entry, because it has the only copy of the existing data before then.
 
 use raft_proto::apply::Executor;
 use raft_proto::endpoint::StartMode;
@@ -15,9 +15,9 @@ use crate::cluster::{Checked, World};
 
 const GROUP: usize = 0;
 
-/// Whether the existing data may not have reached a majority yet.
-pub(crate) fn is_in_progress(world: &World) -> bool {
-    world.profile.adopter.is_some() && world.invariants[GROUP].committed() <= FIRST_SNAPSHOT.index
+/// Whether this server is the adopter, and the existing data may not have reached a majority yet.
+pub(crate) fn has_only_copy(world: &World, server: usize) -> bool {
+    world.profile.adopter == Some(server) && world.invariants[GROUP].committed() <= FIRST_SNAPSHOT.index
 }
 
 /// Adapts the start mode, initial state and applied revision if this application is the adopter.

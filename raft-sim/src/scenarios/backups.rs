@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use raft_proto::client::OperatorAnswer;
 use raft_proto::client::backup::{Answers, Backup, IncompleteBackup, Plan, Query, Step};
-use raft_proto::endpoint::Event;
+use raft_proto::endpoint::{BackupReport, Event};
 use raft_proto::types::{Time, WallTime};
 
 use super::{Progress, Scenario};
@@ -23,8 +23,10 @@ const BACKUPS: Key<Backups> = Key::new();
 
 /// The mean pause between backups while faults are injected.
 const INTERVAL: Duration = Duration::from_millis(1_500);
-/// Time limit for a backup of a converged cluster.
+/// Time limit for a backup of a converged cluster, including retries.
 const SUCCEEDS_WITHIN: Duration = Duration::from_secs(60);
+/// Additional time for each group, because groups are copied one after another. Each takes several round trips.
+const TIME_PER_GROUP: Duration = Duration::from_millis(500);
 
 /// The operator.
 pub(crate) struct Backups {
@@ -34,6 +36,8 @@ pub(crate) struct Backups {
     last_call: u64,
     /// The result of the last backup that has finished.
     result: Option<Result<(), IncompleteBackup>>,
+    /// The manifest and the contents of the last backup that succeeded.
+    latest: Option<(BackupReport, Vec<u8>)>,
 }
 
 /// A backup in progress.
@@ -48,7 +52,7 @@ struct Running {
 
 impl Backups {
     pub(crate) fn new(rng: Rng) -> Self {
-        Self { rng, running: None, last_call: 0, result: None }
+        Self { rng, running: None, last_call: 0, result: None, latest: None }
     }
 
     /// Schedules an action that is dropped if the backup has moved on by then.
@@ -80,6 +84,11 @@ impl Extension for Backups {
     fn end_faults(&mut self, _: &mut World) {
         self.running = None;
     }
+}
+
+/// Returns the manifest and the contents of the last backup that succeeded.
+pub(super) fn take_latest(world: &mut World) -> Option<(BackupReport, Vec<u8>)> {
+    world.extensions.get_mut(BACKUPS)?.latest.take()
 }
 
 fn is_cut_off(world: &World, machine: usize, server: usize) -> bool {
@@ -164,7 +173,10 @@ fn advance(world: &mut World) -> Checked {
 
             world.coverage.backups_failed += u64::from(result.is_err());
             world.coverage.backups_with_failover += u64::from(result.is_ok() && !warnings.is_empty());
-            return result.map_or(Ok(()), |report| expected.check(world, &report, &output));
+            if let Ok(report) = result {
+                expected.check(world, &report, &output)?;
+                world.extensions[BACKUPS].latest = Some((report, output));
+            }
         }
     }
     Ok(())
@@ -237,7 +249,7 @@ impl Scenario for FinalBackup {
         }
 
         let passed = world.queue.now().since(self.began_at.unwrap_or_default());
-        if passed > SUCCEEDS_WITHIN {
+        if passed > SUCCEEDS_WITHIN + TIME_PER_GROUP * (world.profile.groups as u32 - 1) {
             return Err(Violation::new(
                 "after faults end, a backup succeeds",
                 format!("the last result is {result:?}"),

@@ -20,6 +20,7 @@ pub(crate) mod operators;
 pub(crate) mod quiescence;
 pub(crate) mod quorum;
 pub(crate) mod remedies;
+mod restore;
 mod rewind;
 pub(crate) mod slow_links;
 pub(crate) mod slow_minority;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use raft_proto::endpoint::{Endpoint, GroupReport, Recovery, RecoveryRefusal, RecoveryRequest, inspect_in};
 use raft_proto::types::{ClusterId, FIRST_SNAPSHOT, Format, RecoveryOptions, ServerId};
 
+use super::restore::replace_cluster;
 use super::rewind::rewind;
 use crate::checkers::invariants::{at as server_at, is_quorum};
 use crate::checkers::liveness;
@@ -17,6 +18,7 @@ use crate::cluster::scheduled::Scheduled;
 use crate::cluster::{Checked, Server, World, group_id, server_id};
 use crate::exemptions::Exemption;
 use crate::faults::full_disks;
+use crate::run::features::Feature;
 use crate::run::trace::Kind;
 use crate::scenarios::adoption;
 
@@ -70,11 +72,14 @@ pub(crate) fn lose_quorum(world: &mut World) -> Checked {
         if world.attack_rng.bool() { world.kill(server) } else { world.power_cut(server) }
     }
 
+    let full_member = *left.iter().find(|&&server| !world.is_witness(server)).expect("a full member survives");
+    let restores = world.profile.features.has(Feature::Backups) && world.attack_rng.bool();
+    if restores && replace_cluster(world, GROUP, full_member)? {
+        return Ok(());
+    }
+
     let rewinds = world.profile.settings.history.is_some() && world.attack_rng.bool();
-    let rewound = match left.iter().find(|&&server| rewinds && !world.is_witness(server)) {
-        Some(&server) => rewind(world, GROUP, server)?.map(|after| (server, after)),
-        None => None,
-    };
+    let rewound = if rewinds { rewind(world, GROUP, full_member)?.map(|after| (full_member, after)) } else { None };
 
     let recovered = if rewound.is_some() { rewound } else { recover_one_of(world, GROUP, &left)? };
     let Some((server, after)) = recovered else {
@@ -126,7 +131,7 @@ fn repeat_undone_recovery(world: &mut World, server: usize) -> Checked {
 /// Picks the surviving servers. They do not form a quorum in any configuration known to any server, and at least
 /// one is a member according to its own log.
 fn draw_survivors(world: &mut World) -> Option<Vec<usize>> {
-    if !world.invariants[GROUP].is_bootstrapped() || adoption::is_in_progress(world) {
+    if !world.invariants[GROUP].is_bootstrapped() || world.profile.adopter.is_some_and(|adopter| adoption::has_only_copy(world, adopter)) {
         return None;
     }
 

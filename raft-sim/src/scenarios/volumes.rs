@@ -184,7 +184,7 @@ impl Volumes {
 
     /// Reassigns a place to another server and schedules that server's start. Returns the previous holder.
     fn reassign_place(&mut self, world: &mut World, place: usize) -> Option<usize> {
-        if adoption::is_in_progress(world) {
+        if adoption::has_only_copy(world, self.holders[place]) {
             return None;
         }
 

@@ -93,6 +93,8 @@ pub struct Invariants {
     pub(crate) old_group_elects: bool,
     /// The group starts from existing data.
     pub(crate) has_origin: bool,
+    /// A restore has replaced the bootstrap entry. The new one is not observed until a server joins and receives it.
+    is_bootstrap_entry_replaced: bool,
 }
 
 impl Invariants {
@@ -108,6 +110,7 @@ impl Invariants {
             waits_for_harm: false,
             old_group_elects: false,
             has_origin: false,
+            is_bootstrap_entry_replaced: false,
         }
     }
 
@@ -255,6 +258,22 @@ impl Invariants {
         Ok(Lost { through, revision, entries, kept_uncommitted: kept.index - through })
     }
 
+    /// Records that all directories were emptied, and that one server starts from a backup.
+    pub(crate) fn restored(&mut self) {
+        self.copies.fill(Copy::default());
+        self.is_bootstrap_entry_replaced = true;
+    }
+
+    /// Records the bootstrap entry of a restored group when it is first observed.
+    fn note_replaced_bootstrap_entry(&mut self, server: usize) {
+        let Some(first) = self.copies[server].entry(FIRST_INDEX) else { return };
+        if self.record.committed(FIRST_INDEX) != Some(first) {
+            self.is_bootstrap_entry_replaced = false;
+            self.record.replace_bootstrap_entry(first);
+            self.copies.iter_mut().filter_map(|copy| copy.bootstrap_entry.as_mut()).for_each(|entry| *entry = first);
+        }
+    }
+
     /// Records that the group was recovered without this server. The server never participates again, and the
     /// invariants no longer apply to it.
     pub fn is_of_old_group(&mut self, server: usize) {
@@ -323,6 +342,9 @@ impl Invariants {
             }
         }
         copy.check_recovered(server)?;
+        if self.is_bootstrap_entry_replaced {
+            self.note_replaced_bootstrap_entry(server);
+        }
 
         self.note_configurations(server, configurations, &mut changed)?;
         if view.role == Role::Leader && !before.as_ref().is_some_and(is_same_leader) {

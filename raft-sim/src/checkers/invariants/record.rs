@@ -164,6 +164,12 @@ impl Record {
         self.last_recovery = by;
     }
 
+    /// Records the bootstrap entry that a restore has created, from which the initial session table is derived.
+    pub(super) fn replace_bootstrap_entry(&mut self, id: EntryId) {
+        self.committed[0].0 = id;
+        self.sessions.remove(&FIRST_INDEX);
+    }
+
     /// Whether the entry at this index recovered the group.
     pub(super) fn is_recovery(&self, index: Index) -> bool {
         self.recoveries.contains(&index)
