@@ -247,7 +247,10 @@ pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> R
     // Include the metadata in the suggested commands, because the application may use it to redirect clients.
     let is_missing = |member: &&Member| cluster == backup.cluster && member.name.is_none() && member.id != server;
     let mut commands = String::new();
-    for Member { id, address, metadata, .. } in groups[0].former_members.iter().filter(is_missing) {
+    let mut missing = Vec::from_iter(groups[0].former_members.iter().filter(is_missing));
+    // A witness can become a voter only after enough full servers have.
+    missing.sort_by_key(|member| member.is_witness);
+    for Member { id, address, metadata, .. } in missing {
         let metadata = Some(String::from_utf8_lossy(metadata)).filter(|text| !text.is_empty());
         let metadata = metadata.map(|text| format!(" --metadata {}", quoted(text))).unwrap_or_default();
         commands += &format!("\n         raftctl add {id} {}{metadata}", quoted(address));

@@ -110,6 +110,11 @@ fn time(record: &LogRecord) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_nanos(record.wall_time.0)
 }
 
+/// Formats the time of a record. A group does not have a wall time until its first command.
+fn known_time(record: &LogRecord) -> Option<String> {
+    (record.wall_time.0 > 0).then(|| format_time(time(record)))
+}
+
 fn format_time(time: SystemTime) -> String {
     humantime::format_rfc3339_millis(time).to_string()
 }
@@ -135,7 +140,7 @@ fn record_line(record: &LogRecord, decode: Decoding) -> String {
     }
 
     let client = record.client.as_ref().map_or("-".into(), plain);
-    line(&record.revision.to_string(), &format_time(time(record)), &client, &text)
+    line(&record.revision.to_string(), known_time(record).as_deref().unwrap_or("-"), &client, &text)
 }
 
 fn record_json(record: &LogRecord, decode: Decoding) -> Value {
@@ -145,7 +150,7 @@ fn record_json(record: &LogRecord, decode: Decoding) -> Value {
     }
 
     json!({
-        "revision": record.revision, "time": format_time(time(record)), "client": record.client,
+        "revision": record.revision, "time": known_time(record), "client": record.client,
         "kind": kind_name(record.kind), "committed": record.is_committed,
         "term": record.position.term, "index": record.position.index,
         "command": decoded(record, decode).or_else(|| String::from_utf8(record.data.to_vec()).ok()), "hex": hex,

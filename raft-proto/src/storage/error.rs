@@ -1,11 +1,16 @@
 //! Data directory errors. Each identifies the file and offset, and tells the operator what to do.
 
+use super::format::names;
 use crate::types::{DiskError, FileName, GroupId, Index};
 
-/// The advice appended to every corruption error.
+/// The advice for corruption in a file that the server needs.
 const REMEDY: &str = "the disk returned different data than was written, and nothing was changed. Check the disk and restart, because \
      a second read may succeed; if the error persists, replace this server with a new one that has an empty directory \
      and, unless it is a named server, a new ID";
+
+/// The advice for corruption in a retired file.
+const OTHER_HISTORY: &str = "this file belongs to the history, which the server does not need in order to run. Start from a \
+                             later revision, or use the directory of another member";
 
 /// The advice for a segment whose rename was lost by the file system.
 const RENAME: &str = "rename the file and restart the server";
@@ -96,7 +101,8 @@ impl StorageError {
 
 /// Creates the error for data that does not match what was written.
 pub(super) fn corrupt(file: &FileName, offset: u64, what: impl ToString) -> StorageError {
-    StorageError::Damaged { file: file.clone(), offset, what: what.to_string(), remedy: REMEDY }
+    let remedy = if names::retired(file).is_some() { OTHER_HISTORY } else { REMEDY };
+    StorageError::Damaged { file: file.clone(), offset, what: what.to_string(), remedy }
 }
 
 /// Creates the error for data that has a valid checksum but cannot be decoded.

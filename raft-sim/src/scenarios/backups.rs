@@ -95,11 +95,11 @@ fn is_cut_off(world: &World, machine: usize, server: usize) -> bool {
     machine != server && (world.network.is_blocked(machine, server) || world.network.is_blocked(server, machine))
 }
 
-/// Returns the server at an address. The operator has shut down the servers that a recovery left behind.
+/// Returns the server at an address. The operator has shut down the servers that recoveries left behind in all groups.
 fn resolve(world: &World, address: &str) -> Option<usize> {
     let place = address.strip_prefix('s')?.split_once(':')?.0.parse().ok()?;
     let server = world.extensions.iter().try_fold(place, |to, extension| extension.resolve(world, to))?;
-    let is_old = || world.invariants.iter().any(|group| group.was_left_behind(server));
+    let is_old = || world.invariants.iter().all(|group| group.was_left_behind(server));
     (server < world.profile.servers && world.endpoint(server).is_some() && !is_old()).then_some(server)
 }
 

@@ -131,7 +131,9 @@ fn repeat_undone_recovery(world: &mut World, server: usize) -> Checked {
 /// Picks the surviving servers. They do not form a quorum in any configuration known to any server, and at least
 /// one is a member according to its own log.
 fn draw_survivors(world: &mut World) -> Option<Vec<usize>> {
-    if !world.invariants[GROUP].is_bootstrapped() || world.profile.adopter.is_some_and(|adopter| adoption::has_only_copy(world, adopter)) {
+    if !world.invariants[GROUP].is_bootstrapped()
+        || world.profile.adopter.is_some_and(|adopter| adoption::has_only_copy(world, adopter))
+    {
         return None;
     }
 

@@ -24,7 +24,8 @@ pub(super) fn replace_cluster(world: &mut World, group: usize, server: usize) ->
 
     let after = inspected(world, group, server)?;
     let (mut kept, included) = (after.clone(), &report.groups[0]);
-    (kept.last, kept.commit_index, kept.last_revision) = (included.position, included.position.index, included.revision);
+    (kept.last, kept.commit_index, kept.last_revision) =
+        (included.position, included.position.index, included.revision);
     recovered(world, group, server, &kept, &after)?;
     Ok(true)
 }

@@ -30,6 +30,16 @@ impl Cluster {
         self.change(id, &add.replace("HOST:PORT", &self.address(new)).replace("TEXT", PRIVATE));
     }
 
+    /// Follows the advice to fill the vacancies of the group on server `id` with new servers, which makes it healthy.
+    #[track_caller]
+    pub(crate) fn refill(&mut self, id: u64, new_servers: [u64; 2]) {
+        for new in new_servers {
+            let status = self.until_problems(id, &[("missing-voters", None)]);
+            self.follow_add(id, &status, new);
+        }
+        self.until_healthy(id);
+    }
+
     /// Follows the advice to give up all voters that the group on server `id` is missing, which makes it healthy.
     #[track_caller]
     pub(crate) fn give_up_missing_voters(&self, id: u64) {

@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use raft_engine::Config;
-use raft_tests::wait::retry;
+use raft_tests::wait::{BOUND, retry};
 
 use crate::advice::advised;
 use crate::cluster::{Cluster, PRIVATE, RunResult, raftctl};
@@ -331,6 +331,28 @@ fn corruption_is_reported_with_file_and_offset() {
     fs::OpenOptions::new().write(true).open(&file).unwrap().write_all_at(&[0; 8192], 4096).unwrap();
     offline(&verify).says(1, &["is corrupt, and its server cannot repair it", &place, "replace the server"]);
     assert_eq!(offline(&format!("{verify} --json")).json()["directories"][0]["problem"]["code"], "directory-damaged");
+}
+
+#[test]
+fn a_leader_that_cannot_replace_its_corrupt_snapshot_hands_over() {
+    let cluster = Cluster::new();
+    cluster.make_leader(1);
+    cluster.propose(1, 3 << 20);
+    cluster.node(1).group().backup(&cluster.path("first"), BOUND).unwrap();
+    let files = fs::read_dir(cluster.directory(1)).unwrap().map(|entry| entry.unwrap().path());
+    for path in files.filter(|path| path.file_name().unwrap().to_string_lossy().starts_with("snapshot-")) {
+        fs::File::options().write(true).open(path).unwrap().write_all_at(b"rot", 2 << 20).unwrap();
+    }
+
+    // The backup finds the corruption, and another member provides the group.
+    cluster.seen(1).change(|state| state.failure = Some("no snapshot today".into()));
+    cluster.ask(1, &format!("backup {}", cluster.path("second").display())).says(0, &["its snapshot is corrupt"]);
+    let status = cluster.until_problems(1, &[("log-damaged", Some(1))]);
+    cluster.until_says(1, &advised(&status, "events"), "no snapshot today");
+    cluster.follow(1, &status, "transfer");
+
+    cluster.seen(1).change(|state| state.failure = None);
+    cluster.until_healthy(1);
 }
 
 #[test]

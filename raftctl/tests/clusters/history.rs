@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use raft_tests::wait::retry;
 
+use crate::advice::advised;
 use crate::cluster::{Cluster, RunResult, raftctl};
 
 fn run(words: &str) -> RunResult {
@@ -68,8 +69,7 @@ fn a_mistake_is_found_and_undone_even_after_more_snapshots() {
     cluster.seen(1).wait("the state before the mistake", |state| state.items == items);
     assert!(cluster.commit("new") > mistake + 1_000_000);
 
-    cluster.start(4);
-    cluster.change(1, &format!("add 4 {}", cluster.address(4)));
+    cluster.refill(1, [4, 5]);
     let items = cluster.seen(1).items();
     cluster.seen(4).wait("the recovered state", |state| state.items == items);
 }
@@ -79,18 +79,19 @@ fn a_command_that_stops_every_replica_is_removed() {
     let mut cluster = Cluster::new();
     let items = cluster.seen(1).items();
     cluster.node(1).group().session().propose("fail", Duration::from_secs(30)).unwrap_err();
-    cluster.until_says(1, "status", "told to fail");
+    let status = cluster.until_says(1, "status", "told to fail");
     for id in 1..=3 {
         cluster.stop(id);
     }
 
     let directory = cluster.directory(1);
-    let log = run(&format!("log {directory} --json")).text;
+    let log = run(&(advised(&status, "log").replace("DIRECTORY", &directory) + " --json")).text;
     let poison: serde_json::Value = log.lines().find(|line| line.contains("\"fail\"")).unwrap().parse().unwrap();
     run(&format!("recover {directory} --before {} --i-accept-that-data-may-be-lost", poison["revision"])).says(0, &[]);
     cluster.start(1);
     cluster.commit("new");
     assert_eq!(cluster.seen(1).items(), [items, vec![b"new".to_vec()]].concat());
+    cluster.refill(1, [4, 5]);
 }
 
 #[test]

@@ -18,7 +18,7 @@ mod cluster;
 mod commands;
 #[path = "../../../raft-engine/src/net/tls/tests/company.rs"]
 mod company;
-mod disks;
+mod faults;
 mod history;
 mod keys;
 mod named;

@@ -88,6 +88,20 @@ fn one_process_is_the_witness_of_many_clusters() {
 }
 
 #[test]
+fn a_new_witness_is_added_with_the_suggested_command() {
+    let (cluster, mut processes) = (Cluster::without(&[3]), processes::Cluster::default());
+    cluster.change(1, "remove 3");
+    let file = cluster.witness_file("witness");
+    fs::write(&file, fs::read_to_string(&file).unwrap().replace("id=3", "id=4")).unwrap();
+    processes.spawn(4, raftctl("witness").arg(&file));
+
+    let both = format!("status --address {},{}", cluster.address(1), cluster.address(3));
+    cluster.follow(1, &cluster.until_says(1, &both, "If the group is running without it"), "add 4");
+    cluster.until_healthy(1);
+    assert_eq!(cluster.ask(1, "health --json").json()["spare_voters"], 1);
+}
+
+#[test]
 fn invalid_settings_file_does_not_start_a_witness() {
     let cluster = Cluster::stopped();
     let file = cluster.witness_file("witness");

@@ -143,8 +143,8 @@ impl Survey {
         self.silent.iter().map(|(address, reason)| format!("{address}: {reason}")).collect()
     }
 
-    /// Describes the servers that are still running a group as it was before a recovery or a restore. They may have
-    /// acknowledged commands, which the backup does not include.
+    /// Describes the full servers that are still running a group as it was before a recovery or a restore. They may
+    /// have acknowledged commands, which the backup does not include.
     pub(super) fn left_behind(&self, group: GroupId) -> Vec<String> {
         let Some((found, latest)) = self.groups.get(&group).and_then(|found| Some((found, found.latest()?))) else {
             return Vec::new();
@@ -156,7 +156,10 @@ impl Survey {
                 self.servers[*server].id
             )
         };
-        found.live_logs().filter(|(_, log)| log.is_running && !is_current(log, latest)).map(describe).collect()
+        let is_left_behind = |(server, log): &&(usize, StoredLog)| {
+            log.is_running && !is_current(log, latest) && !self.servers[*server].is_witness
+        };
+        found.live_logs().filter(is_left_behind).map(describe).collect()
     }
 
     /// Returns the groups to copy, and the groups that the backup will not contain.

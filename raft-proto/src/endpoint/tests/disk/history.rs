@@ -146,6 +146,22 @@ fn a_group_is_rewound_to_before_a_mistake_however_many_snapshots_follow() {
 }
 
 #[test]
+fn a_corrupt_history_does_not_cost_a_server() {
+    let (mut cluster, mistake) = after_a_mistake();
+    for file in cluster.disk(1).names().iter().filter(|file| file.0.starts_with("history-")) {
+        if let Some(offset) = cluster.disk(1).content(file).unwrap().windows(4).position(|bytes| bytes == b"kept") {
+            cluster.disk(1).flip_bits(file, offset as u64, &[1]);
+        }
+    }
+
+    let message = cluster.rewind(mistake, usize::MAX).unwrap_err().to_string();
+    assert!(message.contains("another member") && !message.contains("replace this server"), "{message}");
+    cluster.start(1);
+    cluster.wait_for_leader();
+    cluster.commit_in(GROUP, b"new");
+}
+
+#[test]
 fn a_rewound_group_does_not_start_on_application_state_that_includes_the_mistake() {
     let (mut cluster, mistake) = after_a_mistake();
     cluster.rewind(mistake, usize::MAX).unwrap();

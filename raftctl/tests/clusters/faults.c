@@ -1,6 +1,7 @@
 /*
- * Simulates a stalled disk when loaded with LD_PRELOAD. Writes to log segments block for as long as a file named
- * "stall" exists next to the data directory.
+ * Simulates a stalled disk and a wrong clock when loaded with LD_PRELOAD. Writes to log segments block for as long as a
+ * file named "stall" exists next to the data directory. The time of day is a day ahead for as long as a file named
+ * "tomorrow" exists in the working directory.
  */
 
 #define _GNU_SOURCE
@@ -8,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/syscall.h>
+#include <time.h>
 #include <unistd.h>
 
 ssize_t pwrite64(int fd, const void *bytes, size_t length, off64_t offset) {
@@ -21,4 +23,12 @@ ssize_t pwrite64(int fd, const void *bytes, size_t length, off64_t offset) {
         }
     }
     return syscall(SYS_pwrite64, fd, bytes, length, offset);
+}
+
+int clock_gettime(clockid_t clock, struct timespec *time) {
+    int result = (int)syscall(SYS_clock_gettime, clock, time);
+    if (result == 0 && clock == CLOCK_REALTIME && access("tomorrow", F_OK) == 0) {
+        time->tv_sec += 24 * 3600;
+    }
+    return result;
 }

@@ -1,27 +1,31 @@
-//! Tests with stalled disks. Each test reruns itself in a process that preloads `stall.c`.
+//! Tests with stalled disks and wrong clocks. Each test reruns itself in a process that preloads `faults.c`.
 
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
+use raft_tests::wait::{retry, until};
+
+use crate::advice::all_advised;
 use crate::cluster::{Cluster, RunResult};
 
-/// Runs the test in a process whose disks can stall.
-fn with_disks_that_stall(test: impl FnOnce()) {
-    const INSIDE: &str = "RAFT_TEST_MAY_STALL";
+/// Runs the test in a process whose disks can stall and whose clock can jump.
+fn with_faults(test: impl FnOnce()) {
+    const INSIDE: &str = "RAFT_TEST_HAS_FAULTS";
     if std::env::var_os(INSIDE).is_some() {
         return test();
     }
 
     let temp_dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let (source, library) =
-        (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clusters/stall.c"), temp_dir.path().join("stall.so"));
+        (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clusters/faults.c"), temp_dir.path().join("faults.so"));
     let compiler = std::env::var("CC").unwrap_or("cc".into());
     RunResult::of(Command::new(compiler).args(["-shared", "-fPIC", source, "-o"]).arg(&library)).says(0, &[]);
 
     // The test runner names a thread after its test.
     let name = std::thread::current().name().unwrap().to_owned();
     let mut inside = Command::new(std::env::current_exe().unwrap());
+    inside.current_dir(&temp_dir);
     RunResult::of(inside.args(["--exact", &name]).env(INSIDE, "1").env("LD_PRELOAD", library)).says(0, &["1 passed"]);
 }
 
@@ -51,7 +55,7 @@ fn restart_with_long_timeout(cluster: &mut Cluster) {
 
 #[test]
 fn stalled_disk_is_reported_until_it_responds() {
-    with_disks_that_stall(|| {
+    with_faults(|| {
         let cluster = Cluster::new();
         cluster.make_leader(3);
         let stall = Stall::of(&cluster, 3);
@@ -69,7 +73,7 @@ fn stalled_disk_is_reported_until_it_responds() {
 
 #[test]
 fn a_majority_of_stalled_disks_makes_a_group_unavailable() {
-    with_disks_that_stall(|| {
+    with_faults(|| {
         let cluster = Cluster::new();
         cluster.make_leader(1);
         let (second, third) = (Stall::of(&cluster, 2), Stall::of(&cluster, 3));
@@ -89,7 +93,7 @@ fn a_majority_of_stalled_disks_makes_a_group_unavailable() {
 
 #[test]
 fn disk_that_hangs_during_startup_is_reported() {
-    with_disks_that_stall(|| {
+    with_faults(|| {
         let mut cluster = Cluster::without(&[3]);
         let stall = Stall::of(&cluster, 3);
         restart_with_long_timeout(&mut cluster);
@@ -108,7 +112,7 @@ fn disk_that_hangs_during_startup_is_reported() {
 
 #[test]
 fn server_missing_a_few_old_entries_is_reported_as_behind() {
-    with_disks_that_stall(|| {
+    with_faults(|| {
         let mut cluster = Cluster::without(&[3]);
         restart_with_long_timeout(&mut cluster);
         cluster.until_healthy(3);
@@ -121,5 +125,48 @@ fn server_missing_a_few_old_entries_is_reported_as_behind() {
         cluster.until_problems(2, &[("behind", Some(3))]).says(1, &["server 3 is behind", "its disk and network"]);
         drop(stall);
         cluster.until_healthy(2);
+    });
+}
+
+#[test]
+fn adding_a_server_that_cannot_catch_up_is_canceled() {
+    with_faults(|| {
+        let mut cluster = Cluster::new();
+        cluster.join(4, 1);
+        until("server 4 to open its log", || cluster.node(4).server().status().engine.ready);
+        let stall = Stall::of(&cluster, 4);
+
+        // A leader change also aborts the membership change, in which case it is started again.
+        let mut add = cluster.command(1, &format!("add 4 {}", cluster.address(4)));
+        retry(|| {
+            let (mut adding, mut is_canceled) = (add.stderr(Stdio::null()).spawn().unwrap(), false);
+            until("the change to end", || {
+                let advice = all_advised(&cluster.ask(1, "status"), "cancel");
+                is_canceled |= advice.iter().any(|cancel| cluster.ask(1, cancel).code == 0);
+                adding.try_wait().unwrap().is_some()
+            });
+            if is_canceled { Ok(()) } else { Err("the change ended before it was canceled") }
+        });
+
+        drop(stall);
+        cluster.stop(4);
+        cluster.until_healthy(1);
+    });
+}
+
+#[test]
+fn a_wall_time_that_is_ahead_is_reset() {
+    with_faults(|| {
+        fs::write("tomorrow", "").unwrap();
+        let cluster = Cluster::new();
+        fs::remove_file("tomorrow").unwrap();
+
+        let status = retry(|| {
+            cluster.propose(1, 1);
+            let status = cluster.ask(1, "status");
+            if status.text.contains("ahead of the voters' clocks") { Ok(status) } else { Err(status.text) }
+        });
+        cluster.follow(1, &status, "reset-time");
+        cluster.until_healthy(1);
     });
 }
