@@ -130,10 +130,19 @@ impl Case {
         }
     }
 
+    /// Whether the member is so far behind that only a snapshot can bring it up to date. If this keeps happening, it
+    /// never catches up, which it must report instead of its slowness because it cannot serve requests.
+    fn needs_snapshot(&self, world: &World) -> bool {
+        let leader = world.leader(GROUP).and_then(|leader| world.observed(leader, GROUP));
+        leader.zip(world.observed(self.server, GROUP)).is_some_and(|(leader, own)| own.last.index < leader.base.index)
+    }
+
     /// Keeps the group busy until it has worked around the fault, and then ends the fault.
     fn await_service(&mut self, world: &mut World) -> Checked {
         let health = health_of(world, self.server, GROUP);
         self.is_reported |= health.is_some_and(|health| self.ailment.is_described_by(health));
+        self.is_reported |=
+            self.ailment == Ailment::SlowDisk && health == Some(MemberHealth::CatchingUp) && self.needs_snapshot(world);
 
         let (leader, acknowledged) = (world.leader(GROUP), world.history.acknowledged(GROUP));
         let other_leader = leader.filter(|&leader| leader != self.server);
