@@ -3,7 +3,7 @@
 use super::progress::Progress;
 use super::replica::Replica;
 use super::{Leader, Raft, StepDown};
-use crate::types::{Index, Message, ServerId, Time};
+use crate::types::{Index, Message, Revision, ServerId, Time};
 
 impl Leader {
     /// Advances the commit index, then continues any membership change that was waiting for it.
@@ -66,6 +66,21 @@ impl Replica {
 }
 
 impl Raft {
+    /// Lets a leader commit the entry after the delivered ones, if the application had already applied the command with
+    /// revision `applied` before this server started, and that command comes later in the log.
+    ///
+    /// The stored commit index can lag behind application-managed state. That state proves that the command was
+    /// committed, and a leader has every committed entry (§5.4.3). A follower must not draw this conclusion, because it
+    /// may have a different entry with the same revision.
+    pub fn recall_commit(&mut self, delivered: Revision, applied: Revision) {
+        let is_next = self.delivered_index() == self.commit_index();
+        let Some((leader, replica)) = self.leading() else { return };
+        if is_next && delivered < applied && applied <= replica.log.last_revision() {
+            replica.learn_commit(replica.commit + 1);
+            leader.free_budget(replica);
+        }
+    }
+
     /// Records that a request on peer `to` is waiting for `index` to be applied there. The leader notifies that peer as
     /// soon as `index` is committed, instead of waiting for the next heartbeat.
     pub fn peer_awaits_commit(&mut self, to: ServerId, index: Index) {

@@ -1,8 +1,9 @@
 //! How a server learns that it was removed from the group (§6).
 //!
-//! A server that misses its own removal eventually campaigns, and the members reply that it was removed. A learner,
-//! which cannot campaign, asks them instead. Because the application then shuts the server down, it must not trust an
-//! incorrect report. A removal is considered certain in any of these cases:
+//! A server that misses its own removal eventually campaigns, and the members reply that it was removed. A learner
+//! cannot campaign, nor can a voter without the group's first snapshot, so they ask instead. Because the application
+//! then shuts the server down, it must not trust an incorrect report. A removal is considered certain in any of these
+//! cases:
 //!
 //! - The server's log contains the configuration that removed it, and that entry is committed or a peer confirms it.
 //! - Several voters report the removal, and the remaining voters do not form a quorum.
@@ -88,13 +89,14 @@ impl Raft {
         was_reported && reports.is_certain
     }
 
-    /// Asks the voters whether this learner has been removed. The question is a pre-vote for an empty log, which a
+    /// Asks the voters whether this server has been removed. The question is a pre-vote for an empty log, which a
     /// voter answers like any other but can neither grant nor yield to.
     pub(super) fn ask_if_removed(&mut self) {
         let (id, configuration) = (self.replica.id, self.configuration());
         let is_learner = configuration.member(id).is_some() && !configuration.is_voter(id);
+        let must_ask = is_learner || self.awaits_first_snapshot();
         // A server with corrupted entries gets the same answer to its repair requests.
-        if self.replica.damaged.is_empty() && is_learner && self.removed().is_none() {
+        if self.replica.damaged.is_empty() && must_ask && self.removed().is_none() {
             let campaign_term = self.replica.hard_state.term.max(1);
             self.send_to_voters(&Message::PreVote { campaign_term, last: Position { term: 0, index: 0 } });
         }

@@ -79,6 +79,10 @@ impl Snapshots {
         if self.to_cover.take_if(|index| *index <= self.recorded).is_some() {
             self.compact_all(cx);
         } else if self.to_cover.is_some() || is_damaged(cx) {
+            // The snapshot must wait until the replay reaches application-managed state. The entries before that point
+            // cannot be committed again if the followers need this snapshot first.
+            let machine = cx.common.machine;
+            cx.common.run(|raft| raft.recall_commit(machine.delivered.last_revision, machine.included));
             self.take(cx, Urgency::Urgent);
         } else if self.upgraded_at.is_some_and(|index| index <= self.recorded || self.take(cx, Urgency::Routine)) {
             self.upgraded_at = None;

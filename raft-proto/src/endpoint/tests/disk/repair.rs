@@ -375,6 +375,28 @@ fn a_leader_replaces_a_corrupt_snapshot_that_it_is_sending() {
 }
 
 #[test]
+fn a_leader_replaces_a_corrupt_snapshot_although_its_application_is_ahead_of_the_commit_index() {
+    let (mut cluster, (leader, other, behind)) = Cluster::with_one_behind();
+    cluster.take_snapshot(leader);
+    cluster.commit(&[b"applied, but not recorded as committed"]);
+    let (applied, commit) = (cluster.status(leader).applied_revision, cluster.status(leader).commit_index);
+    cluster.kill(other);
+    cluster.kill(leader);
+
+    cluster.run(leader, leader, cluster.settings[&leader].clone(), [9; 32]);
+    let (mode, versions) = (StartMode::Restart, Default::default());
+    cluster.handle(leader, Event::StartGroup { group: GROUP, mode, applied, versions });
+    cluster.advance(100);
+    assert!(cluster.status(leader).commit_index < commit);
+    let file = cluster.snapshot_of(leader);
+    cluster.disk(leader).flip_bits(&file, 100, &[1]);
+
+    cluster.start(behind);
+    cluster.advance(3_000);
+    cluster.commit(&[b"new"]);
+}
+
+#[test]
 fn a_snapshot_replaces_entries_that_cannot_be_read() {
     let (mut cluster, (leader, _, behind)) = Cluster::with_one_behind();
     cluster.slow_reads = Some(Vec::new());

@@ -115,6 +115,21 @@ fn members_without_the_first_snapshot_do_not_lead_or_serve() {
 }
 
 #[test]
+fn a_member_without_the_first_snapshot_learns_that_it_was_removed() {
+    let mut cluster = Cluster::while_adopting();
+    cluster.kill(3);
+    cluster.snapshot_not_ready = None;
+    cluster.assert_adopted(&[1, 2]);
+    let changes = vec![MemberChange::Remove { id: ServerId(3) }];
+    cluster.submit(cluster.leader().unwrap(), Request::ChangeMembers { changes });
+    cluster.advance(SOON_MS);
+
+    cluster.start(3);
+    cluster.advance(5_000);
+    assert!(cluster.status(3).removed.is_some());
+}
+
+#[test]
 fn an_interrupted_adoption_resumes() {
     let mut cluster = Cluster::while_adopting();
     cluster.reopen_directory(2);
