@@ -21,6 +21,7 @@ struct Arguments {
     count: u64,
     threads: u64,
     is_single: bool,
+    shrinks: bool,
 }
 
 fn main() -> ExitCode {
@@ -28,9 +29,8 @@ fn main() -> ExitCode {
         Ok(arguments) => arguments,
         Err(message) => {
             eprintln!("raft-sim: {message}");
-            eprintln!(
-                "usage: raft-sim --seeds N [--from S] [--threads T] | raft-sim --seed X [--trace] [--without FEATURE,...]"
-            );
+            eprintln!("usage: raft-sim --seeds N [--from S] [--threads T] [--no-shrink]");
+            eprintln!("       raft-sim --seed X [--trace] [--without FEATURE,...]");
             eprintln!("       both forms accept --FEATURE to force a feature on, such as --witnesses --upgrades");
             return ExitCode::from(2);
         }
@@ -56,7 +56,8 @@ fn main() -> ExitCode {
 }
 
 fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
-    let mut arguments = Arguments { options: Options::default(), count: 200, threads: 1, is_single: false };
+    let mut arguments =
+        Arguments { options: Options::default(), count: 200, threads: 1, is_single: false, shrinks: true };
     while let Some(word) = words.next() {
         if word == "--without" {
             let list = words.next().ok_or("--without requires a comma-separated list of features")?;
@@ -77,6 +78,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
                 arguments.is_single = true;
             }
 
+            "--no-shrink" => arguments.shrinks = false,
             "--trace" => arguments.options.trace = true,
             other => {
                 let name = other.strip_prefix("--").ok_or_else(|| format!("unknown argument {other}"))?;
@@ -129,7 +131,7 @@ fn many(arguments: &Arguments) -> ExitCode {
             if let Some(failure) = &report.failure {
                 // Shrinking can take minutes, so the failure is reported first.
                 println!("seed {} failed: {}", failure.seed, failure.what);
-                if failed.len() < 3 {
+                if arguments.shrinks && failed.len() < 3 {
                     println!("{}\n", shrink(&report).as_ref().unwrap_or(failure));
                 }
                 failed.push(failure.seed);

@@ -12,7 +12,7 @@ pub(crate) fn check_log_start(world: &mut World, leader: usize, group: usize, in
     let (invariants, Some(members)) = (&world.invariants[group], world.configuration_of(leader, group)) else {
         return Ok(());
     };
-    let has_it = |id| !world.is_witness(server_at(id)) && invariants.has_committed(server_at(id), index);
+    let has_it = |id| !world.is_witness(server_at(id)) && invariants.has_committed(id, index);
     if is_quorum(&members, has_it) {
         return Ok(());
     }

@@ -297,7 +297,7 @@ fn have_quorum(world: &World, servers: &[usize], group: usize) -> Option<bool> {
     let (observed, longest) = logs.max_by_key(|(observed, _)| observed.last)?;
     let configurations = longest.observe_configurations(group_id(group));
     let committed = configurations.iter().rposition(|(index, _)| *index <= observed.commit).unwrap_or(0);
-    let is_there = |id| servers.contains(&server_at(id));
+    let is_there = |id| servers.contains(&server_at(id)) && !world.invariants[group].was_replaced(id);
     Some(configurations[committed..].iter().all(|(_, configuration)| is_quorum(configuration, is_there)))
 }
 
@@ -338,10 +338,11 @@ pub(crate) fn replace_left_out(world: &mut World, group: usize) -> bool {
     }
 
     world.exemptions.grant(Exemption::OldGroup, true);
+    let id = Endpoint::id_in(&mut world.servers[server].disk).ok().flatten().unwrap_or(world.id_of(server));
     world.empty_directory(server);
     world.extensions[VOLUMES].emptied[server] += 1;
     for other in 0..world.profile.groups {
-        world.invariants[other].is_new(server);
+        world.invariants[other].replaced(id);
         world.states[other].wiped(server);
     }
     true

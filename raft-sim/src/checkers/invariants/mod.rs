@@ -10,6 +10,7 @@
 mod copy;
 mod record;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use record::Limits;
@@ -86,6 +87,9 @@ pub struct Invariants {
     limits: Limits,
     record: Record,
     copies: Vec<Copy>,
+    /// The logs of the named servers whose directories the operator has emptied, by their former IDs. A leader may
+    /// still count what they had acknowledged.
+    former_copies: BTreeMap<ServerId, Copy>,
     /// Tolerates a second vote in a term, and committing an earlier term's entry by counting replicas, so that the run
     /// continues until these cause a safety violation.
     pub(crate) waits_for_harm: bool,
@@ -107,6 +111,7 @@ impl Invariants {
             limits,
             record: Record::default(),
             copies,
+            former_copies: BTreeMap::new(),
             waits_for_harm: false,
             old_group_elects: false,
             has_origin: false,
@@ -291,6 +296,20 @@ impl Invariants {
         self.copies[server] = Copy::default();
     }
 
+    /// Records that the server with this ID gets an empty directory, and thereby a new ID.
+    pub(crate) fn replaced(&mut self, id: ServerId) {
+        self.former_copies.insert(id, std::mem::take(&mut self.copies[at(id)]));
+    }
+
+    /// Whether the operator has emptied the directory that had this ID.
+    pub(crate) fn was_replaced(&self, id: ServerId) -> bool {
+        self.former_copies.contains_key(&id)
+    }
+
+    fn copy_of(&self, id: ServerId) -> &Copy {
+        self.former_copies.get(&id).unwrap_or(&self.copies[at(id)])
+    }
+
     /// Records that a server has synced the data it found on disk, and checks that no previously durable data is
     /// missing. Returns whether this bootstrapped the group.
     pub fn ready(&mut self, server: usize) -> Checked<bool> {
@@ -461,7 +480,7 @@ impl Invariants {
                 }
 
                 // Accept any configuration known to the server, because it may have passed through several in one step.
-                let holds = |other: ServerId| self.copies[at(other)].holds(index, id);
+                let holds = |other: ServerId| self.copy_of(other).holds(index, id);
                 if !configurations.iter().any(|(_, configuration)| is_quorum(configuration, holds)) {
                     let holders: Vec<_> =
                         (0..self.copies.len()).filter(|&other| self.copies[other].holds(index, id)).collect();
@@ -708,8 +727,8 @@ impl Invariants {
     }
 
     /// Whether an index is committed, and a server has that entry on its disk.
-    pub(crate) fn has_committed(&self, server: usize, index: Index) -> bool {
-        self.record.committed(index).is_some_and(|id| self.copies[server].holds(index, id))
+    pub(crate) fn has_committed(&self, server: ServerId, index: Index) -> bool {
+        self.record.committed(index).is_some_and(|id| self.copy_of(server).holds(index, id))
     }
 
     /// The entry at an index of a server's log in memory.

@@ -459,7 +459,10 @@ pub(crate) fn finish_clients(world: &mut World, working: &[usize]) -> Checked<bo
         // Allow several attempts, because the session may have expired and validation may reject a command.
         (0..4, _) => {
             remote.last_calls.0 += 1;
-            client_proposes(world, client, LAST_TIMEOUT)?;
+            // Validation depends on the tag, so it may reject every attempt, but not two consecutive tags.
+            for _ in 0..if remote.last_calls.0 == 4 { 2 } else { 1 } {
+                client_proposes(world, client, LAST_TIMEOUT)?;
+            }
         }
         _ => broken("when the servers have converged, every client is served", format!("{:?}", remote.client))?,
     }
