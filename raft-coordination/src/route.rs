@@ -96,12 +96,14 @@ impl Route {
         deadline: Deadline,
     ) -> Result<Outcome, Error> {
         let data = encode(command);
+        // An overload must not cost a holder its leases.
+        let proposal = Proposal::new(0, &data).with_urgency(matches!(command, Command::Renew { .. }));
         self.retry(deadline, || {
             let applied = match &self.transport {
                 Transport::Member(member) => {
-                    member.check_begun().map(|()| member.session.propose(&data, deadline.left()))?
+                    member.check_begun().map(|()| member.session.propose(proposal, deadline.left()))?
                 }
-                Transport::Remote(remote) => client_of(remote).propose(&data, deadline.left()),
+                Transport::Remote(remote) => client_of(remote).propose(proposal, deadline.left()),
             };
             decode(&applied?.result).map_err(|_| Error::OutcomeUnknown(OTHER_MACHINE.into()))?
         })

@@ -38,6 +38,10 @@ if TYPE_CHECKING:
 RENEWALS = 3
 """The number of times a holder renews its lock per TTL."""
 
+# The timeout of a renewal, in TTLs. An overloaded group admits a command that it expects to finish within half of its
+# timeout, so this covers every renewal that could arrive before the lock expires.
+_RENEWAL_TTLS = 2 * (1 - 1 / RENEWALS)
+
 _MIN_TICK_INTERVAL = 5_000_000
 """The minimum interval between a lock's ticks, in nanoseconds."""
 
@@ -384,7 +388,7 @@ class Hold:
                 return self._ended.get(timeout=self._ttl / RENEWALS)
             until = time.monotonic() + self._ttl
             with contextlib.suppress(RaftError):
-                if not self._lease.renew(self._owner, self._ttl, timeout=self._ttl):
+                if not self._lease.renew(self._owner, self._ttl, timeout=_RENEWAL_TTLS * self._ttl):
                     return
                 self._held_until = until
 
@@ -432,7 +436,7 @@ class Hold:
             await asyncio.sleep(self._ttl / RENEWALS)
             until = time.monotonic() + self._ttl
             with contextlib.suppress(RaftError):
-                if not await self._lease.renew.aio(self._owner, self._ttl, timeout=self._ttl):
+                if not await self._lease.renew.aio(self._owner, self._ttl, timeout=_RENEWAL_TTLS * self._ttl):
                     return
                 self._held_until = until
 

@@ -506,7 +506,7 @@ mod tests {
         let event_loop = EventLoop::new(&config, config.options().unwrap()).unwrap();
         // Simulate a thread that started waiting while the rejected call was running the loop.
         let (mut state, woken) = (event_loop.state(), Arc::new(Condvar::new()));
-        state.client.propose(Tag::Waiting(1), "x".into(), 0, Time::NEVER);
+        state.client.propose(Tag::Waiting(1), "x".into(), Default::default(), Time::NEVER);
         state.waiting.insert(1, woken.clone());
 
         std::thread::scope(|scope| {
@@ -529,7 +529,7 @@ mod tests {
             event_loop.wake(&mut state);
             if let Some(taken) = state.poll.take() {
                 state.submitted += 1;
-                state.client.propose(Tag::Submitted(7), Bytes::new(), 0, Time::NEVER);
+                state.client.propose(Tag::Submitted(7), Bytes::new(), Default::default(), Time::NEVER);
                 state.sleeps_until = Time(1);
                 break taken;
             }

@@ -106,21 +106,23 @@ impl Client {
     /// - [`CallError::ReplyForgotten`] if a retry found that the command was already applied, but its result was
     ///   discarded because the outstanding results exceeded `session_reply_bytes` in total.
     pub fn propose(&self, command: impl AsProposal, timeout: Duration) -> Result<Applied, CallError> {
-        let (Proposal { data, min_version, .. }, event_loop) = (command.as_proposal(), self.loop_for_blocking_call()?);
+        let (proposal, event_loop) = (command.as_proposal(), self.loop_for_blocking_call()?);
+        let (data, options) = (proposal.data, proposal.options());
         let (cost, deadline) = (Cost::Commands(cost_bytes([data.len()])?), event_loop.clock.now() + timeout);
         let data = Bytes::copy_from_slice(data);
-        let completion = event_loop
-            .call(cost, (deadline, deadline), |client, tag| client.propose(tag, data, min_version, deadline))?;
+        let completion =
+            event_loop.call(cost, (deadline, deadline), |client, tag| client.propose(tag, data, options, deadline))?;
         result_of(completion).map(Applied::of)
     }
 
     /// Async version of [`Client::propose`]. Never blocks.
     pub fn propose_async(&self, command: impl AsProposal, timeout: Duration) -> Pending<Applied> {
-        let Proposal { data, min_version, .. } = command.as_proposal();
+        let proposal = command.as_proposal();
+        let (data, options) = (proposal.data, proposal.options());
         let slot = self.event_loop().and_then(|event_loop| {
             let (cost, deadline) = (Cost::Commands(cost_bytes([data.len()])?), event_loop.clock.now() + timeout);
             let data = Bytes::copy_from_slice(data);
-            event_loop.submit_to_await(cost, |client, tag| client.propose(tag, data, min_version, deadline))
+            event_loop.submit_to_await(cost, |client, tag| client.propose(tag, data, options, deadline))
         });
         Pending::new(slot, Applied::of)
     }
@@ -146,8 +148,13 @@ impl Client {
 
         let (mut all, deadline) = (Bytes::from(all), event_loop.clock.now() + timeout);
         event_loop.submit(Cost::Commands(bytes), count, |client| {
-            for Proposal { tag, data, min_version } in proposals {
-                client.propose(Tag::Submitted(tag), all.split_to(data.len()), min_version, deadline);
+            for proposal in proposals {
+                client.propose(
+                    Tag::Submitted(proposal.tag),
+                    all.split_to(proposal.data.len()),
+                    proposal.options(),
+                    deadline,
+                );
             }
         })
     }

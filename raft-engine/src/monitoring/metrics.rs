@@ -80,6 +80,7 @@ impl Histogram {
 #[derive(Default)]
 pub(crate) struct GroupCounters {
     proposals: AtomicU64,
+    overloaded: AtomicU64,
     applied: AtomicU64,
     campaigns: AtomicU64,
     leader_changes: AtomicU64,
@@ -89,6 +90,10 @@ pub(crate) struct GroupCounters {
 }
 
 impl GroupCounters {
+    pub(crate) fn overloaded(&self, commands: usize) {
+        self.overloaded.fetch_add(commands as u64, Ordering::Relaxed);
+    }
+
     pub(crate) fn proposed(&self, commands: usize) {
         self.proposals.fetch_add(commands as u64, Ordering::Relaxed);
     }
@@ -127,6 +132,7 @@ impl GroupCounters {
             health: status.health,
             term: status.term,
             proposals: load(&self.proposals),
+            overloaded: load(&self.overloaded),
             applied: load(&self.applied),
             unapplied_entries: status.commit_index.saturating_sub(status.applied_index),
             campaigns: load(&self.campaigns),
@@ -195,6 +201,8 @@ pub struct GroupMetrics {
     pub term: u64,
     /// Commands that were proposed at this server.
     pub proposals: u64,
+    /// Those of the proposed commands that were rejected because of overload.
+    pub overloaded: u64,
     /// Commands that the state machine has applied.
     pub applied: u64,
     /// Committed entries that the state machine has not applied yet.
@@ -290,11 +298,14 @@ impl fmt::Display for Metrics {
         page.head("log_sync_seconds", "histogram", "Time to complete a durable log write.")?;
         page.histogram("log_sync_seconds", None, sync)?;
 
-        let rows: [Row; 11] = [
+        let rows: [Row; 12] = [
             ("ready", "gauge", "1 if this member can serve requests.", |group| u64::from(group.health.is_ready())),
             ("leader", "gauge", "1 if this server leads the group.", |group| u64::from(group.role == Role::Leader)),
             ("term", "gauge", "The group's current term.", |group| group.term),
             ("proposals_total", "counter", "Commands proposed on this server.", |group| group.proposals),
+            ("proposals_overloaded_total", "counter", "Proposed commands rejected due to overload.", |group| {
+                group.overloaded
+            }),
             ("applied_total", "counter", "Commands that the state machine has applied.", |group| group.applied),
             ("unapplied_entries", "gauge", "Committed entries not yet applied.", |group| group.unapplied_entries),
             ("campaigns_total", "counter", "Elections started by this server.", |group| group.campaigns),

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use raft_proto::apply::Completion;
+use raft_proto::client::CommandOptions;
 use raft_proto::types::{CommandsBuilder, Entry, SessionKey, Version};
 
 use super::budget::Charge;
@@ -29,6 +30,9 @@ pub struct Proposal<'a> {
     /// version is lower, the command fails with [`NotApplied::VersionTooLow`](crate::NotApplied::VersionTooLow) and
     /// does not hold back later commands.
     pub min_version: Version,
+    /// Whether the command is admitted even if the backlog makes it unlikely to finish within its timeout. This is
+    /// meant for rare commands that are still useful when they are late, such as the renewal of a lease.
+    pub is_urgent: bool,
 }
 
 impl<'a> Proposal<'a> {
@@ -37,13 +41,23 @@ impl<'a> Proposal<'a> {
 
     /// Creates a proposal that can be applied at any version.
     pub fn new(tag: u64, data: &'a [u8]) -> Self {
-        Self { tag, data, min_version: 0 }
+        Self { tag, data, min_version: 0, is_urgent: false }
     }
 
     /// Sets [`Proposal::min_version`].
     #[must_use]
     pub fn with_min_version(self, min_version: Version) -> Self {
         Self { min_version, ..self }
+    }
+
+    /// Sets [`Proposal::is_urgent`].
+    #[must_use]
+    pub fn with_urgency(self, is_urgent: bool) -> Self {
+        Self { is_urgent, ..self }
+    }
+
+    pub(crate) fn options(&self) -> CommandOptions {
+        CommandOptions { min_version: self.min_version, is_urgent: self.is_urgent }
     }
 }
 
@@ -148,7 +162,8 @@ impl Responders {
 pub(crate) struct OpenEntry {
     pub(crate) commands: CommandsBuilder,
     pub(crate) responders: Responders,
-    pub(crate) min_version: Version,
+    /// The options that all of the commands have in common.
+    pub(crate) options: CommandOptions,
 }
 
 impl OpenEntry {
@@ -168,10 +183,10 @@ impl OpenEntry {
             let bytes = CommandsBuilder::cost_bytes(key, proposal.data);
             let fits = |last: &Self| last.commands.has_capacity(bytes) && (last.responders.len() as u64) < max_commands;
             let has_capacity = entries.last().is_some_and(fits);
-            let is_mixed = entries.last().is_some_and(|last| last.min_version != proposal.min_version);
+            let is_mixed = entries.last().is_some_and(|last| last.options != proposal.options());
             if !has_capacity || is_mixed {
-                let mut entry = Self { min_version: proposal.min_version, ..Self::default() };
-                // If the call mixes versions, the next command may need yet another entry.
+                let mut entry = Self { options: proposal.options(), ..Self::default() };
+                // If the call mixes options, the next command may need yet another entry.
                 let (more, more_bytes) = if is_mixed { (1, bytes) } else { (more, more_bytes) };
                 let capacity = more_bytes.min(CommandsBuilder::MAX_BYTES).max(bytes);
                 // Estimate how many commands fit, assuming that they are all the same size.

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use mio::{Events, Poll, Token};
 use raft_proto::apply::{self, Completion, PendingQuery, Report, Unknown};
-use raft_proto::client::OperatorAnswer;
+use raft_proto::client::{CommandOptions, OperatorAnswer};
 use raft_proto::endpoint::{self, Effect, Endpoint, Event, HostEvent, NotApplied, Request, RequestId};
 use raft_proto::types::{GroupId, GroupMap, NewEntry, Time, Trim};
 
@@ -295,8 +295,9 @@ impl EventLoop {
                 if let Some(cell) = self.cells.get(&group) {
                     cell.counters.proposed(entries.iter().map(|entry| entry.responders.len()).sum());
                 }
-                let entries = entries.into_iter().map(|OpenEntry { commands, responders, min_version }| {
-                    let entry = NewEntry { min_version, ..NewEntry::commands(commands) };
+                let entries = entries.into_iter().map(|OpenEntry { commands, responders, options }| {
+                    let CommandOptions { min_version, is_urgent } = options;
+                    let entry = NewEntry { min_version, is_urgent, ..NewEntry::commands(commands) };
                     (self.open(Open::Entry { group, responders, at }), entry)
                 });
                 let entries = entries.collect();
@@ -472,7 +473,7 @@ impl EventLoop {
                 Effect::Execute { group, work } => self.queue_for_executor(group, work),
                 Effect::Complete { group, request_ids, outcome } => {
                     if outcome == endpoint::Outcome::NotApplied(NotApplied::Overloaded) {
-                        self.overloaded.insert(group);
+                        self.note_overload(group, &request_ids);
                     }
                     let completion = Completion::from(outcome);
                     for request_id in request_ids {
@@ -510,6 +511,17 @@ impl EventLoop {
         self.flush_work();
     }
 
+    fn note_overload(&mut self, group: GroupId, request_ids: &[RequestId]) {
+        self.overloaded.insert(group);
+        for request_id in request_ids {
+            if let (Some(Open::Entry { responders, .. }), Some(cell)) =
+                (self.requests.get(request_id), self.cells.get(&group))
+            {
+                cell.counters.overloaded(responders.len());
+            }
+        }
+    }
+
     /// Records an event and queues it for the application.
     fn notify(&mut self, host_event: HostEvent) {
         self.shared.record(&host_event);
@@ -531,7 +543,7 @@ impl EventLoop {
         }
 
         let was_overloaded = !self.overloaded.is_empty();
-        self.overloaded.retain(|&group| !self.endpoint.has_capacity(group));
+        self.overloaded.retain(|&group| !self.endpoint.is_writable(group));
         if !self.overloaded.is_empty() {
             return;
         }

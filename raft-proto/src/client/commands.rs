@@ -10,6 +10,9 @@
 //! applied. The next session is opened after every attempt in the previous one has completed, and the previous one
 //! never applies anything again. No later command can have overtaken a command that moves, because the group would
 //! have had to apply its predecessor first.
+//!
+//! A command that is unlikely to finish in time behind the in-flight ones fails without being sent
+//! (`types/admission.rs`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,9 +21,9 @@ use bytes::Bytes;
 
 use super::window::Window;
 use super::wire::{End, Request, timeout_ms};
-use super::{Backoff, CALL_BYTES, Ended, Explain, Link, Tag};
+use super::{Backoff, CALL_BYTES, CommandOptions, Ended, Explain, Link, Tag};
 use crate::apply::{Completion, Outcome};
-use crate::types::{NotApplied, Revision, SessionId, SessionKey, Term, Time, Unknown, Version};
+use crate::types::{Admission, NotApplied, Revision, SessionId, SessionKey, Term, Time, Unknown, Version};
 
 /// No further commands are sent while this many bytes are awaiting a response.
 const WINDOW_BYTES: usize = 4 << 20;
@@ -39,6 +42,7 @@ struct Command {
     tag: Option<Tag>,
     data: Bytes,
     min_version: Version,
+    is_urgent: bool,
     deadline: Time,
     /// Assigned when the command is first sent in the current session.
     sequence: Option<u64>,
@@ -76,6 +80,9 @@ pub(super) struct Commands {
     /// The number of in-flight attempts and their total size in bytes.
     sent: (usize, usize),
     window: Window,
+    /// The number of attempts that have been sent.
+    attempts: u64,
+    admission: Admission,
     /// Whether to restart from the first pending command once the in-flight attempts have completed.
     must_rewind: bool,
     backoff: Backoff,
@@ -84,12 +91,14 @@ pub(super) struct Commands {
 }
 
 impl Commands {
-    pub(super) fn push(&mut self, id: u64, tag: Tag, data: Bytes, min_version: Version, deadline: Time) {
+    pub(super) fn push(&mut self, id: u64, tag: Tag, data: Bytes, options: CommandOptions, deadline: Time) {
+        let CommandOptions { min_version, is_urgent } = options;
         self.bytes += CALL_BYTES + data.len();
         let command = Command {
             tag: Some(tag),
             data,
             min_version,
+            is_urgent,
             deadline,
             sequence: None,
             is_tied_to_lineage: false,
@@ -123,7 +132,8 @@ impl Commands {
 
     /// Sends every command that can be sent now. Returns the earliest deadline among them or, if the session had to be
     /// requested first, the deadline of the first pending command.
-    pub(super) fn send(&mut self, now: Time, link: &mut Link) -> Option<Time> {
+    pub(super) fn send(&mut self, now: Time, link: &mut Link, ended: &mut Ended) -> Option<Time> {
+        self.admission.observe(now, self.attempts, self.attempts - self.sent.0 as u64);
         if self.must_rewind && !self.are_sent() {
             (self.must_rewind, self.next_id, self.last_sent) = (false, 0, None);
         }
@@ -140,8 +150,14 @@ impl Commands {
             }
         }
 
-        let mut deadline = None;
+        let (mut deadline, mut rejected) = (None, Vec::new());
         for (&id, command) in self.open.range_mut(self.next_id..) {
+            let is_new = command.sequence.is_none() && !command.is_urgent;
+            if is_new && command.deadline.since(now) < self.admission.min_timeout(now) {
+                rejected.push(id);
+                continue;
+            }
+
             let sequence = command.sequence.unwrap_or(self.last_sequence + 1);
             let is_next = sequence == lowest_outstanding || self.last_sent == Some(sequence - 1);
             let is_too_late =
@@ -152,13 +168,22 @@ impl Commands {
             }
 
             let (min_version, data) = (command.min_version, command.data.clone());
-            let timeout_ms = timeout_ms(now, command.deadline);
+            // A member admits any command without a timeout. Rejecting a retry would leave its outcome unknown.
+            let timeout_ms =
+                if command.is_urgent || command.may_be_applied { 0 } else { timeout_ms(now, command.deadline) };
             link.call(id, Request::Propose { sequence, lowest_outstanding, min_version, timeout_ms, command: data });
             (command.sequence, command.is_sent, command.is_tied_to_lineage) = (Some(sequence), true, true);
             self.sent = (self.sent.0 + 1, self.sent.1 + command.data.len());
             (self.next_id, self.last_sent, self.last_sequence) =
                 (id + 1, Some(sequence), self.last_sequence.max(sequence));
             deadline = Some(command.deadline.min(deadline.unwrap_or(Time::NEVER)));
+
+            self.attempts += 1;
+            self.admission.observe(now, self.attempts, self.attempts - self.sent.0 as u64);
+        }
+
+        for id in rejected {
+            self.end(id, Completion::not_applied(NotApplied::Overloaded), ended);
         }
         deadline
     }
@@ -170,7 +195,7 @@ impl Commands {
         }
         self.open.retain(|_, command| command.tag.is_some());
         (self.sent, self.attachment, self.must_rewind) = ((0, 0), Attachment::None, true);
-        (self.backoff, self.window) = Default::default();
+        (self.backoff, self.window, self.admission) = Default::default();
     }
 
     /// Handles the response to a call. Returns false if the response was unexpected.

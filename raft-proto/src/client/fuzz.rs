@@ -61,7 +61,7 @@ pub fn replies(input: &[u8]) -> bool {
 /// Asserts that every call completes exactly once, no matter what the member sends.
 fn assert_calls_end_once(cluster: ClusterId, stream: &[u8], piece_bytes: usize) {
     let mut client = Client::new(Options { cluster, group: GroupId(1), name: None, contacts: vec!["a:1".into()] }, 0);
-    client.propose(Tag::Submitted(0), Bytes::new(), 0, Time::NEVER);
+    client.propose(Tag::Submitted(0), Bytes::new(), Default::default(), Time::NEVER);
     client.query(Tag::Submitted(1), Bytes::new(), Consistency::Stale, Time::NEVER, true);
     client.flush(Time(0));
 

@@ -83,6 +83,15 @@ pub enum Effect {
     Close { connection: ConnectionId },
 }
 
+/// The options of a command.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct CommandOptions {
+    /// The command is not applied if the group's version is below this.
+    pub min_version: Version,
+    /// Whether the command is admitted even if it is unlikely to finish in time.
+    pub is_urgent: bool,
+}
+
 /// Identifies the recipient of a call's completion. Several calls may share a tag.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Tag {
@@ -198,11 +207,10 @@ impl Client {
 
     // ---- calls ----
 
-    /// Proposes a command. The command is applied at most once, and never after a command that was proposed later. It
-    /// is not applied if the group's version is below `min_version`.
-    pub fn propose(&mut self, tag: Tag, command: Bytes, min_version: Version, deadline: Time) {
+    /// Proposes a command. The command is applied at most once, and never after a command that was proposed later.
+    pub fn propose(&mut self, tag: Tag, command: Bytes, options: CommandOptions, deadline: Time) {
         let id = self.begin(deadline);
-        self.commands.push(id, tag, command, min_version, deadline);
+        self.commands.push(id, tag, command, options, deadline);
     }
 
     /// Queries the state machine. If `waits` is set, the state machine may keep the query pending until the deadline,
@@ -464,7 +472,7 @@ impl Client {
         let Some(CurrentConnection { link, .. }) = &mut self.current else { return };
         // In-flight commands must complete before the next connection takes over.
         let is_changing = self.next.as_ref().is_some_and(|next| next.welcome.is_some());
-        let deadline = if is_changing { None } else { self.commands.send(now, link) };
+        let deadline = if is_changing { None } else { self.commands.send(now, link, &mut self.ended) };
         self.queries.send(now, link);
 
         if has_calls {

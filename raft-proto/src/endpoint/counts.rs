@@ -31,6 +31,8 @@ pub struct RareCounts {
     pub leaders_balanced: u64,
     /// Leadership transfers that this server started because it was slow or stalled.
     pub health_transfers: u64,
+    /// Proposals and client commands that were rejected because they could not have finished in time.
+    pub not_admitted: u64,
     /// Iterations after which a leader quiesced.
     pub quiesces: u64,
     /// Snapshot transfers that resumed where an earlier transfer left off.

@@ -29,6 +29,7 @@ pub fn entry(input: &[u8]) -> bool {
     let payload = Bytes::copy_from_slice(payload);
     let engine_entry = NewEntry {
         min_version: 0,
+        is_urgent: false,
         count: matches!(kind, EntryKind::Tick | EntryKind::Upgrade).into(),
         ..NewEntry::of_engine(kind, payload.clone())
     };

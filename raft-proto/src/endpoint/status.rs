@@ -104,6 +104,12 @@ impl Endpoint {
             && slot.group.forwarding.unanswered_bytes() <= settings.forward_bytes / 2
     }
 
+    /// Whether an application whose proposal was rejected as overloaded should try again.
+    pub fn is_writable(&self, id: GroupId) -> bool {
+        let is_rejecting = self.groups.get(id).is_some_and(|slot| slot.common.requests.is_rejecting(self.shared.now));
+        self.has_capacity(id) && !is_rejecting
+    }
+
     /// Whether the disk has space for entries.
     pub fn has_capacity_on_disk(&self) -> bool {
         self.shared.log.storage.has_capacity()

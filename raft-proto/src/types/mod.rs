@@ -2,6 +2,7 @@
 //!
 //! These types operate only on their own fields and do not depend on any other layer.
 
+mod admission;
 mod configuration;
 mod consistency;
 mod digest;
@@ -26,6 +27,7 @@ mod trim;
 mod vacancy;
 mod version;
 
+pub(crate) use admission::Admission;
 pub(crate) use configuration::nanoseconds;
 pub use configuration::{Change, Configuration, GroupSettings, Member, MemberChange, MemberRole};
 pub use consistency::Consistency;

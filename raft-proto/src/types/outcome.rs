@@ -73,7 +73,7 @@ pub enum Outcome {
 pub enum NotApplied {
     /// This server is not the leader and could not reach the leader. `leader` identifies the leader, if known.
     NotLeader { leader: Option<ServerId> },
-    /// A limit on queued or uncommitted bytes was reached.
+    /// The command would probably not have finished in time, or a limit on queued or uncommitted bytes was reached.
     Overloaded,
     /// The command exceeds the maximum entry size.
     TooLarge,
@@ -206,8 +206,8 @@ impl fmt::Display for NotApplied {
             Self::NotLeader { leader: None } => "this server is not the leader, and no leader is known",
             Self::Removed => "this server was removed from the group",
             Self::Overloaded => {
-                "too much data is uncommitted (uncommitted_bytes), waiting for a leader (forward_bytes) or held for \
-                 clients (max_client_bytes)"
+                "the backlog is too long to finish within the timeout, or too much data is uncommitted \
+                 (uncommitted_bytes), waiting for a leader (forward_bytes) or held for clients (max_client_bytes)"
             }
             Self::TooLarge => {
                 "the request exceeds the leader's size limit (max_entry_bytes), or the request or its response \

@@ -146,6 +146,7 @@ pub(crate) fn check_observed(world: &mut World, server: usize, was_ready: bool) 
     world.coverage.snapshots_damaged += rare.snapshots_damaged - before.snapshots_damaged;
     world.coverage.quiesces += rare.quiesces - before.quiesces;
     world.coverage.leaders_balanced += rare.leaders_balanced - before.leaders_balanced;
+    world.coverage.not_admitted += rare.not_admitted - before.not_admitted;
     world.coverage.health_transfers += rare.health_transfers - before.health_transfers;
     world.coverage.relocations += rare.relocations - before.relocations;
     world.coverage.snapshots_resumed += rare.snapshots_resumed - before.snapshots_resumed;

@@ -202,6 +202,7 @@ counters! {
     servers_behind_the_log = "of these, that need a snapshot",
     commands_failed = "commands on which a state machine failed",
     slow_links = "runs that end with slow links and large commands",
+    not_admitted = "requests rejected because they could not have finished in time",
     health_transfers = "leadership transfers away from a slow or stalled leader",
     ailing_members = "runs in which a member's disk or state machine becomes slow or hangs",
     hung_leaders = "of these, where the leader's state machine hangs",

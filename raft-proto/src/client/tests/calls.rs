@@ -98,7 +98,7 @@ impl Scene {
     }
 
     fn propose(&mut self, tag: u64) {
-        self.client.propose(Tag::Submitted(tag), tag.to_string().into(), 0, Time::NEVER);
+        self.client.propose(Tag::Submitted(tag), tag.to_string().into(), Default::default(), Time::NEVER);
     }
 
     /// Completes the pending dial and returns the urgency that the client declares.
@@ -474,4 +474,25 @@ fn a_proven_address_is_retried_between_unresponsive_ones() {
     }
     let expected = [("balancer:1", false), ("a:1", true), ("balancer:1", true), ("b:2", true), ("balancer:1", true)];
     assert_eq!(dials, expected.map(|(address, is_retry)| (address.to_owned(), is_retry)));
+}
+
+#[test]
+fn a_client_does_not_send_more_commands_than_can_finish_in_time() {
+    let (mut scene, timeout) = (Scene::new(), Duration::from_secs(1));
+    scene.propose(0);
+    let mut in_flight = std::collections::VecDeque::from(scene.attach(None));
+
+    // The member completes one command every 5 ms, and the application proposes three.
+    for step in 1..=600 {
+        for tag in 3 * step..3 * step + 3 {
+            scene.client.propose(Tag::Submitted(tag), Bytes::new(), Default::default(), scene.now + timeout);
+        }
+        scene.answer(&in_flight.pop_front().expect("the pipeline never drains"), done(step));
+        in_flight.extend(scene.after(5).into_iter().filter(|call| matches!(call.request, Request::Propose { .. })));
+        assert!(in_flight.len() < 150, "{} commands would take too long", in_flight.len());
+    }
+
+    let options = crate::client::CommandOptions { min_version: 0, is_urgent: true };
+    scene.client.propose(Tag::Submitted(1), Bytes::new(), options, scene.now + timeout / 10);
+    assert!(matches!(scene.after(0).last(), Some(Call { request: Request::Propose { timeout_ms: 0, .. }, .. })));
 }

@@ -216,8 +216,18 @@ impl Endpoint {
         self.clients.counts.connections += 1;
         *self.clients.names.entry(name).or_default() += 1;
         let (session, queries) = (None, BTreeMap::new());
-        let client =
-            Client { group, name, is_read_only, writes, urgency, session, last_proposed: 0, queries, view: versions };
+        let client = Client {
+            group,
+            name,
+            is_read_only,
+            writes,
+            urgency,
+            session,
+            last_proposed: 0,
+            last_rejected: 0,
+            queries,
+            view: versions,
+        };
         Ok((Party::Client(Box::new(client)), Some(view)))
     }
 }

@@ -262,6 +262,10 @@ impl Endpoint {
                     self.groups.raft(group).map_or(Err(NotApplied::Stopped), |raft| check_version(raft, min_version))
                 };
                 match if min_version > 0 { check() } else { Ok(()) } {
+                    // This is final, because a retry would have even less time left.
+                    Ok(()) if !self.admit_command(now, (id, group), key, deadline) => {
+                        self.clients.answer(caller, End::Failed(NotApplied::Overloaded));
+                    }
                     Ok(()) => self.gather_command(group, (caller, key, deadline), name, command),
                     Err(reason) => self.clients.answer(caller, reason.into()),
                 }
@@ -284,6 +288,31 @@ impl Endpoint {
             ),
         }
         Ok(())
+    }
+
+    /// Returns false if a command is unlikely to finish in time.
+    ///
+    /// A command that follows an admitted one is admitted too, because a gap in the sequence numbers would stall the
+    /// client's pipeline until it has drained. A client limits such commands itself (`client/commands.rs`).
+    fn admit_command(
+        &mut self,
+        now: Time,
+        (id, group): (ConnectionId, GroupId),
+        key: SessionKey,
+        deadline: Time,
+    ) -> bool {
+        let min_timeout = self.groups.get(group).map(|slot| slot.common.requests.admission.min_timeout(now));
+        if deadline.since(now) >= min_timeout.unwrap_or_default() {
+            return true;
+        }
+
+        let Some(client) = self.clients.connections.get_mut(&id).and_then(|it| it.client_mut()) else { return true };
+        if key.sequence > key.lowest_outstanding && key.sequence - 1 != client.last_rejected {
+            return true;
+        }
+        client.last_rejected = key.sequence;
+        self.shared.counts.rare.not_admitted += 1;
+        false
     }
 
     fn gather_command(&mut self, group: GroupId, call: CommandCall, client: ClientName, data: Bytes) {
@@ -471,7 +500,7 @@ impl Endpoint {
     ) {
         let session = renewed.or(SessionId::read(&completion.result)).filter(|_| completion.outcome == Ended::Applied);
         if let Some(client) = self.clients.connections.get_mut(&caller.connection).and_then(|it| it.client_mut()) {
-            (client.session, client.last_proposed) = (session, 0);
+            (client.session, client.last_proposed, client.last_rejected) = (session, 0, 0);
         }
 
         let settings =

@@ -56,6 +56,8 @@ pub(super) struct Client {
     pub(super) session: Option<SessionId>,
     /// The sequence number of the client's most recently proposed command.
     pub(super) last_proposed: u64,
+    /// The sequence number of the last command that admission control has rejected.
+    pub(super) last_rejected: u64,
     /// The client's pending queries, keyed by call ID.
     pub(super) queries: BTreeMap<u64, RequestId>,
     /// The leader version and address version of the last view sent to the client.

@@ -149,7 +149,8 @@ impl Clients {
         };
 
         self.budget.held.change(caller.bytes, 0);
-        self.counts.refused_calls += u64::from(matches!(end, End::Retry(NotApplied::Overloaded)));
+        self.counts.refused_calls +=
+            u64::from(matches!(end, End::Retry(NotApplied::Overloaded) | End::Failed(NotApplied::Overloaded)));
         self.change(caller.connection, |connection| {
             connection.end(&caller);
             if caller.kind == Kind::Command {

@@ -78,8 +78,10 @@ impl Group {
     pub(crate) fn advance_requests(&mut self, cx: &mut Context<'_>) {
         let settings = cx.common.raft().map(|raft| raft.configuration().settings.session_expiry);
         let expiry = settings.unwrap_or(GroupSettings::default().session_expiry);
+        self.observe_backlog(cx);
         let advanced = cx.common.requests.advance_sessions(cx.now, expiry);
         for (request_id, refusal) in advanced.refused {
+            cx.counts.rare.not_admitted += u64::from(refusal == NotApplied::Overloaded);
             cx.end(vec![request_id], Outcome::NotApplied(refusal));
         }
 
@@ -91,6 +93,15 @@ impl Group {
 
         cx.end_late_requests();
         self.try_again(cx);
+        self.observe_backlog(cx);
+    }
+
+    /// Updates admission control with the progress of the log. A state machine that is catching up does not count,
+    /// because its backlog is not a sign of overload.
+    fn observe_backlog(&self, cx: &mut Context<'_>) {
+        let logged = cx.common.raft().filter(|_| self.health.is_caught_up()).map(|raft| raft.last_revision());
+        let (logged, applied) = logged.map_or((0, 0), |logged| (logged, cx.common.machine.applied.revision));
+        cx.common.requests.admission.observe(cx.now, logged, applied);
     }
 
     fn try_again(&mut self, cx: &mut Context<'_>) {
@@ -124,6 +135,13 @@ impl Group {
         let max_bytes = cx.settings.max_entry_bytes;
         let too_large: Vec<_> = entries.extract_if(.., |(_, entry)| entry.has_longer_command(max_bytes)).collect();
         cx.refuse(too_large.into_iter().map(|(request_id, _)| request_id), NotApplied::TooLarge);
+
+        self.observe_backlog(cx);
+        let too_late = cx.common.requests.admit(cx.now, &mut entries);
+        if !too_late.is_empty() {
+            cx.counts.rare.not_admitted += too_late.len() as u64;
+            cx.end(too_late, Outcome::NotApplied(NotApplied::Overloaded));
+        }
         if entries.is_empty() {
             return;
         }

@@ -152,6 +152,11 @@ impl Health {
         conditions.find(|(holds, _)| *holds).map_or(MemberHealth::Healthy, |&(_, health)| health)
     }
 
+    /// Whether the state machine has applied everything that was committed before it was started or restored.
+    pub(super) fn is_caught_up(&self) -> bool {
+        self.catch_up == CatchUp::Done
+    }
+
     fn is_stalled(&self) -> bool {
         self.confirmed() == Some(Symptom::Stalled) || self.is_hung()
     }

@@ -67,7 +67,7 @@ pub(super) struct Sessions {
 pub(crate) struct Advanced {
     /// Entries to propose, in this order.
     pub(crate) entries: Vec<(RequestId, NewEntry)>,
-    /// Commands that fail because no session can be opened for them.
+    /// Commands that fail because no session can be opened for them, or because they are not admitted.
     pub(crate) refused: Vec<(RequestId, NotApplied)>,
 }
 
@@ -198,7 +198,7 @@ impl Requests {
                 advanced.refused.extend(session.waiting.values().map(|request_id| (*request_id, refusal.clone())));
                 continue;
             }
-            self.assign_keys(handle, &mut advanced.entries);
+            self.assign_keys(handle, now, &mut advanced);
             advanced.entries.extend(self.maintain(handle, now, expiry / 3));
         }
 
@@ -208,12 +208,21 @@ impl Requests {
         advanced
     }
 
-    /// Assigns keys to the waiting entries that fit in the session's window.
-    fn assign_keys(&mut self, handle: SessionHandle, entries: &mut Vec<(RequestId, NewEntry)>) {
+    /// Assigns keys to the waiting entries that fit in the session's window, and rejects those that are unlikely to
+    /// finish in time.
+    fn assign_keys(&mut self, handle: SessionHandle, now: Time, advanced: &mut Advanced) {
+        let min_timeout = self.admission.min_timeout(now);
         let session =
             self.sessions.objects.get_mut(&handle).expect("the caller checked that the session object exists");
         while let Some((_, &request_id)) = session.waiting.first_key_value() {
             let request = self.open.get_mut(&request_id).expect("a waiting request is always in the table");
+            self.rejected_timeout = request.is_too_late(now, min_timeout).then(|| request.deadline.since(now));
+            if self.rejected_timeout.is_some() {
+                session.waiting.pop_first();
+                advanced.refused.push((request_id, NotApplied::Overloaded));
+                continue;
+            }
+
             let (Asked::Entry(entry), Some(in_session)) = (&mut request.asked, &mut request.session) else {
                 unreachable!("only the commands of a session wait for keys")
             };
@@ -225,7 +234,7 @@ impl Requests {
             // If the entry is rejected, it must be retried after the request that opened the session.
             self.begun += 1;
             (request.stage, request.place.1) = (Stage::Attempt, self.begun);
-            entries.push((request_id, entry.clone()));
+            advanced.entries.push((request_id, entry.clone()));
         }
     }
 

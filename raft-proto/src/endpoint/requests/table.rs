@@ -19,7 +19,7 @@ use super::session::{InSession, Sessions};
 use crate::apply::Proposed;
 use crate::endpoint::event::Consistency;
 use crate::endpoint::settings::Settings;
-use crate::types::{Commands, EntryKind, Index, NewEntry, Reached, ReadPoint, ServerId, Term, Time};
+use crate::types::{Admission, Commands, EntryKind, Index, NewEntry, Reached, ReadPoint, ServerId, Term, Time};
 
 /// The initial backoff between attempts. It doubles with each retry, up to [`MAX_BACKOFF`].
 const INITIAL_BACKOFF: Duration = Duration::from_millis(1);
@@ -104,6 +104,13 @@ pub(super) struct Request {
 }
 
 impl Request {
+    /// Returns whether admission control rejects this request. See [`Requests::admit`].
+    pub(super) fn is_too_late(&self, now: Time, min_timeout: Duration) -> bool {
+        let is_ordinary =
+            matches!(self.asked, Asked::Entry(NewEntry { kind: EntryKind::Commands, is_urgent: false, .. }));
+        is_ordinary && !self.may_be_applied && self.deadline.since(now) < min_timeout
+    }
+
     /// Returns whether the request keeps waiting even if the retry queue is full or the disk is full or stalled. This
     /// applies to a session object's commands and to the request that opens their session. The I/O layer limits their
     /// total size.
@@ -147,6 +154,10 @@ pub(crate) struct Requests {
     pub(super) sessions: Sessions,
     /// Set if the state machine may have waiting queries. None of them expires before this time.
     pub(crate) waits_until: Option<Time>,
+    /// The progress of all commands in the log, wherever they were proposed.
+    pub(crate) admission: Admission,
+    /// The time that the last request had left, if admission control rejected it.
+    pub(super) rejected_timeout: Option<Duration>,
 }
 
 impl Requests {
@@ -157,6 +168,31 @@ impl Requests {
         self.deadlines.insert((deadline, request_id));
         let request = Request { asked, stage, place, deadline, session: None, may_be_applied: false, refusal: None };
         self.open.insert(request_id, request);
+    }
+
+    /// Removes and returns the proposals that are unlikely to finish before their deadlines. Commands of session
+    /// objects are exempt, because they were admitted before they received their keys.
+    pub(crate) fn admit(&mut self, now: Time, entries: &mut Vec<(RequestId, NewEntry)>) -> Vec<RequestId> {
+        let (min_timeout, mut rejected) = (self.admission.min_timeout(now), Vec::new());
+        if min_timeout.is_zero() {
+            return rejected;
+        }
+
+        entries.retain(|(request_id, _)| {
+            let Some(request) = self.open.get(request_id).filter(|it| it.session.is_none()) else { return true };
+            self.rejected_timeout = request.is_too_late(now, min_timeout).then(|| request.deadline.since(now));
+            rejected.extend(self.rejected_timeout.map(|_| *request_id));
+            self.rejected_timeout.is_none()
+        });
+        for request_id in &rejected {
+            self.remove(*request_id, None);
+        }
+        rejected
+    }
+
+    /// Returns whether admission control would still reject the last request.
+    pub(crate) fn is_rejecting(&self, now: Time) -> bool {
+        self.rejected_timeout.is_some_and(|timeout| timeout < self.admission.min_timeout(now))
     }
 
     /// Returns when the group must next be processed on behalf of a request.

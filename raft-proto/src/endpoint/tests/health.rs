@@ -28,7 +28,7 @@ impl Cluster {
         change(self.delays.entry(id).or_default());
     }
 
-    fn slow_down_all(&mut self, change: impl Fn(&mut Delays)) {
+    pub(super) fn slow_down_all(&mut self, change: impl Fn(&mut Delays)) {
         for id in Vec::from_iter(self.servers.keys().copied()) {
             self.slow_down(id, &change);
         }

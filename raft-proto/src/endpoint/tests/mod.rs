@@ -13,6 +13,7 @@ mod health;
 mod limits;
 mod many_leaders;
 mod membership;
+mod overload;
 mod payloads;
 mod peers;
 mod quiescence;

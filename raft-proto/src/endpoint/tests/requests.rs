@@ -9,7 +9,7 @@ const TIMED_OUT: End = End::Ended(Outcome::Unknown(Unknown::TimedOut));
 
 impl Cluster {
     /// Proposes a command that is retried for up to `milliseconds`.
-    fn propose_for(&mut self, id: u64, key: Option<SessionKey>, command: &[u8], milliseconds: u64) -> u64 {
+    pub(super) fn propose_for(&mut self, id: u64, key: Option<SessionKey>, command: &[u8], milliseconds: u64) -> u64 {
         self.last_tag += 1;
         let deadline = Some(self.now + Duration::from_millis(milliseconds));
         let entries = vec![(RequestId(self.last_tag), NewEntry::command(key.as_ref(), command))];
@@ -43,7 +43,14 @@ impl Cluster {
         self.propose_in_object_for(id, object, command, count, 20_000)
     }
 
-    fn propose_in_object_for(&mut self, id: u64, object: u64, command: &[u8], count: u64, milliseconds: u64) -> u64 {
+    pub(super) fn propose_in_object_for(
+        &mut self,
+        id: u64,
+        object: u64,
+        command: &[u8],
+        count: u64,
+        milliseconds: u64,
+    ) -> u64 {
         self.last_tag += 1;
         let mut commands = CommandsBuilder::default();
         for _ in 0..count {

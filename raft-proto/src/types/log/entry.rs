@@ -163,6 +163,8 @@ pub struct NewEntry {
     pub payload: Bytes,
     /// The minimum group version at which the proposing server accepts the entry. It is not stored in the log.
     pub min_version: Version,
+    /// Whether the proposing server admits the entry even if it is unlikely to finish in time. It is not stored either.
+    pub is_urgent: bool,
 }
 
 impl NewEntry {
@@ -175,7 +177,7 @@ impl NewEntry {
     }
 
     pub(crate) fn new(kind: EntryKind, count: u32, payload: Bytes) -> Self {
-        Self { kind, count, payload, min_version: 0 }
+        Self { kind, count, payload, min_version: 0, is_urgent: false }
     }
 
     /// Creates an entry with one command.
@@ -194,7 +196,7 @@ impl NewEntry {
         for (sequence, command) in (first.sequence..).zip(commands) {
             keyed.push(Some(&SessionKey { sequence, ..first }), &self.payload[command.range]);
         }
-        Self { min_version: self.min_version, ..Self::commands(keyed) }
+        Self { min_version: self.min_version, is_urgent: self.is_urgent, ..Self::commands(keyed) }
     }
 
     /// Opens a session.

@@ -297,7 +297,7 @@ fn client_proposes(world: &mut World, client: usize, timeout: Duration) -> Check
     data.extend(Label { tag, object: FIRST_OBJECT + client as u64 }.to_bytes());
     world.exactly_once[group].proposes(data.clone());
     world.operations[group].record_proposal(tag, command, true);
-    with_client(world, client, |it, _| it.propose(Tag::Submitted(tag), data.into(), 0, deadline))
+    with_client(world, client, |it, _| it.propose(Tag::Submitted(tag), data.into(), Default::default(), deadline))
 }
 
 /// Queries a key. A waiting query also specifies a value, and is answered once the key has a different value.

@@ -1,0 +1,171 @@
+//! Admission control: decides whether a command can still finish before its deadline.
+//!
+//! Commands complete in order, so a new command waits for all pending ones. Its expected wait is their number times the
+//! time per command. That time is measured end to end, which makes it independent of whether the state machine, the
+//! disk or the CPU is the bottleneck. A group uses this for its log, and a client for its own commands.
+//!
+//! Two rules keep a burst or a pause from being mistaken for overload:
+//!
+//! - The time per command is measured only between completions of commands that had to wait. Without a standing queue,
+//!   the rate of completions reflects the demand rather than the capacity. A single pause, such as an election, does
+//!   not produce a measurement either.
+//! - A command is rejected only if the oldest pending command has already waited for a significant part of the new
+//!   command's timeout.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use super::{TakeIf, Time};
+
+/// A command is rejected if its expected wait exceeds its timeout divided by this. The rest of the timeout allows for
+/// errors in the estimate, and for commands that are applied in the same batch.
+const WAIT_DIVISOR: u32 = 2;
+/// A command is never rejected while the oldest one has waited for less than its timeout divided by this.
+const AGE_DIVISOR: u32 = 8;
+/// Commands that wait this long are part of a standing queue. A measurement also spans at least this much time.
+const STANDING_WAIT: Duration = Duration::from_millis(20);
+/// A measurement is discarded if there has been no standing queue for this long.
+const MEASUREMENT_LIFETIME: Duration = Duration::from_secs(5);
+/// Commands that arrive within this time of each other share an arrival time.
+const RESOLUTION: Duration = Duration::from_millis(5);
+/// The maximum number of arrival times. Beyond it, new commands share the last one.
+const MAX_ARRIVALS: usize = 4096;
+
+/// A point in a sequence of numbered commands.
+#[derive(Clone, Copy, Debug)]
+struct Mark {
+    /// The number of the last command.
+    through: u64,
+    at: Time,
+}
+
+/// How long it took to complete a number of commands. Each older interval counts half as much as the next.
+#[derive(Clone, Copy, Debug, Default)]
+struct Measurement {
+    took: Duration,
+    commands: u64,
+    at: Time,
+}
+
+/// The progress of a queue of consecutively numbered commands.
+#[derive(Debug, Default)]
+pub(crate) struct Admission {
+    started: u64,
+    completed: u64,
+    /// When the pending commands arrived, oldest first.
+    arrivals: VecDeque<Mark>,
+    /// The start of the interval that is being measured, if there is a standing queue.
+    interval: Option<Mark>,
+    measurement: Option<Measurement>,
+}
+
+impl Admission {
+    /// Records the numbers of the last command that has started and of the last one that has completed.
+    pub(crate) fn observe(&mut self, now: Time, started: u64, completed: u64) {
+        if started < self.started || completed < self.completed {
+            // Pending commands were discarded, for example by a new leader.
+            *self = Self::default();
+        }
+
+        if completed > self.completed {
+            self.record_completions(now, completed);
+        }
+        if started > self.started.max(completed) {
+            let is_full = self.arrivals.len() == MAX_ARRIVALS;
+            match self.arrivals.back_mut().filter(|last| is_full || now.since(last.at) < RESOLUTION) {
+                Some(last) => last.through = started,
+                None => self.arrivals.push_back(Mark { through: started, at: now }),
+            }
+        }
+        (self.started, self.completed) = (started, completed);
+    }
+
+    fn record_completions(&mut self, now: Time, completed: u64) {
+        let had_to_wait = self.oldest_wait(now) >= STANDING_WAIT;
+        while self.arrivals.take_front_if(|arrival| arrival.through <= completed).is_some() {}
+
+        let end = Mark { through: completed, at: now };
+        match self.interval {
+            _ if !had_to_wait => {
+                self.interval = None;
+                self.measurement.take_if(|measurement| now.since(measurement.at) > MEASUREMENT_LIFETIME);
+            }
+            None => self.interval = Some(end),
+            Some(start) if now.since(start.at) >= STANDING_WAIT => {
+                let earlier = self.measurement.unwrap_or_default();
+                let took = earlier.took / 2 + now.since(start.at);
+                let commands = earlier.commands / 2 + (completed - start.through);
+                (self.interval, self.measurement) = (Some(end), Some(Measurement { took, commands, at: now }));
+            }
+            Some(_) => {}
+        }
+
+        // Idle time must not count as work.
+        if self.arrivals.is_empty() {
+            self.interval = None;
+        }
+    }
+
+    fn oldest_wait(&self, now: Time) -> Duration {
+        self.arrivals.front().map_or(Duration::ZERO, |oldest| now.since(oldest.at))
+    }
+
+    /// Returns the shortest timeout with which a new command is admitted. This is zero unless there is a standing
+    /// queue.
+    pub(crate) fn min_timeout(&self, now: Time) -> Duration {
+        let Some(Measurement { took, commands, .. }) = self.measurement else { return Duration::ZERO };
+        let pending = self.started.saturating_sub(self.completed);
+        let expected_wait = Duration::from_nanos((took.as_nanos() as u64 / commands).saturating_mul(pending));
+        (expected_wait * WAIT_DIVISOR).min(self.oldest_wait(now) * AGE_DIVISOR)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(milliseconds: u64) -> Time {
+        Time(0) + Duration::from_millis(milliseconds)
+    }
+
+    /// Returns a queue that has received two commands per millisecond, and completed one, for a second.
+    fn overloaded() -> Admission {
+        let mut admission = Admission::default();
+        for ms in 0..=1_000 {
+            admission.observe(at(ms), 2 * ms, ms);
+        }
+        admission
+    }
+
+    #[test]
+    fn a_command_needs_twice_its_expected_wait() {
+        assert_eq!(overloaded().min_timeout(at(1_000)), Duration::from_secs(2));
+    }
+
+    #[test]
+    fn a_pause_is_not_overload() {
+        let mut admission = Admission::default();
+        for ms in 0..1_000 {
+            admission.observe(at(ms), ms + 1, ms.min(100));
+        }
+        admission.observe(at(1_000), 1_000, 101);
+        assert_eq!(admission.min_timeout(at(1_000)), Duration::ZERO);
+    }
+
+    #[test]
+    fn a_burst_is_admitted_even_after_an_overload() {
+        let mut admission = overloaded();
+        admission.observe(at(2_000), 2_000, 2_000);
+        admission.observe(at(2_001), 100_000, 2_000);
+        assert_eq!(admission.min_timeout(at(2_011)), Duration::from_millis(80));
+    }
+
+    #[test]
+    fn an_old_measurement_is_discarded() {
+        let mut admission = overloaded();
+        admission.observe(at(2_000), 2_000, 2_000);
+        admission.observe(at(9_000), 2_001, 2_000);
+        admission.observe(at(9_001), 100_000, 2_001);
+        assert_eq!(admission.min_timeout(at(10_000)), Duration::ZERO);
+    }
+}
