@@ -7,10 +7,9 @@
 //! Two rules keep a burst or a pause from being mistaken for overload:
 //!
 //! - The time per command is measured only between completions of commands that had to wait. Without a standing queue,
-//!   the rate of completions reflects the demand rather than the capacity. A single pause, such as an election, does
-//!   not produce a measurement either.
-//! - A command is rejected only if the oldest pending command has already waited for a significant part of the new
-//!   command's timeout.
+//!   the rate of completions reflects the demand rather than the capacity.
+//! - A command is rejected only if commands have recently waited for a significant part of its timeout. That must hold
+//!   both for the oldest pending command and for the last completed one, which rules out a single pause.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -20,7 +19,7 @@ use super::{TakeIf, Time};
 /// A command is rejected if its expected wait exceeds its timeout divided by this. The rest of the timeout allows for
 /// errors in the estimate, and for commands that are applied in the same batch.
 const WAIT_DIVISOR: u32 = 2;
-/// A command is never rejected while the oldest one has waited for less than its timeout divided by this.
+/// A command is never rejected while earlier ones wait for less than its timeout divided by this.
 const AGE_DIVISOR: u32 = 8;
 /// Commands that wait this long are part of a standing queue. A measurement also spans at least this much time.
 const STANDING_WAIT: Duration = Duration::from_millis(20);
@@ -57,6 +56,8 @@ pub(crate) struct Admission {
     /// The start of the interval that is being measured, if there is a standing queue.
     interval: Option<Mark>,
     measurement: Option<Measurement>,
+    /// How long the oldest command of the last completed batch had waited.
+    last_wait: Duration,
 }
 
 impl Admission {
@@ -81,12 +82,12 @@ impl Admission {
     }
 
     fn record_completions(&mut self, now: Time, completed: u64) {
-        let had_to_wait = self.oldest_wait(now) >= STANDING_WAIT;
+        self.last_wait = self.oldest_wait(now);
         while self.arrivals.take_front_if(|arrival| arrival.through <= completed).is_some() {}
 
         let end = Mark { through: completed, at: now };
         match self.interval {
-            _ if !had_to_wait => {
+            _ if self.last_wait < STANDING_WAIT => {
                 self.interval = None;
                 self.measurement.take_if(|measurement| now.since(measurement.at) > MEASUREMENT_LIFETIME);
             }
@@ -116,7 +117,7 @@ impl Admission {
         let Some(Measurement { took, commands, .. }) = self.measurement else { return Duration::ZERO };
         let pending = self.started.saturating_sub(self.completed);
         let expected_wait = Duration::from_nanos((took.as_nanos() as u64 / commands).saturating_mul(pending));
-        (expected_wait * WAIT_DIVISOR).min(self.oldest_wait(now) * AGE_DIVISOR)
+        (expected_wait * WAIT_DIVISOR).min(self.oldest_wait(now).min(self.last_wait) * AGE_DIVISOR)
     }
 }
 
@@ -139,7 +140,8 @@ mod tests {
 
     #[test]
     fn a_command_needs_twice_its_expected_wait() {
-        assert_eq!(overloaded().min_timeout(at(1_000)), Duration::from_secs(2));
+        let min_timeout = overloaded().min_timeout(at(1_000));
+        assert!((1_900..2_100).contains(&min_timeout.as_millis()), "{min_timeout:?}");
     }
 
     #[test]
@@ -150,6 +152,15 @@ mod tests {
         }
         admission.observe(at(1_000), 1_000, 101);
         assert_eq!(admission.min_timeout(at(1_000)), Duration::ZERO);
+    }
+
+    #[test]
+    fn a_pause_is_not_overload_even_if_the_usual_latency_is_high() {
+        let mut admission = Admission::default();
+        for ms in 0..1_800 {
+            admission.observe(at(ms), ms + 1, ms.min(1_000).saturating_sub(40));
+        }
+        assert!(admission.min_timeout(at(1_800)) < Duration::from_millis(400));
     }
 
     #[test]

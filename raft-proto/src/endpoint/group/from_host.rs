@@ -96,10 +96,11 @@ impl Group {
         self.observe_backlog(cx);
     }
 
-    /// Updates admission control with the progress of the log. A state machine that is catching up does not count,
-    /// because its backlog is not a sign of overload.
+    /// Updates admission control with the progress of the log. A backlog is not a sign of overload while the state
+    /// machine is catching up, the leader is unknown or the disk has stalled, so admission control then starts over.
     fn observe_backlog(&self, cx: &mut Context<'_>) {
-        let logged = cx.common.raft().filter(|_| self.health.is_caught_up()).map(|raft| raft.last_revision());
+        let is_serving = self.health.is_caught_up() && cx.common.leader().is_some() && cx.stall_reason().is_none();
+        let logged = cx.common.raft().filter(|_| is_serving).map(|raft| raft.last_revision());
         let (logged, applied) = logged.map_or((0, 0), |logged| (logged, cx.common.machine.applied.revision));
         cx.common.requests.admission.observe(cx.now, logged, applied);
     }

@@ -56,6 +56,7 @@ fn urgent_commands_and_those_with_enough_time_are_admitted_during_an_overload() 
     cluster.overload(leader, 3, DIRECTLY);
 
     let hasty = cluster.propose_for(leader, None, b"hasty", 100);
+    cluster.settle();
     assert_eq!(cluster.result_of(leader, hasty), Some(&OVERLOADED));
     assert!(!cluster.endpoint(leader).is_writable(GROUP));
 
@@ -68,6 +69,22 @@ fn urgent_commands_and_those_with_enough_time_are_admitted_during_an_overload() 
     cluster.advance(TIMEOUT_MS);
     assert!(cluster.applied(leader).ends_with(&[b"urgent", b"patient", b"without a timeout"]));
     assert!(cluster.endpoint(leader).is_writable(GROUP));
+}
+
+#[test]
+fn a_deposed_leader_does_not_report_an_overload() {
+    let mut cluster = Cluster::with_slow_commands();
+    let (leader, ..) = cluster.roles();
+    cluster.overload(leader, 3, DIRECTLY);
+    cluster.cut_off(leader);
+    for _ in 0..100 {
+        cluster.propose_one(leader, b"never committed");
+    }
+    cluster.advance(2_000);
+
+    let tag = cluster.propose_for(leader, None, b"late", 100);
+    cluster.advance(200);
+    assert_eq!(cluster.result_of(leader, tag), Some(&refused(NotApplied::NotLeader { leader: None })));
 }
 
 #[test]
