@@ -1,6 +1,6 @@
 # Benchmarks. bench/README.md explains the measurements.
 
-.PHONY: bench bench-python bench-peers bench-languages
+.PHONY: bench bench-python bench-clients bench-overload bench-peers bench-languages
 
 bench: ## Benchmark the engine against the baseline; ARGS are passed to bench/run.py
 	@$(MAKE) --no-print-directory -C bench run ARGS="$(ARGS)"
@@ -8,6 +8,12 @@ bench: ## Benchmark the engine against the baseline; ARGS are passed to bench/ru
 bench-python: python ## Benchmark the Python package against C and PySyncObj
 	@$(VENV_PYTHON) -m pip install --quiet --disable-pip-version-check pysyncobj==0.3.17
 	@PATH="$(VENV)/bin:$$PATH" $(MAKE) --no-print-directory -C bench run ARGS="--python $(ARGS)"
+
+bench-clients: python ## Benchmark Python clients; ARGS are passed to bench/python/clients.py
+	@mkdir -p build && cd build && $(VENV_PYTHON) ../bench/python/clients.py $(ARGS)
+
+bench-overload: python ## Measure how many commands complete in time during an overload
+	@mkdir -p build && cd build && $(VENV_PYTHON) ../bench/overload.py $(ARGS)
 
 bench-peers: ## Benchmark against raft-rs, etcd's raft and etcd, and draw the README chart (needs Go)
 	@$(MAKE) --no-print-directory -C bench all peers

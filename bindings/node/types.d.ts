@@ -51,8 +51,9 @@ export type Status =
    */
   | 'not-leader'
   /**
-   * The server is applying backpressure: a limit such as `queue_bytes` or `uncommitted_bytes` has been reached, or more
-   * than 131,072 completions are waiting for the application. Retry after some requests have completed.
+   * The server is applying backpressure: the backlog is too long for the command to finish within its timeout, a limit
+   * such as `queue_bytes` or `uncommitted_bytes` has been reached, or more than 131,072 completions are waiting for the
+   * application. Retry after some requests have completed.
    */
   | 'overloaded'
   /** A proposal exceeds `max_entry_bytes` on this server or on the leader, or a batch exceeds `queue_bytes`. */

@@ -58,8 +58,9 @@ enum class errc : std::int32_t {
     /// `forwarding` is off, or the request must be made on the leader. The error or completion identifies the leader,
     /// if known.
     not_leader = RAFT_ERR_NOT_LEADER,
-    /// The server is applying backpressure: a limit such as `queue_bytes` or `uncommitted_bytes` has been reached, or
-    /// more than 131,072 completions are waiting for the application. Retry after some requests have completed.
+    /// The server is applying backpressure: the backlog is too long for the command to finish within its timeout, a
+    /// limit such as `queue_bytes` or `uncommitted_bytes` has been reached, or more than 131,072 completions are
+    /// waiting for the application. Retry after some requests have completed.
     overloaded = RAFT_ERR_OVERLOADED,
     /// A proposal exceeds `max_entry_bytes` on this server or on the leader, or a batch exceeds `queue_bytes`.
     too_large = RAFT_ERR_TOO_LARGE,

@@ -2,21 +2,25 @@
 
 from __future__ import annotations
 
+import functools
 import os
+import queue
 import threading
 import weakref
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from concurrent.futures import Future
-from typing import Optional
+from typing import Any, Optional
 
 from . import _native
-from ._edge.bridge import Bridge
+from ._edge.bridge import Bridge, refuse_in_callback
 from ._edge.calls import Bytes, Call, propose_call, query_call
 from ._edge.requester import Requester
+from ._edge.requests import Proposer, failure
+from ._edge.rows import consistency_row
 from ._process import ProcessLocal, refuse_greenlets
 from .config import Settings
 from .machine import StateMachine
-from .types import LINEARIZABLE, Applied, Completion, Consistency
+from .types import LINEARIZABLE, Applied, Completion, Consistency, Freshness
 
 __all__ = ["AsyncClient", "Client", "issue_credentials"]
 
@@ -51,49 +55,112 @@ def issue_credentials(
     )
 
 
+class _Poller:
+    """The thread that delivers the completions of futures and coroutines in one process.
+
+    It does not poll until the first such request, because a polling thread would run the client's event loop, and
+    blocking calls are faster if they run it themselves.
+    """
+
+    def __init__(self, native: _native.Client) -> None:
+        self.requester = Requester(Bridge(StateMachine()), None)
+        self.is_needed = False
+        # Unlike an `Event`, a `SimpleQueue` cannot be interrupted in the middle of an operation.
+        self._wakeups: queue.SimpleQueue[None] = queue.SimpleQueue()
+        self.thread = threading.Thread(target=self._run, args=(native,), name="raft-client", daemon=True)
+
+    def wake(self) -> None:
+        self._wakeups.put(None)
+        self.is_needed = True
+
+    def _run(self, native: _native.Client) -> None:
+        self._wakeups.get()
+        while (columns := native.poll()) is not None:
+            self.requester.bridge.completed(*columns)
+
+
+class _Commands:
+    """Submits the commands that coroutines have proposed with the same minimum version."""
+
+    def __init__(self, native: _native.Client, min_version: int) -> None:
+        self._native = native
+        self._min_version = min_version
+
+    def propose(self, first_tag: int, commands: list[Any], timeout: Optional[float], _: int, /) -> None:
+        self._native.propose(first_tag, commands, timeout, self._min_version)
+
+
+class _Queries:
+    """Like `_Commands`, for queries with the same consistency level."""
+
+    def __init__(self, native: _native.Client, consistency: Freshness) -> None:
+        self._native = native
+        self._how = (*consistency_row(consistency), False)
+
+    def propose(self, first_tag: int, requests: list[Any], timeout: Optional[float], _: int, /) -> None:
+        self._native.query_many(first_tag, requests, self._how, timeout)
+
+
 class _Connection:
-    """The native client, plus a thread that polls for completions in each process that uses it."""
+    """The native client, plus a poller in each process that uses it."""
 
     def __init__(self, native: _native.Client) -> None:
         self.native = native
+        self.commands = functools.cache(functools.partial(_Commands, native))
+        self.queries = functools.cache(functools.partial(_Queries, native))
         # Keyed by process ID. No lock protects it, because a lock could remain held in a forked child.
-        self._requesters: dict[int, Requester] = {}
-        self._threads: list[threading.Thread] = []
-        self._finalizer = weakref.finalize(self, _close, native, self._threads)
-        self.requester()  # Start the thread now: since Python 3.12, threads cannot start during interpreter shutdown.
+        self._pollers: dict[int, _Poller] = {}
+        self._finalizer = weakref.finalize(self, _close, native, self._pollers)
+        self._poller()  # Start the thread now: since Python 3.12, threads cannot start during interpreter shutdown.
 
-    def requester(self) -> Requester:
+    def _poller(self) -> _Poller:
         process = os.getpid()
-        if (found := self._requesters.get(process)) is not None:
+        if (found := self._pollers.get(process)) is not None:
             return found
-        new = Requester(Bridge(StateMachine()), None)
-        if (found := self._requesters.setdefault(process, new)) is new:
-            thread = threading.Thread(
-                target=_poll_completions, args=(self.native, new.bridge), name="raft-client", daemon=True
-            )
-            thread.start()
-            self._threads[:] = [thread]
-            self._requesters = {process: new}  # Drop old entries, because a later child may reuse a process ID.
+        new = _Poller(self.native)
+        if (found := self._pollers.setdefault(process, new)) is new:
+            new.thread.start()
+            for other in self._pollers.keys() - {process}:
+                del self._pollers[other]  # A later child may reuse a process ID.
         return found
 
+    def requester(self) -> Requester:
+        poller = self._poller()
+        if not poller.is_needed:
+            poller.wake()
+        return poller.requester
+
     def close(self) -> None:
-        _close(self.native, self._threads)
+        _close(self.native, self._pollers)
 
     def propose(self, name: str, proposals: Iterable[Bytes], min_version: int) -> Call[Applied]:
         return propose_call(self.native, name, proposals, min_version)
 
+    def block(self, name: str, call: Callable[..., tuple[str, Any, int, int]], *arguments: Any) -> Applied:
+        """Make a blocking call of the native client, after any requests that this thread has deferred."""
+        refuse_in_callback(name)
+        poller = self._poller()
+        if poller.is_needed:
+            poller.requester.bridge.requests.submit_gathered()
 
-def _poll_completions(native: _native.Client, bridge: Bridge) -> None:
-    while (columns := native.poll()) is not None:
-        bridge.completed(*columns)
+        code, detail, revision, term = call(*arguments)
+        if code:
+            raise failure(code, detail)
+        return Applied(detail, revision, term)
+
+    async def gather(self, batch: Proposer, data: Bytes, timeout: Optional[float]) -> Applied:
+        """Make a request together with those of the other tasks that run in this event loop iteration."""
+        requester = self.requester()
+        return requester.applied(await requester.bridge.requests.propose(batch, data, timeout))
 
 
-def _close(native: _native.Client, threads: list[threading.Thread]) -> None:
+def _close(native: _native.Client, pollers: dict[int, _Poller]) -> None:
     """Close the client. This also runs on garbage collection and at interpreter exit."""
     native.close()
-    for thread in threads:
-        if thread is not threading.current_thread():
-            thread.join(1.0)  # Bounded, because a future's callback may be waiting for the caller.
+    if (poller := pollers.get(os.getpid())) is not None:
+        poller.wake()
+        if poller.thread.is_alive() and poller.thread is not threading.current_thread():
+            poller.thread.join(1.0)  # Bounded, because a future's callback may be waiting for the caller.
 
 
 class Client(ProcessLocal):
@@ -156,7 +223,7 @@ class Client(ProcessLocal):
 
     def propose(self, data: Bytes, timeout: Optional[float] = None, *, min_version: int = 0) -> Applied:
         """Propose a command and block until it is applied. Raises `Rejected` if `validate` or `apply` rejects it."""
-        return self._connection.requester().wait(self._connection.propose("propose", [data], min_version), timeout)
+        return self._connection.block("propose", self._connection.native.propose_blocking, data, timeout, min_version)
 
     def propose_submit(self, data: Bytes, timeout: Optional[float] = None, *, min_version: int = 0) -> Future[Applied]:
         """Like `propose`, but return a future immediately. The future's callbacks must not block on another call."""
@@ -172,7 +239,8 @@ class Client(ProcessLocal):
 
     def query(self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None) -> bytes:
         """Run a query on a member and return the response. See `Group.query`."""
-        return self._connection.requester().wait(query_call(self._connection.native, request, consistency), timeout)
+        how = (*consistency_row(consistency), False)
+        return self._connection.block("query", self._connection.native.query_blocking, request, how, timeout).result
 
     def query_submit(
         self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None
@@ -185,8 +253,8 @@ class Client(ProcessLocal):
 
         If the member fails, the query moves to another member. Ctrl-C also cancels the query on the member.
         """
-        call = query_call(self._connection.native, request, consistency, waits=True)
-        return self._connection.requester().wait(call, timeout)
+        how = (*consistency_row(consistency), True)
+        return self._connection.block("wait", self._connection.native.query_blocking, request, how, timeout).result
 
     def wait_submit(
         self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None
@@ -220,9 +288,7 @@ class AsyncClient(ProcessLocal):
 
     async def propose(self, data: Bytes, timeout: Optional[float] = None, *, min_version: int = 0) -> Applied:
         """Async version of `Client.propose`."""
-        return await self._connection.requester().wait_async(
-            self._connection.propose("propose", [data], min_version), timeout
-        )
+        return await self._connection.gather(self._connection.commands(min_version), data, timeout)
 
     async def propose_many(
         self, proposals: Iterable[Bytes], timeout: Optional[float] = None, *, min_version: int = 0
@@ -235,6 +301,8 @@ class AsyncClient(ProcessLocal):
         self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None
     ) -> bytes:
         """Async version of `Client.query`."""
+        if isinstance(consistency, Freshness):
+            return (await self._connection.gather(self._connection.queries(consistency), request, timeout)).result
         call = query_call(self._connection.native, request, consistency)
         return await self._connection.requester().wait_async(call, timeout)
 

@@ -199,7 +199,7 @@ class RemovedError(NotAppliedError):
 
 
 class OverloadedError(NotAppliedError):
-    """Too many requests are pending. Wait for some of them to complete before retrying."""
+    """Too many requests are pending, or too many for this one to finish in time. Retry once some have completed."""
 
     retriable = True
 

@@ -1,15 +1,17 @@
-//! Wraps the engine's client. Each request has a tag, and a Python thread polls for the completions.
+//! Wraps the engine's client. A blocking call runs the client's event loop on the calling thread. Every other request
+//! has a tag, and a Python thread polls for the completions.
 
 use std::time::Duration;
 
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyTuple};
-use raft_engine::{ClientConfig, DispatchError, GroupId, Permissions};
+use raft_engine::{ClientConfig, Completion, DispatchError, GroupId, Permissions, Proposal, Refused};
 
 use crate::change::duration;
 use crate::command::bytes_of;
 use crate::group::{query_request, tagged};
 use crate::log::ClientWarning;
+use crate::outcome::Row;
 use crate::{error, outcome};
 
 /// A network client, which is not a member of the group. It remains usable in a forked child.
@@ -47,6 +49,41 @@ impl Client {
         self.0.query_submit([query_request(tag, request, how)?], duration(timeout)?).map_err(error::refused)
     }
 
+    /// Submits queries under consecutive tags.
+    fn query_many(
+        &self,
+        first_tag: u64,
+        requests: &Bound<'_, PyList>,
+        how: (String, u64, bool),
+        timeout: Option<f64>,
+    ) -> PyResult<()> {
+        let queries = (first_tag..).zip(requests).map(|(tag, request)| query_request(tag, request, how.clone()));
+        self.0.query_submit(queries.collect::<PyResult<Vec<_>>>()?, duration(timeout)?).map_err(error::refused)
+    }
+
+    /// Proposes a command and blocks until it completes.
+    fn propose_blocking<'py>(
+        &self,
+        command: Bound<'py, PyAny>,
+        timeout: Option<f64>,
+        min_version: u32,
+    ) -> PyResult<Row<'py>> {
+        let (command, timeout) = (bytes_of(command)?, duration(timeout)?);
+        let proposal = Proposal::new(0, command.as_bytes()).with_min_version(min_version);
+        self.block(command.py(), |is_interrupted| self.0.propose_interruptibly(proposal, timeout, is_interrupted))
+    }
+
+    /// Runs a query and blocks until it completes.
+    fn query_blocking<'py>(
+        &self,
+        request: Bound<'py, PyAny>,
+        how: (String, u64, bool),
+        timeout: Option<f64>,
+    ) -> PyResult<Row<'py>> {
+        let (py, query, timeout) = (request.py(), query_request(0, request, how)?, duration(timeout)?);
+        self.block(py, |is_interrupted| self.0.query_interruptibly(query, timeout, is_interrupted))
+    }
+
     fn cancel(&self, tag: u64) {
         self.0.cancel(tag);
     }
@@ -54,7 +91,8 @@ impl Client {
     /// Blocks until requests complete. Returns the arguments for `Bridge.completed`, or `None` if the client is closed.
     fn poll<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyTuple>>> {
         let polled = py.detach(|| self.0.poll(Duration::MAX));
-        self.1.forward(py);
+        // The completions must be delivered in any case.
+        self.1.forward(py).unwrap_or_else(|error| error.write_unraisable(py, None));
         match polled {
             Ok(completions) => outcome::columns(py, &completions).map(Some),
             Err(DispatchError::Closed) => Ok(None),
@@ -72,6 +110,28 @@ impl Client {
 
     fn close(&self, py: Python<'_>) {
         py.detach(|| self.0.close());
+    }
+}
+
+impl Client {
+    /// Makes a blocking call without the GIL. If a signal handler raises an exception, the call is canceled.
+    fn block<'py>(
+        &self,
+        py: Python<'py>,
+        call: impl FnOnce(&mut dyn FnMut() -> bool) -> Result<Completion, Refused> + Send,
+    ) -> PyResult<Row<'py>> {
+        let mut interruption = None;
+        let result = py.detach(|| {
+            call(&mut || {
+                if interruption.is_none() {
+                    interruption = Python::try_attach(|py| py.check_signals().err()).flatten();
+                }
+                interruption.is_some()
+            })
+        });
+
+        self.1.forward(py)?;
+        interruption.map_or_else(|| outcome::row(py, &result.map_err(error::refused)?), Err)
     }
 }
 

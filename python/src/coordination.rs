@@ -60,7 +60,7 @@ impl Kv {
     fn ask<R: Send>(&self, py: Python<'_>, request: impl FnOnce(&Engine) -> Result<R, Error> + Send) -> PyResult<R> {
         self.process.map(Process::check).transpose()?;
         let result = py.detach(|| request(&self.client));
-        self.warning.forward(py);
+        self.warning.forward(py)?;
         result.map_err(error::coordination)
     }
 }

@@ -95,12 +95,16 @@ impl ClientWarning {
         })
     }
 
-    /// Passes the warning, if there is one, to the `raft_engine` logger. A failing handler does not fail the request.
-    pub(crate) fn forward(&self, py: Python<'_>) {
-        let Some(message) = self.0.try_lock().ok().and_then(|mut latest| latest.take()) else { return };
+    /// Passes the warning, if there is one, to the `raft_engine` logger. A failing handler does not fail the request,
+    /// but an interruption such as Ctrl-C does.
+    pub(crate) fn forward(&self, py: Python<'_>) -> PyResult<()> {
+        let Some(message) = self.0.try_lock().ok().and_then(|mut latest| latest.take()) else { return Ok(()) };
         let logger = py.import("logging").and_then(|logging| logging.call_method1("getLogger", ("raft_engine",)));
-        if let Err(error) = logger.and_then(|logger| logger.call_method1("warning", (message,))) {
-            error.write_unraisable(py, None);
+        match logger.and_then(|logger| logger.call_method1("warning", (message,))) {
+            Err(error) if !error.is_instance_of::<pyo3::exceptions::PyException>(py) => return Err(error),
+            Err(error) => error.write_unraisable(py, None),
+            Ok(_) => {}
         }
+        Ok(())
     }
 }

@@ -21,6 +21,13 @@ pub(crate) fn columns<'py>(py: Python<'py>, completions: &[Completion]) -> PyRes
     PyTuple::new(py, columns)
 }
 
+/// The code, detail, revision and term of one completion.
+pub(crate) type Row<'py> = (&'static str, Bound<'py, PyAny>, u64, u64);
+
+pub(crate) fn row<'py>(py: Python<'py>, completion: &Completion) -> PyResult<Row<'py>> {
+    Ok((code(&completion.outcome), detail(py, completion)?, completion.revision, completion.term))
+}
+
 /// Returns the key of a failure in `_FAILURES`, or an empty string for success.
 #[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn code(outcome: &Outcome) -> &'static str {

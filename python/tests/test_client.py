@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import re
 import runpy
+import signal
 import socket
 import ssl
 import threading
+import time
 from pathlib import Path
 
 import pytest
@@ -186,6 +189,71 @@ async def test_a_canceled_wait_is_removed_from_the_member(cluster):
     wait.cancel()
     await asyncio.to_thread(until, lambda: 'raft_client_bytes{server="1"} 0\n' in node.server.metrics(), "the cleanup")
     assert (await client.propose(b"a", SECONDS)).result == b"1" and machine.asked == [b"a"]
+
+
+def test_a_signal_cancels_a_blocking_call_and_its_handler_can_use_the_client(cluster):
+    machine = Guarded()
+    node = open_leader(cluster, machine, **PORT)
+    client = connect(cluster, node)
+
+    def handle(*_):
+        client.propose(b"from the handler", SECONDS)
+        raise KeyboardInterrupt
+
+    def interrupt():
+        until(lambda: machine.asked, "the query to wait")
+        signal.raise_signal(signal.SIGUSR1)
+
+    cluster.callback(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, handle))
+    started(interrupt)
+    with pytest.raises(KeyboardInterrupt):
+        client.wait(b"a")
+
+    until(lambda: 'raft_client_bytes{server="1"} 0\n' in node.server.metrics(), "the cleanup")
+    client.propose(b"a", SECONDS)
+    assert (machine.applied, machine.asked) == ([b"from the handler", b"a"], [b"a"])
+
+
+async def test_batched_calls_keep_their_order_and_their_own_errors(cluster):
+    machine = Guarded()
+    client = connect(cluster, open_leader(cluster, machine, **PORT))
+    commands = [b"%d" % number for number in range(300)]
+    calls = [asyncio.ensure_future(client.aio.propose(data, SECONDS)) for data in [*commands, b"fail", "not bytes"]]
+    calls.append(asyncio.ensure_future(client.aio.propose(b"deferred", SECONDS)))
+    await asyncio.sleep(0)  # Each task has made its call.
+    client.propose(b"blocking", SECONDS)
+
+    *_, rejected, invalid, _ = await asyncio.gather(*calls, return_exceptions=True)
+    assert isinstance(rejected, Rejected) and isinstance(invalid, TypeError)
+    assert machine.applied == [*commands, b"deferred", b"blocking"]
+    assert len(set(await asyncio.gather(*(client.aio.query(data, timeout=SECONDS) for data in commands)))) == 1
+
+
+def test_a_member_rejects_a_command_that_cannot_finish_in_time(cluster):
+    class Slow(raft_engine.StateMachine):
+        is_slow = True
+
+        def apply_command(self, command):
+            time.sleep(0.005 if self.is_slow else 0)
+
+    machine = Slow()
+    node = open_leader(cluster, machine, **PORT)
+    client, backlog = connect(cluster, node), []
+    client.propose(b"first", SECONDS)
+
+    def is_overloaded():
+        backlog.extend(node.propose_many_submit([b"patient"] * 50))
+        node.propose_submit(b"hasty", timeout=0.1)
+        return re.search(r"^raft_proposals_overloaded_total\S* [1-9]", node.server.metrics(), re.MULTILINE)
+
+    until(is_overloaded, "a rejection")
+    backlog.extend(node.propose_many_submit([b"patient"] * 10_000))
+    with pytest.raises(raft_engine.OverloadedError, match="within the timeout"):
+        client.propose(b"hasty", timeout=0.1)
+
+    machine.is_slow = False
+    assert all(future.exception(SECONDS) is None for future in backlog)
+    client.propose(b"last", SECONDS)
 
 
 def test_a_forked_child_reconnects(cluster):

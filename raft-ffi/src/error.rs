@@ -44,8 +44,9 @@ pub const RAFT_ERR_GROUP_START: i32 = -15;
 /// `forwarding` is off, or the request must be made on the leader. The error or completion identifies the leader, if
 /// known.
 pub const RAFT_ERR_NOT_LEADER: i32 = -16;
-/// The server is applying backpressure: a limit such as `queue_bytes` or `uncommitted_bytes` has been reached, or more
-/// than 131,072 completions are waiting for the application. Retry after some requests have completed.
+/// The server is applying backpressure: the backlog is too long for the command to finish within its timeout, a limit
+/// such as `queue_bytes` or `uncommitted_bytes` has been reached, or more than 131,072 completions are waiting for the
+/// application. Retry after some requests have completed.
 pub const RAFT_ERR_OVERLOADED: i32 = -17;
 /// A proposal exceeds `max_entry_bytes` on this server or on the leader, or a batch exceeds `queue_bytes`.
 pub const RAFT_ERR_TOO_LARGE: i32 = -18;

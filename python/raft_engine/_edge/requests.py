@@ -37,8 +37,8 @@ _BATCH_TAGS = 2 * MAX_BATCH
 _FAILURES: dict[str, Callable[[Any], errors.RequestError]] = {
     "not_leader": errors.NotLeaderError,
     "overloaded": lambda _: errors.OverloadedError(
-        "too much data is uncommitted (uncommitted_bytes), waiting for a leader (forward_bytes) "
-        "or held for clients (max_client_bytes)"
+        "the backlog is too long to finish within the timeout, or too much data is uncommitted (uncommitted_bytes), "
+        "waiting for a leader (forward_bytes) or held for clients (max_client_bytes)"
     ),
     "too_large": lambda _: errors.TooLargeError(
         "the request exceeds the leader's size limit (max_entry_bytes), "
@@ -426,22 +426,23 @@ class Requests:
         batch = self._gathering.get(thread)
         is_alone = False
         if batch is None or not batch.accepts(loop, proposer, timeout):
-            self._submit_gathered()
+            self.submit_gathered()
             batch = self._gathering[thread] = Gathered(loop, proposer, timeout)
             # Read `_pending` only once, because other threads modify it. A timeout that is not a number cannot be
             # compared, so its proposal is not batched.
             is_alone = not self._pending or not (timeout is None or isinstance(timeout, (float, int)))
             if not is_alone:
-                loop.call_soon(self._submit_gathered)
+                loop.call_soon(self.submit_gathered)
 
         batch.commands.append(data)
         batch.futures.append(future)
         # Buffers other than `bytes` could be modified before a deferred submission.
         if is_alone or type(data) is not bytes or len(batch.futures) >= _MAX_GATHERED:
-            self._submit_gathered()
+            self.submit_gathered()
         return future
 
-    def _submit_gathered(self) -> None:
+    def submit_gathered(self) -> None:
+        """Submit the proposals that this thread has deferred."""
         batch = self._gathering.pop(threading.get_ident(), None)
         if batch is not None and not batch.loop.is_closed():
             self._submit_or_fail(batch)
@@ -470,7 +471,7 @@ class Requests:
         If `send` raises, the waiter is unregistered.
         """
         if self._gathering:
-            self._submit_gathered()  # Preserve the order of this thread's requests.
+            self.submit_gathered()  # Preserve the order of this thread's requests.
 
         count = waiter.count
         if count > MAX_BATCH:

@@ -27,6 +27,7 @@ from ..errors import (
     RequestTimeoutError,
 )
 from ..machine import Request, Wait
+from ..types import LINEARIZABLE, Freshness
 from ._command import FIRST_VERSION, BoundCommand, Version
 from ._exceptions import FAILED, Exceptions, plain_rejection
 from ._field import Alarm, Field, Transactions, Waiting
@@ -350,16 +351,18 @@ class Core:
             raise self.exceptions.decode(encoded)
         return version.result(encoded)
 
-    def ask(self, name: str, args: Any, kwargs: Any, waits: bool, timeout: Optional[float]) -> Any:
+    def ask(
+        self, name: str, args: Any, kwargs: Any, waits: bool, timeout: Optional[float], level: Freshness = LINEARIZABLE
+    ) -> Any:
         """Run a query on one member and block until its result is available."""
         deadline, data, target = Deadline(timeout), self.queries[name].encode(args, kwargs), self.client or self.node
         if target is not None and not waits:
-            return self._answer(name, target.query(data, timeout=timeout))
+            return self._answer(name, target.query(data, level, timeout))
 
         while True:
             try:
                 if target is not None:
-                    return self._answer(name, target.wait(data, timeout=self._step(deadline)))
+                    return self._answer(name, target.wait(data, level, self._step(deadline)))
                 alarm, answer = self._query_in_memory(data)
                 if not isinstance(answer, Wait):
                     return self._answer(name, answer)
@@ -369,16 +372,18 @@ class Core:
                 if deadline.is_over() or not waits:
                     raise
 
-    async def ask_async(self, name: str, args: Any, kwargs: Any, waits: bool, timeout: Optional[float]) -> Any:
+    async def ask_async(
+        self, name: str, args: Any, kwargs: Any, waits: bool, timeout: Optional[float], level: Freshness = LINEARIZABLE
+    ) -> Any:
         """Async version of `ask`."""
         deadline, data, target = Deadline(timeout), self.queries[name].encode(args, kwargs), self.client or self.node
         if target is not None and not waits:
-            return self._answer(name, await target.aio.query(data, timeout=timeout))
+            return self._answer(name, await target.aio.query(data, level, timeout))
 
         while True:
             try:
                 if target is not None:
-                    return self._answer(name, await target.aio.wait(data, timeout=self._step(deadline)))
+                    return self._answer(name, await target.aio.wait(data, level, self._step(deadline)))
                 alarm, answer = self._query_in_memory(data)
                 if not isinstance(answer, Wait):
                     return self._answer(name, answer)

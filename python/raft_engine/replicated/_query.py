@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import functools
 import inspect
 import sys
 from collections.abc import Callable, Coroutine
 from typing import Any, Generic, Optional, TypeVar, Union, overload
+
+from ..types import LINEARIZABLE, Freshness
 
 if sys.version_info >= (3, 10):
     from typing import Concatenate, ParamSpec
@@ -20,10 +23,12 @@ _Result = TypeVar("_Result")
 def query(function: Callable[Concatenate[Any, _Arguments], _Result]) -> Query[_Arguments, _Result]: ...
 @overload
 def query(
-    *, waits: bool
+    *, waits: bool = False, consistency: Freshness = LINEARIZABLE
 ) -> Callable[[Callable[Concatenate[Any, _Arguments], _Result]], Query[_Arguments, _Result]]: ...
-def query(function: Optional[Callable[..., Any]] = None, *, waits: bool = False) -> Any:
-    """Mark a method as a query, which runs on one member and sees every write acknowledged before the call.
+def query(
+    function: Optional[Callable[..., Any]] = None, *, waits: bool = False, consistency: Freshness = LINEARIZABLE
+) -> Any:
+    """Mark a method as a query, which runs on one member and by default sees every write acknowledged before the call.
 
         @query
         def left(self, sku: str) -> int:
@@ -44,19 +49,31 @@ def query(function: Optional[Callable[..., Any]] = None, *, waits: bool = False)
             if order not in self.parcels:
                 self.parcels.wait_for_change(order)
             return self.parcels[order]
+
+    `consistency=LEASE` saves the leader a round of messages if the group has leases, but depends on the members'
+    clocks. With `consistency=STALE`, the query may miss recent writes. See `Freshness`.
+
+    Raises:
+        TypeError: `consistency` is not `LINEARIZABLE`, `LEASE` or `STALE`.
     """
-    return (lambda function: Query(function, waits)) if function is None else Query(function, waits)
+    if not isinstance(consistency, Freshness):
+        raise TypeError(f"consistency must be LINEARIZABLE, LEASE or STALE, not {consistency!r}")
+    decorate = functools.partial(Query, waits=waits, consistency=consistency)
+    return decorate if function is None else decorate(function)
 
 
 class Query(Generic[_Arguments, _Result]):
     """A method decorated with `query`."""
 
-    def __init__(self, function: Callable[Concatenate[Any, _Arguments], _Result], waits: bool) -> None:
+    def __init__(
+        self, function: Callable[Concatenate[Any, _Arguments], _Result], waits: bool, consistency: Freshness
+    ) -> None:
         self.name = function.__name__
         if inspect.iscoroutinefunction(function):
             raise TypeError(f"query {self.name} must not be async: to wait for a state change, use `waits=True`")
         self.function: Callable[..., Any] = function
         self.waits = waits
+        self.consistency = consistency
         self.__doc__ = function.__doc__
 
     def __set_name__(self, owner: type, name: str) -> None:
@@ -68,19 +85,20 @@ class Query(Generic[_Arguments, _Result]):
     def __get__(self, owner: object, kind: type) -> BoundQuery[_Arguments, _Result]: ...
     def __get__(self, owner: object, kind: type) -> Union[Query[_Arguments, _Result], BoundQuery[_Arguments, _Result]]:
         """Bind the query to an instance."""
-        return self if owner is None else BoundQuery(owner, self.name, self.waits)
+        return self if owner is None else BoundQuery(owner, self.name, self.waits, self.consistency)
 
 
 class BoundQuery(Generic[_Arguments, _Result]):
     """A query bound to an object. Call it directly to block, or await its `aio` method."""
 
-    __slots__ = ("_name", "_owner", "_waits")
+    __slots__ = ("_consistency", "_name", "_owner", "_waits")
 
-    def __init__(self, owner: Any, name: str, waits: bool) -> None:
+    def __init__(self, owner: Any, name: str, waits: bool, consistency: Freshness = LINEARIZABLE) -> None:
         """`owner` is the replicated object."""
         self._owner = owner
         self._name = name
         self._waits = waits
+        self._consistency = consistency
 
     def __repr__(self) -> str:
         return f"<query {self._name} of {type(self._owner).__name__}>"
@@ -94,7 +112,7 @@ class BoundQuery(Generic[_Arguments, _Result]):
         timeout: Optional[float] = kwargs.pop("timeout", None)
         core = self._owner._core
         core.transactions.refuse_wait(self._name)
-        return core.ask_async(self._name, args, kwargs, self._waits, timeout)
+        return core.ask_async(self._name, args, kwargs, self._waits, timeout, self._consistency)
 
     @overload
     def __call__(self, *args: _Arguments.args, **kwargs: _Arguments.kwargs) -> _Result: ...
@@ -106,4 +124,4 @@ class BoundQuery(Generic[_Arguments, _Result]):
         core = self._owner._core
         if core.transactions.is_held_here():
             return core.queries[self._name].call_directly(args, kwargs)
-        return core.ask(self._name, args, kwargs, self._waits, timeout)
+        return core.ask(self._name, args, kwargs, self._waits, timeout, self._consistency)

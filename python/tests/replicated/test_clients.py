@@ -248,3 +248,25 @@ def test_serve_runs_a_member_until_a_signal(cluster):
             assert Operator(members, cluster="shop").group_status().settings.max_sessions == 9
             member.send_signal(signal.SIGTERM)
             assert member.wait(SECONDS) == 0
+
+
+def test_a_query_chooses_its_consistency(cluster):
+    class Stock(Shop):
+        @query(consistency=raft_engine.STALE)
+        def recent(self, sku: str) -> int:
+            return self.left(sku)
+
+    members = {id: cluster.address() for id in (1, 2)}
+    configs = [
+        raft_engine.Config("shop", id, cluster.directory / str(id), members, settings=SETTINGS) for id in members
+    ]
+    first, second = (cluster.enter_context(raft_engine.open(Stock, config)) for config in configs)
+    first.deliver("a", 1, timeout=SECONDS)
+    second.close()
+
+    # Without a majority, only a stale query can be answered.
+    with pytest.raises(raft_engine.RequestError):
+        first.left("a", timeout=0.1)
+    assert first.recent("a", timeout=SECONDS) == asyncio.run(first.recent.aio("a", timeout=SECONDS)) == 1
+    with pytest.raises(TypeError, match="LINEARIZABLE, LEASE or STALE"):
+        query(consistency=raft_engine.at_least(1))

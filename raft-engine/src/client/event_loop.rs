@@ -6,7 +6,7 @@
 //! thread to wake it. The client's background thread runs the loop for submitted calls, and also while the client is
 //! idle so that the member list stays current.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -25,7 +25,7 @@ use crate::net::resolve::{Resolved, Resolver};
 use crate::net::sockets::{Limits, Security, Sockets};
 use crate::os::clock::Clock;
 use crate::os::sync::{Condvar, Mutex, MutexGuard, lock, wait};
-use crate::os::sys;
+use crate::os::{forks, sys};
 use crate::requests::responder::{Waiter, WaiterSlot};
 use crate::runtime::signal::{Reason, Signal};
 
@@ -36,6 +36,9 @@ const BACKGROUND_PAUSE: Duration = Duration::from_secs(2);
 const REPOLL_AFTER: Duration = Duration::from_millis(5);
 /// The maximum poll timeout. The operating system represents timeouts as 32-bit millisecond counts.
 const MAX_POLL_TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// How often an interruptible call checks whether it was interrupted.
+const INTERRUPT_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The state shared by all threads that use a client within one process.
 pub(super) struct EventLoop {
@@ -68,6 +71,8 @@ pub(super) struct State {
     /// The threads in blocking calls, by call number. `answers` holds the completions that they have yet to collect.
     waiting: BTreeMap<u64, Arc<Condvar>>,
     answers: BTreeMap<u64, Completion>,
+    /// The blocking calls whose threads are checking for an interruption, and therefore cannot run the loop.
+    away: BTreeSet<u64>,
     waiting_calls: u64,
     /// Pending async calls. Their numbers count down from `u64::MAX` so that they never collide with those in
     /// `waiting`.
@@ -136,6 +141,7 @@ impl EventLoop {
             resolved,
             waiting: BTreeMap::new(),
             answers: BTreeMap::new(),
+            away: BTreeSet::new(),
             waiting_calls: 0,
             awaited: BTreeMap::new(),
             awaited_calls: 0,
@@ -185,26 +191,30 @@ impl EventLoop {
         }
     }
 
-    /// Makes a call and blocks until it completes, which happens no later than `latest`.
+    /// Makes a call and blocks until it completes, which happens no later than `latest`. A call with
+    /// `is_interrupted` does not wait for capacity, and is canceled once that function returns true.
     pub(super) fn call(
         &self,
         cost: Cost,
         (deadline, latest): (Time, Time),
+        mut is_interrupted: Option<&mut dyn FnMut() -> bool>,
         begin: impl FnOnce(&mut client::Client, Tag),
     ) -> Result<Completion, Refused> {
         let mut state = self.state();
         if self.clock.now().since(state.polled_at) > REPOLL_AFTER {
-            // Every path from here goes through `run_until`, which hands the loop to threads that arrived in the
-            // meantime.
+            // Every path from here hands the loop to threads that arrived in the meantime.
             state = self.poll_sockets(state, Time(0));
         }
 
-        if state.check_room(cost).is_err() {
+        if state.check_room(cost).is_err() && is_interrupted.is_none() {
             state.pollers += 1;
             state = self.run_until(state, deadline, &self.polling, |state| state.has_room(cost));
             state.pollers -= 1;
         }
-        state.check_room(cost)?;
+        if let Err(refused) = state.check_room(cost) {
+            self.hand_over(&state);
+            return Err(refused);
+        }
 
         state.waiting_calls += 1;
         let (number, ended) = (state.waiting_calls, Arc::new(Condvar::new()));
@@ -213,7 +223,31 @@ impl EventLoop {
         self.step(&mut state);
 
         // The loop always completes the call. This deadline only guards against bugs.
-        state = self.run_until(state, latest + BACKGROUND_PAUSE, &ended, |state| !state.waiting.contains_key(&number));
+        let (limit, is_done) = (latest + BACKGROUND_PAUSE, |state: &State| !state.waiting.contains_key(&number));
+        loop {
+            let until = if is_interrupted.is_some() { limit.min(self.clock.now() + INTERRUPT_INTERVAL) } else { limit };
+            state = self.run_until(state, until, &ended, is_done);
+            if is_done(&state) || state.is_closed() || until == limit {
+                break;
+            }
+
+            // The function may use the client, or fork. A child must not touch its parent's event loop.
+            state.away.insert(number);
+            self.hand_over(&state);
+            drop(state);
+            let forks_before = forks::count();
+            let must_cancel = is_interrupted.as_mut().is_some_and(|is_interrupted| is_interrupted());
+            if forks::count() != forks_before {
+                return Ok(Completion::unknown(Unknown::Closed));
+            }
+
+            state = self.state();
+            state.away.remove(&number);
+            if must_cancel {
+                state.client.cancel(Tag::Waiting(number));
+                self.step(&mut state);
+            }
+        }
         state.waiting.remove(&number);
         Ok(state.answers.remove(&number).unwrap_or_else(|| Completion::unknown(Unknown::TimedOut)))
     }
@@ -334,15 +368,19 @@ impl EventLoop {
             };
         }
 
+        self.hand_over(&state);
+        state
+    }
+
+    /// Hands the loop to another thread, if no thread is running it and other calls are pending.
+    fn hand_over(&self, state: &State) {
         if state.poll.is_some() {
-            // Hand the loop to another thread if other calls are pending.
-            match state.waiting.values().next() {
-                Some(other) => other.notify_one(),
+            match state.waiting.iter().find(|(number, _)| !state.away.contains(number)) {
+                Some((_, other)) => other.notify_one(),
                 None if state.submitted > 0 => self.background.notify_one(),
                 None => {}
             }
         }
-        state
     }
 
     /// Waits for socket events until `until` and processes them. Does nothing if another thread is already polling.
@@ -510,8 +548,8 @@ mod tests {
         state.waiting.insert(1, woken.clone());
 
         std::thread::scope(|scope| {
-            let call =
-                scope.spawn(|| event_loop.call(Cost::Commands(config.queue_bytes), (Time(0), Time(0)), |_, _| ()));
+            let call = scope
+                .spawn(|| event_loop.call(Cost::Commands(config.queue_bytes), (Time(0), Time(0)), None, |_, _| ()));
             assert!(!woken.wait_timeout(state, Duration::from_secs(30)).unwrap().1.timed_out());
             assert!(matches!(call.join().unwrap(), Err(Refused::Full { .. })));
         });

@@ -106,13 +106,37 @@ impl Client {
     /// - [`CallError::ReplyForgotten`] if a retry found that the command was already applied, but its result was
     ///   discarded because the outstanding results exceeded `session_reply_bytes` in total.
     pub fn propose(&self, command: impl AsProposal, timeout: Duration) -> Result<Applied, CallError> {
-        let (proposal, event_loop) = (command.as_proposal(), self.loop_for_blocking_call()?);
-        let (data, options) = (proposal.data, proposal.options());
-        let (cost, deadline) = (Cost::Commands(cost_bytes([data.len()])?), event_loop.clock.now() + timeout);
-        let data = Bytes::copy_from_slice(data);
-        let completion =
-            event_loop.call(cost, (deadline, deadline), |client, tag| client.propose(tag, data, options, deadline))?;
-        result_of(completion).map(Applied::of)
+        result_of(self.run_command(command.as_proposal(), timeout, None)?).map(Applied::of)
+    }
+
+    /// Like [`Client::propose`], for language bindings that must handle signals while they block.
+    ///
+    /// The calling thread runs `is_interrupted` about every 50 ms, without holding any lock. If it returns true, the
+    /// call is [canceled](Client::cancel).
+    ///
+    /// # Errors
+    /// Fails if the command is not accepted. It does not wait for capacity.
+    pub fn propose_interruptibly(
+        &self,
+        proposal: Proposal<'_>,
+        timeout: Duration,
+        is_interrupted: &mut dyn FnMut() -> bool,
+    ) -> Result<Completion, Refused> {
+        self.run_command(proposal, timeout, Some(is_interrupted))
+    }
+
+    fn run_command(
+        &self,
+        proposal: Proposal<'_>,
+        timeout: Duration,
+        is_interrupted: Option<&mut dyn FnMut() -> bool>,
+    ) -> Result<Completion, Refused> {
+        let event_loop = self.loop_for_blocking_call()?;
+        let (cost, deadline) = (Cost::Commands(cost_bytes([proposal.data.len()])?), event_loop.clock.now() + timeout);
+        let (data, options) = (Bytes::copy_from_slice(proposal.data), proposal.options());
+        event_loop.call(cost, (deadline, deadline), is_interrupted, |client, tag| {
+            client.propose(tag, data, options, deadline)
+        })
     }
 
     /// Async version of [`Client::propose`]. Never blocks.
@@ -169,7 +193,7 @@ impl Client {
         consistency: Consistency,
         timeout: Duration,
     ) -> Result<QueryResponse, CallError> {
-        self.run_query(QueryRequest::new(0, request, consistency), timeout)
+        result_of(self.run_query(QueryRequest::new(0, request, consistency), timeout, None)?).map(QueryResponse::of)
     }
 
     /// Like [`Client::query`], but allows the state machine to leave the query pending until it can be answered. If the
@@ -183,16 +207,35 @@ impl Client {
         consistency: Consistency,
         timeout: Duration,
     ) -> Result<QueryResponse, CallError> {
-        self.run_query(QueryRequest::new(0, request, consistency).waiting(), timeout)
+        let query = QueryRequest::new(0, request, consistency).waiting();
+        result_of(self.run_query(query, timeout, None)?).map(QueryResponse::of)
     }
 
-    fn run_query(&self, query: QueryRequest, timeout: Duration) -> Result<QueryResponse, CallError> {
+    /// Runs a query in the same way as [`Client::propose_interruptibly`] proposes a command.
+    ///
+    /// # Errors
+    /// Fails if the query is not accepted. It does not wait for capacity.
+    pub fn query_interruptibly(
+        &self,
+        query: QueryRequest,
+        timeout: Duration,
+        is_interrupted: &mut dyn FnMut() -> bool,
+    ) -> Result<Completion, Refused> {
+        self.run_query(query, timeout, Some(is_interrupted))
+    }
+
+    fn run_query(
+        &self,
+        query: QueryRequest,
+        timeout: Duration,
+        is_interrupted: Option<&mut dyn FnMut() -> bool>,
+    ) -> Result<Completion, Refused> {
         let (QueryRequest { consistency, request, may_wait, .. }, event_loop) = (query, self.loop_for_blocking_call()?);
         let (cost, deadline) = (Cost::Queries(cost_bytes([request.len()])?), event_loop.clock.now() + timeout);
         let times = (deadline, deadline + WAIT_GRACE);
-        let completion =
-            event_loop.call(cost, times, |client, tag| client.query(tag, request, consistency, deadline, may_wait))?;
-        result_of(completion).map(QueryResponse::of)
+        event_loop.call(cost, times, is_interrupted, |client, tag| {
+            client.query(tag, request, consistency, deadline, may_wait)
+        })
     }
 
     /// Async version of [`Client::query`]. Never blocks.
