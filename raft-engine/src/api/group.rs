@@ -157,6 +157,9 @@ impl ReadRequest {
 /// outcome, only reads and commands in a [`Session`](crate::Session) are retried, because any other command could be
 /// applied twice.
 ///
+/// Under sustained overload, a command that would wait for more than half of its timeout is rejected immediately as
+/// overloaded, and is not retried.
+///
 /// Other requests may fail with an error for which [`CallError::is_retriable`] returns `true`. In that case the request
 /// had no effect, and the same call may succeed later. The methods below list only the errors that are specific to
 /// them.

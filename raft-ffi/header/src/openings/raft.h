@@ -34,6 +34,8 @@
  *   When the timeout expires, the function returns RAFT_ERR_TIMEOUT if the request may still take effect, and otherwise
  *   the error from the last attempt. Use raft_status_retriable to recognize transient errors.
  *
+ *   Under sustained overload, a command that cannot finish in time fails immediately with RAFT_ERR_OVERLOADED.
+ *
  * OUTCOMES
  *
  *   Every accepted request completes exactly once, even if the server is closed. Its outcome is applied, not applied or

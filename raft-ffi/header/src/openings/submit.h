@@ -34,6 +34,8 @@
  *   - Until the timeout expires, the library retries a proposal or read while the group is bootstrapping, has no
  *     leader, is transferring leadership or is overloaded, and while the leader's disk is full. It retries as soon as a
  *     leader is available.
+ *   - Under sustained overload, a command that would wait for more than half of its timeout fails immediately with
+ *     RAFT_ERR_OVERLOADED, and is not retried.
  *   - If `forward_bytes` of requests are already waiting to be retried, a new request fails immediately with
  *     RAFT_ERR_OVERLOADED. Treat that error as backpressure, and submit again after some requests have completed.
  *   - If `forwarding` is set to "off", a request does not wait for a leader or for disk space. It fails immediately
