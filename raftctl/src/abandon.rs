@@ -35,8 +35,8 @@ fn select(survey: &Survey, is_accepted: bool) -> Result<Vec<&QueriedServer>, Fai
     let unknown = match assess(&survey.servers) {
         Abandonment::TooLate(id) => {
             return Err(Failure::new(format_args!(
-                "nothing was changed, because group {group} has finished its bootstrap: it has had a leader on server \
-                 {id}. Run `raftctl status --group {group}` for advice"
+                "nothing was changed, because group {group} has finished its bootstrap: server {id} has had a leader \
+                 or stores the group's data. Run `raftctl status --group {group}` for advice"
             )));
         }
         Abandonment::Risky(ids) => Vec::from_iter(ids.iter().map(|id| format!("server {id}"))),

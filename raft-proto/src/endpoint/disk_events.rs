@@ -12,7 +12,10 @@ impl Endpoint {
             match event {
                 StorageEvent::Ready => {
                     self.shared.server.is_ready = true;
-                    self.for_each_group(now, |group, cx| group.bootstrap.bootstrap_if_ready(cx));
+                    self.for_each_group(now, |group, cx| {
+                        group.snapshots.restore_at_start(cx);
+                        group.bootstrap.bootstrap_if_ready(cx);
+                    });
                 }
                 StorageEvent::Written { through, .. } => self.on_written(now, through),
                 StorageEvent::EntriesRead { token, entries, .. } => {

@@ -274,7 +274,7 @@ fn is_out_of_any_group(world: &World, server: usize) -> bool {
 
 /// Whether the peers reject a wiped server because one group knows its old directory. They reject its connections, so
 /// it also misses the groups that have bootstrapped with its new directory.
-fn is_rejected_after_wipe(world: &World, server: usize) -> bool {
+pub(crate) fn is_rejected_after_wipe(world: &World, server: usize) -> bool {
     !world.profile.has_names() && world.servers[server].was_wiped && is_out_of_any_group(world, server)
 }
 

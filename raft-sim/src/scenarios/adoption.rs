@@ -12,12 +12,26 @@ use raft_proto::types::{EXISTING_DATA, FIRST_INDEX, FIRST_SNAPSHOT, Index, Revis
 
 use crate::cluster::host::State;
 use crate::cluster::{Checked, World};
+use crate::exemptions::Exemption;
+use crate::scenarios::{abandonment, volumes};
 
 const GROUP: usize = 0;
 
 /// Whether this server is the adopter, and the existing data may not have reached a majority yet.
 pub(crate) fn has_only_copy(world: &World, server: usize) -> bool {
     world.profile.adopter == Some(server) && world.invariants[GROUP].committed() <= FIRST_SNAPSHOT.index
+}
+
+/// Returns the exemption that applies if a directory was lost during the bootstrap, and the adopter has stored the first
+/// snapshot but the group has not committed anything since.
+pub(crate) fn interruption(world: &World, group: usize) -> Option<Exemption> {
+    let adopter = world.profile.adopter.filter(|&adopter| group == GROUP && has_only_copy(world, adopter))?;
+    world.status_of(adopter, group).filter(|status| status.last_index == FIRST_SNAPSHOT.index)?;
+    if volumes::has_lost_coordinator(world) {
+        Some(Exemption::CoordinatorLostWhileBootstrapping)
+    } else {
+        abandonment::lacks_its_directories(world, group).then_some(Exemption::WipedWhileBootstrapping)
+    }
 }
 
 /// Adapts the start mode, initial state and applied revision if this application is the adopter.

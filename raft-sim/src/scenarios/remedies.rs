@@ -21,7 +21,7 @@ use crate::exemptions::Exemption;
 use crate::faults::damage;
 use crate::network::MAX_SERVERS;
 use crate::run::trace::Kind;
-use crate::scenarios::quorum;
+use crate::scenarios::{adoption, quorum};
 
 /// How long the operator waits for a leader or a new server.
 pub(crate) const WAIT: Duration = Duration::from_secs(3);
@@ -109,24 +109,31 @@ fn add_server(world: &mut World, is_witness: bool) -> Option<usize> {
 }
 
 /// Called when a group has been without a leader for a while. Simulates `raftctl recover` if corruption has left no
-/// electable server. Returns whether the operator intervened.
+/// electable server, or if a bootstrap that can no longer be abandoned has lost a directory. Returns whether the
+/// operator intervened.
 pub(crate) fn recover_if_stuck(world: &mut World, group: usize) -> Checked<bool> {
     let left = Vec::from_iter((0..world.profile.servers).filter(|&server| active(world, server, group).is_some()));
     let lacks_a_copy = left.iter().any(|&server| lacks_a_copy(world, server, group));
-    let is_damaged = lacks_a_copy || world.extensions[REMEDIES].has_lost_a_server();
-    if !is_damaged || left.iter().any(|&server| could_lead(world, server, group)) {
+    let exemption = if lacks_a_copy {
+        Some(Exemption::NoIntactCopy)
+    } else if world.extensions[REMEDIES].has_lost_a_server() {
+        Some(Exemption::MajorityRefused)
+    } else {
+        adoption::interruption(world, group)
+    };
+    let Some(exemption) = exemption.filter(|_| !left.iter().any(|&server| could_lead(world, server, group))) else {
         return Ok(false);
-    }
+    };
 
     if damage::restart_damaged(world) {
         return Ok(true);
     }
 
-    recover(world, group, &left, lacks_a_copy).map(|()| true)
+    recover(world, group, &left, exemption).map(|()| true)
 }
 
 /// Stops all servers, and recovers the group on one of those that are `left`.
-fn recover(world: &mut World, group: usize, left: &[usize], lacks_a_copy: bool) -> Checked {
+fn recover(world: &mut World, group: usize, left: &[usize], exemption: Exemption) -> Checked {
     liveness::check_operations(world, group)?;
     world.invariants[group].old_group_elects |= left.iter().any(|&server| could_be_elected(world, server, group));
     for server in 0..world.profile.servers {
@@ -138,7 +145,7 @@ fn recover(world: &mut World, group: usize, left: &[usize], lacks_a_copy: bool) 
         return Ok(());
     };
 
-    world.exemptions.grant(if lacks_a_copy { Exemption::NoIntactCopy } else { Exemption::MajorityRefused }, true);
+    world.exemptions.grant(exemption, true);
     // A power failure can no longer undo the recovery.
     world.servers[recovered].has_unreported_recovery = false;
     world.profile.may_refuse = true;
@@ -290,7 +297,7 @@ mod tests {
             }
 
             let left = Vec::from_iter((0..world.profile.servers).filter(|&server| active(&world, server, 0).is_some()));
-            recover(&mut world, 0, &left, true).unwrap();
+            recover(&mut world, 0, &left, Exemption::NoIntactCopy).unwrap();
             crate::run::script::run(&mut world, None).unwrap();
             let configuration = world.configuration_of(world.leader(0).unwrap(), 0).unwrap();
             assert_eq!((configuration.voters().count(), configuration.vacant.len()), (world.profile.initial, 0));

@@ -13,11 +13,13 @@ use std::time::Duration;
 
 use raft_proto::types::{FileName, Format, Version, VersionRange, phrases};
 
+use crate::checkers::convergence::is_rejected_after_wipe;
 use crate::checkers::invariants::at as server_at;
 use crate::checkers::violation::Violation;
 use crate::cluster::extensions::{Arguments, Extension, Key, Output, Rejection};
 use crate::cluster::scheduled::Scheduled;
 use crate::cluster::{Checked, Phase, World};
+use crate::exemptions::Exemption;
 use crate::random::Rng;
 
 /// A software release: the newest format that its library supports, and its state machine version.
@@ -169,6 +171,7 @@ impl Extension for Programs {
         let runs = |server| {
             world.invariants[group].takes_part(server)
                 && world.status_of(server, group).is_some_and(|status| status.stopped.is_none())
+                && !world.exemptions.grant(Exemption::WipedFixedId, is_rejected_after_wipe(world, server))
         };
         let is_member = |server, id| runs(server) && world.id_of(server) == id;
         let all_run = configuration

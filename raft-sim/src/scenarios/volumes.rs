@@ -303,13 +303,18 @@ fn have_quorum(world: &World, servers: &[usize], group: usize) -> Option<bool> {
 
 // ---- checks at the end of a run ----
 
+/// Whether the bootstrap coordinator lost its volume before all initial members had all bootstrap entries.
+pub(crate) fn has_lost_coordinator(world: &World) -> bool {
+    world.extensions.get(VOLUMES).is_some_and(|volumes| volumes.lost_early == Some(COORDINATOR))
+}
+
 /// Whether a group has lost its bootstrap coordinator at a point where the others cannot continue.
 pub(crate) fn is_bootstrap_torn(world: &World, group: usize, passed: Duration) -> bool {
     let Some(volumes) = world.extensions.get(VOLUMES).filter(|_| passed > NEEDS_OPERATOR_AFTER) else { return false };
     let last = |place: usize| world.status_of(volumes.holders[place], group).map_or(0, |status| status.last_index);
     let places = || 0..volumes.holders.len();
     let knows_of_majority = |place| last(place) > 1 || last(place) == 1 && place != COORDINATOR && places().len() <= 3;
-    volumes.lost_early == Some(COORDINATOR)
+    has_lost_coordinator(world)
         && (places().any(|place| last(place) == 1) || world.extensions[REMEDIES].has_emptied_early)
         && !places().any(knows_of_majority)
 }

@@ -18,7 +18,7 @@ pub enum Abandonment {
     /// These members did not respond with their original directories, and may have committed commands or continue the
     /// group elsewhere.
     Risky(Vec<ServerId>),
-    /// This server has had a leader, so the bootstrap has finished.
+    /// This server has had a leader, or has stored the data from which the group starts.
     TooLate(ServerId),
 }
 
@@ -53,8 +53,8 @@ pub(crate) fn check(cx: &Context<'_>) -> Result<(), NotApplied> {
     let last = cx.common.bootstrapped.as_ref().map_or(0, |bootstrapped| bootstrapped.raft.last().index);
     if last > FIRST_INDEX || cx.common.leader().is_some() {
         return Err(NotApplied::InvalidState(format!(
-            "the bootstrap of group {} cannot be abandoned, because it has finished and server {} has had a leader: \
-             run `raftctl status` for advice",
+            "the bootstrap of group {} cannot be abandoned, because server {} has had a leader or stores the group's \
+             data: run `raftctl status` for advice",
             cx.id(),
             cx.me()
         )));

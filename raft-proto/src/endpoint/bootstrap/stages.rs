@@ -15,6 +15,7 @@
 //!
 //! A member neither requests nor grants votes until the bootstrap entry is durable.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::adoption;
@@ -51,8 +52,11 @@ pub(crate) struct Joining {
     refusal: Option<(ServerId, String)>,
     /// The addresses at which this server looks for the group.
     contacts: Vec<String>,
-    /// Set on an initial member until it learns that the group exists.
+    /// Set on an initial member until it has a bootstrap entry.
     named: Option<NamedBootstrap>,
+    /// The servers that have reported that the group exists, and have not abandoned it since. While there is one, this
+    /// server does not participate in a bootstrap.
+    holders: BTreeSet<ServerId>,
     /// On a witness with a fixed ID, the hash of the bootstrap arguments most recently received from a full member.
     agreed: Option<[u8; 32]>,
 }
@@ -81,7 +85,9 @@ impl Bootstrap {
                 let members = bootstrapping.members.iter().map(|member| (member.id, &*member.address));
                 missing(me, peers, members).unwrap_or_else(|| "not all members have started the group".into())
             }
-            (None, Self::Joining(Joining { named: Some(named), .. })) => named.obstacle(peers),
+            (None, Self::Joining(Joining { named: Some(named), holders, .. })) if holders.is_empty() => {
+                named.obstacle(peers)
+            }
             (None, Self::Joining(Joining { agreed: Some(_), .. })) => {
                 "not all members have started the group: check the status of a full server to see which member is \
                  missing"
@@ -146,7 +152,7 @@ impl Bootstrap {
         cx.announce(to);
         let message = match self {
             Self::Joining(joining) => {
-                if let Some(named) = &joining.named {
+                if let Some(named) = joining.named() {
                     named.introduce(cx, to);
                 }
                 if let Some(digest) = joining.agreed.filter(|_| joining.entry.is_none()) {
@@ -263,7 +269,11 @@ impl Bootstrap {
         digest: [u8; 32],
         report: (Ballot, Option<FirstState>),
     ) {
-        let Self::Joining(Joining { named: Some(named), refusal, .. }) = self else { return };
+        let Self::Joining(Joining { named: Some(named), holders, refusal, .. }) = self else { return };
+        if !holders.is_empty() {
+            return;
+        }
+
         let id = from.0.id;
         if let Err(reason) = named.on_named_bootstrap(cx, from, digest, report) {
             cx.send(id, &PeerMessage::BootstrapRefused { reason: reason.clone() });
@@ -273,10 +283,21 @@ impl Bootstrap {
         self.bootstrap_if_ready(cx);
     }
 
-    /// Stops this named server from participating in a bootstrap, because a member has reported that the group exists.
-    pub(crate) fn end_named_bootstrap(&mut self) {
+    /// Stops this named server from participating in a bootstrap, because `holder` has reported that the group exists.
+    pub(crate) fn on_group_exists(&mut self, holder: ServerId) {
         if let Self::Joining(joining) = self {
-            joining.named = None;
+            joining.holders.insert(holder);
+        }
+    }
+
+    /// Handles a peer that asks for the group. If it had the group before, it has abandoned the bootstrap, because a
+    /// named server that loses its directory also loses its ID.
+    pub(crate) fn on_peer_is_empty(&mut self, cx: &mut Context<'_>, peer: ServerId) {
+        if let Self::Joining(joining) = self
+            && joining.holders.remove(&peer)
+            && joining.holders.is_empty()
+        {
+            cx.common.left_out = None;
         }
     }
 
@@ -442,12 +463,17 @@ impl Bootstrap {
 impl Joining {
     /// `named` is set if this server is an initial member of the group.
     pub(crate) fn new(contacts: Vec<String>, named: Option<NamedBootstrap>) -> Self {
-        Self { entry: None, refusal: None, contacts, named, agreed: None }
+        Self { entry: None, refusal: None, contacts, named, holders: BTreeSet::new(), agreed: None }
+    }
+
+    /// This initial member's bootstrap state, unless it knows that the group exists.
+    fn named(&self) -> Option<&NamedBootstrap> {
+        self.named.as_ref().filter(|_| self.holders.is_empty())
     }
 
     /// Creates the bootstrap entry if this server is the bootstrap coordinator and all other initial members are empty.
     fn bootstrap_if_ready(&mut self, cx: &mut Context<'_>) {
-        let named = self.named.as_ref().filter(|_| cx.server.takes_part() && cx.common.stopped.is_none());
+        let named = self.named().filter(|_| cx.server.takes_part() && cx.common.stopped.is_none());
         let Some((named, payload)) = named.and_then(|named| Some((named, named.bootstrap_entry(cx)?))) else { return };
         let offers = named.offers(cx.peers);
         let entry = match complete(cx, payload, &offers) {

@@ -293,14 +293,14 @@ impl Endpoint {
         // The application may already have its state, but the sessions must be rebuilt by replaying every entry after
         // the snapshot or the bootstrap entry.
         if let Some((meta, file)) = recovered.snapshot {
-            group.snapshots.starts_from(meta.file_bytes);
-            if !self.shared.settings.is_witness {
-                self.shared.effects.push(common.machine.restore(id, file, meta));
-            }
+            let file_bytes = meta.file_bytes;
+            let restore = (!self.shared.settings.is_witness).then(|| common.machine.restore(id, file, meta));
+            group.snapshots.starts_from(file_bytes, restore);
         }
         self.groups.insert(common, group);
 
         let Some((group, mut cx)) = self.groups.enter(&mut self.shared, now, id) else { return Ok(()) };
+        group.snapshots.restore_at_start(&mut cx);
         cx.know_members();
         // A member that is waiting for the bootstrap entry may have requested it before the group was started here.
         for peer in cx.peers.ids() {

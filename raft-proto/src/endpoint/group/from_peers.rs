@@ -50,13 +50,16 @@ impl Group {
             }
             PeerMessage::BootstrapEntryRequest { digest } => Bootstrap::on_bootstrap_entry_request(cx, from, digest),
             PeerMessage::PlaceRequest { lineage } => {
+                if lineage.is_none() {
+                    self.bootstrap.on_peer_is_empty(cx, from);
+                }
                 let is_counted = replacement::on_request(cx, &peer);
                 if is_counted && lineage.is_none() {
                     Bootstrap::on_bootstrap_entry_request(cx, from, None);
                 }
             }
             PeerMessage::NotMember { index, leader, reason } => {
-                self.bootstrap.end_named_bootstrap();
+                self.bootstrap.on_group_exists(from);
                 adoption::on_not_member(cx);
                 replacement::on_not_member(cx, index, leader, reason);
             }

@@ -20,7 +20,7 @@ use self::retain::Retained;
 use self::send::Sending;
 use self::take::Taking;
 use crate::endpoint::context::Context;
-use crate::endpoint::event::ConnectionId;
+use crate::endpoint::event::{ConnectionId, Effect};
 use crate::endpoint::multi::snapshot_permits::Urgency;
 use crate::endpoint::requests::outcome::RequestId;
 use crate::storage::{SnapshotError, SnapshotOrigin};
@@ -37,6 +37,8 @@ pub(crate) struct Snapshots {
     retained: Retained,
     held: Vec<backup::Held>,
     requested: Option<Requested>,
+    /// The restore with which the group starts, until the recovered log is durable.
+    at_start: Option<Effect>,
     /// The first snapshot that this server has created, until its record is durable.
     first_file: Option<FileName>,
     /// The member that is waiting for the snapshot in progress.
@@ -165,9 +167,16 @@ impl Snapshots {
         self.recorded
     }
 
-    /// Records the size of the snapshot file that the group starts from.
-    pub(crate) fn starts_from(&mut self, file_bytes: u64) {
-        self.last_bytes = file_bytes;
+    /// Records the size of the snapshot file that the group starts from, and the effect that restores it.
+    pub(crate) fn starts_from(&mut self, file_bytes: u64, restore: Option<Effect>) {
+        (self.last_bytes, self.at_start) = (file_bytes, restore);
+    }
+
+    /// Restores the snapshot that the group starts from, once the recovered log is durable. Until then, a power failure
+    /// could remove the snapshot's record, and leave application-managed state ahead of the log.
+    pub(crate) fn restore_at_start(&mut self, cx: &mut Context<'_>) {
+        let restore = self.at_start.take_if(|_| cx.server.takes_part() && cx.common.stopped.is_none());
+        cx.effects.extend(restore);
     }
 
     // ---- storage events ----

@@ -115,9 +115,9 @@ fn a_server_that_abandons_a_bootstrap_keeps_its_vote() {
     assert_eq!(cluster.bootstrapped(2).raft.hard_state(), voted);
 }
 
-#[test]
-fn named_servers_bootstrap_again_on_the_same_connections() {
-    // Of five servers, only the lost coordinator and two others have the entry, and the rest will not accept it.
+/// Returns five named servers. Only servers 2 and 3 have the entry of the lost coordinator, which server 11 succeeds.
+/// The others will not accept that entry.
+fn stuck_with_names() -> Cluster {
     let mut cluster = Cluster::with_slots(5);
     for slot in 1..=5 {
         cluster.start_at(slot, slot);
@@ -139,7 +139,12 @@ fn named_servers_bootstrap_again_on_the_same_connections() {
         cluster.advance(SOON_MS);
     }
     assert_eq!((cluster.leader(), cluster.assess()), (None, Abandonment::Safe));
+    cluster
+}
 
+#[test]
+fn named_servers_bootstrap_again_on_the_same_connections() {
+    let mut cluster = stuck_with_names();
     let servers = [11, 2, 3, 4, 5];
     for id in servers {
         assert_eq!(cluster.abandon(id), STOPPED);
@@ -150,4 +155,20 @@ fn named_servers_bootstrap_again_on_the_same_connections() {
     let leader = cluster.wait_for_leader();
     assert_eq!(cluster.voters_and_learners(leader), [vec![2, 3, 4, 5, 11], vec![]]);
     assert_eq!(cluster.events_with("violated the protocol"), [""; 0]);
+}
+
+#[test]
+fn a_named_server_that_restarts_before_the_others_have_abandoned_still_bootstraps() {
+    let mut cluster = stuck_with_names();
+    for servers in [&[11, 4, 5][..], &[2, 3]] {
+        for &id in servers {
+            assert_eq!(cluster.abandon(id), STOPPED);
+        }
+        for &id in servers {
+            cluster.start_group(id, GROUP, StartMode::Restart);
+        }
+        cluster.advance(SOON_MS);
+    }
+    let leader = cluster.wait_for_leader();
+    assert_eq!(cluster.voters_and_learners(leader), [vec![2, 3, 4, 5, 11], vec![]]);
 }

@@ -17,6 +17,10 @@ fn restore(contents: Result<FirstState, String>) -> StartMode {
     StartMode::Restore { members, settings, backup: BackupSource { contents, ..BackupSource::new("file", GroupId(1)) } }
 }
 
+fn restores_the_application(effect: &Effect) -> bool {
+    matches!(effect, Effect::Execute { work: Work::Restore { with_host: true, .. }, .. })
+}
+
 impl Cluster {
     /// Starts or restarts a server with a fixed ID, without its group.
     fn reopen_directory(&mut self, id: u64) {
@@ -74,10 +78,9 @@ impl Cluster {
     /// Restarts a server, and returns whether its state machine is restored from the snapshot.
     fn restores_at_restart(&mut self, id: u64, mode: StartMode, applied: Revision) -> bool {
         self.reopen_directory(id);
+        self.settle();
         self.try_start_with(id, mode, applied).unwrap();
-        let is_restore =
-            |effect: &Effect| matches!(effect, Effect::Execute { work: Work::Restore { with_host: true, .. }, .. });
-        self.endpoint(id).shared.effects.iter().any(is_restore)
+        self.endpoint(id).shared.effects.iter().any(restores_the_application)
     }
 
     fn waits_for(&self, id: u64) -> String {
@@ -183,6 +186,22 @@ fn a_restart_keeps_the_adopted_state_unless_commands_may_have_changed_it() {
 
     assert!(cluster.restores_at_restart(1, adopt(bootstrap(1..=3)), EXISTING_DATA));
     assert_eq!((cluster.status(1).lineage, cluster.snapshots[&GROUP]), (lineage, 1));
+}
+
+/// After a kill, the record of the snapshot may be only in the page cache. If a power failure then loses it, an
+/// application that had restored the snapshot would be ahead of the log.
+#[test]
+fn a_snapshot_is_restored_only_after_the_recovered_log_is_durable() {
+    let mut cluster = Cluster::unstarted(3, 1, |_, _| ());
+    cluster.start_adopting(&[1]);
+    cluster.assert_adopted(&[1, 2, 3]);
+
+    cluster.reopen_directory(2);
+    cluster.try_start_with(2, StartMode::Restart, 0).unwrap();
+    assert!(!cluster.endpoint(2).server_status().ready);
+    assert!(!cluster.endpoint(2).shared.effects.iter().any(restores_the_application));
+
+    cluster.assert_adopted(&[1, 2, 3]);
 }
 
 #[test]
