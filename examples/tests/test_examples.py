@@ -6,6 +6,7 @@ The tests never sleep for a fixed time. They wait for server output or for a res
 """
 
 import collections
+import itertools
 import os
 import random
 import re
@@ -178,10 +179,12 @@ class Words(Process):
         super().__init__(cluster, f"words-{number}", *words, talks=True, env=os.environ | environment)
 
     def counts(self):
-        """Return the count for every word."""
+        """Return the count for every word, or None if the server has died."""
         found = {}
         line = self.ask("")
         while line != "":
+            if line is None:
+                return None
             word, count = line.split()
             found[word] = int(count)
             line = self.line()
@@ -209,8 +212,14 @@ def test_a_word_is_counted_once_wherever_the_server_dies(cluster):
             for path in cluster.directory.glob("words-1.db*"):
                 path.unlink()
 
-        server = Words(cluster, 1, addresses, "test-sqlite", DIE_AT=str(random.randrange(10, 400)))
-        counts = server.counts()
+        # The server may die while it is still replaying its log. It then continues from its database.
+        for die_at in itertools.count(random.randrange(10, 400) if attempt != 3 else 5, 10):
+            server = Words(cluster, 1, addresses, "test-sqlite", DIE_AT=str(die_at))
+            counts = server.counts()
+            if counts is not None:
+                break
+            assert server.end() == -signal.SIGKILL
+
         if unsure is not None:
             # The command was in flight when the server died, so it may have been applied.
             assert counts.get(unsure, 0) - model[unsure] in (0, 1)
