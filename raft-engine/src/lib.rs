@@ -249,7 +249,9 @@ pub use raft_proto::types::{
 /// This module is for tools, monitoring and scripts. An application that embeds a server uses [`Group`] instead.
 pub mod operator {
     #[doc(inline)]
-    pub use crate::client::operator::{ConnectFailure, Credentials, Operator, OperatorError, ServerReport};
+    pub use crate::client::operator::{
+        ConnectFailure, Credentials, InactiveGroups, Operator, OperatorError, ServerReport,
+    };
     #[doc(inline)]
     pub use raft_proto::endpoint::Abandonment;
     #[doc(inline)]

@@ -21,11 +21,19 @@ const PREVIEW_RECORDS: usize = 10;
 /// Python commands that are nested more deeply than this are not decoded.
 const MAX_DEPTH: usize = 256;
 
+/// Says where the history starts, and why, if that is later than it should be.
+fn start_of_history(log: &offline::Log) -> String {
+    let start = format!("starts at revision {}", log.earliest_revision());
+    match log.gap() {
+        Some(file) => format!("{start}, because {file} is truncated or corrupt, or a file after it is missing"),
+        None => start,
+    }
+}
+
 pub(crate) fn log(options: &LogOptions, group: GroupId, output: Output) -> Result<Exit, Failure> {
     let LogOptions { directory, from, to, since, until, last, decode } = options;
     let log = offline::read_log(directory, group, from.unwrap_or(0))?;
-    let earliest = log.earliest_revision();
-    output.note(format_args!("the history of group {group} in this directory starts at revision {earliest}"));
+    output.note(format_args!("the history of group {group} in this directory {}", start_of_history(&log)));
 
     let show = |record: &LogRecord| output.show(&record_json(record, *decode), &record_line(record, *decode));
     if !output.is_json {
@@ -55,7 +63,7 @@ pub(crate) fn log(options: &LogOptions, group: GroupId, output: Output) -> Resul
 /// Describes what a recovery to just before `revision` would discard.
 pub(crate) fn preview(directory: &Path, group: GroupId, revision: u64, decode: Decoding) -> Result<String, Failure> {
     let log = offline::read_log(directory, group, revision)?;
-    let earliest = log.earliest_revision();
+    let start = start_of_history(&log);
 
     // Until the revision is reached, `listed` holds the earlier records of the current entry.
     let (mut listed, mut count, mut last, mut is_found) = (Vec::<LogRecord>::new(), 0, None, false);
@@ -82,8 +90,8 @@ pub(crate) fn preview(directory: &Path, group: GroupId, revision: u64, decode: D
 
     let (Some(first), Some(last), true) = (listed.first(), last, is_found) else {
         return Err(Failure::new(format_args!(
-            "group {group} has no command with revision {revision} in {}, whose history starts at revision {earliest}. \
-             Check the revision with `raftctl log`, try the directory of another member, or restore a backup",
+            "group {group} has no command with revision {revision} in {}, whose history {start}. Check the \
+             revision with `raftctl log`, try the directory of another member, or restore a backup",
             quoted(directory.display())
         )));
     };

@@ -1,10 +1,11 @@
 //! `raftctl status`, `health` and `watch`: a survey and its diagnosis.
 
+use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use raft_engine::operator::{EventKind, GroupSummary};
-use raft_engine::{CheckResult, Configuration, GroupStatus, Member, MemberRole, ServerId};
+use raft_engine::operator::{EventKind, GroupSummary, InactiveGroups};
+use raft_engine::{CheckResult, Configuration, GroupId, GroupStatus, Member, MemberRole, ServerId};
 use serde_json::{Value, json};
 
 use crate::arguments::Target;
@@ -36,7 +37,8 @@ pub(crate) fn health(target: &Target, is_local: bool, output: Output) -> Result<
         findings.extend(not_ready(&survey, &Survey::take(target, Scope::Members)?));
     }
 
-    let text = headline(&survey, &findings) + &other_addresses(&survey) + &problems(&findings);
+    let text =
+        headline(&survey, &findings) + &other_addresses(&survey) + &inactive_groups(&survey) + &problems(&findings);
     output.show(&summary(&survey, &findings), &text)?;
     Ok(if is_ready(&findings) { Exit::Done } else { Health::of(&findings).exit() })
 }
@@ -66,6 +68,7 @@ pub(crate) fn describe(survey: &Survey) -> (Value, String, Health) {
     text.extend(versions::describe(survey).map(|(_, text)| text));
 
     text += &other_addresses(survey);
+    text += &inactive_groups(survey);
     text += &problems(&findings);
     text.extend(unconfirmed(survey));
     if findings.is_empty() {
@@ -123,6 +126,23 @@ fn other_addresses(survey: &Survey) -> String {
         None => format!("\nNote: nothing listens at {address}, and no member has that address. Check --address.\n"),
     };
     survey.other_addresses.iter().map(note).collect()
+}
+
+/// Describes the other groups that the servers know of, but that none of them has started. This is not a problem in
+/// itself, because an application may start its groups on demand.
+fn inactive_groups(survey: &Survey) -> String {
+    let answers = || survey.answers().map(|(_, answer)| answer);
+    let started = BTreeSet::from_iter(answers().flat_map(|answer| &answer.groups).map(|summary| summary.id));
+    let note = |what: &str, select: fn(&InactiveGroups) -> &[GroupId]| {
+        let groups = answers().flat_map(|answer| select(&answer.inactive));
+        let groups = BTreeSet::from_iter(groups.filter(|&&id| id != survey.group && !started.contains(&id)));
+        let (count, first) = (groups.len(), list(groups.iter().take(10)));
+        (count > 0).then(|| format!("\nNote: other groups {what}: {count} total, including {first}.\n"))
+    };
+
+    let stopped = note("have data, but are not running on any server that responded", |groups| &groups.stopped);
+    let omitted = note("were omitted from the backup that was restored", |groups| &groups.omitted);
+    stopped.into_iter().chain(omitted).collect()
 }
 
 pub(crate) fn problems(findings: &[Finding]) -> String {

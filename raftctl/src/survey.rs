@@ -14,7 +14,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use raft_engine::operator::{
-    ConnectFailure, Credentials, EventReport, GroupSummary, Operator, OperatorError, ServerHealth, ServerReport,
+    ConnectFailure, Credentials, EventReport, GroupSummary, InactiveGroups, Operator, OperatorError, ServerHealth,
+    ServerReport,
 };
 use raft_engine::{
     Configuration, EngineStatus, GroupId, GroupStatus, Lineage, LogLevel, Member, MemberHealth, NotApplied, Role,
@@ -54,6 +55,7 @@ pub(crate) struct Answer {
     pub(crate) server: EngineStatus,
     pub(crate) health: ServerHealth,
     pub(crate) groups: Vec<GroupSummary>,
+    pub(crate) inactive: InactiveGroups,
     /// The status of the surveyed group, or `None` if it has not been started on this server.
     pub(crate) group: Option<GroupStatus>,
     /// Whether the server knows that the group has been deleted.
@@ -407,6 +409,7 @@ impl Inquiry {
             settings: operator.settings(left())?,
             events: operator.events(self.group, if wants_all { LogLevel::Info } else { LogLevel::Warning }, left())?,
             metrics: if wants_all || leads { operator.metrics(self.group, left())? } else { Vec::new() },
+            inactive: operator.inactive_groups(left())?,
             is_deleted,
         })
     }

@@ -10,7 +10,9 @@ use raft_proto::types::{
     DiskDone, DiskError, DiskWork, DiskWorkId, FileName, GroupId, ReadFiles, RecoveryOptions, Revision,
 };
 
-use super::offline::{OfflineError, guarded, lock_directory, open_disk, save_copy, write_manifest};
+use super::offline::{
+    OfflineError, check_not_saved_copy, guarded, lock_directory, open_disk, save_copy, write_manifest,
+};
 use crate::disk::{Completed, Directory, DirectoryFiles, Disk};
 use crate::error::OpenError;
 use crate::os::clock::Clock;
@@ -28,6 +30,12 @@ impl Log {
     /// The lowest revision in the directory's history, which is how far back [`recover_before`] can reach.
     pub fn earliest_revision(&self) -> Revision {
         self.reader.earliest_revision()
+    }
+
+    /// The name of the file in or after which some of the log is missing, for example because the file was truncated.
+    /// The history starts after that gap.
+    pub fn gap(&self) -> Option<&str> {
+        self.reader.gap()
     }
 }
 
@@ -80,6 +88,7 @@ pub fn recover_before(
     options: RecoveryOptions,
 ) -> Result<Recovered, OfflineError> {
     let _guard = SurvivesFileLimit::new();
+    check_not_saved_copy(directory)?;
     let (lock, mut files) = lock_directory(directory)?;
     let mut seed = [0; 32];
     getrandom::fill(&mut seed).map_err(OpenError::system("generating a random seed"))?;

@@ -13,7 +13,7 @@ use raft_proto::types::{DiskDone, DiskWork, DiskWorkId, FileName, GroupId, Posit
 use crate::callback::caught;
 use crate::config::cluster_id;
 use crate::disk::lock::DirectoryLock;
-use crate::disk::{Completed, Directory, DirectoryFiles, Disk};
+use crate::disk::{Completed, Directory, DirectoryFiles, Disk, LOCK_NAME};
 use crate::error::OpenError;
 use crate::os::clock::Clock;
 use crate::os::sys::SurvivesFileLimit;
@@ -102,6 +102,7 @@ pub fn recover_quorum(
     let request =
         RecoveryRequest { cluster: name, server: ServerId(id), group, last, options, clock: Clock::new().wall().1 };
 
+    check_not_saved_copy(directory)?;
     let (lock, mut files) = lock_directory(directory)?;
     let mut seed = [0; 32];
     getrandom::fill(&mut seed).map_err(OpenError::system("generating a random seed"))?;
@@ -124,6 +125,22 @@ pub fn recover_quorum(
 /// replayed state. `last` is the position that was passed to it.
 pub fn original_data_name(group: GroupId, last: Position) -> String {
     format!("original-{group}-{}-{}", last.term, last.index)
+}
+
+/// Checks that a directory is not the copy that an earlier recovery saved, which may be the only one of its data.
+pub(super) fn check_not_saved_copy(directory: &Path) -> Result<(), OpenError> {
+    let Ok(path) = directory.canonicalize() else { return Ok(()) };
+    let has_name = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"original-"));
+    if !has_name || !path.with_file_name(LOCK_NAME).exists() {
+        return Ok(());
+    }
+
+    let message = format!(
+        "{} is the copy that an earlier recovery saved, and was not changed. To recover from it, copy it to a new \
+         location, recover that directory, and make it the server's data directory",
+        directory.display()
+    );
+    Err(OpenError::Refused { message })
 }
 
 /// Durably copies the files of the log to a subdirectory, unless an earlier attempt has already done so.

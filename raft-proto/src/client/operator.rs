@@ -171,7 +171,20 @@ pub struct Inventory {
     pub(crate) is_witness: bool,
     pub(crate) groups: Vec<(GroupId, Stored)>,
     /// The ID at which the next page starts, if there is one.
-    pub(crate) next: Option<GroupId>,
+    pub next: Option<GroupId>,
+}
+
+impl Inventory {
+    /// The groups on this page that have data but are not running.
+    pub fn stopped_groups(&self) -> impl Iterator<Item = GroupId> {
+        let is_stopped = |stored: &Stored| matches!(stored, Stored::Log(log) if !log.is_running);
+        self.groups.iter().filter(move |(_, stored)| is_stopped(stored)).map(|(group, _)| *group)
+    }
+
+    /// The groups on this page that were omitted from the backup from which the cluster was restored.
+    pub fn omitted_groups(&self) -> impl Iterator<Item = GroupId> {
+        self.groups.iter().filter(|(_, stored)| *stored == Stored::Omitted).map(|(group, _)| *group)
+    }
 }
 
 /// What a data directory contains of one group.

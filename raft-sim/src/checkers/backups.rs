@@ -113,6 +113,19 @@ fn check_restored(world: &World, report: &BackupReport, disk: &mut Disk) -> Resu
     settings.newest_format = Format::TRIAL;
     let mode = StartMode::Bootstrap { members: vec![MemberSpec::new(me.id, ADDRESS)], settings: Default::default() };
     let mut endpoint = Endpoint::open(settings, me, disk, [2; 32])?;
+    while !endpoint.server_status().ready {
+        endpoint.flush(Time(0));
+        let effects = endpoint.take_effects();
+        if effects.is_empty() {
+            return Err("the server does not become ready".into());
+        }
+        for effect in effects {
+            if let Effect::Disk { id, work } = effect {
+                endpoint.handle(Time(0), Event::Disk { id, result: disk.perform(work) });
+            }
+        }
+    }
+
     let mut start = |group| {
         let versions = crate::scenarios::upgrades::ALL_VERSIONS;
         endpoint.handle(Time(0), Event::StartGroup { group, mode: mode.clone(), applied: 0, versions });

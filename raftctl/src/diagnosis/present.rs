@@ -163,6 +163,16 @@ impl RespondingServer<'_> {
             ));
         }
 
+        if self.answer.inactive.omitted.contains(&group) && self.survey.configuration.is_none() {
+            let cause = format!("{name} was restored from a backup that omitted group {group}");
+            return Finding::degraded("group-not-started", cause)
+                .step("If another backup includes the group, restore it as in docs/operating/backups.md.")
+                .step(format!(
+                    "To start it without its data, set start_empty_groups={group} on its members, and have the \
+                     applications start it."
+                ));
+        }
+
         let configuration = self.survey.configuration.as_deref().filter(|it| !it.vacant.is_empty());
         if configuration.is_some_and(|it| it.removed.contains(&self.answer.server.id)) {
             return Finding::degraded("group-not-started", format!("the recovery of group {group} left out {name}"))

@@ -194,6 +194,7 @@ fn a_stopped_group_fails_the_backup_and_does_not_start_empty_after_a_partial_res
     for id in 1..=3 {
         cluster.change(id, "stop-group --group 7");
     }
+    cluster.until_says(1, "status", "are not running on any server that responded: 1 total, including 7");
 
     let file = cluster.file("backup");
     let failed = RunResult::of(cluster.command(1, &format!("backup {file} --timeout 30")).env("RAFT_GROUP", "1"));
@@ -219,6 +220,8 @@ fn a_stopped_group_fails_the_backup_and_does_not_start_empty_after_a_partial_res
         cluster.node(1).server().start_group(GroupId(7), List::new(&Default::default()), mode)
     };
     assert!(start().is_err_and(|error| error.to_string().contains("start_empty_groups=7")));
+    cluster.until_says(1, "status", "omitted from the backup that was restored: 1 total, including 7");
+    cluster.until_says(1, "status --group 7", "set start_empty_groups=7");
     cluster.change(1, "set start_empty_groups=7");
     start().unwrap().wait_for_leader(BOUND).unwrap();
 }

@@ -85,6 +85,16 @@ pub struct ServerReport {
     pub groups: Vec<GroupSummary>,
 }
 
+/// The groups that a server's data directory knows of, but that are not running on that server.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct InactiveGroups {
+    /// The groups that have data, but were stopped or have not been started, sorted by ID.
+    pub stopped: Vec<GroupId>,
+    /// The groups that were omitted from the backup from which the cluster was restored, sorted by ID.
+    pub omitted: Vec<GroupId>,
+}
+
 impl Operator {
     /// Reads the credential files and connects to the server at `address`, given as `host:port`.
     ///
@@ -149,6 +159,25 @@ impl Operator {
                 other => return Err(self.error_from(other)),
             }
         }
+    }
+
+    /// Returns the groups in the server's data directory that are not running.
+    ///
+    /// # Errors
+    /// Fails if the server does not respond in time.
+    pub fn inactive_groups(&mut self, timeout: Duration) -> Result<InactiveGroups, OperatorError> {
+        let deadline = Deadline::after(timeout);
+        let (mut groups, mut next) = (InactiveGroups::default(), Some(GroupId(0)));
+        while let Some(from) = next {
+            let page = match self.ask(GroupId(0), &OperatorRequest::Inventory { from }, deadline)? {
+                OperatorAnswer::Inventory(page) => page,
+                other => return Err(self.error_from(other)),
+            };
+            groups.stopped.extend(page.stopped_groups());
+            groups.omitted.extend(page.omitted_groups());
+            next = page.next.filter(|next| *next > from);
+        }
+        Ok(groups)
     }
 
     /// Returns a group's status and members, as reported by [`Group::status`](crate::Group::status) on the server.

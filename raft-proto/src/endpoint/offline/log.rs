@@ -87,6 +87,11 @@ impl LogReader {
         self.earliest_revision
     }
 
+    /// The file after whose readable part some of the log is missing, if any. The history starts after that gap.
+    pub fn gap(&self) -> Option<&str> {
+        self.history.gap.as_ref().map(|file| file.0.as_str())
+    }
+
     /// Returns the next record, or `None` at the end of the log.
     ///
     /// # Errors

@@ -36,6 +36,8 @@ pub(crate) struct GroupHistory {
     commit: Index,
     /// The snapshots that are followed by the rest of the log, oldest first.
     snapshots: Vec<BaseSnapshot>,
+    /// The last segment after whose readable batches a part of the log is missing.
+    pub(crate) gap: Option<FileName>,
     /// The most recently read batch and its location.
     cached: Option<((usize, u64), Batch)>,
 }
@@ -68,7 +70,7 @@ impl GroupHistory {
 
         let (entries, outline, snapshots) = Default::default();
         let segments = find_segments(files, listed.iter().filter(|file| is_segment(&original(file))), &manifest)?;
-        let mut history = Self { group, segments, entries, outline, commit: 0, snapshots, cached: None };
+        let mut history = Self { group, segments, entries, outline, commit: 0, snapshots, gap: None, cached: None };
 
         let mut next_sequence = 0;
         for segment in 0..history.segments.len() {
@@ -158,6 +160,7 @@ impl GroupHistory {
             let state = state.groups.remove(&self.group).unwrap_or_default();
             (self.commit, self.outline) = (state.known_commit(), state.outline);
             self.entries.clear();
+            self.gap = self.segments[..segment].last().map(|(_, previous)| previous.clone());
         }
 
         let mut offset = BLOCK_BYTES + checkpoint.total_bytes;

@@ -7,8 +7,8 @@ use crate::endpoint::bootstrap::bootstrap_entry::BootstrapEntry;
 use crate::endpoint::{BlockingDisk, LogReader, LogRecord, LogRecordKind, RecoveryRefusal, Rewind, RewindRequest};
 use crate::storage::{GroupHistory, Record, Storage};
 use crate::types::{
-    DiskDone, DiskError, FileName, Format, Identity, Member, PortableSession, Position, ReadFiles, RecoveryOptions,
-    Revision, SessionId, SessionKey, WallTime,
+    DiskDone, DiskError, DiskStep, FileName, Format, Identity, Member, PortableSession, Position, ReadFiles,
+    RecoveryOptions, Revision, SessionId, SessionKey, WallTime,
 };
 
 const HOUR_S: u64 = 3600;
@@ -159,6 +159,19 @@ fn a_corrupt_history_does_not_cost_a_server() {
     cluster.start(1);
     cluster.wait_for_leader();
     cluster.commit_in(GROUP, b"new");
+}
+
+#[test]
+fn a_gap_in_the_history_is_reported() {
+    let (mut cluster, _) = after_a_mistake();
+    let disk = cluster.disk(1);
+    assert_eq!(LogReader::open(disk, GROUP, 0).unwrap().gap(), None);
+
+    let is_retired = |file: &FileName| file.0.starts_with("history-") && file.0.contains("segment");
+    let mut segments = Vec::from_iter(disk.names().into_iter().filter(is_retired));
+    segments.sort_by_key(|file| file.0[file.0.find("segment").unwrap()..].to_owned());
+    disk.perform(DiskWork::Job(vec![DiskStep::Remove { file: segments[1].clone() }])).unwrap();
+    assert_eq!(LogReader::open(disk, GROUP, 0).unwrap().gap(), Some(&*segments[0].0));
 }
 
 #[test]
