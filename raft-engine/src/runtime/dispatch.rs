@@ -176,7 +176,12 @@ impl Dispatcher {
 
     fn accept_for(&mut self, group: GroupId, work: Work, shared: &Shared) {
         let Some(machine) = self.machines.get_mut(&group) else { return self.process(group, work, shared) };
-        machine.backlog.push_back(work);
+        if work.is_rejection() {
+            let overtaken = machine.backlog.iter().rev().take_while(|work| matches!(work, Work::Execute { .. }));
+            machine.backlog.insert(machine.backlog.len() - overtaken.count(), work);
+        } else {
+            machine.backlog.push_back(work);
+        }
         if !std::mem::replace(&mut machine.is_scheduled, true) {
             self.scheduled.push_back(group);
         }

@@ -139,6 +139,7 @@ impl Machine {
     pub(crate) fn next_work(&mut self) -> Option<Work> {
         let is_due = match self.backlog.front()? {
             Work::Execute { .. } => true,
+            work if work.is_rejection() => true,
             Work::Close { .. } => self.is_idle(),
             _ => self.is_idle() || !self.executor.has_ordered_work(),
         };

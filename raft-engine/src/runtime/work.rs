@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_proto::apply::{self, Completion};
+use raft_proto::apply::{self, Completion, Outcome};
 use raft_proto::endpoint::HostEvent;
-use raft_proto::types::{GroupId, RequestId};
+use raft_proto::types::{GroupId, NotApplied, RequestId};
 
 use super::cell::GroupCell;
 use super::host::Host;
@@ -34,6 +34,13 @@ pub(crate) enum Work {
 }
 
 impl Work {
+    /// Whether the item only reports requests that were rejected because of an overload. It does not wait for the
+    /// backlog that caused the rejection, and does not separate the batches in that backlog.
+    pub(crate) fn is_rejection(&self) -> bool {
+        let is_rejected = |completion: &Completion| completion.outcome == Outcome::NotApplied(NotApplied::Overloaded);
+        matches!(self, Self::Complete { completions, .. } if completions.iter().all(is_rejected))
+    }
+
     /// Returns the group that the item is for, or `None` if it is not for a particular group.
     pub(crate) fn group(&self) -> Option<GroupId> {
         match self {

@@ -354,6 +354,7 @@ impl Executor {
         let is_over = self.applier.is_over();
         let (running, task) = match work {
             Work::Apply { me, mut entries, mut proposed } => {
+                self.pace.merge(&mut entries, &mut proposed, &mut self.work);
                 if !is_over && let Some((entries, proposed)) = self.pace.split(&mut entries, &mut proposed) {
                     self.work.push_front(Work::Apply { me, entries, proposed });
                 }

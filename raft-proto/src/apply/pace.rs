@@ -7,11 +7,15 @@
 //! It also follows the duration of the previous call. The engine sees no progress during a call, so a member that
 //! applied a backlog of expensive commands all at once would appear to be stalled.
 //!
+//! Conversely, small batches that have queued up are merged, because a call also has a fixed cost, such as a
+//! transaction. Otherwise, an application that is slower per call than the log would never catch up.
+//!
 //! The limit differs between servers, which is safe because batch boundaries never affect the replicated state.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::Proposed;
+use super::{Proposed, Work};
 use crate::types::{Commands, Entry, EntryKind};
 
 /// The total size of the results that one call should produce, in bytes.
@@ -25,6 +29,10 @@ const MAX_COMMANDS: usize = 4096;
 /// The highest limit for commands in sessions. It is lower because they include all commands from remote clients, and
 /// because every replica needs their results.
 const MAX_SESSION_COMMANDS: usize = 256;
+/// A call takes at most the queued work divided by this, because its first command completes only with its last one.
+const MERGE_DIVISOR: usize = 4;
+/// A call may always take this many queued batches.
+const MIN_MERGED_BATCHES: usize = 8;
 
 /// The current limit on the commands per call.
 #[derive(Debug)]
@@ -51,6 +59,28 @@ impl Pace {
             let in_time = (TARGET_TIME.as_micros() as u64 * commands as u64 / (took.as_micros() as u64).max(1))
                 .clamp(FIRST_COMMANDS as u64, MAX_COMMANDS as u64);
             self.commands = fitting.min(in_time as usize).min(self.commands.max(2 * commands)).clamp(1, MAX_COMMANDS);
+        }
+    }
+
+    /// Moves batches from the front of `queue` to the end of this batch. Only commands are merged, because other entries
+    /// may have to end a batch.
+    pub(super) fn merge(&self, entries: &mut Vec<Entry>, proposed: &mut Vec<Proposed>, queue: &mut VecDeque<Work>) {
+        let is_command = |entry: &Entry| entry.kind == EntryKind::Commands;
+        if !entries.last().is_some_and(is_command) {
+            return;
+        }
+
+        let max_revision = entries[0].revision_before() + self.max_commands(true) as u64;
+        for _ in 0..(queue.len() / MERGE_DIVISOR).max(MIN_MERGED_BATCHES) {
+            let Some(Work::Apply { entries: more, proposed: more_proposed, .. }) = queue.front_mut() else { return };
+            if !more.iter().all(|entry| is_command(entry) && entry.last_revision <= max_revision) {
+                return;
+            }
+
+            let offset = entries.len() as u32;
+            proposed.extend(more_proposed.iter().map(|later| Proposed { entry: later.entry + offset, ..*later }));
+            entries.append(more);
+            queue.pop_front();
         }
     }
 

@@ -85,7 +85,7 @@ impl World {
         }
     }
 
-    /// Runs one work item, or the first part of a batch, on the apply thread.
+    /// Runs one work item, several batches, or the first part of a batch, on the apply thread.
     pub(crate) fn run_apply_thread(&mut self, server: usize, group: usize) -> Checked {
         self.host(server, group).is_scheduled = false;
         if self.servers[server].is_application_hung {
@@ -106,6 +106,16 @@ impl World {
             let proposed = later.map(|it| Proposed { entry: it.entry - count as u32, ..it }).collect();
             let rest = Work::Apply { me: *me, entries: entries.split_off(count), proposed };
             self.host(server, group).work.push_front(rest);
+        }
+
+        // A dispatcher that was busy passes on several batches together, and the executor merges them.
+        while let Work::Apply { entries, .. } = &work
+            && entries.last().is_some_and(|entry| entry.kind == EntryKind::Commands)
+            && matches!(self.host(server, group).work.front(), Some(Work::Apply { .. }))
+            && self.rng.u8(..4) == 0
+            && let Some(next) = self.host(server, group).work.pop_front()
+        {
+            self.host(server, group).executor.push(std::mem::replace(&mut work, next));
         }
 
         self.execute(server, group, Some(work))?;

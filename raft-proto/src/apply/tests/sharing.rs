@@ -283,3 +283,28 @@ fn cached_replies_do_not_depend_on_how_a_batch_is_split() {
     });
     assert_eq!(digests, [digests[0]; 3]);
 }
+
+#[test]
+fn small_batches_that_have_queued_up_share_a_call() {
+    let mut scene = Scene::new();
+    for _ in 0..1_000 {
+        scene.commit(vec![NewEntry::command(None, b"small")], true);
+    }
+    scene.steps(1);
+    assert_eq!(scene.answers.0.len(), 16, "the first call is small, and does not wait for the rest");
+
+    scene.finish();
+    assert!(scene.ran.len() < 30, "{} calls", scene.ran.len());
+    assert!(scene.answers.0.iter().map(|answer| answer.revision).eq(2..1_002));
+}
+
+#[test]
+fn batches_are_not_merged_across_a_digest_request() {
+    let mut scene = Scene::new();
+    scene.command("before");
+    scene.commit(vec![NewEntry::of_engine(EntryKind::DigestRequest, Bytes::new())], false);
+    scene.command("after");
+    scene.steps(2);
+    assert!(matches!(scene.executor.next(scene.now, &mut scene.answers), Some(Task::Digest { .. })));
+    assert_eq!(scene.ran, ["before"]);
+}
