@@ -9,12 +9,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use raft_proto::types::{BLANK, DiskDone, DiskError, DiskStep, DiskWork, FileName, LogData, ReadFiles};
+use raft_proto::types::{DiskDone, DiskError, DiskStep, DiskWork, FileName, LogData, ReadFiles};
 use rustix::fs::OFlags;
 
-use super::memory::AlignedBytes;
+use super::memory::BlankMemory;
 use super::unreadable::read_around;
 use super::{Directory, Ended, Failure, LOCK_NAME, PROBE_NAME, disk_error, write_shortage};
+use crate::os::sync::{Mutex, lock};
+use crate::os::sys::LargePage;
 use crate::os::{Advice, advise, system};
 
 /// Files are filled in pieces of this size so that a concurrent log write or close does not wait long. With pieces four
@@ -30,11 +32,12 @@ pub(super) struct Files {
     /// The name used for the directory itself in error messages.
     directory_name: FileName,
     is_closing: Arc<AtomicBool>,
+    blank: Mutex<BlankMemory>,
 }
 
 impl Files {
     pub(super) fn new(directory: Arc<Directory>, is_closing: Arc<AtomicBool>) -> Self {
-        Self { directory, directory_name: FileName(".".into()), is_closing }
+        Self { directory, directory_name: FileName(".".into()), is_closing, blank: Mutex::default() }
     }
 
     pub(super) fn execute(&self, work: DiskWork) -> Ended {
@@ -151,15 +154,17 @@ impl Files {
     }
 
     fn write_blank(&self, file: &File, offset: u64, length: u64) -> io::Result<()> {
-        let mut blank = AlignedBytes::zeroed(BLANK_PIECE_BYTES);
-        blank.first(BLANK_PIECE_BYTES).fill(BLANK);
+        let mut memory = lock(&self.blank);
+        // An idle server has only small segments, and does not need the memory for a large page.
+        let blank = memory.get(BLANK_PIECE_BYTES, offset >= LargePage::BYTES as u64);
+
         let mut done = 0;
         while done < length {
             if self.is_closing.load(Ordering::Relaxed) {
                 return Err(io::Error::other("the server is closing"));
             }
             let piece = usize::try_from(length - done).unwrap_or(usize::MAX).min(BLANK_PIECE_BYTES);
-            file.write_all_at(blank.first(piece), offset + done)?;
+            file.write_all_at(&blank[..piece], offset + done)?;
             done += piece as u64;
         }
         Ok(())

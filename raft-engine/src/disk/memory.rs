@@ -1,6 +1,6 @@
 //! Buffers aligned to [`LogData::ALIGNMENT`], as direct I/O requires.
 
-use raft_proto::types::LogData;
+use raft_proto::types::{BLANK, LogData};
 
 use crate::os::sys::LargePage;
 
@@ -68,5 +68,29 @@ impl WriteMemory {
         if self.other.length > SMALL_BYTES {
             self.other = AlignedBytes::default();
         }
+    }
+}
+
+/// The source from which new segments are filled. A large page makes that faster on the virtual disk on which it was
+/// measured, probably because the kernel passes a contiguous buffer to the device in one piece.
+#[derive(Default)]
+pub(super) struct BlankMemory {
+    page: Option<LargePage>,
+    other: AlignedBytes,
+}
+
+impl BlankMemory {
+    /// Returns `length` aligned [`BLANK`] bytes, in a large page if that is preferred and available.
+    pub(super) fn get(&mut self, length: usize, prefers_page: bool) -> &[u8] {
+        if prefers_page && self.page.is_none() {
+            self.page = LargePage::new();
+        }
+        if self.page.is_none() && self.other.length < length {
+            self.other = AlignedBytes::zeroed(length);
+        }
+
+        let bytes = self.page.as_mut().map_or_else(|| self.other.first(length), |page| page.first(length));
+        bytes.fill(BLANK);
+        bytes
     }
 }
