@@ -141,6 +141,8 @@ def _config(options: argparse.Namespace, kind: type) -> Config:
     cluster = options.cluster or kind.__name__.lower()
     keys = ("client_listen", "secret_file", "client_secret_file", "name", "initial_members")
     settings = {key: value for key in keys if (value := getattr(options, key))}
+    if issubclass(kind, replicated.Replicated):
+        settings["dispatch"] = "threaded"  # Saves a thread switch per call. A replicated object works on any thread.
     settings.update(options.set)
     group_settings = _take_group_settings(settings)
 

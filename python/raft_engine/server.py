@@ -60,8 +60,8 @@ class Server(ProcessLocal):
     is closed automatically.
 
     Consensus runs on native threads that do not need the GIL. A single Python thread, `raft-dispatch`, calls the state
-    machines. After a fork, the server can be used only in the parent process, and every call in the child raises
-    `ForkedError`.
+    machines, unless the setting `dispatch` is `threaded`. After a fork, the server can be used only in the parent
+    process, and every call in the child raises `ForkedError`.
     """
 
     def __init__(
@@ -90,10 +90,14 @@ class Server(ProcessLocal):
             OpenError: The data directory, log or address cannot be used.
         """
         refuse_greenlets()
-        pairs = [(key, str(value)) for key, value in (settings or {}).items()]
-        native = _native.Server.open(cluster, id, os.fsdecode(data_dir), listen, pairs)
+        values = {key: str(value) for key, value in (settings or {}).items()}
+        if (dispatch := values.pop("dispatch", "host")) not in ("host", "threaded"):
+            raise ConfigError(f"dispatch must be host or threaded, not {dispatch!r}")
+
+        is_threaded = dispatch == "threaded"
+        native = _native.Server.open(cluster, id, os.fsdecode(data_dir), listen, list(values.items()), is_threaded)
         self._native = native
-        self._running = _Running(native, native.status()["id"])
+        self._running = _Running(native, native.status()["id"], is_threaded)
         self._finalizer = weakref.finalize(self, self._running.finalize)
 
     def __repr__(self) -> str:
@@ -422,7 +426,7 @@ class _Running:
         before_close: Called on that thread while the server still accepts requests. Must return in bounded time.
     """
 
-    def __init__(self, native: _native.Server, id: int) -> None:
+    def __init__(self, native: _native.Server, id: int, is_threaded: bool) -> None:
         self.bridges: dict[int, Bridge] = {}
         self.before_close: Callable[[], None] = lambda: None
         self._native = native
@@ -434,9 +438,10 @@ class _Running:
         self._closed.set_running_or_notify_cancel()  # Prevents cancellation.
 
         self._callers = [
-            threading.Thread(target=_dispatch, args=(native,), name="raft-dispatch", daemon=True),
-            threading.Thread(target=write_log, args=(native, id, self.bridges), name="raft-log", daemon=True),
+            threading.Thread(target=write_log, args=(native, id, self.bridges), name="raft-log", daemon=True)
         ]
+        if not is_threaded:
+            self._callers.append(threading.Thread(target=_dispatch, args=(native,), name="raft-dispatch", daemon=True))
         self._closer = threading.Thread(target=self._close_on_request, name="raft-close", daemon=True)
 
         try:

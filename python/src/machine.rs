@@ -64,6 +64,16 @@ impl Drop for Attached {
     }
 }
 
+/// Keeps the interpreter's state for this thread, which pyo3 would create and destroy around every callback on an engine
+/// thread. The interpreter frees it at exit.
+fn keep_thread_state() {
+    // SAFETY: this function may be called without being attached.
+    if unsafe { pyo3::ffi::PyGILState_GetThisThreadState() }.is_null() {
+        // SAFETY: the thread is attached, so the call only increments the reference count of its state.
+        Python::try_attach(|_| unsafe { pyo3::ffi::PyGILState_Ensure() });
+    }
+}
+
 fn describe(py: Python<'_>, error: &PyErr) -> String {
     let described = py
         .import(pyo3::intern!(py, "raft_engine._edge.bridge"))
@@ -74,6 +84,7 @@ fn describe(py: Python<'_>, error: &PyErr) -> String {
 
 impl StateMachine for PythonMachine {
     fn apply(&mut self, batch: &mut ApplyBatch<'_>) -> Result<(), ApplyFailure> {
+        keep_thread_state();
         let failure = self.bridge.with(|bridge| {
             let py = bridge.py();
             let commands: PyResult<Vec<_>> =
@@ -141,6 +152,7 @@ impl StateMachine for PythonMachine {
     }
 
     fn query(&mut self, query: Query<'_>, reply: &mut Vec<u8>) -> Result<(), String> {
+        keep_thread_state();
         self.bridge.with(|bridge| {
             let py = bridge.py();
             let Query { request, client, may_wait, waited_through, revision, .. } = query;

@@ -229,6 +229,24 @@ def test_a_callback_may_submit_but_not_block(cluster):
     assert threads == {"raft-dispatch"}
 
 
+def test_threaded_dispatch_runs_callbacks_on_the_engine_threads(cluster):
+    class Counting(raft_engine.StateMachine):
+        def apply_command(self, command):
+            # The interpreter discards this count if it discards the thread's state between callbacks.
+            local.calls = getattr(local, "calls", 0) + 1
+            return bytes([local.calls])
+
+    local = threading.local()
+    node = open_leader(cluster, Counting(), dispatch="threaded")
+    assert not any(thread.name == "raft-dispatch" for thread in threading.enumerate())
+    assert max(node.propose(b"", timeout=SECONDS).result[0] for _ in range(12)) >= 4  # The engine has three threads.
+
+
+def test_an_unknown_dispatch_mode_is_rejected(cluster):
+    with pytest.raises(raft_engine.ConfigError, match="host or threaded"):
+        open_node(cluster, Journal(), dispatch="inline")
+
+
 def test_a_state_ahead_of_the_log_is_rejected(cluster):
     class Ahead(Journal):
         def applied_revision(self):

@@ -1,7 +1,8 @@
 """The Python side of the engine's callbacks: state machine calls, request completions and events.
 
-The native module calls one method at a time, on the `raft-dispatch` thread or, during shutdown, on the `raft-close`
-thread. Arguments and results are plain values, and each call carries a whole batch.
+The native module calls one method at a time, on the `raft-dispatch` thread (or the engine's threads, with the setting
+`dispatch=threaded`) or, during shutdown, on the `raft-close` thread. Arguments and results are plain values, and each
+call carries a whole batch.
 """
 
 from __future__ import annotations

@@ -102,7 +102,8 @@ pub struct Config {
     /// [`ServerStatus::listen`](crate::ServerStatus::listen).
     pub listen: String,
     /// Which threads run state machine callbacks: the engine's threads (`threaded`) or the application's (`host`). C
-    /// applications set this by name, whereas Rust applications assign the `Config` field.
+    /// applications set this by name, whereas Rust applications assign the `Config` field. In Python, the default is
+    /// `host`, which means the `raft-dispatch` thread.
     pub dispatch: Dispatch,
     /// Where unencrypted peer connections are allowed. Without a secret or certificates, `loopback` allows connections
     /// only within this machine, and `anywhere` also allows connections to other machines. With a secret or

@@ -14,6 +14,10 @@ use rustix::net::RecvFlags;
 
 use super::system;
 
+/// Callbacks run on library threads, and may expect the stack that a thread usually has on Linux. Rust's default is a
+/// quarter of that. Only the pages that are used occupy memory.
+const STACK_BYTES: usize = 8 << 20;
+
 /// Spawns a named library thread with all signals blocked, so that the application's signal handlers run only on its
 /// own threads. `name` must not exceed 15 bytes.
 ///
@@ -32,7 +36,7 @@ pub fn spawn(name: &'static str, body: impl FnOnce() + Send + 'static) -> io::Re
             return Err(io::Error::from_raw_os_error(status));
         }
 
-        let thread = Builder::new().name(name.into()).spawn(body);
+        let thread = Builder::new().name(name.into()).stack_size(STACK_BYTES).spawn(body);
         libc::pthread_sigmask(libc::SIG_SETMASK, before.as_ptr(), std::ptr::null_mut());
         thread
     }
