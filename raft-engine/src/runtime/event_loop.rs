@@ -20,6 +20,7 @@ use super::dispatch::Queue;
 use super::host::Host;
 use super::input::{Input, RetryPolicy, Start, StartAnswer};
 use super::linger::Linger;
+use super::overlap::Overlap;
 use super::poll::Poller;
 use super::shared::{Shared, Stream};
 use super::submission::Rejection;
@@ -75,6 +76,7 @@ pub(crate) struct EventLoop {
     /// Bytes passed to the endpoint but not yet credited back to the inbox's budget.
     processed_bytes: usize,
     linger: Linger,
+    overlap: Overlap,
     events: Vec<Event>,
     /// Work accumulated for the dispatcher.
     work: Vec<Work>,
@@ -134,6 +136,7 @@ impl EventLoop {
             spare_inputs: Vec::new(),
             processed_bytes: 0,
             linger: Linger::default(),
+            overlap: Overlap::default(),
             events: Vec::new(),
             work: Vec::new(),
             postponed: Vec::new(),
@@ -170,6 +173,7 @@ impl EventLoop {
         self.take_polled();
         self.take_inputs();
         self.run_endpoint();
+        self.overlap.end_iteration(self.all_requests());
         if !self.released.is_empty() {
             for group in std::mem::take(&mut self.released) {
                 self.forget(group);
@@ -351,8 +355,19 @@ impl EventLoop {
         }
     }
 
+    /// The number of requests so far from the application, clients and peers.
+    fn all_requests(&self) -> u64 {
+        self.request_count + self.endpoint.remote_requests()
+    }
+
+    /// Records that a log write of this many bytes begins. Returns whether requests are likely to arrive during it.
+    pub(super) fn begin_write(&mut self, bytes: usize) -> bool {
+        self.overlap.begin_write(bytes, self.all_requests())
+    }
+
     /// Handles a completed log write.
     pub(super) fn written(&mut self, written: Written) {
+        self.overlap.end_write();
         let (id, result) = self.disk.log.written(written);
         self.events.push(Event::Disk { id, result });
     }

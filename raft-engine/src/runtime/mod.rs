@@ -18,6 +18,7 @@ mod linger;
 #[cfg(test)]
 mod loom_tests;
 pub(crate) mod machine;
+mod overlap;
 pub(crate) mod ownership;
 pub(crate) mod poll;
 pub(crate) mod shared;

@@ -36,7 +36,7 @@ pub(crate) enum Blocking {
     Write,
     /// The owner is calling the application.
     Call,
-    /// The owner is performing a large write, so the watching thread takes over immediately.
+    /// The owner is writing to the log while other work is expected, so the watching thread takes over immediately.
     Wait,
 }
 

@@ -62,13 +62,14 @@ pub(crate) fn run(ownership: &Ownership<Box<EventLoop>>, shared: &Shared, queue:
 
 /// Releases the loop, writes to the log and reacquires the loop. Returns `None` if another thread has taken it over.
 fn write_log(
-    event_loop: Box<EventLoop>,
+    mut event_loop: Box<EventLoop>,
     write: LogWrite,
     ownership: &Ownership<Box<EventLoop>>,
     shared: &Shared,
 ) -> Option<Box<EventLoop>> {
     let clock = event_loop.clock;
-    let blocking = if write.length() < LONG_WRITE_BYTES { Blocking::Write } else { Blocking::Wait };
+    let is_needed = event_loop.begin_write(write.length()) || write.length() >= LONG_WRITE_BYTES;
+    let blocking = if is_needed { Blocking::Wait } else { Blocking::Write };
     ownership.release(event_loop, blocking);
 
     let began = clock.now();

@@ -8,6 +8,8 @@ pub(super) struct Counts {
     pub(super) forwards: ForwardCounts,
     /// How many times a group learned that its leader's process had died.
     pub(super) suspicions: u64,
+    /// See [`Endpoint::remote_requests`](super::Endpoint::remote_requests).
+    pub(super) peer_requests: u64,
 }
 
 /// Counters of rare events that are not observable in any other way.

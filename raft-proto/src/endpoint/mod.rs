@@ -492,6 +492,12 @@ impl Endpoint {
         self.groups.take_changed(changed);
     }
 
+    /// Counts the requests from peers and clients on which this server can act even during a log write: heartbeats,
+    /// which confirm reads, forwarded requests, and client calls.
+    pub fn remote_requests(&self) -> u64 {
+        self.shared.counts.peer_requests + self.clients.counts().calls
+    }
+
     /// The latest time at which [`Endpoint::flush`] must be called, even if no event occurs.
     pub fn deadline(&self) -> Time {
         let Shared { server, log, peers, campaigns, .. } = &self.shared;

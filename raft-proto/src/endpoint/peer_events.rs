@@ -315,6 +315,10 @@ impl Endpoint {
         id: GroupId,
         message: PeerMessage,
     ) -> bool {
+        let is_request =
+            matches!(message, PeerMessage::Heartbeats(_) | PeerMessage::Forward { .. } | PeerMessage::ReadIndex { .. });
+        self.shared.counts.peer_requests += u64::from(is_request);
+
         let own = self.groups.active(id).map(|bootstrapped| bootstrapped.lineage);
         let named = match message {
             PeerMessage::Lineage(lineage) => Some(lineage),
