@@ -88,19 +88,25 @@ def measures() -> dict[str, Measure]:
         Measure("latency_p50_1x128", "1 outstanding, 128 B, p50", "us", 1.5, False),
         Measure("latency_p99_1x128", "1 outstanding, 128 B, p99", "us", None, False),
     ]
+    steady = [
+        Measure("callers_steady_p50", "5,000 per second at random times, p50", "us", None, False),
+        Measure("callers_steady_cpu", "CPU usage of three servers under that load", "cores", None, False),
+        Measure("callers_reads_p50", "linearizable read under that load, p50", "us", None, False),
+    ]
 
     rows = [
         *writes,
         # The floor is another build.
         *(
             Measure(f"against_{row.name}", row.title, row.unit, row.target and target, row.higher_is_better)
-            for row in writes
+            for row in writes + steady
             for target in [0.98 if row.higher_is_better else 1.02]
         ),
+        Measure("against_callers_threads_64", "64 blocking threads", "commands/s", 0.98, True),
         # The floor is the same engine with the same number of commands submitted as arrays.
         Measure("callers_threads_64", "64 blocking threads vs. arrays", "commands/s", 0.55, True),
         Measure("callers_session_256", "256 outstanding in a session vs. arrays", "commands/s", 0.67, True),
-        Measure("callers_steady_p50", "5,000 per second at random times, p50", "us", None, False),
+        *steady,
         Measure("empty_server", "disk usage of an empty server", "MB", 4.0, False),
         Measure("first_seconds_p99", "256 outstanding in a new cluster, p99", "us", None, False),
         *read_measures(),

@@ -48,6 +48,11 @@ WRITES = {
     ("single", 4096, 128): {"single_4096x128": "commands_per_s"},
     ("run", 1, 128): {"latency_p50_1x128": "p50_us", "latency_p99_1x128": "p99_us"},
 }
+STEADY_LOADS = {
+    ("steady", 5000, 128): {"callers_steady_p50": "p50_us", "callers_steady_cpu": "cores"},
+    ("reads", 5000, 128): {"callers_reads_p50": "p50_us"},
+}
+CALLER_LOADS = {**STEADY_LOADS, ("threads", 64, 128): {"callers_threads_64": "commands_per_s"}}
 DICT_WRITES = {
     ("run", 256, 128): {"dict_256x128": "commands_per_s"},
     ("run", 1, 128): {"dict_p50_1x128": "p50_us"},
@@ -129,8 +134,10 @@ class Bench:
     def ours(self, servers: Servers, how: str, commands: int, size: int) -> dict:
         for _ in range(3):
             leader, _ = servers.settled()
+            began_ns, cpu_ns = time.monotonic_ns(), servers.cpu_ns()
             try:
-                return leader.ask(f"{how} {commands} {size} {RUN_MS}")
+                figures = leader.ask(f"{how} {commands} {size} {RUN_MS}")
+                return {**figures, "cores": (servers.cpu_ns() - cpu_ns) / (time.monotonic_ns() - began_ns)}
             except NodeError as error:
                 self.leader_changes += 1
                 print(f"  retrying: {error}", file=sys.stderr)
@@ -185,7 +192,10 @@ class Bench:
                 for how, count in (("threads", 64), ("session", 256)):
                     found = self.run_alternating(number, [(callers, how), (arrays, "run")], count, 128)
                     self.record(f"callers_{how}_{count}", *(figures["commands_per_s"] for figures in found))
-                self.record("callers_steady_p50", self.ours(callers, "steady", 5000, 128)["p50_us"])
+                for load, names in STEADY_LOADS.items():
+                    figures = self.ours(callers, *load)
+                    for name, key in names.items():
+                        self.record(name, figures[key])
             callers.check_replicas()
 
     def run_alternating(self, number: int, loads: list[tuple[Servers, str]], commands: int, size: int) -> list[dict]:
@@ -369,9 +379,13 @@ class Bench:
 
     def against(self) -> None:
         """Measures this build against another one."""
-        if self.other is not None:
-            other = self.other / "build" / "bench" / "bench-node"
-            self.compare_builds("against", WRITES, Build("this build", self.node), Build(str(other), other))
+        if self.other is None:
+            return
+
+        for program, workloads in (("bench-node", WRITES), ("bench-callers", CALLER_LOADS)):
+            ours, other = self.node.with_name(program), self.other / "build" / "bench" / program
+            builds = Build("this build", ours), Build(str(other), other)
+            self.compare_builds("against", workloads, *builds, warm_up=workloads is WRITES)
 
     def against_python(self) -> None:
         """Measures replicated objects against another checkout's package."""

@@ -127,6 +127,10 @@ class Servers(Cluster):
             raise NodeError(f"{error}: {answers}") from None
         return self.nodes[number], answers[number]
 
+    def cpu_ns(self) -> int:
+        """Returns the CPU time of the threads that are running in all servers."""
+        return sum(node.cpu_ns() for node in self.nodes.values())
+
     def check_replicas(self) -> None:
         """Checks that all replicas have the same state, because measurements of an incorrect run are meaningless."""
         self.settled()

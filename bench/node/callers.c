@@ -5,6 +5,7 @@
  *   threads COUNT BYTES MS    COUNT threads block in raft_group_propose
  *   session COUNT BYTES MS    COUNT commands are outstanding in one session
  *   steady RATE BYTES MS      RATE commands per second, at random times
+ *   reads RATE BYTES MS       like steady, but measures a linearizable read that is made every millisecond meanwhile
  *   status
  */
 #include "common.h"
@@ -19,6 +20,7 @@ static struct raft_group *group;
 static struct raft_session *session;
 static uint8_t data[1 << 16];
 static size_t bytes;
+static atomic_bool measures_reads;
 static uint64_t begin_ns, end_ns, proposed_ns[MAX_OUTSTANDING];
 static atomic_uint_fast64_t buckets[BUCKETS], failures, outstanding, applied;
 
@@ -74,7 +76,7 @@ static void completed(void *user, const struct raft_completion *completions, siz
     for (size_t i = 0; i < count; i++) {
         uint64_t tag = completions[i].tag;
         if (completions[i].outcome != RAFT_OUTCOME_APPLIED) failures++;
-        record_latency(tag < MAX_OUTSTANDING ? proposed_ns[tag] : tag, now);
+        if (!measures_reads) record_latency(tag < MAX_OUTSTANDING ? proposed_ns[tag] : tag, now);
         if (tag < MAX_OUTSTANDING && now < end_ns)
             again[more++] = (struct raft_proposal){.tag = tag, .data = data, .length = bytes};
     }
@@ -119,6 +121,21 @@ static void at_random_times(size_t rate) {
     }
 }
 
+static void *read_periodically(void *unused) {
+    for (uint64_t since; usleep(1000), (since = now_ns()) < end_ns;) {
+        if (raft_group_read_barrier(group, RAFT_READ_LINEARIZABLE, 0, TIMEOUT_MS, NULL, NULL) != RAFT_OK) failures++;
+        record_latency(since, now_ns());
+    }
+    return unused;
+}
+
+static void with_reads(size_t rate) {
+    pthread_t reader;
+    if (pthread_create(&reader, NULL, read_periodically, NULL) != 0) exit(1);
+    at_random_times(rate);
+    pthread_join(reader, NULL);
+}
+
 static void load(const char *name, size_t count, uint64_t ms) {
     static struct histogram all;
     memset(buckets, 0, sizeof buckets);
@@ -126,7 +143,16 @@ static void load(const char *name, size_t count, uint64_t ms) {
     begin_ns = now_ns() + WARM_UP_NS;
     end_ns = begin_ns + ms * 1000000;
 
-    (strcmp(name, "steady") == 0 ? at_random_times : strcmp(name, "session") == 0 ? in_session : from_threads)(count);
+    measures_reads = strcmp(name, "reads") == 0;
+    if (measures_reads) {
+        with_reads(count);
+    } else if (strcmp(name, "steady") == 0) {
+        at_random_times(count);
+    } else if (strcmp(name, "session") == 0) {
+        in_session(count);
+    } else {
+        from_threads(count);
+    }
     while (outstanding > 0) usleep(10000);
 
     all.count = 0;
@@ -156,7 +182,8 @@ int main(int argc, char **argv) {
         size_t count;
         uint64_t ms;
         if (sscanf(line, "%15s %zu %zu %" SCNu64, name, &count, &bytes, &ms) == 4) {
-            if (bytes > sizeof data || (count > MAX_OUTSTANDING && strcmp(name, "steady") != 0)) return 2;
+            bool is_rate = strcmp(name, "steady") == 0 || strcmp(name, "reads") == 0;
+            if (bytes > sizeof data || (count > MAX_OUTSTANDING && !is_rate)) return 2;
             load(name, count, ms);
             continue;
         }
