@@ -38,8 +38,9 @@ fn without_a_majority_the_last_rejection_is_the_error() {
     for node in &mut cluster.nodes[..2] {
         node.stop();
     }
+    // The third server may have been elected between the two stops.
+    cluster.restart(2);
     let group = cluster.nodes[2].group();
-    until("loss of the leader", || group.status().unwrap().leader.is_none());
     let no_leader = CallError::NotApplied(NotApplied::NotLeader { leader: None });
     assert_eq!(group.propose("second", Duration::from_millis(100)), Err(no_leader.clone()));
     assert_eq!(group.wait_for_leader(Duration::ZERO), Err(no_leader.clone()));

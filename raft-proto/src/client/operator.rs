@@ -114,15 +114,13 @@ impl OperatorRequest {
     /// Returns whether a backup client may send this request.
     pub fn is_for_backup(&self) -> bool {
         self.reads_data()
+            || matches!(self, Self::Inventory { .. })
             || matches!(self, Self::ServerStatus { .. } | Self::GroupStatus | Self::CommitIndex { .. } | Self::Snapshot)
     }
 
     /// Returns whether this request is restricted to backup clients.
     pub fn reads_data(&self) -> bool {
-        matches!(
-            self,
-            Self::HoldSnapshot { .. } | Self::ReadSnapshot { .. } | Self::Inventory { .. } | Self::CheckSnapshot
-        )
+        matches!(self, Self::HoldSnapshot { .. } | Self::ReadSnapshot { .. } | Self::CheckSnapshot)
     }
 
     /// The maximum request size, in bytes.
