@@ -69,6 +69,8 @@ pub(crate) struct EventLoop {
     operations: BTreeMap<u64, mpsc::Sender<OperatorAnswer>>,
     /// The number of requests received so far, used to assign request IDs.
     request_count: u64,
+    /// The number of commands and other requests that the application has submitted.
+    local_requests: u64,
     /// Inputs taken from the inbox but not yet passed to the endpoint.
     inputs: VecDeque<(Input, usize)>,
     /// An empty vector that is swapped with the inbox's vector.
@@ -132,6 +134,7 @@ impl EventLoop {
             requests: OpenRequests::new(),
             operations: BTreeMap::new(),
             request_count: 0,
+            local_requests: 0,
             inputs: VecDeque::new(),
             spare_inputs: Vec::new(),
             processed_bytes: 0,
@@ -296,8 +299,10 @@ impl EventLoop {
         match input {
             Input::Propose { group, entries, retry } => {
                 let at = self.clock.now();
+                let commands = entries.iter().map(|entry| entry.responders.len()).sum();
+                self.local_requests += commands as u64;
                 if let Some(cell) = self.cells.get(&group) {
-                    cell.counters.proposed(entries.iter().map(|entry| entry.responders.len()).sum());
+                    cell.counters.proposed(commands);
                 }
                 let entries = entries.into_iter().map(|OpenEntry { commands, responders, options }| {
                     let CommandOptions { min_version, is_urgent } = options;
@@ -357,7 +362,7 @@ impl EventLoop {
 
     /// The number of requests so far from the application, clients and peers.
     fn all_requests(&self) -> u64 {
-        self.request_count + self.endpoint.remote_requests()
+        self.local_requests + self.endpoint.remote_requests()
     }
 
     /// Records that a log write of this many bytes begins. Returns whether requests are likely to arrive during it.
@@ -380,6 +385,7 @@ impl EventLoop {
     }
 
     fn request(&mut self, open: OpenRequest, request: Request, deadline: Time) {
+        self.local_requests += 1;
         let (group, request_id) = (open.group, self.open(Open::Request(open)));
         self.events.push(Event::Request { group, request_id, request, deadline: Some(deadline) });
     }
