@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 
 use bytes::Bytes;
-use raft_proto::endpoint::{BlockingDisk, LogReader, LogRecord, Recovered, Rewind, RewindRequest, admit_group};
+use raft_proto::endpoint::{
+    BlockingDisk, LogReader, LogRecord, Recovered, Rewind, RewindRequest, admit_group, manifest_of_copy,
+};
 use raft_proto::types::{
     DiskDone, DiskError, DiskWork, DiskWorkId, FileName, GroupId, ReadFiles, RecoveryOptions, Revision,
 };
@@ -75,7 +77,7 @@ pub fn read_log(directory: &Path, group: GroupId, from: Revision) -> Result<Log,
 /// includes a discarded command.
 ///
 /// The directory's files are first copied to the subdirectory named by [`data_before_recovery_name`], which needs as
-/// much free disk space as they occupy.
+/// much free disk space as they occupy. A group cannot start on that copy unless it has been recovered there.
 ///
 /// # Errors
 /// Fails without changing the group if the server is running, the history does not contain the revision, or the copy
@@ -96,7 +98,8 @@ pub fn recover_before(
     let (clock, newest_format) = (Clock::new().wall().1, crate::config::default_settings().newest_format);
     let request = RewindRequest { group, before: revision, options, clock, newest_format };
     let rewind = guarded(directory, || Rewind::open(&mut files, &request, seed))?;
-    save_copy(lock.directory(), &data_before_recovery_name(group, revision))?;
+    let manifest = guarded(directory, || manifest_of_copy(&mut files))?;
+    save_copy(lock.directory(), &data_before_recovery_name(group, revision), Some(&manifest))?;
 
     let (disk, completions) = open_disk(&lock)?;
     let mut disk = OfflineDisk { files, disk, completions };

@@ -3,10 +3,11 @@
 //!
 //! They lock the directory as a server does, and execute the endpoint's work through the same disk layer.
 
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 
+use bytes::Bytes;
 use raft_proto::endpoint::{self, DirectoryReport, Recovered, Recovery, RecoveryRefusal, RecoveryRequest};
 use raft_proto::types::{DiskDone, DiskWork, DiskWorkId, FileName, GroupId, Position, RecoveryOptions, ServerId};
 
@@ -109,7 +110,7 @@ pub fn recover_quorum(
 
     let recovery = guarded(directory, || Recovery::open(&mut files, &request, seed))?;
     if options.accepts_replayed_state {
-        save_copy(lock.directory(), &original_data_name(group, last))?;
+        save_copy(lock.directory(), &original_data_name(group, last), None)?;
     }
 
     let (disk, completions) = open_disk(&lock)?;
@@ -143,8 +144,13 @@ pub(super) fn check_not_saved_copy(directory: &Path) -> Result<(), OpenError> {
     Err(OpenError::Refused { message })
 }
 
-/// Durably copies the files of the log to a subdirectory, unless an earlier attempt has already done so.
-pub(super) fn save_copy(directory: &Directory, name: &str) -> Result<(), OpenError> {
+/// Durably copies the files of the log to a subdirectory, unless an earlier attempt has already done so. The copy gets
+/// `manifest` instead of the directory's, if that is set.
+pub(super) fn save_copy(
+    directory: &Directory,
+    name: &str,
+    manifest: Option<&(FileName, Bytes)>,
+) -> Result<(), OpenError> {
     let [name, staging_name] = [name.into(), format!("{name}.new")].map(FileName);
     let remove_staging = || std::fs::remove_dir_all(directory.current_path()?.join(&staging_name.0));
 
@@ -157,7 +163,10 @@ pub(super) fn save_copy(directory: &Directory, name: &str) -> Result<(), OpenErr
             let staging = directory.create_subdirectory(&staging_name)?;
             for (file, _) in directory.list()?.iter().filter(|(file, _)| endpoint::is_file_of_log(file)) {
                 let mut copy = staging.create(file)?;
-                io::copy(&mut directory.file(file)?, &mut copy)?;
+                match manifest.filter(|(name, _)| name == file) {
+                    Some((_, content)) => copy.write_all(content)?,
+                    None => _ = io::copy(&mut directory.file(file)?, &mut copy)?,
+                }
                 copy.sync_all()?;
             }
             staging.sync()?;

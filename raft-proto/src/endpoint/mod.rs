@@ -79,7 +79,7 @@ pub use self::offline::restore::{Restore, RestoreRefusal, RestoreRequest, Restor
 pub use self::offline::rewind::{BlockingDisk, Rewind, RewindRequest};
 pub use self::offline::{
     DirectoryReport, GroupReport, Recovered, Recovery, RecoveryRefusal, RecoveryRequest, admit_group, check_directory,
-    inspect, inspect_in,
+    inspect, inspect_in, manifest_of_copy,
 };
 pub use self::requests::outcome::{NotApplied, Outcome, RequestId, SessionHandle, Unknown};
 pub use self::settings::{InitialMember, MemberSpec, Settings};

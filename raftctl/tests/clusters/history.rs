@@ -76,6 +76,33 @@ fn a_mistake_is_found_and_undone_even_after_more_snapshots() {
 }
 
 #[test]
+fn only_a_recovered_group_starts_on_the_saved_copy() {
+    let mut cluster = Cluster::new();
+    for id in 1..=3 {
+        cluster.start_group(id, 7);
+    }
+    cluster.change(1, "check-consistency --group 7");
+    let (too_early, mistake) = (cluster.commit("kept"), cluster.commit("mistake"));
+    cluster.seen(1).wait("the mistake", |state| state.items.last().is_some_and(|item| item == b"mistake"));
+    for id in 1..=3 {
+        cluster.stop(id);
+    }
+
+    let (directory, former) = (cluster.directory(1), cluster.path("former"));
+    let recover = |revision| run(&format!("recover {directory} --before {revision} --i-accept-that-data-may-be-lost"));
+    recover(too_early).says(0, &[]);
+    fs::rename(&directory, &former).unwrap();
+    fs::rename(former.join(format!("original-1-{too_early}")), &directory).unwrap();
+    recover(mistake).says(0, &[]);
+
+    cluster.start(1);
+    cluster
+        .seen(1)
+        .wait("the state before the mistake", |state| state.items.last().is_some_and(|item| item == b"kept"));
+    assert!(cluster.try_start_group(1, 7).is_err_and(|error| error.to_string().contains("is a copy")));
+}
+
+#[test]
 fn a_command_that_stops_every_replica_is_removed() {
     let mut cluster = Cluster::new();
     let items = cluster.seen(1).items();

@@ -28,9 +28,10 @@ use crate::storage::{
     Owner, Record, RecordNumber, RecoveredGroup, Storage, StorageError, StorageEvent, StorageOptions,
 };
 use crate::types::{
-    ClusterId, Configuration, DiskDone, DiskError, DiskWork, DiskWorkId, Entry, EntryKind, Format, GroupId, HardState,
-    Identity, Index, Lineage, MAX_REVISION_FLOOR, MAX_TERM, Member, MemberRole, NewEntry, Position, QuorumRecovery,
-    ReadFiles, RecoveryOptions, ResourceShortage, Revision, ServerId, TERMS_PER_AGE, Term, WallTime, first_revision,
+    ClusterId, Configuration, DiskDone, DiskError, DiskWork, DiskWorkId, Entry, EntryKind, FileName, Format, GroupId,
+    HardState, Identity, Index, Lineage, MAX_REVISION_FLOOR, MAX_TERM, Member, MemberRole, NewEntry, Position,
+    QuorumRecovery, ReadFiles, RecoveryOptions, ResourceShortage, Revision, ServerId, TERMS_PER_AGE, Term, WallTime,
+    first_revision,
 };
 
 /// The contents of a data directory.
@@ -328,6 +329,15 @@ pub fn admit_group(
     seed: [u8; 32],
 ) -> Result<Option<DiskWork>, RecoveryRefusal> {
     Storage::admit_group(files, group, seed).map_err(RecoveryRefusal::Directory)
+}
+
+/// Returns the name and content of the manifest that a copy of this directory must have, so that no group starts on the
+/// copy unless it has been recovered there.
+///
+/// # Errors
+/// Fails if no server was ever opened on the directory, or if the manifest cannot be read.
+pub fn manifest_of_copy(files: &mut dyn ReadFiles) -> Result<(FileName, bytes::Bytes), RecoveryRefusal> {
+    Storage::manifest_of_copy(files).map_err(RecoveryRefusal::Directory)?.ok_or(RecoveryRefusal::NoServer)
 }
 
 /// Checks that a server has been opened on this directory before. Only the manifest is read, so this is safe to call

@@ -6,7 +6,7 @@ use super::directory::{Directory, Found, recover};
 use super::salvage::{Patch, patched};
 use crate::storage::error::corrupt;
 use crate::storage::format::key::{DirectoryKey, derive_bytes};
-use crate::storage::format::manifest::Manifest;
+use crate::storage::format::manifest::{Manifest, Refused};
 use crate::storage::format::names::{
     SnapshotKey, incoming, is_scratch, manifest_name, retired, segment_name, snapshot_name,
 };
@@ -93,6 +93,19 @@ impl Storage {
     /// Whether a group may start. In a copied directory, only the groups recovered in that copy may start.
     pub fn admits(&self, group: GroupId) -> bool {
         self.manifest.admits(group)
+    }
+
+    /// Returns the name and content of the manifest for a copy of this directory. A group starts on that copy only after
+    /// it has been recovered there.
+    ///
+    /// # Errors
+    /// Fails if the manifest cannot be read.
+    pub fn manifest_of_copy(files: &mut dyn ReadFiles) -> Result<Option<(FileName, Bytes)>, StorageError> {
+        let Some(mut manifest) = Self::manifest(files)? else { return Ok(None) };
+        let reason = "this data directory is a copy that a point-in-time recovery saved, and lacks the votes and \
+                      entries since then: start the server on its own directory, or run `raftctl recover` first";
+        manifest.refused.get_or_insert(Refused { reason: reason.into(), incarnation: 0 });
+        Ok(Some((manifest_name(), manifest.encode())))
     }
 
     pub(in crate::storage) fn manifest(files: &mut dyn ReadFiles) -> Result<Option<Manifest>, StorageError> {
