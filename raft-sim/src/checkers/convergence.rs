@@ -21,6 +21,9 @@ use crate::scenarios::{abandonment, administration, digests, remedies, volumes};
 const LEADER_WITHIN: Duration = Duration::from_secs(8);
 /// Time limit for all servers to converge.
 const CONVERGED_WITHIN: Duration = Duration::from_secs(30);
+/// A server whose disk stays slow may need a snapshot of every group, and gets the time of this many disk operations
+/// for each.
+const OPERATIONS_PER_SNAPSHOT: u32 = 8;
 
 /// Progress since the start of the current convergence period.
 #[derive(Default)]
@@ -90,7 +93,10 @@ impl Convergence {
         // A group that cannot bootstrap is exempted only at the time limit, and a slow stream may depose a leader at
         // just that moment.
         let is_not_bootstrapped = world.invariants[..world.profile.groups].iter().any(|group| !group.is_bootstrapped());
-        if passed > CONVERGED_WITHIN + if is_not_bootstrapped { LEADER_WITHIN } else { Duration::ZERO } {
+        let for_bootstrap = if is_not_bootstrapped { LEADER_WITHIN } else { Duration::ZERO };
+        let disk_latency = world.servers.iter().map(|server| server.extra_disk_latency).max().unwrap_or_default();
+        let for_snapshots = disk_latency * OPERATIONS_PER_SNAPSHOT * (world.profile.groups as u32 - 1);
+        if passed > CONVERGED_WITHIN + for_bootstrap + for_snapshots {
             return Err(Violation::new("after faults end, all servers converge in bounded time", missing));
         }
         Ok(false)
