@@ -64,8 +64,8 @@ impl Drop for Attached {
     }
 }
 
-/// Keeps the interpreter's state for this thread, which pyo3 would create and destroy around every callback on an engine
-/// thread. The interpreter frees it at exit.
+/// Keeps the interpreter's state for this thread, which pyo3 would create and destroy around every callback on an
+/// engine thread. The interpreter frees it at exit.
 fn keep_thread_state() {
     // SAFETY: this function may be called without being attached.
     if unsafe { pyo3::ffi::PyGILState_GetThisThreadState() }.is_null() {

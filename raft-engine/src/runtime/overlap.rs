@@ -54,8 +54,8 @@ impl Overlap {
 mod tests {
     use super::*;
 
-    /// Simulates writes of `bytes`, each with this many requests before and during it. Returns how many of them hand the
-    /// loop over.
+    /// Simulates writes of `bytes`, each with this many requests before and during it. Returns how many of them hand
+    /// the loop over.
     fn handovers(bytes: usize, writes: impl IntoIterator<Item = (u64, u64)>) -> usize {
         let (mut overlap, mut requests, mut handovers) = (Overlap::default(), 0, 0);
         for (before, during) in writes {

@@ -62,8 +62,8 @@ impl Pace {
         }
     }
 
-    /// Moves batches from the front of `queue` to the end of this batch. Only commands are merged, because other entries
-    /// may have to end a batch.
+    /// Moves batches from the front of `queue` to the end of this batch. Only commands are merged, because other
+    /// entries may have to end a batch.
     pub(super) fn merge(&self, entries: &mut Vec<Entry>, proposed: &mut Vec<Proposed>, queue: &mut VecDeque<Work>) {
         let is_command = |entry: &Entry| entry.kind == EntryKind::Commands;
         if !entries.last().is_some_and(is_command) {

@@ -22,8 +22,8 @@ pub(crate) fn has_only_copy(world: &World, server: usize) -> bool {
     world.profile.adopter == Some(server) && world.invariants[GROUP].committed() <= FIRST_SNAPSHOT.index
 }
 
-/// Returns the exemption that applies if a directory was lost during the bootstrap, and the adopter has stored the first
-/// snapshot but the group has not committed anything since.
+/// Returns the exemption that applies if a directory was lost during the bootstrap, and the adopter has stored the
+/// first snapshot but the group has not committed anything since.
 pub(crate) fn interruption(world: &World, group: usize) -> Option<Exemption> {
     let adopter = world.profile.adopter.filter(|&adopter| group == GROUP && has_only_copy(world, adopter))?;
     world.status_of(adopter, group).filter(|status| status.last_index == FIRST_SNAPSHOT.index)?;

@@ -95,8 +95,8 @@ impl Storage {
         self.manifest.admits(group)
     }
 
-    /// Returns the name and content of the manifest for a copy of this directory. A group starts on that copy only after
-    /// it has been recovered there.
+    /// Returns the name and content of the manifest for a copy of this directory. A group starts on that copy only
+    /// after it has been recovered there.
     ///
     /// # Errors
     /// Fails if the manifest cannot be read.

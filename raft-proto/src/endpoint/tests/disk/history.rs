@@ -165,13 +165,13 @@ fn a_corrupt_history_does_not_cost_a_server() {
 fn a_gap_in_the_history_is_reported() {
     let (mut cluster, _) = after_a_mistake();
     let disk = cluster.disk(1);
-    assert_eq!(LogReader::open(disk, GROUP, 0).unwrap().gap(), None);
+    assert_eq!(GroupHistory::read(disk, GROUP).unwrap().gap, None);
 
     let is_retired = |file: &FileName| file.0.starts_with("history-") && file.0.contains("segment");
     let mut segments = Vec::from_iter(disk.names().into_iter().filter(is_retired));
     segments.sort_by_key(|file| file.0[file.0.find("segment").unwrap()..].to_owned());
     disk.perform(DiskWork::Job(vec![DiskStep::Remove { file: segments[1].clone() }])).unwrap();
-    assert_eq!(LogReader::open(disk, GROUP, 0).unwrap().gap(), Some(&*segments[0].0));
+    assert_eq!(GroupHistory::read(disk, GROUP).unwrap().gap.as_ref(), segments.first());
 }
 
 #[test]
