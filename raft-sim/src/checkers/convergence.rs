@@ -24,6 +24,9 @@ const CONVERGED_WITHIN: Duration = Duration::from_secs(30);
 /// A server whose disk stays slow may need a snapshot of every group, and gets the time of this many disk operations
 /// for each.
 const OPERATIONS_PER_SNAPSHOT: u32 = 8;
+/// It also gets the time of this many operations for its queued records, which it writes one at a time if the run has
+/// given it the lowest limits.
+const OPERATIONS_FOR_BACKLOG: u32 = 200;
 
 /// Progress since the start of the current convergence period.
 #[derive(Default)]
@@ -95,8 +98,8 @@ impl Convergence {
         let is_not_bootstrapped = world.invariants[..world.profile.groups].iter().any(|group| !group.is_bootstrapped());
         let for_bootstrap = if is_not_bootstrapped { LEADER_WITHIN } else { Duration::ZERO };
         let disk_latency = world.servers.iter().map(|server| server.extra_disk_latency).max().unwrap_or_default();
-        let for_snapshots = disk_latency * OPERATIONS_PER_SNAPSHOT * (world.profile.groups as u32 - 1);
-        if passed > CONVERGED_WITHIN + for_bootstrap + for_snapshots {
+        let operations = OPERATIONS_FOR_BACKLOG + OPERATIONS_PER_SNAPSHOT * (world.profile.groups as u32 - 1);
+        if passed > CONVERGED_WITHIN + for_bootstrap + disk_latency * operations {
             return Err(Violation::new("after faults end, all servers converge in bounded time", missing));
         }
         Ok(false)
