@@ -112,10 +112,11 @@ class StateMachine:
 
     Override `snapshot` and `restore` as well, because without snapshots the log grows forever.
 
-    The engine calls one method at a time, on the `raft-dispatch` thread. Methods must not block on a request: `propose`
-    raises `InCallbackError` on that thread, so use `propose_submit`. A slow method delays other requests, but not
-    heartbeats or disk I/O, which run on native threads that do not need the GIL. A leader whose methods hang, or are
-    much slower than another member's, hands over its leadership.
+    The engine calls one method at a time, on the `raft-dispatch` thread, or on its own threads with the setting
+    `dispatch=threaded`. Methods must not block on a request: `propose` raises `InCallbackError` in a method, so use
+    `propose_submit`. A slow method delays other requests, but not heartbeats or disk I/O, which run on native threads
+    that do not need the GIL. A leader whose methods hang, or are much slower than another member's, hands over its
+    leadership.
     """
 
     def apply_command(self, command: Command) -> Optional[bytes]:

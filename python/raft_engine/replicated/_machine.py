@@ -193,8 +193,6 @@ class Machine(StateMachine):
         core = self._core
         with self._transactions.lock:
             self._transactions.settle()
-            if not core.locks and core.timers.is_empty():
-                return None
             log_time, wall_time = core.timers.deadline()
             times = [at for at in (log_time, *(lock._deadline() for lock in core.locks)) if at is not None]
         return Deadline(min(times, default=None), wall_time) if times or wall_time is not None else None

@@ -105,10 +105,6 @@ class Timers(Field[None]):
                 self._before[timer] = call
                 self._calls[timer] = _Call(LOG_TIME, min(now.log_time + call.due, _MAX_TIME), call.data)
 
-    def is_empty(self) -> bool:
-        """Return whether no timer is set or left in the queues. Requires the lock."""
-        return not any(self._heaps)
-
     def deadline(self) -> Deadline:
         """Return the earliest due time for each clock. Requires the lock."""
         log_time, wall_time, delay = (None if head is None else head[0] for head in map(self._head, _CLOCKS))
