@@ -176,16 +176,7 @@ impl Dispatcher {
 
     fn accept_for(&mut self, group: GroupId, work: Work, shared: &Shared) {
         let Some(machine) = self.machines.get_mut(&group) else { return self.process(group, work, shared) };
-        if work.is_rejection() {
-            // It must not overtake the start or the end of the group, which would change the recipient.
-            let may_overtake = |work: &&Work| {
-                matches!(work, Work::Execute { .. } | Work::Event(_) | Work::Complete { .. }) && !work.is_rejection()
-            };
-            let overtaken = machine.backlog.iter().rev().take_while(may_overtake);
-            machine.backlog.insert(machine.backlog.len() - overtaken.count(), work);
-        } else {
-            machine.backlog.push_back(work);
-        }
+        work.enqueue(&mut machine.backlog);
         if !std::mem::replace(&mut machine.is_scheduled, true) {
             self.scheduled.push_back(group);
         }

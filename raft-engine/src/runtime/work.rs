@@ -1,5 +1,6 @@
 //! Work items that the event loop produces for the state machines.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,6 +42,19 @@ impl Work {
         matches!(self, Self::Complete { completions, .. } if completions.iter().all(is_rejected))
     }
 
+    /// Adds the item to its group's backlog. A rejection overtakes other work, except for earlier rejections and the
+    /// start or end of the group, which would change its recipient.
+    pub(crate) fn enqueue(self, backlog: &mut VecDeque<Self>) {
+        if !self.is_rejection() {
+            return backlog.push_back(self);
+        }
+        let can_be_overtaken = |work: &&Self| {
+            matches!(work, Self::Execute { .. } | Self::Event(_) | Self::Complete { .. }) && !work.is_rejection()
+        };
+        let overtaken = backlog.iter().rev().take_while(can_be_overtaken).count();
+        backlog.insert(backlog.len() - overtaken, self);
+    }
+
     /// Returns the group that the item is for, or `None` if it is not for a particular group.
     pub(crate) fn group(&self) -> Option<GroupId> {
         match self {
@@ -76,5 +90,37 @@ impl ApplyBudget {
     /// Creates a budget of at most `commands` commands and approximately `time`.
     pub const fn new(commands: usize, time: Duration) -> Self {
         Self { commands, time }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GROUP: GroupId = GroupId(1);
+
+    fn failure(tag: u64, reason: NotApplied) -> Work {
+        Work::Complete { group: GROUP, completions: vec![Completion { tag, ..Completion::not_applied(reason) }] }
+    }
+
+    #[test]
+    fn a_rejection_overtakes_the_backlog_but_not_the_end_of_the_group() {
+        let mut backlog = VecDeque::new();
+        for work in [
+            Work::Close { group: GROUP },
+            Work::Event(HostEvent::Writable),
+            failure(1, NotApplied::Busy),
+            failure(2, NotApplied::Overloaded),
+            failure(3, NotApplied::Overloaded),
+        ] {
+            work.enqueue(&mut backlog);
+        }
+
+        let name = |work: &Work| match work {
+            Work::Complete { completions, .. } => completions[0].tag.to_string(),
+            Work::Event(_) => "event".to_owned(),
+            _ => "close".to_owned(),
+        };
+        assert_eq!(Vec::from_iter(backlog.iter().map(name)), ["close", "2", "3", "event", "1"]);
     }
 }

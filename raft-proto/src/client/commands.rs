@@ -88,6 +88,9 @@ pub(super) struct Commands {
     backoff: Backoff,
     /// Why the last attempt was rejected. Cleared when an attempt succeeds.
     refusal: Option<NotApplied>,
+    /// The highest call ID that was pending when a command last succeeded. If such a command expires before it is sent,
+    /// the cause is the backlog ahead of it, not an unresponsive member.
+    backlog_through: u64,
 }
 
 impl Commands {
@@ -236,11 +239,13 @@ impl Commands {
             End::Session { .. } | End::Operated(_) => return false,
         };
 
+        let last_id = self.open.last_key_value().map_or(id, |(last, _)| *last);
         let command = self.open.get_mut(&id).expect("an in-flight command is never removed");
         command.is_sent = false;
         self.sent = (self.sent.0 - 1, self.sent.1 - command.data.len());
         if completion.as_ref().is_some_and(|it| it.revision > 0) {
             (self.backoff, self.refusal) = (Backoff::default(), None);
+            self.backlog_through = last_id;
             if let Attachment::Until(until) = &mut self.attachment {
                 *until = now + self.idle_time;
             }
@@ -317,8 +322,14 @@ impl Commands {
     /// Fails the commands whose deadline has passed and returns the next deadline. `explain` receives the last
     /// rejection.
     pub(super) fn fail_expired(&mut self, now: Time, explain: Explain<'_>, ended: &mut Ended) -> Time {
-        let reason = explain(self.refusal.as_ref());
-        self.end_where(|it| (it.deadline <= now).then(|| it.given_up(Unknown::TimedOut, &reason)), ended);
+        let expired = self.open.iter().filter(|(_, command)| command.tag.is_some() && command.deadline <= now);
+        let give_up = |(&id, command): (&u64, &Command)| {
+            let overload = (id <= self.backlog_through).then_some(&NotApplied::Overloaded);
+            (id, command.given_up(Unknown::TimedOut, &explain(self.refusal.as_ref().or(overload))))
+        };
+        for (id, completion) in Vec::from_iter(expired.map(give_up)) {
+            self.end(id, completion, ended);
+        }
         self.open.values().filter(|it| it.tag.is_some()).map(|it| it.deadline).min().unwrap_or(Time::NEVER)
     }
 

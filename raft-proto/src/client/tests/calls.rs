@@ -496,3 +496,22 @@ fn a_client_does_not_send_more_commands_than_can_finish_in_time() {
     scene.client.propose(Tag::Submitted(1), Bytes::new(), options, scene.now + timeout / 10);
     assert!(matches!(scene.after(0).last(), Some(Call { request: Request::Propose { timeout_ms: 0, .. }, .. })));
 }
+
+#[test]
+fn command_that_expires_behind_a_moving_backlog_reports_an_overload() {
+    for is_moving in [true, false] {
+        let mut scene = Scene::new();
+        (1..=100).for_each(|tag| scene.propose(tag));
+        let deadline = scene.now + Duration::from_millis(100);
+        scene.client.propose(Tag::Submitted(0), Bytes::new(), Default::default(), deadline);
+        let sent = scene.attach(None);
+        if is_moving {
+            scene.answer(&sent[0], done(1));
+        }
+
+        scene.after(100);
+        let unavailable = NotApplied::Unavailable("no member responded in time".into());
+        let expected = if is_moving { NotApplied::Overloaded } else { unavailable };
+        assert_eq!(scene.outcomes().last(), Some(&Outcome::NotApplied(expected)));
+    }
+}
