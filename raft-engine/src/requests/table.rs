@@ -50,7 +50,8 @@ pub(crate) struct OpenRequest {
 /// The pending work that a request ID refers to.
 pub(crate) enum Open {
     /// A locally proposed entry and the responders for all its commands. `at` is when the event loop dequeued it.
-    Entry { group: GroupId, responders: Responders, at: Time },
+    /// The responders are boxed to keep the tables compact, because a read occupies a slot of the same size.
+    Entry { group: GroupId, responders: Box<Responders>, at: Time },
     /// Any other request.
     Request(OpenRequest),
 }

@@ -307,7 +307,7 @@ impl EventLoop {
                 let entries = entries.into_iter().map(|OpenEntry { commands, responders, options }| {
                     let CommandOptions { min_version, is_urgent } = options;
                     let entry = NewEntry { min_version, is_urgent, ..NewEntry::commands(commands) };
-                    (self.open(Open::Entry { group, responders, at }), entry)
+                    (self.open(Open::Entry { group, responders: Box::new(responders), at }), entry)
                 });
                 let entries = entries.collect();
                 self.events.push(match retry {

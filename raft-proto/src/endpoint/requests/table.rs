@@ -133,8 +133,8 @@ pub(crate) struct Prospect {
 /// A group's pending requests.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
-    /// All requests that have a deadline.
-    pub(super) open: BTreeMap<RequestId, Request>,
+    /// All requests that have a deadline. They are boxed because removing one shifts its neighbors in the tree.
+    pub(super) open: BTreeMap<RequestId, Box<Request>>,
     /// Their deadlines.
     pub(super) deadlines: BTreeSet<(Time, RequestId)>,
     /// The requests waiting to be retried, oldest first.
@@ -167,7 +167,7 @@ impl Requests {
         let (stage, place) = (Stage::Attempt, (asked.queue(), self.begun));
         self.deadlines.insert((deadline, request_id));
         let request = Request { asked, stage, place, deadline, session: None, may_be_applied: false, refusal: None };
-        self.open.insert(request_id, request);
+        self.open.insert(request_id, Box::new(request));
     }
 
     /// Removes and returns the proposals that are unlikely to finish before their deadlines. Commands of session
@@ -249,7 +249,7 @@ impl Requests {
 
     /// Removes a request from the table. `refusal` is set if it was rejected and a retry would also be rejected.
     pub(super) fn remove(&mut self, request_id: RequestId, refusal: Option<&NotApplied>) -> Option<Request> {
-        let request = self.open.remove(&request_id)?;
+        let request = *self.open.remove(&request_id)?;
         self.deadlines.remove(&(request.deadline, request_id));
         match request.stage {
             Stage::Refused => self.leave(request.place, request.asked.cost_bytes()),
