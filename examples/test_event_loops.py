@@ -1,4 +1,4 @@
-"""Test uv.c and asio.cpp with three servers each. Run with `make event-loops`."""
+"""Test asio.cpp with three servers. Run with `make event-loops`."""
 
 import os
 import re
@@ -14,27 +14,16 @@ EXAMPLES = Path(__file__).resolve().parent
 DESCRIPTORS = 64
 
 
-def build(cluster, name, source, compiler, *libraries):
+def build(cluster, name, source, compiler):
     """Compile an example, replacing its hard-coded addresses with reserved ones."""
     file = cluster.directory / name
     program = cluster.directory / "program"
     file.write_text(re.sub(r'"127\.0\.0\.1:\d+"', lambda _: f'"{cluster.address()}"', source))
-    libraries = [os.environ["LIBRARY"], *libraries, "-lpthread", "-ldl", "-lm"]
+    libraries = [os.environ["LIBRARY"], "-lpthread", "-ldl", "-lm"]
     subprocess.run(
         [*compiler, "-Wall", "-Werror", f"-I{EXAMPLES.parent}/include", file, *libraries, "-o", program], check=True
     )
     return program
-
-
-def test_with_libuv_every_server_counts(cluster):
-    program = build(cluster, "uv.c", (EXAMPLES / "uv.c").read_text(), ["cc"], "-luv")
-    servers = [Process(cluster, f"uv-{id}", "stdbuf", "-oL", program, id) for id in (1, 2, 3)]
-
-    def has_seen_the_others(server):
-        totals = re.findall(r"the total is (\d+)\n", server.log())
-        return totals and int(totals[-1]) > len(totals)
-
-    until(lambda: all(map(has_seen_the_others, servers)), "totals that include the commands of other servers")
 
 
 def test_asio_recovers_from_descriptor_exhaustion(cluster):

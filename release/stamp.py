@@ -37,6 +37,8 @@ COPIES = [
     (_MAVEN, "^  <version>", "[^<]+", VERSION),
     (_MAVEN, "^  <groupId>", "[^<]+", MAVEN_GROUP),
     (["bindings/java/pom.xml"], "^  <url>", "[^<]+", REPOSITORY),
+    (["docs/developing/embedding.md"], "GIT_REPOSITORY ", r"\S+", REPOSITORY),
+    (["docs/developing/embedding.md"], "GIT_TAG v", "[^)]+", VERSION),
     (_GO, r'[ "]', r"\w+\.[\w./-]+/bindings/go", GO_MODULE),
 ]
 

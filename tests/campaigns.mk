@@ -10,7 +10,8 @@ DECODERS ?= $(notdir $(wildcard fuzz/corpus/*))
 
 .PHONY: campaign-sim campaign-exhaustive campaign-torture campaign-kills campaign-soak campaign-witness \
     campaign-backup campaign-losses campaign-locks campaign-large-state campaign-fuzz campaign-hostile \
-    campaign-mutants campaign-churn campaign-deployments campaign-patroni-scenarios campaign-patroni-failovers
+    campaign-mutants campaign-churn campaign-deployments campaign-patroni-scenarios campaign-patroni-failovers \
+    campaign-sanitizers
 
 campaign-sim: ## Run SEEDS=10000 simulator seeds; FLAGS are passed to raft-sim
 	$(CARGO) run --quiet --profile sim -p libraft-sim -- --seeds $(SEEDS) --threads $(PROCESSORS) $(FLAGS)
@@ -59,6 +60,10 @@ campaign-fuzz: ## Fuzz every decoder for MINUTES=10, or only some with DECODERS=
 campaign-hostile: ## Attack real servers under load, repeating each attack ROUNDS=10 times
 	@$(MAKE) --no-print-directory kv-c PROFILE=sim
 	RAFT_TEST_HOSTILE_ROUNDS=$(ROUNDS) $(CARGO) test $(CHECKED) --test processes hostile:: -- --test-threads=1 --nocapture
+
+campaign-sanitizers: ## Run the threaded tests and MINUTES=10 of stress with an engine built for TSan and for ASan
+	@tests/tools.sh c++ rust-src
+	@PATH="$(ROOT)/.tools/rust-src/bin:$$PATH" $(PYTHON) tests/sanitizers/run.py --minutes $(MINUTES) $(ARGS)
 
 campaign-mutants: ## Break one rule at a time and check that a test fails; SHARD=i/n runs a subset
 	@$(PYTHON) tests/mutants/run.py $(if $(SHARD),--shard $(SHARD)) $(ARGS)

@@ -42,6 +42,17 @@ for standard in c++17 c++20 c++2b; do
     compile "${CXX:-c++} -fno-exceptions -fno-rtti" "$standard" "$directory/all.cpp"
 done
 
+# An older standard produces one explanation, instead of hundreds of errors.
+for header in include/raft/*.hpp include/raft/unstable/*.hpp; do
+    alone "$header" cpp
+    ${CXX:-c++} -std=c++14 -Iinclude -fsyntax-only "$directory/alone.cpp" 2>"$directory/errors" || true
+    if ! grep -m 1 'error:' "$directory/errors" | grep -q 'requires C++17' || [ "$(wc -l <"$directory/errors")" -gt 30 ]; then
+        echo "header.sh: $header does not explain that it requires C++17" >&2
+        exit 1
+    fi
+    checked=$((checked + 1))
+done
+
 # Stable headers must not include unstable headers.
 if grep -l '#include .*unstable/' include/raft/*.h* include/raft/detail/*; then exit 1; fi
 

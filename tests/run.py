@@ -179,6 +179,9 @@ STEPS = [
         extra=True,
     ),
     Step("wheel", "the Python package installs from a wheel", make("wheel"), ("build", "venv"), queue=BACK, extra=True),
+    Step(
+        "cmake", "another CMake project can build the library", make("cmake"), ("tools", "venv"), queue=BACK, extra=True
+    ),
     # These steps are last in the back queue, because they can use all CPUs once the others have finished.
     LINT,
     Step(
@@ -245,9 +248,23 @@ STEPS = [
     ),
     Step(
         "event-loops",
-        "the libuv and Asio examples serve requests",
+        "the Asio example serves requests",
         make("event-loops", "PROFILE=checked"),
         ("examples", "pytests"),
+        extra=True,
+    ),
+    Step(
+        "databases",
+        "the RocksDB and SQLite examples survive kills, a wiped member and a restore",
+        make("databases", "PROFILE=checked"),
+        ("tools", "examples", "pytests"),
+        extra=True,
+    ),
+    Step(
+        "embedding",
+        "an application's sanitizers report its own races, and nothing else",
+        make("embedding", "PROFILE=checked"),
+        ("examples", "venv"),
         extra=True,
     ),
     Step(

@@ -2,7 +2,7 @@
 
 .PHONY: readme test-unix build kubernetes monitoring oldest-rust workflows grown deny kv-c mypy pytests gunicorn \
     scheduler event-loops fragments patroni patroni-installed bindings browser lab-budgets runtimes drivers tools \
-    coverage
+    coverage databases embedding cmake
 
 test-unix: ## Run the tests that do not require Linux: the engine with real I/O, and a C program
 	$(CARGO) test $(CHECKED) --no-fail-fast --lib --test servers
@@ -54,9 +54,20 @@ gunicorn: python ## Kill a web application's workers, members and machines 50 ti
 scheduler: python ## Run 10,000 jobs in the scheduler example while killing its leader, and measure delays
 	@$(PYTEST) -s examples/test_scheduler.py
 
-event-loops: library $(VENV)/ready ## Run the libuv and Asio examples
-	@tests/tools.sh c++ uv.h asio.hpp
+event-loops: library $(VENV)/ready ## Run the Asio example
+	@tests/tools.sh c++ asio.hpp
 	@LIBRARY="$(BUILT)/libraft.a" $(PYTEST) examples/test_event_loops.py
+
+databases: library python ## Run the RocksDB and SQLite examples through kills, a wiped member and a restore
+	@tests/tools.sh c++ rocksdb/db.h
+	@BUILT="$(BUILT)" $(PYTEST) examples/test_databases.py
+
+embedding: library $(VENV)/ready ## Run applications under their own sanitizers, with the ordinary library
+	@BUILT="$(BUILT)" $(PYTEST) tests/embedding/test_sanitizers.py
+
+cmake: $(VENV)/ready ## Build the library inside another CMake project
+	@tests/tools.sh c++ cmake ninja
+	@$(PYTEST) tests/embedding/test_cmake.py
 
 fragments: library python ## Compile or run the code in the docs (`make bindings` covers Go, Java and Node.js)
 	@$(CARGO) build --quiet $(if $(filter checked,$(PROFILE)),$(BUILD_CHECKED),--profile $(PROFILE) -p libraft-engine)
@@ -94,7 +105,7 @@ drivers: library python
 
 tools: ## Install any missing test tools
 	@tests/tools.sh redis-cli redis-benchmark strace c++
-	@tests/tools.sh pkg-config cmake abidiff abidw sqlite3.h || echo "The tests that need them will report the missing dependency."
+	@tests/tools.sh pkg-config cmake ninja abidiff abidw sqlite3.h rocksdb/db.h || echo "The tests that need them will report the missing dependency."
 	@tests/tools.sh ip || echo "The tests that need it will report the missing dependency."
 	@tests/tools.sh valkey-server || echo "The tests that need it will report the missing dependency."
 	@tests/tools.sh chromium || echo "The tests that need it will report the missing dependency."

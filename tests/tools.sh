@@ -4,7 +4,7 @@
 # creates a wrapper in .tools/bin that runs the executable with those libraries. `make` puts .tools/bin first in PATH.
 #
 #     tests/tools.sh redis-cli redis-benchmark strace c++ pkg-config cmake abidiff abidw sqlite3.h
-#     tests/tools.sh valkey-server chromium postgresql etcd wasm32 oldest-rust
+#     tests/tools.sh valkey-server chromium postgresql etcd wasm32 oldest-rust rust-src
 set -eu
 
 root=$(cd "$(dirname "$0")/.." && pwd)
@@ -20,7 +20,8 @@ package_of() {
         qemu-*) echo qemu-user ;;
         abidiff | abidw) echo abigail-tools ;;
         sqlite3.h) echo libsqlite3-dev ;;
-        uv.h) echo libuv1-dev ;;
+        rocksdb/db.h) echo librocksdb-dev ;;
+        ninja) echo ninja-build ;;
         asio.hpp) echo libasio-dev ;;
         *) echo "$1" ;;
     esac
@@ -30,6 +31,8 @@ is_installed() {
     case $1 in
         wasm32) [ -d "$(rustc --print target-libdir --target wasm32-unknown-unknown)" ] || [ -x "$tools/wasm32/bin/rustc" ] ;;
         oldest-rust) [ -x "$tools/rust-$oldest_rust/bin/rustc" ] ;;
+        rust-src) [ -d "$(rustc --print sysroot)/lib/rustlib/src/rust/library" ] || [ -x "$tools/rust-src/bin/rustc" ] ;;
+        rocksdb/db.h) ${CXX:-c++} -E -include "$1" -x c++ /dev/null >/dev/null 2>&1 ;;
         *.h) ${CC:-cc} -E -include "$1" -x c /dev/null >/dev/null 2>&1 ;;
         *.hpp) ${CXX:-c++} -E -include "$1" -x c++ /dev/null >/dev/null 2>&1 ;;
         postgresql) command -v initdb >/dev/null 2>&1 || ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 ;;
@@ -86,6 +89,16 @@ get_wasm32() {
         rust=1.96 rust-std-wasm32-unknown-unknown=1.96
 }
 
+# Installs the sources of the Rust standard library. Without rustup, they come with a matching compiler in .tools.
+get_rust_src() {
+    echo "tests/tools.sh: the sources of the Rust standard library are missing: installing them"
+    if rustup component add rust-src && is_installed rust-src; then
+        return
+    fi
+    micromamba create --quiet --yes --prefix "$tools/rust-src" --override-channels --channel conda-forge --no-deps \
+        rust=1.95 rust-src=1.95 "rust-std-$(uname -m)-unknown-linux-gnu=1.95"
+}
+
 for program in "$@"; do
     if is_installed "$program"; then
         continue
@@ -109,6 +122,9 @@ for program in "$@"; do
         continue
     elif [ "$program" = wasm32 ]; then
         get_wasm32
+        continue
+    elif [ "$program" = rust-src ]; then
+        get_rust_src
         continue
     fi
 

@@ -87,7 +87,7 @@
  *   digests, and different states should produce different digests. It is called between two batches, after the same
  *   command on every server. `digest` points to RAFT_DIGEST_BYTES zeroed bytes; fill in as many as you need. Return 0
  *   on success, or nonzero if a digest is not available now. A slow callback delays commands but not heartbeats. If the
- *   callback is NULL, this server's state is not compared.
+ *   callback is NULL or returns RAFT_ERR_UNAVAILABLE, this server's state is not compared, and no warning is logged.
  */
 #ifndef RAFT_ADMIN_H
 #define RAFT_ADMIN_H

@@ -8,6 +8,8 @@
 
 #include <raft/result.hpp>
 
+#include <filesystem>
+
 namespace raft {
 #ifdef RAFT_NO_EXCEPTIONS
 inline namespace returning {
@@ -15,9 +17,12 @@ inline namespace returning {
 inline namespace throwing {
 #endif
 
-/// The return value of state_machine::save: either the whole state as bytes, or a function that streams it in chunks.
+/// The return value of state_machine::save: the whole state as bytes, a function that streams it in chunks, or files.
 class snapshot {
 public:
+    /// Creates a snapshot that consists only of the files that you add to it.
+    snapshot() : snapshot(bytes()) {}
+
     /// Creates a snapshot from the complete serialized state.
     template <class Bytes, std::enable_if_t<std::is_convertible_v<Bytes &&, bytes>, int> = 0>
     snapshot(Bytes &&state) : snapshot(whole{std::forward<Bytes>(state)}) {}
@@ -34,7 +39,19 @@ public:
     /// after `write` has returned 0, so `write` may create it. The file must not change until `write` is destroyed.
     void add_file(std::string name, std::string path) { files_.emplace_back(std::move(name), std::move(path)); }
 
-    /// Returns the names and paths added with add_file().
+    /// Like add_file(), for a copy that was made only for this snapshot, such as a database checkpoint. The file or
+    /// directory is removed when the snapshot is complete or abandoned. That can be after the next call of `save`, so
+    /// use a new path each time. If the process dies first, the copy remains, so remove such copies at startup.
+    void add_temporary_file(std::string name, std::string path) {
+        temporary_paths_.emplace_back(new std::string(path), [](const std::string *removed) {
+            std::error_code ignored;
+            std::filesystem::remove_all(*removed, ignored);
+            delete removed;
+        });
+        add_file(std::move(name), std::move(path));
+    }
+
+    /// Returns the names and paths of the files that have been added.
     const std::vector<std::pair<std::string, std::string>> &files() const { return files_; }
 
     /// Returned by `write` when no data is available yet, for example while a child process is writing the state. The
@@ -65,6 +82,8 @@ private:
             return count;
         }
     };
+    // Declared first, so that the files are removed after the source, which may still have them open, is destroyed.
+    std::vector<std::unique_ptr<const std::string, void (*)(const std::string *)>> temporary_paths_;
     std::unique_ptr<source> source_;
     std::vector<std::pair<std::string, std::string>> files_;
 };

@@ -8,6 +8,19 @@
 
 #include <raft/detail/calls.hpp>
 
+#if defined(__SANITIZE_THREAD__)
+#define RAFT_DETAIL_THREAD_SANITIZER
+#elif defined(__has_feature)
+#if __has_feature(thread_sanitizer)
+#define RAFT_DETAIL_THREAD_SANITIZER
+#endif
+#endif
+
+#ifdef RAFT_DETAIL_THREAD_SANITIZER
+extern "C" void AnnotateIgnoreWritesBegin(const char *file, int line);
+extern "C" void AnnotateIgnoreWritesEnd(const char *file, int line);
+#endif
+
 namespace raft {
 #ifdef RAFT_NO_EXCEPTIONS
 inline namespace returning {
@@ -92,9 +105,7 @@ public:
         promise_.set_value(std::move(completed));
 #else
         if (!completed) {
-            const error &cause = completed.error();
-            promise_.set_exception(cause.code() == errc::rejected ? std::make_exception_ptr(rejected(cause))
-                                                                  : std::make_exception_ptr(cause));
+            fail_with(completed.error());
         } else if constexpr (std::is_void_v<T>) {
             promise_.set_value();
         } else {
@@ -104,6 +115,26 @@ public:
     }
 
 private:
+#ifndef RAFT_NO_EXCEPTIONS
+    /// The standard library counts the references to an exception and its message where ThreadSanitizer cannot see it.
+    /// If this thread drops the last reference, the sanitizer would report a race with the thread that caught the
+    /// exception. The message is therefore copied, and all references are dropped while the sanitizer is ignoring them.
+    void fail_with(const error &cause) {
+#ifdef RAFT_DETAIL_THREAD_SANITIZER
+        AnnotateIgnoreWritesBegin(__FILE__, __LINE__);
+#endif
+        {
+            const error copy(cause.code(), cause.what(), cause.outcome(), cause.leader(), cause.rejection_code());
+            std::promise<returned<T>> promise = std::move(promise_);
+            promise.set_exception(copy.code() == errc::rejected ? std::make_exception_ptr(rejected(copy))
+                                                                : std::make_exception_ptr(copy));
+        }
+#ifdef RAFT_DETAIL_THREAD_SANITIZER
+        AnnotateIgnoreWritesEnd(__FILE__, __LINE__);
+#endif
+    }
+#endif
+
     std::promise<returned<T>> promise_;
 };
 

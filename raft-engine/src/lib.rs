@@ -285,7 +285,7 @@ pub mod service {
     #[doc(inline)]
     pub use crate::disk::OS_ERROR_MARKER;
     #[doc(inline)]
-    pub use crate::os::sys::{boot_time, spawn};
+    pub use crate::os::sys::{boot_time, spawn, wrap_threads};
     #[doc(inline)]
     pub use raft_proto::codec::{CodecError, decode_own as decode, encode, encode_into};
     pub use raft_proto::types::truncated;

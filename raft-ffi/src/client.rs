@@ -8,13 +8,14 @@ use raft_engine::{Client, ClientConfig, Completion, DispatchError};
 
 use crate::config::{change_settings, raft_setting};
 use crate::edge::call::{
-    accessor, argument, array, entry, refuse_in_callback, silence_panics, store_optional, store_required, store_result,
-    text, timeout,
+    accessor, argument, array, entry, infallible_entry, refuse_in_callback, silence_panics, store_optional,
+    store_required, store_result, text, timeout,
 };
 use crate::edge::completion::translate;
 use crate::edge::live::{self, raft_client};
 use crate::edge::request::request_entry;
 use crate::edge::stride::{Stride, elements};
+use crate::edge::tsan::Scope;
 use crate::error::{Failure, RAFT_ERR_END, raft_error};
 use crate::propose::{borrow, raft_proposal, raft_result};
 use crate::read::{queries, query_request, raft_read};
@@ -176,7 +177,7 @@ pub unsafe extern "C" fn raft_client_query_submit(
 /// been sent completes with an unknown outcome. Does nothing if the requests have completed or the handle is invalid.
 #[unsafe(no_mangle)]
 pub extern "C" fn raft_client_cancel(client: *mut raft_client, tag: u64) {
-    accessor((), || _ = live::client(client).map(|client| client.cancel(tag)));
+    infallible_entry((), || _ = live::client(client).map(|client| client.cancel(tag)));
 }
 
 /// Delivers the completions of submitted requests to `completed` on the calling thread. If no completion arrives within
@@ -203,8 +204,10 @@ pub unsafe extern "C" fn raft_client_dispatch(
         let (completions, (mut messages, mut translated, mut spare)) = (poll(client, timeout_ms)?, Default::default());
         translate(&completions, &mut messages, &mut translated);
         if !completions.is_empty() {
+            let first = stride.lay_out(&translated, &mut spare);
+            let _scope = Scope::callback();
             // SAFETY: the application supplied the callback; completions, results and messages outlive the call.
-            unsafe { completed(user, stride.lay_out(&translated, &mut spare), translated.len()) };
+            unsafe { completed(user, first, translated.len()) };
         }
         Ok(())
     };
@@ -266,7 +269,7 @@ pub extern "C" fn raft_client_credentials_expiry(client: *mut raft_client) -> u6
 /// Blocks until the client's thread exits.
 #[unsafe(no_mangle)]
 pub extern "C" fn raft_client_close(client: *mut raft_client) {
-    accessor((), || _ = live::client(client).map(|client| client.close()));
+    infallible_entry((), || _ = live::client(client).map(|client| client.close()));
 }
 
 /// Closes and releases a client, discarding any undelivered completions. Does nothing for NULL.
@@ -274,5 +277,5 @@ pub extern "C" fn raft_client_close(client: *mut raft_client) {
 /// Blocks until the client's thread exits.
 #[unsafe(no_mangle)]
 pub extern "C" fn raft_client_free(client: *mut raft_client) {
-    accessor((), || _ = live::remove_client(client).inspect(Client::close));
+    infallible_entry((), || _ = live::remove_client(client).inspect(Client::close));
 }

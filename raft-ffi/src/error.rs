@@ -2,6 +2,7 @@
 
 use std::ffi::{CString, c_char};
 
+use crate::edge::call::accessor;
 use crate::edge::handle::{self, Boxed, Kind};
 
 /// The call succeeded.
@@ -215,7 +216,7 @@ pub unsafe extern "C" fn raft_error_rejection_code(error: *const raft_error) -> 
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_error_free(error: *mut raft_error) {
     // SAFETY: as above; the caller gives up ownership.
-    drop(unsafe { handle::release(error) });
+    accessor((), || drop(unsafe { handle::release(error) }));
 }
 
 /// The internal error type, which becomes a status code and optionally a `raft_error`. It is boxed to keep `Result`

@@ -10,6 +10,7 @@ use crate::edge::call::{Growing, argument, entry, fill, store_required, struct_s
 use crate::edge::handle;
 use crate::edge::host::c_text;
 use crate::edge::live::{self, raft_group, raft_server};
+use crate::edge::tsan::Scope;
 use crate::error::raft_error;
 use crate::group::milliseconds;
 use crate::propose::raft_result;
@@ -44,6 +45,7 @@ impl Writer {
         };
         let message = c_text(record.message);
         let group = record.group.map_or(0, |group| group.0);
+        let _scope = Scope::callback();
         // SAFETY: the application supplied the callback; the message outlives the call.
         unsafe { (self.write)(self.user, level, group, message.as_ptr()) };
     }
@@ -102,6 +104,7 @@ pub unsafe extern "C" fn raft_group_events(
             let message = c_text(&past.event.to_string());
             let event = raft_event::new(&past.event, &message);
             let since = past.at.duration_since(UNIX_EPOCH).unwrap_or_default();
+            let _scope = Scope::callback();
             // SAFETY: the application supplied the callback; the event and its message outlive the call.
             unsafe { each(user, milliseconds(since), &raw const event) };
         }

@@ -215,9 +215,10 @@ fn generated_by(
     random: u64,
 ) -> Vec<u8> {
     let mut bytes = Lent::new(raft_reply::default());
-    let _callback = InCallback::enter();
+    let callback = InCallback::enter();
     // SAFETY: the application supplied the callback; the object outlives the call.
     unsafe { generate(user, random, bytes.pointer()) };
+    drop(callback);
     std::mem::take(&mut bytes.value().bytes)
 }
 

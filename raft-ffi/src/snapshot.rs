@@ -7,7 +7,7 @@ use std::ptr;
 use raft_engine::backup::BackupError;
 use raft_engine::{Group, SnapshotFile};
 
-use crate::edge::call::{argument, entry, raw_text, store_result, text, timeout};
+use crate::edge::call::{argument, callback_helper, raw_text, store_result, text, timeout};
 use crate::edge::handle;
 use crate::edge::live::raft_group;
 use crate::edge::request::{submit, wait_for_number};
@@ -87,8 +87,7 @@ pub unsafe extern "C" fn raft_snapshot_files_add(
         Ok(())
     };
 
-    // SAFETY: there is no error object to write.
-    unsafe { entry(ptr::null_mut(), body) }
+    callback_helper(body)
 }
 
 /// Extracts a snapshot's files into a new subdirectory of the data directory. The files are verified and synced copies
@@ -130,7 +129,7 @@ pub unsafe extern "C" fn raft_snapshot_reader_directory(
     };
 
     // SAFETY: the caller guarantees that `path` is valid, and there is no error object to write.
-    unsafe { entry(ptr::null_mut(), || store_result(path, ptr::null(), body)) }
+    callback_helper(|| unsafe { store_result(path, ptr::null(), body) })
 }
 
 /// Blocking. Writes a backup of the group to a new file, like `raftctl backup`. The backup includes every command

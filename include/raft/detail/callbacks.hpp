@@ -33,6 +33,7 @@ struct callbacks {
         table.snapshot_files = snapshot_files;
         table.snapshot_release = snapshot_release;
         table.restore = restore;
+        table.digest = digest;
         table.validate = validate;
         table.completed = complete;
         table.event = event;
@@ -42,8 +43,6 @@ struct callbacks {
 
         table.version = machine->version();
         table.oldest_version = machine->oldest_version();
-        const auto digested = attempt<std::optional<raft::digest>>([&] { return machine->digest(); });
-        if (!digested || digested->has_value()) table.digest = digest;
 
         table.user = machine.release();
         return table;
@@ -154,7 +153,7 @@ struct callbacks {
     static std::int32_t digest(void *user, std::uint8_t *out) noexcept {
         const auto digest = attempt<std::optional<raft::digest>>([&] { return machine(user).digest(); });
         if (!digest) return raft_fail(digest.error().what());
-        if (!digest->has_value()) return raft_fail("the state machine did not return a digest");
+        if (!digest->has_value()) return RAFT_ERR_UNAVAILABLE;
         std::memcpy(out, (*digest)->bytes.data(), RAFT_DIGEST_BYTES);
         return 0;
     }

@@ -7,6 +7,7 @@
 use std::io;
 use std::marker::PhantomData;
 use std::os::fd::BorrowedFd;
+use std::sync::OnceLock;
 use std::thread::{Builder, JoinHandle};
 
 use bytes::BytesMut;
@@ -18,6 +19,17 @@ use super::system;
 /// quarter of that. Only the pages that are used occupy memory.
 const STACK_BYTES: usize = 8 << 20;
 
+/// A function that runs the body of a thread.
+type ThreadWrapper = fn(Box<dyn FnOnce()>);
+
+static THREAD_WRAPPER: OnceLock<ThreadWrapper> = OnceLock::new();
+
+/// Runs every library thread that is spawned from now on inside `wrapper`. Only the first call has an effect. The C ABI
+/// uses this to announce the threads to ThreadSanitizer.
+pub fn wrap_threads(wrapper: ThreadWrapper) {
+    THREAD_WRAPPER.get_or_init(|| wrapper);
+}
+
 /// Spawns a named library thread with all signals blocked, so that the application's signal handlers run only on its
 /// own threads. `name` must not exceed 15 bytes.
 ///
@@ -25,6 +37,11 @@ const STACK_BYTES: usize = 8 << 20;
 /// Fails if the operating system cannot create the thread.
 pub fn spawn(name: &'static str, body: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
     debug_assert!(name.len() <= 15, "the kernel truncates longer names");
+    let body = move || match THREAD_WRAPPER.get() {
+        Some(wrapper) => wrapper(Box::new(body)),
+        None => body(),
+    };
+
     // SAFETY: both sets are local, and sigfillset and pthread_sigmask initialize them before they are read. This
     // thread's mask is restored below, even if the spawn fails.
     unsafe {

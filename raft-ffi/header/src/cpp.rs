@@ -16,6 +16,12 @@ const OPENING: &str = "\
 #ifndef RAFT_TYPES_HPP
 #define RAFT_TYPES_HPP
 
+// Every C++ header includes this one first. The missing file stops the compiler before it reports hundreds of errors.
+#if __cplusplus < 201703L
+#error \"libraft's C++ API requires C++17: compile with -std=c++17 or later, or use the C API in <raft/raft.h>\"
+#include <raft/stopping-because-of-the-error-above>
+#endif
+
 #include <raft/admin.h>
 #include <raft/snapshot.h>
 

@@ -9,7 +9,8 @@ use raft_engine::GroupId;
 
 use crate::config::{raft_setting, read_settings};
 use crate::edge::call::{
-    accessor, argument, entry, refuse_in_callback, sized, store_optional, store_required, store_result, timeout,
+    accessor, argument, entry, infallible_entry, refuse_in_callback, sized, store_optional, store_required,
+    store_result, timeout,
 };
 use crate::edge::handle::{self, Boxed, Kind};
 use crate::edge::live::{self, LiveGroup, LiveKv, raft_group, raft_kv, raft_server};
@@ -225,7 +226,7 @@ pub unsafe extern "C" fn raft_kv_metrics(
 /// queues.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_kv_free(client: *mut raft_kv) {
-    accessor((), || _ = live::remove_kv(client).inspect(|live| live.client.close()));
+    infallible_entry((), || _ = live::remove_kv(client).inspect(|live| live.client.close()));
 }
 
 /// Returns the revision of a response. For a write transaction, this is the revision of its changes. For a read-only

@@ -7,7 +7,7 @@ use std::time::Duration;
 use raft_coordination::{Kv, LeaseOptions};
 
 use crate::coordination::client::blocking_call;
-use crate::edge::call::{accessor, argument, array, refuse_in_callback, text, timeout};
+use crate::edge::call::{accessor, argument, array, infallible_entry, refuse_in_callback, text, timeout};
 use crate::edge::live::{self, raft_kv};
 use crate::error::{Failure, raft_error};
 
@@ -120,7 +120,7 @@ pub unsafe extern "C" fn raft_lock_wait(
 /// handle is invalid.
 #[unsafe(no_mangle)]
 pub extern "C" fn raft_lock_withdraw(client: *mut raft_kv, waiter: u64) {
-    accessor((), || _ = live::kv(client).map(|live| live.client.withdraw(waiter)));
+    infallible_entry((), || _ = live::kv(client).map(|live| live.client.withdraw(waiter)));
 }
 
 /// Blocking. Renews one of this client's leases.
@@ -170,7 +170,7 @@ pub extern "C" fn raft_lease_remaining_ms(client: *mut raft_kv, lease: u64) -> i
 #[unsafe(no_mangle)]
 pub extern "C" fn raft_lease_wait_lost(client: *mut raft_kv, lease: u64, timeout_ms: i64) -> bool {
     let timeout = refuse_in_callback("").and_then(|()| timeout(timeout_ms)).unwrap_or_default();
-    accessor(true, || live::kv(client).map_or(true, |live| live.client.wait_lost(lease, timeout)))
+    infallible_entry(true, || live::kv(client).map_or(true, |live| live.client.wait_lost(lease, timeout)))
 }
 
 fn options(ttl_ms: i64, flags: u32, out: *mut u64) -> Result<LeaseOptions, Failure> {

@@ -13,6 +13,7 @@ use std::{env, ptr, slice};
 use raft_engine::ApplyBatch;
 
 use crate::edge::handle::{self, Boxed};
+use crate::edge::tsan::Scope;
 use crate::error::{
     Failure, RAFT_ERR_ARGUMENT, RAFT_ERR_IN_CALLBACK, RAFT_ERR_INTERNAL, RAFT_ERR_STRUCT_SIZE, RAFT_OK,
     RAFT_OUTCOME_UNKNOWN, raft_error,
@@ -43,6 +44,19 @@ thread_local! {
 /// # Safety
 /// `error` must be NULL or writable.
 pub(crate) unsafe fn entry(error: *mut *mut raft_error, body: impl FnOnce() -> Result<(), Failure>) -> i32 {
+    // SAFETY: guaranteed by the caller.
+    unsafe { entry_in(Scope::call(), error, body) }
+}
+
+/// Like [`entry`], for a function that a callback uses to read its input or store its output.
+pub(crate) fn callback_helper(body: impl FnOnce() -> Result<(), Failure>) -> i32 {
+    // SAFETY: there is no error object to write.
+    unsafe { entry_in(Scope::unsynchronized(), ptr::null_mut(), body) }
+}
+
+/// # Safety
+/// Same as for [`entry`].
+unsafe fn entry_in(_scope: Scope, error: *mut *mut raft_error, body: impl FnOnce() -> Result<(), Failure>) -> i32 {
     // SAFETY: the caller guarantees that `error` is NULL or writable.
     unsafe { store(error, ptr::null_mut()) };
     let ended = panic::catch_unwind(AssertUnwindSafe(body)).unwrap_or_else(|payload| Err(caught(payload)));
@@ -55,7 +69,14 @@ pub(crate) unsafe fn entry(error: *mut *mut raft_error, body: impl FnOnce() -> R
 }
 
 /// Runs the body of an exported function that cannot fail. After a panic it returns `neutral`.
+pub(crate) fn infallible_entry<T>(neutral: T, body: impl FnOnce() -> T) -> T {
+    let _scope = Scope::call();
+    accessor(neutral, body)
+}
+
+/// Like [`infallible_entry`], for a function that neither wakes another thread nor waits for one.
 pub(crate) fn accessor<T>(neutral: T, body: impl FnOnce() -> T) -> T {
+    let _scope = Scope::unsynchronized();
     panic::catch_unwind(AssertUnwindSafe(body)).unwrap_or(neutral)
 }
 
@@ -80,6 +101,7 @@ fn caught(payload: Box<dyn Any + Send>) -> Failure {
 pub(crate) fn silence_panics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
+        let _scope = Scope::unsynchronized();
         let wants_backtrace = env::var_os("RUST_BACKTRACE").is_some_and(|value| value != "0");
         let default = panic::take_hook();
         panic::set_hook(Box::new(move |panic| {
@@ -94,13 +116,20 @@ pub(crate) fn silence_panics() {
 }
 
 /// Guard that marks the current thread as running an application callback.
-pub(crate) struct InCallback(());
+pub(crate) struct InCallback {
+    _scope: Scope,
+}
 
 impl InCallback {
     /// Enters a callback.
     pub(crate) fn enter() -> Self {
+        Self::enter_in(Scope::callback())
+    }
+
+    /// Enters a callback that has other ordering guarantees than most.
+    pub(crate) fn enter_in(scope: Scope) -> Self {
         CALLBACKS.set(CALLBACKS.get() + 1);
-        Self(())
+        Self { _scope: scope }
     }
 }
 

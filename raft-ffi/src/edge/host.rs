@@ -15,9 +15,12 @@ use crate::edge::call::InCallback;
 use crate::edge::completion;
 use crate::edge::handle::Lent;
 use crate::edge::stride::Stride;
-use crate::error::Failure;
+use crate::edge::tsan::Scope;
+use crate::error::{Failure, RAFT_ERR_UNAVAILABLE};
 use crate::state_machine::*;
 use crate::status::role_number;
+
+const DESTROYED: &str = "the state machine was destroyed";
 
 /// The application's callback table. The state machine and its snapshots share ownership, because `destroy` must run
 /// after all of them are dropped.
@@ -41,23 +44,36 @@ struct Call<'a> {
 impl Table {
     /// Enters a callback; `None` if `destroy` was called.
     fn enter(&self) -> Option<Call<'_>> {
+        self.enter_in(Scope::callback)
+    }
+
+    fn enter_in(&self, scope: fn() -> Scope) -> Option<Call<'_>> {
         let shared = self.is_destroyed.read().unwrap_or_else(PoisonError::into_inner);
         if *shared {
             return None;
         }
         swap_failure(None);
-        Some(Call { _callback: InCallback::enter(), _shared: shared })
+        Some(Call { _callback: InCallback::enter_in(scope()), _shared: shared })
     }
 
     /// Like [`Table::enter`], but returns an error message for the engine.
     fn enter_or_fail(&self) -> Result<Call<'_>, String> {
-        self.enter().ok_or_else(|| "the state machine was destroyed".into())
+        self.enter().ok_or_else(|| DESTROYED.into())
     }
 
     /// Calls the callback `name` with the `user` pointer. A nonzero status is a failure.
     fn call(&self, name: &str, callback: impl FnOnce(*mut c_void) -> i32) -> Result<(), String> {
-        let _call = self.enter_or_fail()?;
-        match callback(self.functions.user) {
+        self.call_in(Scope::callback, name, callback)
+    }
+
+    fn call_in(
+        &self,
+        scope: fn() -> Scope,
+        name: &str,
+        callback: impl FnOnce(*mut c_void) -> i32,
+    ) -> Result<(), String> {
+        let status = self.enter_in(scope).map(|_call| callback(self.functions.user));
+        match status.ok_or(DESTROYED)? {
             0 => Ok(()),
             status => Err(swap_failure(None).unwrap_or_else(|| format!("`{name}` returned {status}"))),
         }
@@ -279,16 +295,10 @@ impl StateMachine for HostMachine {
 
         let mut results =
             Lent::new(raft_apply_results { batch: ptr::null_mut(), checks: ptr::from_mut(batch).cast(), unneeded: 0 });
+        let first = stride.lay_out(&commands, &mut self.spare);
         let _call = self.table.enter_or_fail()?;
         // SAFETY: the application supplied the callback; commands and results outlive the call.
-        unsafe {
-            validate(
-                self.table.functions.user,
-                stride.lay_out(&commands, &mut self.spare),
-                commands.len(),
-                results.pointer(),
-            )
-        };
+        unsafe { validate(self.table.functions.user, first, commands.len(), results.pointer()) };
         swap_failure(None).map_or(Ok(()), Err)
     }
 
@@ -304,7 +314,8 @@ impl StateMachine for HostMachine {
         };
         let mut snapshot = ptr::null_mut();
         // SAFETY: the application supplied the callback; `snapshot` is writable.
-        self.table.call("snapshot_begin", |user| unsafe { begin(user, &raw mut snapshot) })?;
+        self.table
+            .call_in(Scope::snapshot_begin, "snapshot_begin", |user| unsafe { begin(user, &raw mut snapshot) })?;
         Ok(Box::new(HostSnapshot { table: self.table.clone(), snapshot }))
     }
 
@@ -320,10 +331,16 @@ impl StateMachine for HostMachine {
 
     fn digest(&mut self) -> Result<Option<HostDigest>, String> {
         let Some(digest) = self.table.functions.digest else { return Ok(None) };
-        let mut bytes = [0; HostDigest::BYTES];
-        // SAFETY: the application supplied the callback; `bytes` is writable.
-        self.table.call("digest", |user| unsafe { digest(user, bytes.as_mut_ptr()) })?;
-        Ok(Some(HostDigest(bytes)))
+        let (mut bytes, mut status) = ([0; HostDigest::BYTES], 0);
+        let called = self.table.call("digest", |user| {
+            // SAFETY: the application supplied the callback; `bytes` is writable.
+            status = unsafe { digest(user, bytes.as_mut_ptr()) };
+            status
+        });
+        if status == RAFT_ERR_UNAVAILABLE {
+            return Ok(None);
+        }
+        called.map(|()| Some(HostDigest(bytes)))
     }
 
     fn completed(&mut self, completions: &[Completion]) {
@@ -371,7 +388,7 @@ impl SnapshotSource for HostSnapshot {
         let mut done = 0_u8;
 
         // SAFETY: the application supplied the callback; buffer, `written` and `done` are writable.
-        self.table.call("snapshot_write", |user| unsafe {
+        self.table.call_in(Scope::snapshot_step, "snapshot_write", |user| unsafe {
             write(user, self.snapshot, buffer.as_mut_ptr(), buffer.len(), &raw mut written, (&raw mut done).cast())
         })?;
 
@@ -385,8 +402,8 @@ impl SnapshotSource for HostSnapshot {
         let Some(name_files) = self.table.functions.snapshot_files else { return Ok(Vec::new()) };
         let mut files = Lent::new(raft_snapshot_files { files: Ok(Vec::new()) });
         // SAFETY: the application supplied the callback; the list outlives the call.
-        let ended =
-            self.table.call("snapshot_files", |user| unsafe { name_files(user, self.snapshot, files.pointer()) });
+        let callback = |user| unsafe { name_files(user, self.snapshot, files.pointer()) };
+        let ended = self.table.call_in(Scope::snapshot_step, "snapshot_files", callback);
         let named = std::mem::replace(&mut files.value().files, Ok(Vec::new()))?;
         ended.map(|()| named)
     }
@@ -395,7 +412,7 @@ impl SnapshotSource for HostSnapshot {
 impl Drop for HostSnapshot {
     fn drop(&mut self) {
         let Some(release) = self.table.functions.snapshot_release else { return };
-        if let Some(_call) = self.table.enter() {
+        if let Some(_call) = self.table.enter_in(Scope::snapshot_step) {
             // SAFETY: the application supplied the callback, and the snapshot is not used again.
             unsafe { release(self.table.functions.user, self.snapshot) };
         }

@@ -8,3 +8,4 @@ pub(crate) mod live;
 pub(crate) mod name_table;
 pub(crate) mod request;
 pub(crate) mod stride;
+pub(crate) mod tsan;

@@ -18,6 +18,12 @@ static raft_consistency_check *check_consistency(int64_t timeout_ms) {
     }
 }
 
+static void set_skew(uint64_t id, uint64_t skew) {
+    CHECK(pthread_mutex_lock(&journals[id].lock) == 0);
+    journals[id].skew = skew;
+    CHECK(pthread_mutex_unlock(&journals[id].lock) == 0);
+}
+
 int main(void) {
     for (uint64_t id = 1; id <= 3; id++) start_server(id);
     uint64_t leader = find_leader();
@@ -62,16 +68,16 @@ int main(void) {
 
     /* A replica whose callback fails has no digest. */
     uint64_t unable = find_leader() % 3 + 1;
-    journals[unable].skew = 1;
+    set_skew(unable, 1);
     check = check_consistency(-1);
     CHECK(raft_consistency_check_result(check) == RAFT_CHECK_AGREED);
     CHECK(raft_consistency_check_at(check, unable - 1)->answer == RAFT_DIGEST_UNABLE);
     raft_consistency_check_free(check);
-    journals[unable].skew = 0;
+    set_skew(unable, 0);
 
     /* The leader's own state differs: its group stops, and all servers are notified. */
     uint64_t odd = find_leader();
-    journals[odd].skew = 1000;
+    set_skew(odd, 1000);
     check = check_consistency(-1);
     index = raft_consistency_check_index(check);
     CHECK(raft_consistency_check_result(check) == RAFT_CHECK_DIVERGED);

@@ -158,6 +158,17 @@ fn cpp_has_keys_and_locks() {
     support::run_cpp("raft-ffi/tests/cpp/coordination.cpp", &[], &[]);
 }
 
+/// `make campaign-sanitizers` runs this program for longer, with an instrumented library.
+#[test]
+fn random_calls_from_many_threads_complete_while_everything_closes() {
+    support::run_cpp("raft-ffi/tests/cpp/stress.cpp", &[], &[]);
+}
+
+#[test]
+fn cpp_has_file_snapshots_and_computes_digests_only_for_checks() {
+    support::run_cpp("raft-ffi/tests/cpp/database.cpp", &[], &[]);
+}
+
 #[test]
 fn cpp_without_exceptions_returns_results() {
     support::run_cpp("raft-ffi/tests/cpp/results.cpp", &["-fno-exceptions", "-fno-rtti"], &[]);
