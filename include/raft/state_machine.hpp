@@ -246,8 +246,8 @@ public:
     virtual returned<void> validate(const command &) const { return returned<void>(); }
 
     /// Returns a digest of the state for group::check_consistency. Equal states must have equal digests. By default
-    /// there is no digest, which excludes this replica from the comparison. It is called only for a consistency check, so
-    /// it may read the whole state.
+    /// there is no digest, which excludes this replica from the comparison. It is called only for a consistency check,
+    /// so it may read the whole state.
     ///
     /// Digests are recorded in the log, so change how they are computed only together with the version.
     virtual returned<std::optional<raft::digest>> digest() const { return std::optional<raft::digest>(); }
