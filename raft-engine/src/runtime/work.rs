@@ -100,7 +100,9 @@ mod tests {
     const GROUP: GroupId = GroupId(1);
 
     fn failure(tag: u64, reason: NotApplied) -> Work {
-        Work::Complete { group: GROUP, completions: vec![Completion { tag, ..Completion::not_applied(reason) }] }
+        let mut completion = Completion::not_applied(reason);
+        completion.tag = tag;
+        Work::Complete { group: GROUP, completions: vec![completion] }
     }
 
     #[test]
