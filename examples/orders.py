@@ -2,7 +2,7 @@
 
 Create a secret, and start three servers named a, b and c, each with its own peer and client addresses:
 
-    raftctl secret >secret
+    raftctl secret secret
     python orders.py serve shop-a 127.0.0.1:7601 name=a client_listen=127.0.0.1:7701 secret_file=secret \\
         initial_members=a=127.0.0.1:7601,b=127.0.0.1:7602,c=127.0.0.1:7603
 
@@ -43,12 +43,12 @@ Text = Annotated[str, msgspec.Meta(min_length=1, max_length=100)]
 Revision = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
 
 
-class Place(msgspec.Struct, tag=True):
+class Place(msgspec.Struct, tag=True, forbid_unknown_fields=True):
     id: Text
     item: Text
 
 
-class Cancel(msgspec.Struct, tag=True):
+class Cancel(msgspec.Struct, tag=True, forbid_unknown_fields=True):
     id: Text
 
 
@@ -132,8 +132,10 @@ class Shop(raft_engine.StateMachine):
     def change_order(self, command: raft_engine.Command) -> Optional[raft_engine.Rejected]:
         try:
             change = json.decode(command.data, type=Union[Place, Cancel])
-        except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
-            return raft_engine.Rejected(f"malformed command: {error}")
+        except (msgspec.DecodeError, UnicodeError, RecursionError):
+            # Which error occurs depends on the Python version, so it must not affect the result. For the same reason,
+            # commands forbid unknown fields, which only some versions could skip if they are deeply nested.
+            return raft_engine.Rejected("malformed command")
 
         if isinstance(change, Place):
             item = change.item
@@ -283,9 +285,13 @@ def run_client(action: str, addresses: str, *arguments: str) -> None:
 
 if __name__ == "__main__":
     logging.basicConfig()
-    if len(sys.argv) < 4 or sys.argv[1] not in ("serve", "follow", "place", "cancel"):
-        sys.exit(__doc__)
+    action, *arguments = sys.argv[1:] or [""]
     try:
-        serve(*sys.argv[2:]) if sys.argv[1] == "serve" else run_client(*sys.argv[1:])
+        if action == "serve" and len(arguments) > 2 and all("=" in setting for setting in arguments[2:]):
+            serve(*arguments)
+        elif (action, len(arguments)) in (("follow", 2), ("place", 3), ("cancel", 2)):
+            run_client(action, *arguments)
+        else:
+            sys.exit(__doc__)
     except raft_engine.RaftError as error:
         sys.exit(str(error))

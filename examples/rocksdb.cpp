@@ -2,11 +2,12 @@
 // librocksdb-dev), create a secret, and start three servers named a, b and c, each with its own peer address:
 //
 //   c++ -std=c++17 -pthread -Iinclude examples/rocksdb.cpp target/release/libraft.a -lrocksdb -o rocksdb
-//   raftctl secret >secret
+//   raftctl secret secret
 //   ./rocksdb store-a 127.0.0.1:7501 name=a secret_file=secret initial_members=a=127.0.0.1:7501,b=...,c=...
 //
 // The database is in store-a/db, and the log is in store-a/raft. To replicate a database that already exists, move it
-// to store-a/db and add --adopt to that server's arguments. The other servers start empty and receive a copy.
+// to store-a/db and add --adopt to that server's arguments. The other servers start empty and receive a copy. This
+// example uses only the default column family, so it cannot open a database that has others.
 //
 // Each line that you type is a request: `put KEY VALUE`, `append KEY VALUE`, `delete KEY`, `get KEY` or `list PREFIX`.
 // With the `client_listen` setting, clients can send the first three as commands and the last two as queries.

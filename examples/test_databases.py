@@ -10,6 +10,7 @@ import sys
 from pathlib import Path
 
 import orders
+import pytest
 import raft_engine
 from cluster import SECONDS, Process, until
 from msgspec import json
@@ -199,6 +200,8 @@ def test_sqlite_replicas_and_the_consumer_stay_equal(cluster):
     consumer = follow()
     assert Process(cluster, "place", *program, "place", addresses, "first", "table").end() == 0
     expected["first"] = "table"
+    with pytest.raises(raft_engine.Rejected, match="malformed"):
+        service.client.propose(b'{"type": "Place", "id": "other", "item": "table", "unknown": []}', SECONDS)
     check_copies()
 
     for prefix in "klm":

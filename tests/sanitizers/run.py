@@ -143,7 +143,9 @@ class Build:
 
 
 def run_servers(build):
-    yield "tests/servers", build.cargo("test", "--test", "servers"), ""
+    # This test requires a 64 MiB entry to be handled within an election timeout, which instrumented code cannot do.
+    too_slow = "an_entry_of_64_mib_commits_without_an_election"
+    yield "tests/servers", build.cargo("test", "--test", "servers", "--", "--skip", too_slow), ""
 
 
 def run_programs(build):

@@ -134,7 +134,11 @@ impl Endpoint {
                     .bootstraps_no_group
                     .as_ref()
                     .map(|why| format!(". Also remove the application-managed state: {why}"));
-                let why = why.unwrap_or_default();
+                let why = why.unwrap_or_else(|| {
+                    ". Put the original data directory back. If it is lost, or the group was restored from a backup, \
+                     move the application-managed state elsewhere too, and rejoin the group as an empty server"
+                        .into()
+                });
                 Err(format!(
                     "the application has applied command {applied} of group {id}, but that group is not in the data \
                      directory{why}"
