@@ -140,3 +140,25 @@ fn the_log_level_can_change_at_run_time() {
     until("the snapshot in the log", || lines.lock().unwrap().iter().any(|line| line.contains("snapshot")));
     assert!(!lines.lock().unwrap().iter().any(|line| line.contains("bootstrapped")), "{lines:?}");
 }
+
+#[test]
+fn the_log_can_be_read_while_the_server_replaces_its_snapshots() {
+    let cluster = Cluster::serving(1, &[]);
+    let node = cluster.leader();
+    let first = node.group().propose(b"first", BOUND).unwrap().revision;
+
+    std::thread::scope(|scope| {
+        let snapshots = scope.spawn(|| {
+            for _ in 0..50 {
+                node.group().propose(b"more", BOUND).unwrap();
+                retry(|| node.group().snapshot(BOUND));
+            }
+        });
+
+        while !snapshots.is_finished() {
+            let log = raft_engine::offline::read_log(&node.directory, GROUP, first).unwrap();
+            let revisions = Vec::from_iter(log.map(|record| record.unwrap().revision));
+            assert!(revisions.contains(&first) && revisions.is_sorted_by(|earlier, later| earlier < later));
+        }
+    });
+}

@@ -9,7 +9,7 @@ use raft_proto::endpoint::{
     BlockingDisk, LogReader, LogRecord, Recovered, Rewind, RewindRequest, admit_group, manifest_of_copy,
 };
 use raft_proto::types::{
-    DiskDone, DiskError, DiskWork, DiskWorkId, FileName, GroupId, ReadFiles, RecoveryOptions, Revision,
+    DiskDone, DiskError, DiskWork, DiskWorkId, FileName, GroupId, Index, ReadFiles, RecoveryOptions, Revision,
 };
 
 use super::offline::{
@@ -24,8 +24,40 @@ use crate::os::sys::SurvivesFileLimit;
 pub struct Log {
     path: PathBuf,
     files: DirectoryFiles,
+    group: GroupId,
+    from: Revision,
     reader: LogReader,
+    /// The directory's files before `reader` was opened.
+    file_names: Vec<FileName>,
+    /// The revision and index of the last record that was returned.
+    last: Option<(Revision, Index)>,
     has_failed: bool,
+}
+
+/// How often a step is attempted while a running server keeps replacing the files that it needs.
+const MAX_ATTEMPTS: usize = 20;
+
+fn file_names(files: &mut DirectoryFiles) -> Vec<FileName> {
+    let mut names = Vec::from_iter(files.list().into_iter().flatten().map(|(name, _)| name));
+    names.sort_unstable();
+    names
+}
+
+/// Opens a reader, and returns it with the names of the files that it may use.
+fn open_reader(
+    path: &Path,
+    files: &mut DirectoryFiles,
+    group: GroupId,
+    from: Revision,
+) -> Result<(LogReader, Vec<FileName>), OfflineError> {
+    let mut attempts = 1;
+    loop {
+        let names = file_names(files);
+        match guarded(path, || LogReader::open(files, group, from)) {
+            Err(_) if attempts < MAX_ATTEMPTS && file_names(files) != names => attempts += 1,
+            opened => return opened.map(|reader| (reader, names)),
+        }
+    }
 }
 
 impl Log {
@@ -39,6 +71,26 @@ impl Log {
     pub fn gap(&self) -> Option<&str> {
         self.reader.gap()
     }
+
+    /// Reads the next record. If the server has renamed or removed a file, continues with a new reader.
+    fn next_record(&mut self) -> Result<Option<LogRecord>, OfflineError> {
+        let mut attempts = 1;
+        loop {
+            match guarded(&self.path, || self.reader.next_record(&mut self.files)) {
+                Ok(Some(record)) if attempts > 1 && Some((record.revision, record.position.index)) <= self.last => {}
+                Err(error) if attempts < MAX_ATTEMPTS && file_names(&mut self.files) != self.file_names => {
+                    let next = self.last.map_or(self.from.max(self.earliest_revision()), |(revision, _)| revision);
+                    (self.reader, self.file_names) = open_reader(&self.path, &mut self.files, self.group, next)?;
+                    if self.earliest_revision() > next + 1 {
+                        // The records that come next have expired in the meantime.
+                        return Err(error);
+                    }
+                    attempts += 1;
+                }
+                record => return record,
+            }
+        }
+    }
 }
 
 impl Iterator for Log {
@@ -48,23 +100,23 @@ impl Iterator for Log {
         if self.has_failed {
             return None;
         }
-        let record = guarded(&self.path, || self.reader.next_record(&mut self.files));
+        let record = self.next_record().transpose()?;
         self.has_failed = record.is_err();
-        record.transpose()
+        Some(record.inspect(|record| self.last = Some((record.revision, record.position.index))))
     }
 }
 
 /// Reads a group's log from a data directory, starting at or before revision `from` if the history reaches that far.
 ///
 /// This call and the iterator block while reading. They neither modify nor lock the directory, so the server may be
-/// running. In that case, reading fails if the server renames a file in the meantime, and can be retried.
+/// running. Reading continues if the server replaces a file in the meantime, unless the next records have expired.
 ///
 /// # Errors
 /// Fails if the directory cannot be read, belongs to a witness, or does not contain the group.
 pub fn read_log(directory: &Path, group: GroupId, from: Revision) -> Result<Log, OfflineError> {
     let mut files = DirectoryFiles::new(Directory::open(directory)?);
-    let reader = guarded(directory, || LogReader::open(&mut files, group, from))?;
-    Ok(Log { path: directory.into(), files, reader, has_failed: false })
+    let (reader, file_names) = open_reader(directory, &mut files, group, from)?;
+    Ok(Log { path: directory.into(), files, group, from, reader, file_names, last: None, has_failed: false })
 }
 
 /// Recovers a group to the point just before a command, and **discards that command and everything after it**. Blocks
