@@ -7,18 +7,20 @@
 //!   are therefore encoded relative to the server's clock, and all past times are equal. Random delays are irrelevant
 //!   because the search decides when an election timer expires.
 //! - *Log times, payloads and entry kinds.* Index and term identify an entry, because only one leader can create it.
+//!   Configurations are the exception: in another state, the same leader may have appended a command there.
 //! - *Counter values.* Write IDs are relative to the last durable one. Request numbers always increase and are compared
 //!   only between the same two servers in the same term, so only their order is kept. A heartbeat round is compared
 //!   only with the rounds that reads are waiting for, so it is encoded as the number of those rounds that it confirms.
 //! - *Server IDs.* States that differ by a permutation of the servers are merged. A witness remains a witness under its
 //!   new ID. This is an approximation, because IDs break ties between pre-candidates and between successors, so the
-//!   search may miss states (see docs/internals/model-checking.md).
+//!   search may miss states (see docs/internals/model-checking.md). Worlds with a membership change do not use it.
 //!
 //! The structs of a Raft instance are destructured exhaustively here, so a new field does not compile until its author
 //! has decided whether it is part of the state.
 
 use super::super::*;
 use super::server::{Disk, Server};
+use super::state::MAX_SERVERS;
 use crate::raft::durability::Durability;
 use crate::raft::progress::{InFlight, Progress, ProgressState};
 use crate::raft::replica::Replica;
@@ -27,11 +29,11 @@ use crate::raft::witness::Witnesses;
 use crate::raft::{Leader, RoleState};
 
 /// A permutation of server IDs: `renaming[id]` is the new ID of server `id`.
-pub(super) type Renaming = [u8; 4];
+pub(super) type Renaming = [u8; MAX_SERVERS + 1];
 
-/// All permutations of three servers.
+/// All permutations of the first three servers. The identity comes first.
 pub(super) const RENAMINGS: [Renaming; 6] =
-    [[0, 1, 2, 3], [0, 1, 3, 2], [0, 2, 1, 3], [0, 2, 3, 1], [0, 3, 1, 2], [0, 3, 2, 1]];
+    [[0, 1, 2, 3, 4], [0, 1, 3, 2, 4], [0, 2, 1, 3, 4], [0, 2, 3, 1, 4], [0, 3, 1, 2, 4], [0, 3, 2, 1, 4]];
 
 /// A counter for which only the relative order matters, not the value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -109,6 +111,9 @@ pub(super) fn server_words(server: &Server, renaming: &Renaming) -> (Vec<u64>, V
     let mut words = Words { words: Vec::with_capacity(64), slots: Vec::new(), renaming };
     words.put_raft(server);
     words.put_disk(&server.disk, server.raft.replica.durability.persisted);
+    if server.new_voters.is_some() {
+        words.put_membership(server);
+    }
     (words.words, words.slots)
 }
 
@@ -232,8 +237,8 @@ impl Words<'_> {
             group_time: _,         // Irrelevant, because all entries have the same time.
             is_upgrade_blocked: _, // There are no upgrades.
             clocks: _,             // No server has a wall clock.
-            configurations,
-            pending_restore: _, // Only set on a witness, where nothing waits for it.
+            configurations: _,     // See `put_membership`.
+            pending_restore: _,    // Only set on a witness, where nothing waits for it.
             has_capacity,
             is_disk_stuck,
             damaged: _,      // Disks are never corrupted.
@@ -244,9 +249,8 @@ impl Words<'_> {
         } = replica;
 
         assert!(effects.is_empty() && *has_capacity && !is_disk_stuck);
-        let in_force = replica.configuration();
-        assert!(in_force.change.is_none() && in_force.settings.lease.is_zero(), "not modeled by the checker");
-        assert_eq!((configurations.len(), *compacted), (1, log.base().index), "not modeled by the checker");
+        assert!(replica.configuration().settings.lease.is_zero(), "not modeled by the checker");
+        assert_eq!(*compacted, log.base().index, "not modeled by the checker");
 
         self.put_id(Some(*id));
         self.put_hard_state(*hard_state);
@@ -254,6 +258,23 @@ impl Words<'_> {
         self.put([last, *commit, *delivered, u64::from(refuses_votes), u64::from(options.is_witness), *compacted]);
         self.put((*compacted..=last).map(|index| log.term_at(index).expect("live")));
         self.put_durability(*id, durability);
+    }
+
+    /// Encodes every configuration in memory and on disk, and the leader's progress with a change. IDs are not renamed.
+    fn put_membership(&mut self, server: &Server) {
+        let mut text = format!("{:?} {:?}", server.raft.replica.configurations, server.disk.configuration);
+        let mut entries: Vec<&Entry> = server.disk.log.iter().collect();
+        for (_, record) in &server.disk.waiting {
+            match record {
+                Persist::Entries(waiting) => entries.extend(waiting),
+                Persist::Snapshot(start) => text += &format!("{} {:?}", start.configuration_index, start.configuration),
+                Persist::HardState(_) | Persist::Truncate { .. } => {}
+            }
+        }
+
+        entries.retain(|entry| entry.kind == EntryKind::Configuration);
+        let change = server.raft.leadership().map(|leader| leader.change);
+        self.put([hash_text(&format!("{text} {entries:?} {change:?}"))]);
     }
 
     fn put_hard_state(&mut self, state: HardState) {
@@ -291,7 +312,7 @@ impl Words<'_> {
             heartbeat_at: _,  // Always due.
             sent_rounds: _,   // For leases only.
             is_lease_void: _, // Likewise.
-            change: _,        // For membership changes only.
+            change: _,        // See `put_membership`.
             transfer,
             no_transfer_before: _, // For servers that should not lead.
             failed_transfers: _,   // Likewise.

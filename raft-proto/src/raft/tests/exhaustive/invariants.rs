@@ -39,25 +39,16 @@ pub(super) fn remember(known: &Known, state: &mut State, stepped: usize) -> Resu
 
 /// Checks the invariants after server `stepped` has taken a step. The error describes the violated invariant.
 pub(super) fn check(known: &Known, state: &State, stepped: usize) -> Result<(), String> {
-    let facts = state.servers.map(|server| &known.servers[server as usize].facts);
+    let facts: Vec<&Facts> = state.servers().iter().map(|&server| &known.servers[server as usize].facts).collect();
     for (other, theirs) in facts.iter().enumerate().filter(|&(other, _)| other != stepped) {
         check_log_matching(stepped, facts[stepped], other, theirs)?;
     }
 
     for (index, entry) in state.committed() {
-        // A log start does not count as a copy of the entry.
-        let holds =
-            |it: &&&Facts| (it.disk_start + 1..=it.disk_last).contains(&(index as u8)) && it.disk[index] == entry.term;
-        let holders = facts.iter().filter(holds).count();
-        if holders < 2 {
-            return Err(format!(
-                "durability: entry {index} of term {} is committed, but is on only {holders} of three disks",
-                entry.term
-            ));
-        }
+        check_durability(&facts, state, index, entry)?;
 
         for (at, facts) in facts.iter().enumerate().filter(|(_, facts)| facts.leads && facts.term >= entry.by) {
-            if usize::from(facts.last) < index || usize::from(facts.start) <= index && facts.log[index] != entry.term {
+            if !covers(facts, index, entry) {
                 return Err(format!(
                     "leader completeness: server {} leads term {} without entry {index} of term {}, committed in \
                      term {}",
@@ -70,6 +61,31 @@ pub(super) fn check(known: &Known, state: &State, stepped: usize) -> Result<(), 
         }
     }
     Ok(())
+}
+
+/// Whether a server's log contains a committed entry, or starts after it.
+fn covers(facts: &Facts, index: usize, entry: Committed) -> bool {
+    index <= usize::from(facts.last) && (index < usize::from(facts.start) || facts.log[index] == entry.term)
+}
+
+/// Every quorum includes a disk that holds the committed entry. A log start does not count as a copy.
+///
+/// This must be true in the configuration of each server that has all committed entries, because any of them may become
+/// the leader. Quorums are computed here again, so that a bug in `quorum.rs` cannot hide itself.
+fn check_durability(facts: &[&Facts], state: &State, index: usize, entry: Committed) -> Result<(), String> {
+    let holds =
+        |it: &Facts| (it.disk_start + 1..=it.disk_last).contains(&(index as u8)) && it.disk[index] == entry.term;
+    let lacking: u8 = facts.iter().enumerate().map(|(at, it)| u8::from(!holds(it)) << at).sum();
+    let is_majority = |voters: u8| voters == 0 || 2 * (lacking & voters).count_ones() > voters.count_ones();
+
+    let is_complete = |it: &&&Facts| state.committed().all(|(index, entry)| covers(it, index, entry));
+    let mut candidates = facts.iter().filter(is_complete).peekable();
+    if candidates.peek().is_some() && !candidates.any(|it| it.voters.into_iter().all(is_majority)) {
+        return Ok(());
+    }
+
+    let ids: Vec<_> = (1..=facts.len()).filter(|id| lacking >> (id - 1) & 1 == 1).collect();
+    Err(format!("durability: entry {index} of term {} is committed, but the quorum {ids:?} lacks it", entry.term))
 }
 
 /// If two logs contain the same entry, all of their preceding entries are identical (§5.3).

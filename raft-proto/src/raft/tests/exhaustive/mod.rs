@@ -1,13 +1,14 @@
-//! A bounded model checker that explores the states of three servers running the real Raft implementation. The search
+//! A bounded model checker that explores the states of a few servers running the real Raft implementation. The search
 //! merges similar states and can therefore miss some, so it is not a proof of correctness.
 //!
-//! A *world* consists of three servers, their initial logs, and the bounds. From each state, the search tries every
-//! possible next step:
+//! A *world* consists of three or four servers, their initial logs, and the bounds. From each state, the search tries
+//! every possible next step:
 //!
 //! - A message is delivered, in any order and possibly twice, or a newly sent message is lost.
 //! - A disk completes its next write.
 //! - A timer expires.
 //! - The application proposes or reads.
+//! - The operator requests or cancels a membership change.
 //! - A connection is replaced.
 //! - A process crashes and restarts from its disk.
 //!
@@ -22,9 +23,10 @@ mod search;
 mod server;
 mod state;
 
-use crate::types::Term;
+use super::with_witnesses;
+use crate::types::{MemberRole, Term};
 use search::{Findings, Search};
-use server::Server;
+use server::{Event, Server, settle};
 use state::Bounds;
 
 /// The number of states to visit per world if `RAFT_EXHAUSTIVE` is not set.
@@ -44,6 +46,7 @@ const SMALL: Bounds = Bounds {
     timeouts: 0,
     transfers: 0,
     turns: 0,
+    cancels: false,
     proposes: false,
     heartbeats: false,
 };
@@ -54,7 +57,7 @@ fn servers(term: Term, logs: [&[Term]; 3]) -> [Server; 3] {
 }
 
 /// Searches a world that begins with these servers.
-fn explore(name: &str, bounds: Bounds, begin: [Server; 3]) {
+fn explore(name: &str, bounds: Bounds, begin: impl IntoIterator<Item = Server>) {
     let asked = std::env::var("RAFT_EXHAUSTIVE").ok();
     let max_states = match asked.as_deref() {
         None => DEFAULT_MAX_STATES,
@@ -64,11 +67,16 @@ fn explore(name: &str, bounds: Bounds, begin: [Server; 3]) {
         }
     };
 
-    let Findings { states, depth, is_complete, broken } = Search::new(bounds, begin).run(name, max_states);
+    let begin = Vec::from_iter(begin);
+    let has_change = begin[0].new_voters.is_some();
+    let Findings { states, depth, has_changed, is_complete, broken } = Search::new(bounds, begin).run(name, max_states);
     if let Some(broken) = broken {
         panic!("{name}, after {states} states: {broken}");
     }
-    println!("{name}: {} {states} states, {depth} steps deep", if is_complete { "all" } else { "the first" });
+    let extent = if is_complete { "all" } else { "the first" };
+    let progress = if has_change && !has_changed { ", before the end of the change" } else { "" };
+    println!("{name}: {extent} {states} states, {depth} steps deep{progress}");
+    assert!(!is_complete || has_changed == has_change, "the bounds are too tight for the change to finish");
     assert!(is_complete || states >= max_states, "a search ends when it is complete, or at the given number of states");
 }
 
@@ -170,6 +178,71 @@ fn a_witness_passes_its_entries_on() {
 fn a_witness_with_a_conflicting_tail() {
     let bounds = Bounds { term: 3, index: 4, waiting: 3, turns: 1, crashes: 1, ..SMALL };
     explore("a witness with a conflicting tail", bounds, with_witness(servers(2, [&[1, 1], &[2], &[1, 1]])));
+}
+
+/// A group in which server 1 has been elected, and the operator wants to replace the voters `old` with `new`. The other
+/// servers are learners. Every server has committed entry 2. Each request carries a single entry.
+fn before_a_change(old: &[u64], new: &'static [u64], witnesses: &[u64]) -> Vec<Server> {
+    let count = *old.iter().chain(new).max().expect("there are voters");
+    let mut configuration = with_witnesses(count, witnesses);
+    for learner in configuration.members.iter_mut().filter(|member| !old.contains(&member.id.0)) {
+        learner.role = MemberRole::Learner;
+    }
+
+    let server = |id| Server::new(id, 0, &[], 1).with_configuration(configuration.clone());
+    let mut servers: Vec<_> = (1..=count).map(|id| Server { new_voters: Some(new), ..server(id) }).collect();
+    for event in [Event::ElectionTimer, Event::HeartbeatTimer, Event::HeartbeatTimer, Event::HeartbeatTimer] {
+        settle(&mut servers, event, &[]);
+    }
+    servers
+}
+
+/// The change takes entries 3 to 5. A second leader adds one more.
+const CHANGE: Bounds = Bounds { index: 6, ..SMALL };
+
+/// The old and the new voters have disjoint majorities.
+#[test]
+fn membership_one_voter_becomes_three() {
+    explore("one voter becomes three", CHANGE, before_a_change(&[1], &[1, 2, 3], &[]));
+}
+
+#[test]
+fn membership_the_leader_is_replaced() {
+    explore("the leader is replaced", CHANGE, before_a_change(&[1, 2], &[2, 3], &[]));
+}
+
+#[test]
+fn membership_three_voters_become_one() {
+    let bounds = Bounds { in_flight: 1, crashes: 1, cancels: true, ..CHANGE };
+    explore("three voters become one", bounds, before_a_change(&[1, 2, 3], &[1], &[]));
+}
+
+#[test]
+fn membership_one_of_three_voters_is_replaced() {
+    explore("one of three voters is replaced", CHANGE, before_a_change(&[1, 2, 3], &[1, 3, 4], &[]));
+}
+
+/// Server 4 replaces server 2, and server 3 is the witness.
+fn before_a_change_with_a_witness() -> Vec<Server> {
+    before_a_change(&[1, 2, 3], &[1, 3, 4], &[3])
+}
+
+#[test]
+fn membership_a_witness_across_two_terms() {
+    let bounds = Bounds { turns: 1, ..CHANGE };
+    explore("a replacement with a witness across two terms", bounds, before_a_change_with_a_witness());
+}
+
+/// The change has begun, and the witness has dropped a command that only servers 1 and 2 have. If the change completed
+/// before server 4 has that command, the witness and server 4 would be a quorum without it.
+#[test]
+fn membership_a_witness_has_dropped_a_command() {
+    let mut servers = before_a_change_with_a_witness();
+    for event in [Event::Change, Event::Propose, Event::HeartbeatTimer] {
+        settle(&mut servers, event, &[4]);
+    }
+    let bounds = Bounds { term: 1, turns: 1, reconnects: 1, ..CHANGE };
+    explore("a replacement after the witness has dropped a command", bounds, servers);
 }
 
 #[test]

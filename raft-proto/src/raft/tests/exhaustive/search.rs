@@ -6,7 +6,9 @@ use std::fmt::Write as _;
 use super::super::*;
 use super::invariants;
 use super::server::{Event, Server};
-use super::state::{Bounds, EventCode, Known, MAX_IN_FLIGHT, MAX_INDEX_BOUND, MAX_TERM_BOUND, Outcome, State};
+use super::state::{
+    Bounds, EventCode, Known, KnownServer, MAX_IN_FLIGHT, MAX_INDEX_BOUND, MAX_TERM_BOUND, Outcome, State,
+};
 
 /// The number of new states between progress reports.
 const STATES_PER_REPORT: usize = 250_000;
@@ -25,6 +27,8 @@ enum Action {
     Transfer(u8, u8),
     Reconnect(u8, u8),
     Turn(u8),
+    Change(u8),
+    Cancel(u8),
     Crash(u8),
 }
 
@@ -59,6 +63,8 @@ pub(super) struct Findings {
     pub(super) states: usize,
     /// The number of steps to the most distant state.
     pub(super) depth: usize,
+    /// Whether the world's membership change has finished in any of the states.
+    pub(super) has_changed: bool,
     /// Whether the search ran until it found no new states.
     pub(super) is_complete: bool,
     /// The violated invariant, with a shortest trace that leads to the violation.
@@ -73,16 +79,20 @@ pub(super) struct Search {
     /// For each state, in discovery order: its parent state and the choice that led to it.
     parents: Vec<(u32, Choice)>,
     origin: State,
+    has_changed: bool,
 }
 
 impl Search {
-    pub(super) fn new(bounds: Bounds, servers: [Server; 3]) -> Self {
+    pub(super) fn new(bounds: Bounds, servers: impl IntoIterator<Item = Server>) -> Self {
         assert!(bounds.in_flight <= MAX_IN_FLIGHT && bounds.index as usize <= MAX_INDEX_BOUND);
         assert!(bounds.term as usize <= MAX_TERM_BOUND);
         let mut known = Known::default();
-        let servers = servers.map(|server| known.number_of(server));
-        let origin = State { servers, committed_through: 1, ..State::default() };
-        Self { bounds, known, seen: Fingerprints::new(), parents: Vec::new(), origin }
+        let mut origin = State { committed_through: 1, ..State::default() };
+        for (at, server) in servers.into_iter().enumerate() {
+            (origin.servers[at], origin.server_count) = (known.number_of(server), origin.server_count + 1);
+            invariants::remember(&known, &mut origin, at).expect("the first state is valid");
+        }
+        Self { bounds, known, seen: Fingerprints::new(), parents: Vec::new(), origin, has_changed: false }
     }
 
     /// Runs until no new states remain, an invariant is violated, or `max_states` states have been found.
@@ -137,7 +147,7 @@ impl Search {
             let trace = self.describe_trace(number, choice);
             format!("{rule}\n{trace}")
         });
-        Findings { states: self.parents.len(), depth, is_complete, broken }
+        Findings { states: self.parents.len(), depth, has_changed: self.has_changed, is_complete, broken }
     }
 
     fn list_actions(&self, state: &State, actions: &mut Vec<Action>) {
@@ -150,12 +160,12 @@ impl Search {
             }
         }
 
-        for at in 0..3 {
-            let facts = &self.known.servers[state.servers[usize::from(at)] as usize].facts;
+        for at in 0..state.server_count {
+            let KnownServer { server, facts, .. } = &self.known.servers[state.servers[usize::from(at)] as usize];
             if facts.waits_for_disk {
                 actions.push(Action::DiskCompletes(at));
             }
-            if !facts.leads && u64::from(facts.term) < bounds.term {
+            if !facts.leads && facts.may_campaign && u64::from(facts.term) < bounds.term {
                 actions.push(Action::ElectionTimer(at));
             }
             if facts.refuses_votes || facts.leads && state.timeouts < bounds.timeouts {
@@ -166,6 +176,12 @@ impl Search {
                 let takes_requests = !facts.is_transferring && !facts.is_witness;
                 if state.turns < bounds.turns && !facts.is_witness {
                     actions.push(Action::Turn(at));
+                }
+                if server.new_voters.is_some() {
+                    actions.push(Action::Change(at));
+                }
+                if bounds.cancels {
+                    actions.push(Action::Cancel(at));
                 }
                 if bounds.heartbeats {
                     actions.push(Action::HeartbeatTimer(at));
@@ -179,10 +195,11 @@ impl Search {
             }
 
             if facts.leads && !facts.is_transferring && state.transfers < bounds.transfers {
-                actions.extend((0..3).filter(|&to| to != at).map(|to| Action::Transfer(at, to)));
+                actions.extend((0..state.server_count).filter(|&to| to != at).map(|to| Action::Transfer(at, to)));
             }
             if state.reconnects < bounds.reconnects {
-                actions.extend((0..3).filter(|&peer| peer != at).map(|peer| Action::Reconnect(at, peer)));
+                actions
+                    .extend((0..state.server_count).filter(|&peer| peer != at).map(|peer| Action::Reconnect(at, peer)));
             }
             if state.crashes < bounds.crashes {
                 actions.push(Action::Crash(at));
@@ -212,6 +229,7 @@ impl Search {
                 if let Err(rule) = invariants::check(&self.known, &next, stepped) {
                     return Err(Broken { number, choice, rule });
                 }
+                self.has_changed |= self.known.servers[next.servers[stepped] as usize].facts.has_changed;
                 found.push((next, u32::try_from(self.parents.len()).expect("fewer than 2^32 states")));
                 self.parents.push((number, choice));
             }
@@ -300,6 +318,8 @@ impl Search {
                 state.turns += 1;
                 (server, 6)
             }
+            Action::Change(server) => (server, 7),
+            Action::Cancel(server) => (server, 8),
             Action::Read(server) => {
                 state.reads += 1;
                 (server, 100 + u32::from(committed))
@@ -325,6 +345,8 @@ impl Search {
             Action::HeartbeatTimer(_) => Event::HeartbeatTimer,
             Action::Propose(_) => Event::Propose,
             Action::Turn(_) => Event::Turn,
+            Action::Change(_) => Event::Change,
+            Action::Cancel(_) => Event::Cancel,
             Action::Crash(_) => Event::Crash,
             Action::Read(_) => Event::Read { committed: u64::from(committed) },
             Action::Transfer(_, to) => Event::Transfer { to: ServerId(u64::from(to) + 1) },
@@ -347,7 +369,7 @@ impl Search {
 
         let mut state = self.origin;
         let mut text = String::new();
-        for server in state.servers {
+        for &server in state.servers() {
             let _ = writeln!(text, "      {}", self.describe_server(server));
         }
 
@@ -393,6 +415,8 @@ impl Search {
             }
             Action::Reconnect(_, peer) => format!("server {server} has a new connection to {}", peer + 1),
             Action::Turn(_) => format!("server {server} moves the witness into or out of standby"),
+            Action::Change(_) => format!("server {server} is asked to change the voters"),
+            Action::Cancel(_) => format!("server {server} is asked to cancel the change"),
             Action::Crash(_) => format!("server {server} crashes and restarts"),
         };
 

@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::super::*;
+use crate::raft::configuration_in;
 use crate::types::AppendOutcome;
 
 /// The election timeout, which is also how far the clock advances on a timeout event.
@@ -32,6 +33,10 @@ pub(super) enum Event {
     Read { committed: Index },
     /// The application requests a leadership transfer.
     Transfer { to: ServerId },
+    /// The operator requests the world's membership change. The leader may refuse.
+    Change,
+    /// The operator tries to cancel the membership change.
+    Cancel,
     /// The connection to a peer is replaced.
     Reconnect { peer: ServerId },
     /// The full voters start or stop lagging, so the leader moves the witness out of or into standby.
@@ -46,6 +51,8 @@ pub(super) struct Disk {
     pub(super) hard_state: HardState,
     /// The log starts after this entry. Nonzero only on a witness.
     pub(super) start: Position,
+    /// The configuration that is in effect until the log has another, and its index.
+    pub(super) configuration: (Index, Configuration),
     /// The durable log.
     pub(super) log: Vec<Entry>,
     /// Records that are not durable yet.
@@ -76,13 +83,15 @@ pub(super) struct Server {
     /// The time of the last timeout event, from which timers are measured. All other events happen one nanosecond
     /// later.
     pub(super) clock: Time,
+    /// The voters that the operator asks for, if this world has a membership change. All other servers become learners.
+    pub(super) new_voters: Option<&'static [u64]>,
 }
 
 /// The messages that a server sent in one step, in order.
 pub(super) type Sent = Vec<(ServerId, Message)>;
 
 impl Server {
-    /// Creates one of the three servers in `term`. `terms` lists the terms of the entries after entry 1 on its disk.
+    /// Creates one of three voters in `term`. `terms` lists the terms of the entries after entry 1 on its disk.
     /// Each request carries at most `message_bytes` of entries.
     pub(super) fn new(id: u64, term: Term, terms: &[Term], message_bytes: usize) -> Self {
         let mut log = vec![timeless(entry(1, 0))];
@@ -91,14 +100,19 @@ impl Server {
             log.push(leader_entry(Position { term, index: last.index + 1 }, term > last.term));
         }
         let (hard_state, start) = (HardState { term, vote: None }, Position::default());
-        let disk = Disk { hard_state, start, log, waiting: VecDeque::new() };
-        Self { raft: open(ServerId(id), &disk, configuration(1..=3), message_bytes), disk, clock: Time(0) }
+        let disk = Disk { hard_state, start, configuration: (1, configuration(1..=3)), log, waiting: VecDeque::new() };
+        Self { raft: open(ServerId(id), &disk, message_bytes), disk, clock: Time(0), new_voters: None }
     }
 
     /// The same server in a group whose server 3 is a witness.
     pub(super) fn with_witness(self) -> Self {
-        let raft = open(self.id(), &self.disk, with_witnesses(3, &[3]), self.raft.replica.options.message_bytes);
-        Self { raft, ..self }
+        self.with_configuration(with_witnesses(3, &[3]))
+    }
+
+    /// The same server in a group that was bootstrapped with this configuration.
+    pub(super) fn with_configuration(mut self, configuration: Configuration) -> Self {
+        self.disk.configuration = (1, configuration);
+        Self { raft: open(self.id(), &self.disk, self.raft.replica.options.message_bytes), ..self }
     }
 
     pub(super) fn id(&self) -> ServerId {
@@ -172,6 +186,14 @@ impl Server {
             Event::Transfer { to } => {
                 self.raft.transfer(now, Some(*to), TIMEOUT).map_err(|refusal| format!("rejected: {refusal:?}"))?;
             }
+            Event::Change => {
+                let voters = self.new_voters.expect("the world has a membership change");
+                let role = |id| if voters.contains(&id) { MemberRole::Voter } else { MemberRole::Learner };
+                let members = self.raft.configuration().members.iter();
+                let changes: Vec<_> = members.map(|member| set_role(member.id.0, role(member.id.0))).collect();
+                let _ = self.raft.change_members(now, &changes, &BTreeMap::new(), Duration::MAX);
+            }
+            Event::Cancel => _ = self.raft.cancel_change(now),
             Event::Reconnect { peer } => self.raft.peer_reconnected(now, *peer),
             Event::Turn => {
                 let (leader, _) = self.raft.leading().expect("is the leader");
@@ -180,8 +202,7 @@ impl Server {
             }
             Event::Crash => {
                 self.disk.waiting.clear();
-                let configuration = Configuration::clone(self.raft.configuration());
-                self.raft = open(self.id(), &self.disk, configuration, self.raft.replica.options.message_bytes);
+                self.raft = open(self.id(), &self.disk, self.raft.replica.options.message_bytes);
                 self.clock = Time(0);
             }
         }
@@ -212,6 +233,7 @@ impl Server {
                     return Err(format!("a read covers {index}, but {committed} was committed before it started"));
                 }
                 Effect::ReadReady { .. } | Effect::ReadFailed { .. } | Effect::TransferEnded { .. } => {}
+                Effect::ChangeEnded { .. } => {}
                 Effect::Restore(_) if self.raft.is_witness() => {}
                 other => return Err(format!("{other:?} is not modeled by the checker")),
             }
@@ -301,28 +323,45 @@ impl Disk {
                 self.log.extend(entries);
             }
             Persist::Truncate { from } => self.log.retain(|entry| entry.index < from),
-            Persist::Snapshot(SnapshotMeta { position, .. }) => {
+            Persist::Snapshot(SnapshotMeta { position, configuration, configuration_index, .. }) => {
                 if position.index < self.start.index {
                     return Err(format!("the log start moved back from {:?} to {position:?}", self.start));
                 }
                 let is_held = self.term_at(position.index) == Some(position.term);
                 self.log.retain(|entry| is_held && entry.index > position.index);
-                self.start = position;
+                (self.start, self.configuration) = (position, (configuration_index, *configuration));
             }
         }
         Ok(())
     }
 }
 
+/// Lets `event` happen at server 1, and then completes all writes and delivers all messages in order. The servers in
+/// `unreachable` receive nothing. This prepares the first state of a world.
+pub(super) fn settle(servers: &mut [Server], event: Event, unreachable: &[u64]) {
+    let mut events = VecDeque::from([(ServerId(1), event)]);
+    while let Some((id, event)) = events.pop_front() {
+        let server = &mut servers[id.0 as usize - 1];
+        let (next, sent) = server.after(&event).expect("no invariant is violated");
+        let new_writes = next.disk.waiting.len() + usize::from(matches!(event, Event::DiskCompletes));
+        events.extend((server.disk.waiting.len()..new_writes).map(|_| (id, Event::DiskCompletes)));
+
+        let arriving = sent.into_iter().filter(|(to, _)| !unreachable.contains(&to.0));
+        events.extend(arriving.map(|(to, message)| (to, Event::Deliver { from: id, message })));
+        *server = next;
+    }
+}
+
 /// Starts a Raft instance from a disk.
-fn open(id: ServerId, disk: &Disk, configuration: Configuration, message_bytes: usize) -> Raft {
-    let is_witness = configuration.is_witness(id);
+fn open(id: ServerId, disk: &Disk, message_bytes: usize) -> Raft {
+    let is_witness = disk.configuration.1.is_witness(id);
+    let decode = |entry: &Entry| Some((entry.index, configuration_in(entry).expect("a valid entry")?));
     let restored = Restored {
         hard_state: disk.hard_state,
         term_runs: term_runs(&disk.log),
         base: disk.start,
         last: disk.last_index(),
-        configurations: vec![(1, configuration)],
+        configurations: std::iter::once(disk.configuration.clone()).chain(disk.log.iter().filter_map(decode)).collect(),
         tail: disk.log.clone(),
         ..restored(3, 0, &[])
     };

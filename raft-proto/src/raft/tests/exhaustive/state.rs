@@ -13,10 +13,12 @@ use super::canonical::{
 };
 use super::server::{Event, Server};
 
+/// The maximum number of servers in a world.
+pub(super) const MAX_SERVERS: usize = 4;
 /// The largest value of [`Bounds::in_flight`].
 pub(super) const MAX_IN_FLIGHT: usize = 6;
 /// The largest value of [`Bounds::index`].
-pub(super) const MAX_INDEX_BOUND: usize = 6;
+pub(super) const MAX_INDEX_BOUND: usize = 8;
 /// The largest value of [`Bounds::term`].
 pub(super) const MAX_TERM_BOUND: usize = 5;
 
@@ -47,6 +49,8 @@ pub(super) struct Bounds {
     pub(super) transfers: u8,
     /// How many times a leader may move the witness into or out of standby, not counting the start of its term.
     pub(super) turns: u8,
+    /// Whether the operator may try to cancel a membership change.
+    pub(super) cancels: bool,
     /// Whether the application proposes commands, up to the maximum index.
     pub(super) proposes: bool,
     /// Whether a heartbeat can be due at any moment. Otherwise a leader sends heartbeats only when its term begins, for
@@ -63,10 +67,12 @@ pub(super) struct Committed {
     pub(super) by: u8,
 }
 
-/// One state: three servers, the messages between them, and the history that the invariants need.
+/// One state: the servers, the messages between them, and the history that the invariants need.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct State {
-    pub(super) servers: [u32; 3],
+    /// Only the first `server_count` are in use.
+    pub(super) servers: [u32; MAX_SERVERS],
+    pub(super) server_count: u8,
     /// The messages in flight, ascending. Only the first `in_flight` are in use.
     pub(super) flights: [u32; MAX_IN_FLIGHT],
     pub(super) in_flight: u8,
@@ -86,6 +92,10 @@ pub(super) struct State {
 }
 
 impl State {
+    pub(super) fn servers(&self) -> &[u32] {
+        &self.servers[..usize::from(self.server_count)]
+    }
+
     pub(super) fn in_flight(&self) -> &[u32] {
         &self.flights[..usize::from(self.in_flight)]
     }
@@ -119,6 +129,11 @@ pub(super) struct Facts {
     pub(super) durable_term: u8,
     pub(super) leads: bool,
     pub(super) is_witness: bool,
+    pub(super) may_campaign: bool,
+    /// The voters and, in a joint configuration, the outgoing voters. Bit 0 stands for server 1.
+    pub(super) voters: [u8; 2],
+    /// Whether the server knows that the world's membership change has been committed.
+    pub(super) has_changed: bool,
     pub(super) refuses_votes: bool,
     pub(super) is_transferring: bool,
     pub(super) waits_for_disk: bool,
@@ -187,8 +202,12 @@ impl Known {
 
         let number = u32::try_from(self.servers.len()).expect("fewer than 2^32");
         self.server_numbers.insert(exact, number);
-        let hashes = RENAMINGS.map(|renaming| hash(&server_words(&server, &renaming).0));
-        let slots = server_words(&server, &RENAMINGS[0]).1.into_boxed_slice();
+        let (words, slots) = server_words(&server, &RENAMINGS[0]);
+        let hashes = match server.new_voters {
+            None => RENAMINGS.map(|renaming| hash(&server_words(&server, &renaming).0)),
+            Some(_) => [hash(&words); RENAMINGS.len()],
+        };
+        let slots = slots.into_boxed_slice();
         let (facts, awaited) = (facts(&server), awaited_rounds(&server));
         self.servers.push(KnownServer { server, facts, hashes, slots, awaited });
         number
@@ -247,11 +266,13 @@ impl Known {
 
     /// Computes a state's fingerprint, which is the same for all equivalent states (see `canonical`).
     pub(super) fn fingerprint(&self, state: &State) -> u64 {
-        let servers = state.servers.map(|server| &self.servers[server as usize]);
+        let servers = || state.servers().iter().map(|&server| &self.servers[server as usize]);
+        let is_symmetric = servers().all(|known| known.server.new_voters.is_none());
+        let renamings = if is_symmetric { &RENAMINGS[..] } else { &RENAMINGS[..1] };
         let messages = || state.in_flight().iter().map(|&message| &self.messages[message as usize]);
 
         let mut requests: Vec<(Term, ServerId, u64)> = Vec::with_capacity(32);
-        let slots = servers.iter().flat_map(|known| known.slots.iter().map(|slot| slot.counter));
+        let slots = servers().flat_map(|known| known.slots.iter().map(|slot| slot.counter));
         for counter in slots.chain(messages().filter_map(|known| known.counter)) {
             if let Counter::Request { term, follower, number } = counter {
                 requests.push((term, follower, number));
@@ -268,7 +289,7 @@ impl Known {
                 1 + (at - first) as u64
             }
             Counter::Round { term, round } => {
-                let awaited = servers.iter().filter_map(|known| known.awaited.as_ref());
+                let awaited = servers().filter_map(|known| known.awaited.as_ref());
                 let awaited = awaited.filter(|(of, _)| *of == term).flat_map(|(_, rounds)| rounds);
                 awaited.filter(|&&awaited| awaited <= round).count() as u64
             }
@@ -276,15 +297,15 @@ impl Known {
 
         // Compute an order-independent sum of hashes for each permutation of the servers, and use the smallest.
         let mut sums = [0u64; RENAMINGS.len()];
-        for known in servers {
+        for known in servers() {
             for (sum, hash) in sums.iter_mut().zip(known.hashes) {
                 *sum = sum.wrapping_add(mix(hash, 1));
             }
             let id = known.server.id().0 as usize;
             for slot in &known.slots {
                 let value = slot.place << 32 | meaning(slot.counter);
-                for (sum, renaming) in sums.iter_mut().zip(&RENAMINGS) {
-                    let place = u64::from(renaming[id]) << 2 | u64::from(renaming[slot.peer.0 as usize]);
+                for (sum, renaming) in sums.iter_mut().zip(renamings) {
+                    let place = u64::from(renaming[id]) << 3 | u64::from(renaming[slot.peer.0 as usize]);
                     *sum = sum.wrapping_add(mix(mix(place, value), 2));
                 }
             }
@@ -292,20 +313,20 @@ impl Known {
 
         for known in messages() {
             let value = mix(known.hash, known.counter.map_or(0, meaning));
-            for (sum, renaming) in sums.iter_mut().zip(&RENAMINGS) {
-                let link = u64::from(renaming[known.from.0 as usize]) << 2 | u64::from(renaming[known.to.0 as usize]);
+            for (sum, renaming) in sums.iter_mut().zip(renamings) {
+                let link = u64::from(renaming[known.from.0 as usize]) << 3 | u64::from(renaming[known.to.0 as usize]);
                 *sum = sum.wrapping_add(mix(mix(link, value), 3));
             }
         }
 
-        for (sum, renaming) in sums.iter_mut().zip(&RENAMINGS) {
+        for (sum, renaming) in sums.iter_mut().zip(renamings) {
             for (term, &leader) in state.leaders.iter().enumerate() {
-                let leadership = (term as u64) << 2 | u64::from(renaming[usize::from(leader)]);
+                let leadership = (term as u64) << 3 | u64::from(renaming[usize::from(leader)]);
                 *sum = sum.wrapping_add(mix(leadership, 4));
             }
         }
 
-        let min_sum = sums.into_iter().min().unwrap_or_default();
+        let min_sum = sums.into_iter().take(renamings.len()).min().unwrap_or_default();
         let spent = [
             state.duplicates,
             state.crashes,
@@ -323,11 +344,18 @@ impl Known {
 fn facts(server: &Server) -> Facts {
     let small = |value: u64| u8::try_from(value).expect("the value fits in a byte");
     let (start, last) = (server.raft.replica.log.base().index, server.raft.last().index);
+    let (index, configuration) = server.raft.replica.configurations.last().expect("there is always a configuration");
+    let bit = |id: ServerId| 1 << (id.0 - 1);
     let mut facts = Facts {
         term: small(server.raft.replica.hard_state.term),
         durable_term: small(server.disk.hard_state.term),
         leads: server.raft.is_leader(),
         is_witness: server.raft.is_witness(),
+        has_changed: *index <= server.raft.commit_index()
+            && configuration.outgoing_voters.is_empty()
+            && server.new_voters.is_some_and(|new| configuration.voters().map(|id| id.0).eq(new.iter().copied())),
+        may_campaign: server.raft.may_campaign(),
+        voters: [configuration.voters().map(bit).sum(), configuration.outgoing_voters.iter().copied().map(bit).sum()],
         refuses_votes: server.refuses_votes(),
         is_transferring: server.raft.transferring_to().is_some(),
         waits_for_disk: !server.disk.waiting.is_empty(),
