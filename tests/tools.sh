@@ -4,7 +4,7 @@
 # creates a wrapper in .tools/bin that runs the executable with those libraries. `make` puts .tools/bin first in PATH.
 #
 #     tests/tools.sh redis-cli redis-benchmark strace c++ pkg-config cmake abidiff abidw sqlite3.h
-#     tests/tools.sh valkey-server chromium postgresql etcd wasm32 oldest-rust rust-src
+#     tests/tools.sh valkey-server chromium postgresql etcd wasm32 oldest-rust rust-src ivy
 set -eu
 
 root=$(cd "$(dirname "$0")/.." && pwd)
@@ -31,6 +31,7 @@ is_installed() {
     case $1 in
         wasm32) [ -d "$(rustc --print target-libdir --target wasm32-unknown-unknown)" ] || [ -x "$tools/wasm32/bin/rustc" ] ;;
         oldest-rust) [ -x "$tools/rust-$oldest_rust/bin/rustc" ] ;;
+        ivy) [ -x "$tools/ivy/bin/ivy_check" ] ;;
         rust-src) [ -d "$(rustc --print sysroot)/lib/rustlib/src/rust/library" ] || [ -x "$tools/rust-src/bin/rustc" ] ;;
         rocksdb/db.h) ${CXX:-c++} -E -include "$1" -x c++ /dev/null >/dev/null 2>&1 ;;
         *.h) ${CC:-cc} -E -include "$1" -x c /dev/null >/dev/null 2>&1 ;;
@@ -125,6 +126,11 @@ for program in "$@"; do
         continue
     elif [ "$program" = rust-src ]; then
         get_rust_src
+        continue
+    elif [ "$program" = ivy ]; then
+        # Ivy has a wheel only for Python 3.10.
+        micromamba create --quiet --yes --prefix "$tools/ivy" --override-channels --channel conda-forge python=3.10 pip
+        "$tools/ivy/bin/python" -m pip install --quiet --disable-pip-version-check ms-ivy==1.8.26
         continue
     fi
 
