@@ -17,7 +17,7 @@ from pathlib import Path
 import raft_engine
 from cluster import SECONDS, Process, until
 
-KILLS = 50
+KILLS = int(os.environ.get("KILLS", 50))
 MACHINES = (1, 2, 3)
 
 SHOP = """

@@ -1,5 +1,6 @@
 """Test scheduler.py with three member processes and three worker processes. Run with `make scheduler`."""
 
+import os
 import random
 import shutil
 import sys
@@ -11,6 +12,8 @@ from cluster import SECONDS, Process, until
 from raft_engine.operator import Operator
 from scheduler import Scheduler
 
+JOBS = int(os.environ.get("JOBS", 10_000))
+KILLS = 20
 WORKER = """
 import sys, time, raft_engine, scheduler
 client = raft_engine.connect(scheduler.Scheduler, sys.argv[1:])
@@ -85,8 +88,8 @@ class Service:
 
 def test_each_job_is_handed_out_once_while_leaders_are_killed(cluster):
     service = Service(cluster)
-    for _ in range(20):
-        service.add(500)
+    for _ in range(KILLS):
+        service.add(JOBS // KILLS)
         leader = until(service.leader, "a leader", despite=raft_engine.RaftError)
         service.members[leader].kill()
         service.members[leader] = service.start(leader)

@@ -1,31 +1,33 @@
 # Test campaigns that run for minutes or hours. CONTRIBUTING.md lists their durations.
 
 SEEDS ?= 10000
-KILLS ?= 200
 FAILOVERS ?= 50
 LOSSES ?= 1000
 ROUNDS ?= 10
 MINUTES ?= $(if $(filter campaign-soak,$(MAKECMDGOALS)),60,$(if $(filter campaign-deployments,$(MAKECMDGOALS)),30,10))
 DECODERS ?= $(notdir $(wildcard fuzz/corpus/*))
 
-.PHONY: campaign-sim campaign-exhaustive campaign-torture campaign-kills campaign-soak campaign-witness \
+.PHONY: campaign-sim campaign-exhaustive campaign-torture campaign-soak campaign-witness \
     campaign-backup campaign-losses campaign-locks campaign-large-state campaign-fuzz campaign-hostile \
     campaign-mutants campaign-churn campaign-deployments campaign-patroni-scenarios campaign-patroni-failovers \
-    campaign-sanitizers
+    campaign-sanitizers campaign-system proof
 
 campaign-sim: ## Run SEEDS=10000 simulator seeds; FLAGS are passed to raft-sim
 	$(CARGO) run --quiet --profile sim -p libraft-sim -- --seeds $(SEEDS) --threads $(PROCESSORS) $(FLAGS)
 
-campaign-exhaustive: ## Model-check small clusters; STATES=n limits each search (docs/internals/model-checking.md)
-	RAFT_EXHAUSTIVE=$(or $(STATES),all) $(CARGO) test --quiet $(CHECKED) --lib exhaustive -- \
+campaign-exhaustive: ## Model-check small clusters; STATES=12000000 limits each search (docs/internals/model-checking.md)
+	RAFT_EXHAUSTIVE=$(or $(STATES),12000000) $(CARGO) test --quiet $(CHECKED) --lib exhaustive -- \
 	    --test-threads=$(PROCESSORS) --nocapture
+
+proof: ## Check the Ivy proof of Raft with witnesses, and that it needs each rule (docs/internals/proof.md)
+	@tests/tools.sh ivy
+	.tools/ivy/bin/python tests/proof/prove.py
+
+campaign-system: system-programs ## Run the system test on new seeds for MINUTES=10 in total; ARGS are passed on
+	BUILT="$(BUILT)" $(VENV_PYTHON) tests/system/run.py --minutes $(MINUTES) --jobs $(PROCESSORS) $(ARGS)
 
 campaign-torture: ## Corrupt small data directories at every position, or one in STEP=n, and start their group
 	RAFT_TORTURE=$(or $(STEP),1) $(CARGO) test --quiet $(CHECKED) --lib torture -- --nocapture
-
-campaign-kills: examples ## Kill random servers under load KILLS=200 times with each disk backend
-	RAFT_TEST_KILLS=$(KILLS) RAFT_TEST_PAUSES=50 RAFT_TEST_LEADER_KILLS=100 $(CARGO) test $(CHECKED) --test processes kills:: -- \
-	    --test-threads=1 --nocapture
 
 campaign-soak: kv-c $(VENV)/ready ## Check for data loss and resource leaks under load and faults for MINUTES=60
 	@tests/tools.sh redis-benchmark

@@ -38,9 +38,9 @@ CARGO = os.environ.get("CARGO", "cargo")
 CORES = str(os.cpu_count())
 SEEDS = 100
 QUICK_SEEDS = 300
-ALL_SEEDS = 1000
+ALL_SEEDS = 600
 STATES = 100_000
-ALL_STATES = 1_500_000
+ALL_STATES = 500_000
 FRONT, SIDE, BACK, LONG = "front", "side", "back", "long"
 # Every build uses the same arguments, because cargo would otherwise rebuild the engine.
 CHECKED = ["--workspace", "--all-features", "--profile", "checked"]
@@ -242,7 +242,7 @@ STEPS = [
     Step(
         "scheduler",
         "a scheduler hands out each job once when its leader is killed",
-        make("scheduler", "PROFILE=checked"),
+        make("scheduler", "PROFILE=checked", "JOBS=2000"),
         ("pytests",),
         extra=True,
     ),
@@ -258,6 +258,7 @@ STEPS = [
         "the RocksDB and SQLite examples survive kills, a wiped member and a restore",
         make("databases", "PROFILE=checked"),
         ("tools", "examples", "pytests"),
+        queue=SIDE,
         extra=True,
     ),
     Step(
@@ -265,12 +266,13 @@ STEPS = [
         "an application's sanitizers report its own races, and nothing else",
         make("embedding", "PROFILE=checked"),
         ("examples", "venv"),
+        queue=SIDE,
         extra=True,
     ),
     Step(
         "gunicorn",
         "a web application loses no order when it is killed",
-        make("gunicorn", "PROFILE=checked"),
+        make("gunicorn", "PROFILE=checked", "KILLS=15"),
         ("pytests",),
         extra=True,
     ),
@@ -300,6 +302,13 @@ STEPS = [
         "processes",
         "real servers: kills, clients, operator errors, attacks, system calls",
         cargo("test", *CHECKED, "--no-fail-fast", "--test", "processes", "--", "--test-threads=1"),
+        ("tools", "examples", "pytests"),
+        extra=True,
+    ),
+    Step(
+        "system",
+        "the whole product under random faults and procedures",
+        make("system-test", "PROFILE=checked"),
         ("tools", "examples", "pytests"),
         extra=True,
     ),

@@ -2,7 +2,7 @@
 
 .PHONY: readme test-unix build kubernetes monitoring oldest-rust workflows grown deny kv-c mypy pytests gunicorn \
     scheduler event-loops fragments patroni patroni-installed bindings browser lab-budgets runtimes drivers tools \
-    coverage databases embedding cmake
+    coverage databases embedding cmake system-programs system-test
 
 test-unix: ## Run the tests that do not require Linux: the engine with real I/O, and a C program
 	$(CARGO) test $(CHECKED) --no-fail-fast --lib --test servers
@@ -48,10 +48,10 @@ mypy: $(VENV)/ready ## Type-check the Python package
 pytests: python ## Test the Python package and its example
 	@$(PYTEST) python/tests examples/test_tickets.py
 
-gunicorn: python ## Kill a web application's workers, members and machines 50 times
+gunicorn: python ## Kill a web application's workers, members and machines KILLS=50 times
 	@$(PYTEST) examples/test_gunicorn.py
 
-scheduler: python ## Run 10,000 jobs in the scheduler example while killing its leader, and measure delays
+scheduler: python ## Run JOBS=10000 jobs in the scheduler example while killing its leader, and measure delays
 	@$(PYTEST) -s examples/test_scheduler.py
 
 event-loops: library $(VENV)/ready ## Run the Asio example
@@ -68,6 +68,13 @@ embedding: library $(VENV)/ready ## Run applications under their own sanitizers,
 cmake: $(VENV)/ready ## Build the library inside another CMake project
 	@tests/tools.sh c++ cmake ninja
 	@$(PYTEST) tests/embedding/test_cmake.py
+
+system-programs: library python
+	@$(MAKE) --silent --no-print-directory -C tests/system BUILT="$(BUILT)"
+
+# These seeds cover all three APIs, a witness, both kinds of IDs, kills, long faults, restarts and restores.
+system-test: system-programs ## Run a few seeds of the randomized system test (tests/system/README.md; needs Go)
+	BUILT="$(BUILT)" $(VENV_PYTHON) tests/system/run.py --seeds 49 223 244 367 --events 3 --jobs 2
 
 fragments: library python ## Compile or run the code in the docs (`make bindings` covers Go, Java and Node.js)
 	@$(CARGO) build --quiet $(if $(filter checked,$(PROFILE)),$(BUILD_CHECKED),--profile $(PROFILE) -p libraft-engine)

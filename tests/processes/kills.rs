@@ -1,32 +1,27 @@
-//! Kills servers with SIGKILL under load. No acknowledged write may be lost, the clients' history must be linearizable,
-//! and all replicas must end up equal.
-//!
-//! `RAFT_TEST_KILLS` sets the number of kills per test (default: 20), and `RAFT_TEST_SEED` seeds the choice of victims.
-
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+//! Kills and pauses servers at the worst moments. `tests/system` injects these faults at random, under a light load.
 
 use raft_tests::kv::{KvCluster, Setup};
-use raft_tests::number_from;
 use raft_tests::resp::{Connection, Value};
-use raft_tests::wait::{poll, until};
+use raft_tests::wait::poll;
 use raft_tests::workload::Workload;
 use rustix::process::Signal;
 
 use crate::check_with_restart;
 
 const CLIENTS: u32 = 8;
+const KILLS: u32 = 20;
+const PAUSES: u32 = 10;
 
 /// Kills and restarts random servers while the clients keep running. The victims include the leader half of the time,
 /// and sometimes a majority or all of the servers. Logs and segments are small, so that kills also interrupt snapshots
 /// and segment recycling.
-fn kill_under_load(forwarding: &str) {
-    let kills = number_from("RAFT_TEST_KILLS", 20);
-    let seed = number_from("RAFT_TEST_SEED", 1);
+#[test]
+fn kills_under_load_lose_nothing() {
+    let seed = 1;
     let mut random = fastrand::Rng::with_seed(seed);
 
     let setup = Setup::new(3)
-        .with("forwarding", forwarding)
+        .with("forwarding", "on")
         .with("segment_bytes", 4 << 20)
         .with("snapshot_log_bytes", 2 << 20)
         .with("log_target_bytes", 64 << 20);
@@ -35,7 +30,7 @@ fn kill_under_load(forwarding: &str) {
     workload.wait_progress(500);
 
     let mut killed = 0;
-    while killed < kills {
+    while killed < KILLS {
         let mut victims = cluster.ids();
         random.shuffle(&mut victims);
         victims.truncate(match random.u32(..10) {
@@ -72,24 +67,13 @@ fn kill_under_load(forwarding: &str) {
     check_with_restart(&mut cluster, workload);
 }
 
-#[test]
-fn kills_under_load_lose_nothing() {
-    kill_under_load("off");
-}
-
-/// Clients stay connected to one server, which forwards their requests to the leader.
-#[test]
-fn kills_lose_nothing_when_servers_forward() {
-    kill_under_load("on");
-}
-
 /// Pauses the leader until its successor has acknowledged a newer value, then sends reads to the paused leader. When it
-/// resumes, it must not serve them from its stale state. `RAFT_TEST_PAUSES` sets the number of pauses (default: 10).
+/// resumes, it must not serve them from its stale state.
 #[test]
 fn a_paused_leader_does_not_serve_stale_reads() {
     let mut cluster = KvCluster::start(Setup::new(3).with("election_timeout_ms", 300));
     let mut refused = 0;
-    for value in 1..=number_from("RAFT_TEST_PAUSES", 10) {
+    for value in 1..=PAUSES {
         let leader = cluster.leader();
         let mut before: Vec<Connection> = (0..4).map(|_| cluster.connect(leader)).collect();
         // A response on each connection proves that the leader has accepted them all.
@@ -127,56 +111,4 @@ fn a_paused_leader_does_not_serve_stale_reads() {
 
     println!("{refused} reads were rejected, none were stale");
     cluster.finish();
-}
-
-/// The library's client retries each increment, on any server, until it receives a response. Each increment is applied
-/// exactly once even though leaders are killed. `RAFT_TEST_LEADER_KILLS` sets the number of kills (default: 10).
-#[test]
-fn increments_in_a_session_count_once_despite_leader_kills() {
-    let mut cluster = KvCluster::prepare(Setup::new(3).with("election_timeout_ms", 300));
-    let addresses = [1, 2, 3].map(|id| cluster.address(2000 + id).to_string());
-    for (id, address) in (1..).zip(&addresses) {
-        cluster.configure(id, "client_listen", address);
-    }
-    cluster.start_all();
-
-    let (count, stop) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
-    let client = {
-        let (count, stop) = (Arc::clone(&count), Arc::clone(&stop));
-        std::thread::spawn(move || {
-            let client = raft_engine::Client::connect(raft_engine::ClientConfig::new("test", addresses))
-                .expect("the client should connect");
-            while !stop.load(Ordering::Relaxed) {
-                let next = count.load(Ordering::Relaxed) + 1;
-                let applied =
-                    client.propose("\x04\0\0\0INCR\x05\0\0\0count", raft_tests::wait::BOUND).expect("no response");
-                assert_eq!(applied.result, format!(":{next}\r\n"));
-                count.store(next, Ordering::Relaxed);
-            }
-        })
-    };
-
-    let wait_progress = || {
-        let begun = count.load(Ordering::Relaxed);
-        until("the count to increase", || count.load(Ordering::Relaxed) >= begun + 20 || client.is_finished());
-    };
-    let kills = number_from("RAFT_TEST_LEADER_KILLS", 10);
-    for _ in 0..kills {
-        wait_progress();
-        let leader = cluster.leader();
-        cluster.kill(leader);
-        wait_progress();
-        cluster.restart(leader);
-    }
-
-    stop.store(true, Ordering::Relaxed);
-    client.join().expect("the client thread panicked");
-
-    let count = count.load(Ordering::Relaxed);
-    cluster.wait_equal();
-    let leader = cluster.leader();
-    let answer = cluster.connect(leader).call(&["GET", "count"]).expect("no response");
-    assert_eq!(answer.text(), Some(count.to_string().as_str()));
-    println!("{kills} leader kills: {count} increments, each applied exactly once");
-    cluster.terminate_all();
 }

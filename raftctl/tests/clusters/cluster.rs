@@ -50,6 +50,8 @@ impl RunResult {
 pub(crate) fn raftctl(words: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_raftctl"));
     command.env_clear().args(words.split_whitespace());
+    // `make coverage` needs this variable.
+    command.envs(std::env::vars_os().filter(|(name, _)| name == "LLVM_PROFILE_FILE"));
     command
 }
 
