@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import signal
+import socket
 import subprocess
 import sys
 
@@ -87,6 +88,50 @@ def test_an_operator_inspects_and_changes_a_group(cluster):
         operator.group_status(77)
     with pytest.raises(raft_engine.UnreachableError):
         Operator(address, cluster="test", timeout=5)
+
+
+def test_an_operator_checks_cancels_and_deletes(cluster):
+    address, secret = serve(cluster)
+    operator = Operator(address, cluster="test", settings={"secret_file": secret}, timeout=SECONDS)
+    assert operator.check_consistency().result == raft_engine.CheckResult.UNDECIDED
+    for cancel in (operator.cancel_change, operator.cancel_transfer):
+        with pytest.raises(raft_engine.InvalidRequestError):
+            cancel()
+
+    operator.delete_group(1)
+    with pytest.raises(raft_engine.NotAppliedError, match="deleted"):
+        operator.snapshot()
+    with pytest.raises(raft_engine.ConfigError, match="valid settings are"):
+        Operator(address, cluster="test", settings={"secret_path": secret})
+
+
+@pytest.mark.parametrize(
+    ("words", "advice"),
+    [
+        ("no_such_module:Shop --id 1", "No module named"),
+        ("shop:Shop --id one", "expected a number or auto"),
+        ("shop:Shop --id 1 --set max_sessions", "expected NAME=VALUE"),
+        ("shop:Shop --id 1 --set max_sessions=many", "max_sessions must be a number"),
+        ("shop:Shop --id 1 --http-listen {used}", "cannot listen for HTTP requests"),
+    ],
+)
+def test_serve_explains_invalid_arguments(cluster, words, advice):
+    (cluster.directory / "shop.py").write_text("import raft_engine\nclass Shop(raft_engine.Replicated): ...\n")
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        words = words.format(used=f"127.0.0.1:{listener.getsockname()[1]}").split()
+        command = [
+            *RAFTCTL,
+            "serve",
+            *words,
+            "--cluster",
+            "test",
+            "--data-dir",
+            "data",
+            "--members",
+            f"1={cluster.address()}",
+        ]
+        ended = subprocess.run(command, cwd=cluster.directory, capture_output=True, text=True, timeout=SECONDS)
+    assert ended.returncode != 0 and advice in ended.stderr and "Traceback" not in ended.stderr, ended.stderr
 
 
 def test_the_demo_survives_the_death_of_the_leader():

@@ -24,6 +24,13 @@ def test_invalid_settings_are_rejected(cluster):
         ({"election_timeout": 5}, "election_timeout"),
         ({"election_timeout_ms": "soon"}, "election_timeout_ms"),
         ({"election_timeout_ms": 100, "heartbeat_ms": 90}, "heartbeat_ms"),
+        ({"disk_stall_timeout_ms": 0}, "disk_stall_timeout_ms"),
+        ({"segment_bytes": 5_000_000}, "multiple of 4096"),
+        ({"segment_bytes": 8 << 20, "log_target_bytes": 8 << 20}, "at least two segments"),
+        ({"max_entry_bytes": 1 << 40}, "max_entry_bytes"),
+        ({"in_flight_bytes": 100}, "in_flight_bytes"),
+        ({"client_address": "127.0.0.1:7100"}, "need `client_listen`"),
+        ({"tls_certificate": "server.pem"}, "tls_key"),
     ):
         with pytest.raises(raft_engine.ConfigError, match=message):
             open_node(cluster, **settings)

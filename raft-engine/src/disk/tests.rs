@@ -133,6 +133,30 @@ fn log_writes_after_a_rename_go_to_the_new_file() {
     }
 }
 
+/// A delta snapshot copies its unchanged parts from the previous snapshot.
+#[test]
+fn a_copy_fails_rather_than_writing_less_than_it_should() {
+    let mut test = test_disks().remove(0);
+    let create = |file, data| DiskStep::Create { file: name(file), data: Bytes::from_static(data) };
+    test.run(DiskWork::Job(vec![create("old", b"0123456789"), create("new", b"abcd")])).unwrap();
+    let mut copy = |from, from_offset, length| {
+        test.run(DiskWork::Job(vec![DiskStep::Copy {
+            from: name(from),
+            from_offset,
+            file: name("new"),
+            offset: 2,
+            length,
+        }]))
+    };
+
+    copy("old", 5, 3).unwrap();
+    for (from, from_offset) in [("old", 8), ("missing", 0)] {
+        let error = copy(from, from_offset, 3).unwrap_err();
+        assert_eq!((error.action, error.file), ("read", name(from)));
+    }
+    assert_eq!(std::fs::read(test.directory.path().join("new")).unwrap(), b"ab567");
+}
+
 #[test]
 fn a_job_runs_its_steps_until_one_fails() {
     let mut test = test_disks().remove(0);

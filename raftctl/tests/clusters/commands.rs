@@ -50,6 +50,32 @@ fn an_operator_changes_members_and_leader() {
 }
 
 #[test]
+fn a_removed_server_that_still_runs_is_reported() {
+    let cluster = Cluster::new();
+    cluster.until_healthy(1);
+    cluster.make_leader(1);
+    cluster.ask(1, &format!("add 3 {} --replace 3", cluster.address(3))).says(2, &["cannot replace itself"]);
+    cluster.change(1, "remove 3");
+    cluster.until_says(3, "status", "server 3 is running but is no longer a member of group 1");
+}
+
+#[test]
+fn an_upgrade_without_a_newer_format_reports_the_current_one() {
+    let cluster = Cluster::new();
+    cluster.until_healthy(1);
+    cluster.change(2, "upgrade").says(0, &["group 1 uses format 1"]);
+}
+
+#[test]
+fn an_empty_backup_is_not_restored() {
+    let cluster = Cluster::stopped();
+    let (file, directory) = (cluster.path("empty"), cluster.path("restored"));
+    fs::write(&file, "").unwrap();
+    RunResult::of(raftctl("restore --id 1").arg(&file).arg(&directory)).says(1, &[]);
+    assert!(!directory.exists());
+}
+
+#[test]
 fn events_metrics_and_settings_come_from_the_servers() {
     let cluster = Cluster::new();
     let events = cluster.ask(1, "events --json --last 1000").json()["events"].as_array().unwrap().clone();
