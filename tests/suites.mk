@@ -72,9 +72,9 @@ cmake: $(VENV)/ready ## Build the library inside another CMake project
 system-programs: library python
 	@$(MAKE) --silent --no-print-directory -C tests/system BUILT="$(BUILT)"
 
-# These seeds cover all three APIs, a witness, both kinds of IDs, kills, long faults, restarts and restores.
+# These seeds cover all three APIs, a witness, both kinds of IDs, kills, long faults, failures and recoveries.
 system-test: system-programs ## Run a few seeds of the randomized system test (tests/system/README.md; needs Go)
-	BUILT="$(BUILT)" $(VENV_PYTHON) tests/system/run.py --seeds 49 223 244 367 --events 3 --jobs 2
+	BUILT="$(BUILT)" $(VENV_PYTHON) tests/system/run.py --seeds 49 2 223 244 367 --events 3 --jobs 2
 
 fragments: library python ## Compile or run the code in the docs (`make bindings` covers Go, Java and Node.js)
 	@$(CARGO) build --quiet $(if $(filter checked,$(PROFILE)),$(BUILD_CHECKED),--profile $(PROFILE) -p libraft-engine)

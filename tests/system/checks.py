@@ -143,7 +143,7 @@ def check_latency(history: History, start: float, limit: float) -> None:
 
 
 def check_metrics(deployment: Deployment) -> None:
-    """The metric that the alerts rely on agrees with the status, unless the role is changing."""
+    """A running group reports the metric that the alerts rely on, and a stopped group does not claim to lead."""
 
     def states() -> dict[str, str]:
         return {each["address"]: each["state"] for each in deployment.status()["servers"] if each["server"]}

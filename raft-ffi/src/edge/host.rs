@@ -314,8 +314,8 @@ impl StateMachine for HostMachine {
         };
         let mut snapshot = ptr::null_mut();
         // SAFETY: the application supplied the callback; `snapshot` is writable.
-        self.table
-            .call_in(Scope::snapshot_begin, "snapshot_begin", |user| unsafe { begin(user, &raw mut snapshot) })?;
+        let callback = |user| unsafe { begin(user, &raw mut snapshot) };
+        self.table.call_in(Scope::snapshot_begin, "snapshot_begin", callback)?;
         Ok(Box::new(HostSnapshot { table: self.table.clone(), snapshot }))
     }
 
