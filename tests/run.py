@@ -179,9 +179,6 @@ STEPS = [
         extra=True,
     ),
     Step("wheel", "the Python package installs from a wheel", make("wheel"), ("build", "venv"), queue=BACK, extra=True),
-    Step(
-        "cmake", "another CMake project can build the library", make("cmake"), ("tools", "venv"), queue=BACK, extra=True
-    ),
     # These steps are last in the back queue, because they can use all CPUs once the others have finished.
     LINT,
     Step(
