@@ -16,4 +16,4 @@ $(BUILD)/faults.so: faults.c controls.h
 	$(CC) -O2 -Wall -Wextra -Werror -shared -fPIC $< -ldl -o $@
 
 $(BUILD)/porcupine: $(wildcard porcupine/*)
-	go build -C porcupine -o $@ .
+	go build -C porcupine -buildvcs=false -o $@ .
