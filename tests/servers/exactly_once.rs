@@ -262,6 +262,9 @@ fn a_command_reported_as_not_applied_is_never_applied() {
     assert_eq!(applied.intersection(&refused).next(), None, "a command reported as not applied was applied");
 }
 
+/// Keeps a leader in its role while its followers shut down, which can take a while on a busy disk.
+const PATIENT_LEADER: &[(&str, &str)] = &[("election_timeout_ms", "3000")];
+
 /// Stops all servers except the leader, and returns the leader's index.
 fn leader_alone(cluster: &mut Cluster) -> usize {
     cluster.propose("before");
@@ -285,7 +288,7 @@ fn session_of_leader_alone(cluster: &mut Cluster) -> (usize, raft_engine::Sessio
 
 #[test]
 fn a_session_command_is_retried_when_the_leader_is_lost() {
-    let mut cluster = Cluster::serving(3, &[]);
+    let mut cluster = Cluster::serving(3, PATIENT_LEADER);
     let (leader, session) = session_of_leader_alone(&mut cluster);
     let group = cluster.nodes[leader].group().clone();
     let last = group.status().unwrap().last_index;
@@ -305,7 +308,7 @@ fn a_session_command_is_retried_when_the_leader_is_lost() {
 #[test]
 fn a_retry_in_an_expired_session_has_an_unknown_outcome() {
     const EXPIRY_MS: u64 = 1_000;
-    let mut cluster = Cluster::serving(3, &[]);
+    let mut cluster = Cluster::serving(3, PATIENT_LEADER);
     let mut settings = GroupSettings::default();
     settings.session_expiry = Duration::from_millis(EXPIRY_MS);
     cluster.leader().group().change_members(vec![MemberChange::SetSettings(settings)], BOUND).unwrap();
