@@ -15,7 +15,7 @@ RULE = re.compile(r"^.*# Rule: (.*)$", re.M)
 BREAKS = {
     "a server never returns to an earlier term": ("campaign", "terms_increase"),
     "a log is truncated only at a conflict": ("append", "acked_stays"),
-    "a leader counts replicas only of its own entries": ("append", "never_acked"),
+    "a leader commits by counting only in its current term": ("append", "never_acked"),
     "a server votes once per term": ("vote", "one_vote"),
     "the candidate's log is up to date": ("vote", "votes_respect_acks"),
     "a leader needs the votes of a quorum": ("become_leader", "one_leader_per_term"),

@@ -329,10 +329,11 @@ fn a_retry_in_an_expired_session_has_an_unknown_outcome() {
 
 #[test]
 fn a_rejection_does_not_hide_that_a_command_may_be_applied() {
-    let mut cluster = Cluster::serving(3, &[]);
-    let (_, session) = session_of_leader_alone(&mut cluster);
+    let mut cluster = Cluster::serving(3, PATIENT_LEADER);
+    let (leader, session) = session_of_leader_alone(&mut cluster);
     // The leader appends the command and steps down. After that, no server accepts the retries.
-    let ended = session.propose("second", Duration::from_secs(2));
+    let ended = session.propose("second", Duration::from_secs(10));
+    assert!(!cluster.nodes[leader].is_leader(), "the leader should have stepped down before the timeout");
     assert!(matches!(ended, Err(CallError::Unknown(_))), "{ended:?}");
 }
 
