@@ -78,7 +78,7 @@ class Client:
 
     def __init__(self, cluster: str, addresses: list[str], name: str):
         self._hello = (
-            struct.pack("<HH", 1, 1)  # Minimum and maximum protocol version.
+            struct.pack("<HH", 2, 2)  # Minimum and maximum protocol version.
             + _length_prefixed(cluster.encode())
             + struct.pack("<IQB", 0, 1, 1)  # A client of group 1, whose name follows.
             + _length_prefixed(name.encode())

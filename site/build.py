@@ -128,7 +128,9 @@ def metrics() -> str:
     )
     return (
         "# Metrics\n\nSee [monitoring](../docs/operating/monitoring.md) for how to collect these metrics.\n\n"
-        f"| Name | Type | Description |\n|---|---|---|\n{rows}"
+        f"| Name | Type | Description |\n|---|---|---|\n{rows}\n"
+        "In addition, Python's `serve` exports `raft_timer_failures_total`, and a remote coordination client exports "
+        "`raft_coordination_credentials_expiry_timestamp_seconds` if its credentials expire.\n"
     )
 
 

@@ -9,6 +9,7 @@ import (
 	"context"
 	"strings"
 	"sync"
+	"time"
 	"unsafe"
 )
 
@@ -88,9 +89,15 @@ func (c *Client) Query(ctx context.Context, request []byte, consistency Consiste
 // responded yet. After a change, revisions and other data obtained earlier are no longer valid.
 func (c *Client) Lineage() uint64 { return uint64(C.raft_client_lineage(c.handle)) }
 
-// CredentialsExpiry returns when the client's credentials expire, in seconds since the Unix epoch, or 0 if they never
-// do. It reads the credential files, so the result reflects a renewal.
-func (c *Client) CredentialsExpiry() int64 { return int64(C.raft_client_credentials_expiry(c.handle)) }
+// CredentialsExpiry returns when the client's credentials expire, or the zero time if they never do. It reads the
+// credential files, so the result reflects a renewal.
+func (c *Client) CredentialsExpiry() time.Time {
+	seconds := C.raft_client_credentials_expiry(c.handle)
+	if seconds == 0 {
+		return time.Time{}
+	}
+	return time.Unix(int64(seconds), 0)
+}
 
 // Close closes the client. Pending calls fail with [ErrClosed]; for commands that were already sent, the error matches
 // [ErrOutcomeUnknown]. Close always returns nil.

@@ -61,6 +61,9 @@ func TestClientWorksWithoutValidator(t *testing.T) {
 	if count := must(client.Query(testContext(t), nil, raft.Linearizable)); string(count) != "1" || client.Lineage() == 0 {
 		t.Fatal(count)
 	}
+	if expiry := client.CredentialsExpiry(); !expiry.IsZero() {
+		t.Fatalf("a client without credentials expires at %v", expiry)
+	}
 }
 
 func TestValidatorKeepsCommandsOutOfLog(t *testing.T) {

@@ -51,7 +51,8 @@ class Client extends Requests {
   }
 
   get credentialsExpiry() {
-    return native.credentialsExpiry(this._handle);
+    const seconds = native.credentialsExpiry(this._handle);
+    return seconds === 0 ? undefined : new Date(seconds * 1000);
   }
 
   close() {

@@ -376,8 +376,8 @@ export class Client {
    * a change, revisions and other data obtained earlier are no longer valid.
    */
   readonly lineage: bigint;
-  /** When the credentials expire, in seconds since the Unix epoch, or 0 if they never do. Reads their files. */
-  readonly credentialsExpiry: number;
+  /** When the credentials expire, or `undefined` if they never do. Reads their files. */
+  readonly credentialsExpiry: Date | undefined;
   /** Closes the client. Pending calls fail with `closed`; commands already sent have the outcome `unknown`. */
   close(): Promise<void>;
 }

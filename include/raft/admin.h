@@ -342,7 +342,7 @@ typedef struct raft_server_info {
     /** How the log is written: RAFT_DISK_... */
     uint32_t disk;
     /** 1 if the server has recovered its log and is exchanging messages with its peers; otherwise 0. */
-    uint32_t ready;
+    uint32_t log_recovered;
     /** 1 if the server stopped because of a failure; otherwise 0. */
     uint32_t stopped;
     /** 1 if the server is closed; otherwise 0. */

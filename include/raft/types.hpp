@@ -400,7 +400,7 @@ struct server_status {
     /// How the log is written.
     raft::disk disk{};
     /// Whether the server has recovered its log and is exchanging messages with its peers.
-    bool ready = false;
+    bool log_recovered = false;
     /// Whether the server stopped because of a failure.
     bool stopped = false;
     /// Whether the server is closed.
@@ -426,7 +426,7 @@ inline server_status from_c(const raft_server_info &from) {
     to.incarnation = from.incarnation;
     to.port = from.port;
     to.disk = static_cast<raft::disk>(from.disk);
-    to.ready = from.ready != 0;
+    to.log_recovered = from.log_recovered != 0;
     to.stopped = from.stopped != 0;
     to.closed = from.closed != 0;
     to.client_port = from.client_port;

@@ -215,7 +215,8 @@ class EngineStatus:
         id: The server's ID.
         identity: The identity of its data directory.
         incarnation: The current incarnation, which counts how many times the directory has been opened.
-        ready: Whether all data retained during recovery is durable, which allows the server to send messages.
+        log_recovered: Whether all data retained during recovery is durable, which allows the server to send
+            messages.
         stopped: The reason the server stopped, or `None` if it has not stopped.
         log_writes: Log writes since the server last started.
         log_bytes: The total size of all live log segments, in bytes.
@@ -225,7 +226,7 @@ class EngineStatus:
     id: int
     identity: str
     incarnation: int
-    ready: bool
+    log_recovered: bool
     stopped: Optional[str]
     log_writes: int
     log_bytes: int

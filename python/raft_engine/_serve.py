@@ -173,7 +173,7 @@ def _timer_metrics(instance: replicated.Replicated) -> str:
     return (
         f"# HELP {name} Timers of the replicated object whose command raised an exception.\n"
         f"# TYPE {name} counter\n"
-        f'{name}{{group="{instance.node.group_id}"}} {instance.failed_timers}\n'
+        f'{name}{{group="{instance.node.group_id}"}} {instance.timer_failures}\n'
     )
 
 

@@ -35,7 +35,7 @@ pub(crate) fn of_engine<'py>(py: Python<'py>, status: &EngineStatus) -> PyResult
     fields.set_item("id", status.id.0)?;
     fields.set_item("identity", status.identity.to_string())?;
     fields.set_item("incarnation", status.incarnation.number)?;
-    fields.set_item("ready", status.ready)?;
+    fields.set_item("log_recovered", status.log_recovered)?;
     fields.set_item("stopped", &status.stopped)?;
     fields.set_item("log_writes", status.log_writes)?;
     fields.set_item("log_bytes", status.log_bytes)?;

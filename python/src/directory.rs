@@ -52,9 +52,9 @@ pub(crate) fn directory_recover(
     options: (u64, bool, bool),
 ) -> PyResult<()> {
     let last = Position { term: last.0, index: last.1 };
-    let (revision_floor, are_holders_gone, accepts_replayed_state) = options;
+    let (revision_floor, are_holders_gone, accept_replayed_state) = options;
     let mut options = RecoveryOptions::new(revision_floor, are_holders_gone);
-    options.accepts_replayed_state = accepts_replayed_state;
+    options.accept_replayed_state = accept_replayed_state;
     let done = py.detach(|| recover_quorum(&directory, cluster, server, GroupId(group), last, options));
     done.map(drop).map_err(error::offline)
 }

@@ -60,7 +60,7 @@ def test_a_mistaken_clear_is_found_and_undone(cluster):
         shop.deliver("pears", 1, timeout=SECONDS)
 
     log = subprocess.check_output([*RAFTCTL, "log", directory, "--decode", "python", "--json"], timeout=SECONDS)
-    revisions = {record["command"]: record["revision"] for record in map(json.loads, log.splitlines())}
+    revisions = {record["decoded"]: record["revision"] for record in map(json.loads, log.splitlines())}
     assert 'deliver("apples", 3)' in revisions
 
     before = ["--before", str(revisions["clear()"]), "--i-accept-that-data-may-be-lost"]

@@ -100,7 +100,7 @@ def test_the_status_describes_server_and_group(node):
     assert (group.stopped, group.snapshot_index) == (None, 0)
     assert group.members == (raft_engine.Member(1, "127.0.0.1:1", b"metadata"),)
     server = node.server.status()
-    assert (server.id, server.ready, server.closed, server.stopped) == (1, True, False, None)
+    assert (server.id, server.log_recovered, server.closed, server.stopped) == (1, True, False, None)
     assert server.log_writes > 0
     assert server.listen != "127.0.0.1:0"
 

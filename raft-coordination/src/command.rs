@@ -90,6 +90,7 @@ pub(crate) const VERSION: raft_engine::Version = 0;
 
 /// Describes a command from the log of a coordination group, or returns `None` if the bytes are not such a command. The
 /// text is meant for people, and its form may change.
+#[doc(hidden)]
 pub fn describe_command(bytes: &[u8]) -> Option<String> {
     read::<Command>(bytes).ok().map(|command| format!("{command:?}"))
 }

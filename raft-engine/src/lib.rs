@@ -229,7 +229,9 @@ pub use raft_proto::types::LogLevel;
 
 // Consistency checks.
 #[doc(inline)]
-pub use raft_proto::types::{CheckResult, ConsistencyCheck, DigestAnswer, Divergence, HostDigest, StateDigest};
+pub use raft_proto::types::{
+    CheckResult, ConsistencyCheck, DigestAnswer, Divergence, HostDigest, OnDivergence, StateDigest,
+};
 
 // Simulation testing of state machines.
 pub use check::{
@@ -252,7 +254,7 @@ pub mod operator {
     pub use crate::client::operator::{
         ConnectFailure, Credentials, InactiveGroups, Operator, OperatorError, ServerReport,
     };
-    #[doc(inline)]
+    #[doc(hidden)]
     pub use raft_proto::endpoint::Abandonment;
     #[doc(inline)]
     pub use raft_proto::types::{Election, EventKind, EventReport, GroupSummary, PeerLink, ServerHealth};
@@ -281,6 +283,10 @@ pub mod backup {
 #[doc(hidden)]
 pub mod service {
     #[doc(inline)]
+    pub use crate::api::history::data_before_recovery_name;
+    #[doc(inline)]
+    pub use crate::api::offline::original_data_name;
+    #[doc(inline)]
     pub use crate::callback::is_in_callback;
     #[doc(inline)]
     pub use crate::disk::OS_ERROR_MARKER;
@@ -297,12 +303,12 @@ pub mod service {
 /// the repository.
 pub mod offline {
     #[doc(inline)]
-    pub use crate::api::history::{Log, data_before_recovery_name, read_log, recover_before};
+    pub use crate::api::history::{History, read_history, recover_before};
     #[doc(inline)]
-    pub use crate::api::offline::{OfflineError, RECOVERY_WARNING, inspect, original_data_name, recover_quorum};
+    pub use crate::api::offline::{OfflineError, RECOVERY_WARNING, inspect, recover_quorum};
     #[doc(inline)]
     pub use raft_proto::endpoint::{
-        DirectoryReport, GroupReport, LogRecord, LogRecordKind, Recovered, RecoveryRefusal,
+        DirectoryReport, GroupReport, HistoryRecord, HistoryRecordKind, Recovered, RecoveryRefusal,
     };
     #[doc(inline)]
     pub use raft_proto::types::{QuorumRecovery, RecoveryOptions, ResourceShortage};

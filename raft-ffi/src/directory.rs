@@ -170,7 +170,7 @@ pub unsafe extern "C" fn raft_directory_recover(
             return Err(argument("`flags` contains a bit that is not one of the RAFT_RECOVER_... flags"));
         }
         let mut options = RecoveryOptions::new(revision_floor, flags & RAFT_RECOVER_HOLDERS_GONE != 0);
-        options.accepts_replayed_state = flags & RAFT_RECOVER_ACCEPT_REPLAYED_STATE != 0;
+        options.accept_replayed_state = flags & RAFT_RECOVER_ACCEPT_REPLAYED_STATE != 0;
         recover_quorum(Path::new(OsStr::from_bytes(directory)), cluster, server, GroupId(group), last, options)?;
         Ok(())
     };
@@ -197,7 +197,7 @@ impl From<OfflineError> for Failure {
                 match refusal {
                     RecoveryRefusal::Directory(_)
                     | RecoveryRefusal::Unreadable { .. }
-                    | RecoveryRefusal::NoHistory { .. } => RAFT_ERR_STORAGE,
+                    | RecoveryRefusal::HistoryCorrupt { .. } => RAFT_ERR_STORAGE,
                     RecoveryRefusal::Lacking { what: ResourceShortage::Space, .. } => RAFT_ERR_DISK_FULL,
                     RecoveryRefusal::Log(_) | RecoveryRefusal::Lacking { .. } | RecoveryRefusal::Interrupted { .. } => {
                         RAFT_ERR_IO

@@ -35,7 +35,7 @@ pub struct raft_server_info {
     /// How the log is written: RAFT_DISK_...
     pub disk: u32,
     /// 1 if the server has recovered its log and is exchanging messages with its peers; otherwise 0.
-    pub ready: u32,
+    pub log_recovered: u32,
     /// 1 if the server stopped because of a failure; otherwise 0.
     pub stopped: u32,
     /// 1 if the server is closed; otherwise 0.
@@ -88,7 +88,7 @@ pub unsafe extern "C" fn raft_server_status(
                 "direct" => RAFT_DISK_DIRECT,
                 _ => RAFT_DISK_BUFFERED,
             },
-            ready: engine.ready.into(),
+            log_recovered: engine.log_recovered.into(),
             stopped: engine.stopped.is_some().into(),
             closed: status.is_closed.into(),
             client_port: status.client_listen.map_or(0, |address| address.port().into()),

@@ -134,8 +134,8 @@ fn remedy(error: &IncompleteBackup, options: &BackupOptions) -> String {
         IncompleteBackup::Unreachable { .. } => "Start these servers, or correct --address and the credentials. To \
             back up only the groups that you know of, list them with --groups."
             .into(),
-        IncompleteBackup::Unavailable { group, also_stopped, .. } => {
-            let ids = options.except.iter().chain([group]).chain(also_stopped).map(GroupId::to_string);
+        IncompleteBackup::Unavailable { group, other_stopped_groups, .. } => {
+            let ids = options.except.iter().chain([group]).chain(other_stopped_groups).map(GroupId::to_string);
             let omit = match options.groups[..] {
                 [] => format!("use --except {}", Vec::from_iter(ids).join(",")),
                 _ => "do not select it".into(),
@@ -229,13 +229,13 @@ pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> R
     let (first, revision) =
         (&groups[0].configuration, groups.iter().map(|group| group.revision).max().unwrap_or_default());
     let mut others = match name {
-        Some(_) if first.vacant.iter().all(|vacancy| vacancy.name.is_none()) => {
+        Some(_) if first.vacancies.iter().all(|vacancy| vacancy.name.is_none()) => {
             "Start other servers with empty directories and add each one".into()
         }
         Some(_) => format!(
             "Start {} with empty directories. If the cluster uses a secret or certificates, they join automatically; \
              otherwise use `raftctl add`",
-            list(first.vacant.iter().filter_map(|vacancy| vacancy.name))
+            list(first.vacancies.iter().filter_map(|vacancy| vacancy.name))
         ),
         None => format!(
             "Start the other servers with empty directories. They must join through {} instead of bootstrapping the \

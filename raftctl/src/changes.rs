@@ -173,7 +173,7 @@ fn check_consistency(target: &Target, keep: Option<ServerId>, output: Output) ->
     let (group, limit) = (GroupId(target.group), target.timeout.unwrap_or(CHECK_TIMEOUT));
     let mut leader = connect_to_leader(target)?;
     let check = match keep {
-        Some(keep) => leader.keep_replica(group, keep, limit),
+        Some(keep) => leader.resync_from(group, keep, limit),
         None => leader.check_consistency(group, limit),
     };
     let check = check.map_err(explain)?;

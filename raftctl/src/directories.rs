@@ -73,6 +73,10 @@ impl<'a> Inspection<'a> {
                     )
                     .step(format!("If no newer release ever used it, save a copy of the directory and {REPLACE}."))
             }
+            OfflineError::Refused { refusal: RecoveryRefusal::Directory(error), .. } if error.is_obsolete() => {
+                Finding::degraded("directory-obsolete", format!("{path} was written by libraft 1.0.0-rc.1"))
+                    .step("Use that release to read the data. Do not change or delete files.")
+            }
             OfflineError::Refused { refusal: RecoveryRefusal::NoServer, .. } => {
                 Finding::degraded("directory-empty", format!("{path} is not the data directory of a server"))
                     .step("Check that the path is correct and its disk is mounted.")
@@ -278,7 +282,7 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
     let Recovery { directory, holders_gone, accept_replayed_state, .. } = recovery;
     let group = GroupId(target.group);
     let mut options = offline::RecoveryOptions::new(recovery.revision_floor, *holders_gone);
-    options.accepts_replayed_state = *accept_replayed_state;
+    options.accept_replayed_state = *accept_replayed_state;
 
     let (recovered, original) = match (recovery.before, recovery.id.zip(recovery.last)) {
         (Some(revision), _) => {
@@ -288,7 +292,7 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
             }
             check_owner(directory, target.cluster.as_deref(), recovery.id)?;
             let recovered = offline::recover_before(directory, group, revision, options)?;
-            (recovered, offline::data_before_recovery_name(group, revision))
+            (recovered, raft_engine::service::data_before_recovery_name(group, revision))
         }
         (None, Some((id, last))) => {
             let no_cluster = || Failure::usage("specify --cluster NAME; see `raftctl inspect`");
@@ -297,7 +301,7 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
                 return Err(unconfirmed(RECOVERY_WARNING));
             }
             let recovered = offline::recover_quorum(directory, cluster, id, group, last, options)?;
-            (recovered, offline::original_data_name(group, last))
+            (recovered, raft_engine::service::original_data_name(group, last))
         }
         (None, None) => unreachable!("the parser requires --id and --last unless --before is present"),
     };

@@ -6,10 +6,11 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use raft_engine::GroupId;
-use raft_engine::offline::{self, LogRecord, LogRecordKind};
+use raft_engine::offline::{self, HistoryRecord, HistoryRecordKind};
 use serde_json::{Value, json};
 
 use crate::arguments::{Decoding, LogOptions};
+use crate::keys::value_as_json;
 use crate::output::{Exit, Failure, Output, plain, quoted};
 
 /// Commands are shortened to this many characters, except in JSON.
@@ -22,7 +23,7 @@ const PREVIEW_RECORDS: usize = 10;
 const MAX_DEPTH: usize = 256;
 
 /// Says where the history starts, and why, if that is later than it should be.
-fn start_of_history(log: &offline::Log) -> String {
+fn start_of_history(log: &offline::History) -> String {
     let start = format!("starts at revision {}", log.earliest_revision());
     match log.gap() {
         Some(file) => format!("{start}, because {file} is truncated or corrupt, or a file after it is missing"),
@@ -32,10 +33,10 @@ fn start_of_history(log: &offline::Log) -> String {
 
 pub(crate) fn log(options: &LogOptions, group: GroupId, output: Output) -> Result<Exit, Failure> {
     let LogOptions { directory, from, to, since, until, last, decode } = options;
-    let log = offline::read_log(directory, group, from.unwrap_or(0))?;
+    let log = offline::read_history(directory, group, from.unwrap_or(0))?;
     output.note(format_args!("the history of group {group} in this directory {}", start_of_history(&log)));
 
-    let show = |record: &LogRecord| output.show(&record_json(record, *decode), &record_line(record, *decode));
+    let show = |record: &HistoryRecord| output.show(&record_json(record, *decode), &record_line(record, *decode));
     if !output.is_json {
         output.show(&Value::Null, &line("REVISION", "TIME", "CLIENT", "COMMAND"))?;
     }
@@ -62,11 +63,11 @@ pub(crate) fn log(options: &LogOptions, group: GroupId, output: Output) -> Resul
 
 /// Describes what a recovery to just before `revision` would discard.
 pub(crate) fn preview(directory: &Path, group: GroupId, revision: u64, decode: Decoding) -> Result<String, Failure> {
-    let log = offline::read_log(directory, group, revision)?;
+    let log = offline::read_history(directory, group, revision)?;
     let start = start_of_history(&log);
 
     // Until the revision is reached, `listed` holds the earlier records of the current entry.
-    let (mut listed, mut count, mut last, mut is_found) = (Vec::<LogRecord>::new(), 0, None, false);
+    let (mut listed, mut count, mut last, mut is_found) = (Vec::<HistoryRecord>::new(), 0, None, false);
     let mut problem = String::new();
     for record in log {
         let record = match record {
@@ -81,7 +82,7 @@ pub(crate) fn preview(directory: &Path, group: GroupId, revision: u64, decode: D
         if !is_found && listed.last().is_some_and(|earlier| earlier.position != record.position) {
             (listed, count) = (Vec::new(), 0);
         }
-        is_found |= record.revision == revision && record.kind != LogRecordKind::Recovery;
+        is_found |= record.revision == revision && record.kind != HistoryRecordKind::Recovery;
         (count, last) = (count + 1, Some(time(&record)));
         if listed.len() < PREVIEW_RECORDS || record.revision == revision {
             listed.push(record);
@@ -114,12 +115,12 @@ pub(crate) fn preview(directory: &Path, group: GroupId, revision: u64, decode: D
     Ok(text + &problem)
 }
 
-fn time(record: &LogRecord) -> SystemTime {
+fn time(record: &HistoryRecord) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_nanos(record.wall_time.0)
 }
 
 /// Formats the time of a record. A group does not have a wall time until its first command.
-fn known_time(record: &LogRecord) -> Option<String> {
+fn known_time(record: &HistoryRecord) -> Option<String> {
     (record.wall_time.0 > 0).then(|| format_time(time(record)))
 }
 
@@ -131,9 +132,9 @@ fn line(revision: &str, time: &str, client: &str, command: &str) -> String {
     format!("{revision:16}  {time:24}  {client:8}  {command}")
 }
 
-fn record_line(record: &LogRecord, decode: Decoding) -> String {
+fn record_line(record: &HistoryRecord, decode: Decoding) -> String {
     let mut text = match record.kind {
-        LogRecordKind::Command => String::new(),
+        HistoryRecordKind::Command => String::new(),
         kind => format!("[{}] ", kind_name(kind)),
     };
     if !record.is_committed {
@@ -151,35 +152,30 @@ fn record_line(record: &LogRecord, decode: Decoding) -> String {
     line(&record.revision.to_string(), known_time(record).as_deref().unwrap_or("-"), &client, &text)
 }
 
-fn record_json(record: &LogRecord, decode: Decoding) -> Value {
-    let mut hex = String::with_capacity(2 * record.data.len());
-    for byte in &record.data {
-        let _ = write!(hex, "{byte:02x}");
-    }
-
+fn record_json(record: &HistoryRecord, decode: Decoding) -> Value {
     json!({
         "revision": record.revision, "time": known_time(record), "client": record.client,
         "kind": kind_name(record.kind), "committed": record.is_committed,
         "term": record.position.term, "index": record.position.index,
-        "command": decoded(record, decode).or_else(|| String::from_utf8(record.data.to_vec()).ok()), "hex": hex,
+        "data": value_as_json(&record.data), "decoded": decoded(record, decode),
     })
 }
 
 #[deny(clippy::wildcard_enum_match_arm)]
-fn kind_name(kind: LogRecordKind) -> &'static str {
+fn kind_name(kind: HistoryRecordKind) -> &'static str {
     match kind {
-        LogRecordKind::Command => "command",
-        LogRecordKind::Duplicate => "duplicate",
-        LogRecordKind::Skipped => "skipped",
-        LogRecordKind::Tick => "tick",
-        LogRecordKind::Upgrade => "upgrade",
-        LogRecordKind::Recovery => "recovery",
+        HistoryRecordKind::Command => "command",
+        HistoryRecordKind::Duplicate => "duplicate",
+        HistoryRecordKind::Skipped => "skipped",
+        HistoryRecordKind::Tick => "tick",
+        HistoryRecordKind::Upgrade => "upgrade",
+        HistoryRecordKind::Recovery => "recovery",
         _ => unreachable!("the lint ensures that every variant is matched"),
     }
 }
 
 /// Decodes a command, or returns `None` if it is not in the selected format.
-fn decoded(record: &LogRecord, decode: Decoding) -> Option<String> {
+fn decoded(record: &HistoryRecord, decode: Decoding) -> Option<String> {
     match decode {
         Decoding::Bytes => None,
         Decoding::Python => python_call(&record.data),

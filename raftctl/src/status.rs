@@ -80,7 +80,7 @@ pub(crate) fn describe(survey: &Survey) -> (Value, String, Health) {
 
     if spare_voters(survey, &findings) == Some(0) {
         text += "\nWARNING: losing one more voter would stop the group. ";
-        let is_small = |config: &Configuration| config.voters().count() + config.vacant.len() < 3;
+        let is_small = |config: &Configuration| config.voters().count() + config.vacancies.len() < 3;
         text += if survey.configuration.as_deref().is_some_and(is_small) {
             "It has fewer than three voters. Use `raftctl add` to add a server or a witness.\n"
         } else {
@@ -217,7 +217,7 @@ fn server_json(asked: &QueriedServer) -> Value {
             "identity": server.identity.to_string(),
             "incarnation": server.incarnation.number,
             "release": server.release,
-            "ready": server.ready,
+            "log_recovered": server.log_recovered,
             "stopped": server.stopped,
             "disk_full": health.is_disk_full,
             "disk_stalled": health.is_disk_stalled,
@@ -262,9 +262,9 @@ fn group_json(status: &GroupStatus) -> Value {
         "snapshot_index": status.snapshot_index,
         "stopped": status.stopped,
         "not_bootstrapped": status.not_bootstrapped,
-        "newest_format": status.program.format.0,
-        "oldest_version": status.program.versions.map(|versions| versions.oldest),
-        "newest_version": status.program.versions.map(|versions| versions.newest),
+        "newest_format": status.supported_versions.format.0,
+        "oldest_version": status.supported_versions.versions.map(|versions| versions.oldest),
+        "newest_version": status.supported_versions.versions.map(|versions| versions.newest),
         "outdated": status.outdated,
         "damage": status.damage,
         "wall_time_fault": status.wall_time_fault,

@@ -92,7 +92,7 @@ impl Answer {
     /// The group's status, if the server is participating in the group.
     pub(crate) fn active(&self) -> Option<&GroupStatus> {
         let takes_part = |group: &&GroupStatus| group.stopped.is_none() && group.role != Role::Bootstrapping;
-        self.group.as_ref().filter(takes_part).filter(|_| self.server.ready && self.server.stopped.is_none())
+        self.group.as_ref().filter(takes_part).filter(|_| self.server.log_recovered && self.server.stopped.is_none())
     }
 
     /// Whether the application has started the group, but the server does not have any of its data yet.

@@ -18,8 +18,8 @@ struct Pending {
     causes: String,
 }
 
-fn program(asked: &QueriedServer) -> Option<SupportedVersions> {
-    Some(asked.answer()?.active()?.program)
+fn supported(asked: &QueriedServer) -> Option<SupportedVersions> {
+    Some(asked.answer()?.active()?.supported_versions)
 }
 
 /// Returns the pending upgrade, if any. `known` returns the highest value that a member supports, where applicable, and
@@ -31,10 +31,10 @@ fn pending(
     allowed: impl Fn(SupportedVersions) -> u32,
 ) -> Option<Pending> {
     let members = || survey.servers.iter().filter(|asked| asked.member.is_some());
-    let next = members().filter_map(|asked| known(program(asked)?)).max().filter(|next| *next > current)?;
+    let next = members().filter_map(|asked| known(supported(asked)?)).max().filter(|next| *next > current)?;
 
-    let holds = |asked: &&QueriedServer| program(asked).is_none_or(|program| allowed(program) <= current);
-    let cause = |asked: &QueriedServer| match program(asked).map(&known) {
+    let holds = |asked: &&QueriedServer| supported(asked).is_none_or(|supported| allowed(supported) <= current);
+    let cause = |asked: &QueriedServer| match supported(asked).map(&known) {
         None => format!("{}, which is not responding", asked.name()),
         Some(Some(known)) if known <= current => format!("{}, which is running older software", asked.name()),
         Some(_) => format!("{}, which has a `version_limit`", asked.name()),
@@ -87,9 +87,10 @@ fn downgrade(survey: &Survey, current: Versions, formats: Option<&Pending>, vers
 pub(crate) fn describe(survey: &Survey) -> Option<(Value, String)> {
     let (informed, status) = survey.best_informed()?;
     let Versions { format, host, .. } = status.versions;
-    let of_library = |program: SupportedVersions| u32::from(program.format.0);
-    let formats = pending(survey, format.0.into(), |program| Some(of_library(program)), of_library);
-    let versions = pending(survey, host, |program| Some(program.versions?.newest), |program| program.allowed_version());
+    let of_library = |supported: SupportedVersions| u32::from(supported.format.0);
+    let formats = pending(survey, format.0.into(), |supported| Some(of_library(supported)), of_library);
+    let versions =
+        pending(survey, host, |supported| Some(supported.versions?.newest), |supported| supported.allowed_version());
 
     let downgrade = downgrade(survey, status.versions, formats.as_ref(), versions.as_ref());
     let mut text = format!("\nThe group uses format {format} and version {host}. {downgrade}\n");
@@ -127,8 +128,8 @@ pub(crate) fn describe(survey: &Survey) -> Option<(Value, String)> {
 
 /// Formats the server's release, followed by its state machine version if that is greater than 0.
 pub(crate) fn release(asked: &QueriedServer) -> String {
-    let version = program(asked)
-        .and_then(|program| program.versions)
+    let version = supported(asked)
+        .and_then(|supported| supported.versions)
         .map(|versions| versions.newest)
         .filter(|version| *version > 0);
     let version = version.map(|version| format!(" (version {version})")).unwrap_or_default();

@@ -261,7 +261,7 @@ def test_a_failing_timer_is_logged_and_counted(production):
     production.wait_for_automatic_check()
 
     shop = production.verify(releases.FixesTheTimer)
-    assert (list(shop.shelves), shop.failed_timers) == (["audited"], 1)
+    assert (list(shop.shelves), shop.timer_failures) == (["audited"], 1)
 
 
 def test_a_failing_migration_stops_the_group_until_it_is_corrected(production):

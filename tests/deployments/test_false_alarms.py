@@ -150,9 +150,9 @@ def test_correct_code_raises_no_alarm(cluster):
     assert campaign.acknowledged <= set(warehouse.receipts)
     assert warehouse.received.value == len(warehouse.receipts), "a command was applied twice"
     assert {"returned", "raised", "rejected"} <= set(campaign.outcomes)
-    assert warehouse.sweeps.value > 1 and warehouse.failed_timers > 0
+    assert warehouse.sweeps.value > 1 and warehouse.timer_failures > 0
 
     print(f"no alarm in at least {checks} automatic checks")
     print(f"faults: {dict(faults)}")
     print(f"calls: {dict(collections.Counter(campaign.outcomes))}")
-    print(f"timers: {warehouse.sweeps.value} periodic, {warehouse.failed_timers} failed")
+    print(f"timers: {warehouse.sweeps.value} periodic, {warehouse.timer_failures} failed")

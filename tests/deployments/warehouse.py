@@ -135,4 +135,4 @@ class Warehouse(Replicated):
     def contents(self) -> object:
         dicts = [list(field.items()) for field in (self.receipts, self.parcels, self.by_tags, self.reminders)]
         collections = [list(field) for field in (self.tags, self.seen, self.history, self.outbox, self.urgent)]
-        return dicts, collections, self.received.value, self.sweeps.value, self.latest, self.failed_timers
+        return dicts, collections, self.received.value, self.sweeps.value, self.latest, self.timer_failures

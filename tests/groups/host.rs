@@ -159,7 +159,9 @@ pub(super) fn serve() {
 
     let mut config = Config::new("groups", id.parse().unwrap(), id, listen);
     // The retained history has its own size limit, and would hide what a deleted group leaves behind.
-    for (key, value) in [("segment_bytes", "4194304"), ("log_target_bytes", "33554432"), ("history_ms", "off")] {
+    for (key, value) in
+        [("segment_bytes", "4194304"), ("log_target_bytes", "33554432"), ("history_retention_ms", "off")]
+    {
         config.set(key, value).unwrap();
     }
     let server = Server::open(config).unwrap();

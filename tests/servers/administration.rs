@@ -156,7 +156,7 @@ fn the_log_can_be_read_while_the_server_replaces_its_snapshots() {
         });
 
         while !snapshots.is_finished() {
-            let log = raft_engine::offline::read_log(&node.directory, GROUP, first).unwrap();
+            let log = raft_engine::offline::read_history(&node.directory, GROUP, first).unwrap();
             let revisions = Vec::from_iter(log.map(|record| record.unwrap().revision));
             assert!(revisions.contains(&first) && revisions.is_sorted_by(|earlier, later| earlier < later));
         }

@@ -77,6 +77,7 @@ test('client commands are applied in order', LIMIT, async (t) => {
   const completions = await Promise.all(Array.from({ length: 1000 }, (_, i) => client.propose(String(i))));
   completions.forEach(({ result }, i) => assert.equal(String(result), `${i + 1}shop`));
   assert.notEqual(client.lineage, 0n);
+  assert.equal(client.credentialsExpiry, undefined);
   assert.throws(() => Client.connect('test', ['127.0.0.1:1'], { nmae: 'shop' }), { code: 'setting' });
 });
 

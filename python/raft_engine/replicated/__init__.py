@@ -6,7 +6,7 @@ See `Replicated` for an example, and docs/developing/python.md in the repository
 from ._command import BoundCommand, Command, command
 from ._field import Watch
 from ._locks import Election, Hold, Lock
-from ._migration import Migration, migration
+from ._migration import migration
 from ._object import Replicated, connect, field, open
 from ._query import BoundQuery, Query, query
 from ._queues import PriorityQueue, Queue
@@ -28,7 +28,6 @@ __all__ = [
     "Json",
     "List",
     "Lock",
-    "Migration",
     "PendingTimer",
     "PriorityQueue",
     "Query",

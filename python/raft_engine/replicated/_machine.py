@@ -64,12 +64,12 @@ class Machine(StateMachine):
 
     Attributes:
         failures: Logs the exceptions of commands, queries and timers.
-        failed_timers: The number of timers that have failed in the group's history.
+        timer_failures: The number of timers that have failed in the group's history.
     """
 
     def __init__(self, core: Application) -> None:
         self.failures = FailureLog()
-        self.failed_timers = 0
+        self.timer_failures = 0
         self._core = core
         self._transactions = core.transactions
         self._chain = bytearray()  # The hash of the earlier blocks, followed by the records since then.
@@ -181,7 +181,7 @@ class Machine(StateMachine):
             for timer, data in self._core.timers.take_due(now):
                 outcome = self.run(data, revision, now, timer=timer)
                 if isinstance(outcome, BaseException) and not _is_deliberate(outcome):
-                    self.failed_timers += 1
+                    self.timer_failures += 1
                     self.failures.add(f"a timer for {decode_envelope(data)[0]}", revision, outcome, logging.ERROR)
 
     def _advance_clocks(self, now: GroupTime) -> None:
@@ -248,7 +248,7 @@ class Machine(StateMachine):
     def snapshot(self) -> Iterable[bytes]:
         with self._transactions.lock:
             self._transactions.settle()
-            header = _snapshot.Header(*self._transactions.time, bytes(self._chain), self.failed_timers)
+            header = _snapshot.Header(*self._transactions.time, bytes(self._chain), self.timer_failures)
             fields = {name: field._capture() for name, field in self._core.state.items()}
             return _snapshot.write(header, {**fields, **self._foreign})
 
@@ -260,7 +260,7 @@ class Machine(StateMachine):
             transactions.settle()
             transactions.revision, transactions.version = reader.revision, reader.version or FIRST_VERSION
             transactions.time = GroupTime(header.log_time, header.wall_time)
-            self._chain, self.failed_timers = bytearray(header.chain), header.failed_timers
+            self._chain, self.timer_failures = bytearray(header.chain), header.timer_failures
 
             for name, field in core.state.items():
                 try:

@@ -251,7 +251,7 @@ class Replicated(ProcessLocal):
         Timers that are due together share a `revision`.
 
         The scheduled command's result is discarded. If it raises an exception, its changes are rolled back. Unless the
-        exception is a deliberate `Rejected`, it is also logged and counted in `failed_timers`.
+        exception is a deliberate `Rejected`, it is also logged and counted in `timer_failures`.
         """
         transactions = self._core.transactions
         with transactions.lock:
@@ -284,10 +284,10 @@ class Replicated(ProcessLocal):
         return self._core.timers.pending(self._core.commands)
 
     @property
-    def failed_timers(self) -> int:
+    def timer_failures(self) -> int:
         """The number of timers whose command has failed. It is part of the replicated state, so it never resets."""
         with self._core.transactions.lock:
-            return self._core.machine.failed_timers
+            return self._core.machine.timer_failures
 
     @property
     def random(self) -> random.Random:

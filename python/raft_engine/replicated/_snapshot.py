@@ -19,13 +19,13 @@ class Header(NamedTuple):
     Attributes:
         log_time, wall_time: The time of the last command that succeeded.
         chain: The input of the running digest.
-        failed_timers: The number of timers that have failed.
+        timer_failures: The number of timers that have failed.
     """
 
     log_time: int
     wall_time: int
     chain: bytes
-    failed_timers: int
+    timer_failures: int
 
 
 def write(header: Header, fields: Mapping[str, Iterable[bytes]]) -> Iterator[bytes]:

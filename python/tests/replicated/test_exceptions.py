@@ -286,7 +286,7 @@ def test_a_failing_timer_is_rolled_back_logged_and_counted(cluster, caplog, is_i
     shop = cluster.enter_context(Faulty()) if is_in_memory else open_member(cluster, Faulty)
     shop.schedule(timeout=SECONDS)
     until(lambda: shop.left == 1, "the last timer")
-    assert (shop.failed_timers, shop.changes()) == (2, 0)
+    assert (shop.timer_failures, shop.changes()) == (2, 0)
 
     def logged():
         return [record.getMessage().split(" failed")[0] for record in caplog.records if record.levelno == logging.ERROR]
@@ -294,7 +294,7 @@ def test_a_failing_timer_is_rolled_back_logged_and_counted(cluster, caplog, is_i
     until(lambda: logged() == ["a timer for fail", "a timer for look_up"], "both failures in the log")
     if not is_in_memory:
         shop.close()
-        assert open_member(cluster, Faulty).failed_timers == 2
+        assert open_member(cluster, Faulty).timer_failures == 2
 
 
 def test_the_simulator_disregards_the_text_of_an_exception():

@@ -6,7 +6,7 @@ use std::sync::mpsc;
 
 use bytes::Bytes;
 use raft_proto::endpoint::{
-    BlockingDisk, LogReader, LogRecord, Recovered, Rewind, RewindRequest, admit_group, manifest_of_copy,
+    BlockingDisk, HistoryRecord, LogReader, Recovered, Rewind, RewindRequest, admit_group, manifest_of_copy,
 };
 use raft_proto::types::{
     DiskDone, DiskError, DiskWork, DiskWorkId, FileName, GroupId, Index, ReadFiles, RecoveryOptions, Revision,
@@ -20,8 +20,8 @@ use crate::error::OpenError;
 use crate::os::clock::Clock;
 use crate::os::sys::SurvivesFileLimit;
 
-/// An iterator over the records in a group's log, returned by [`read_log`]. It ends after the first error.
-pub struct Log {
+/// An iterator over the records in a group's log, returned by [`read_history`]. It ends after the first error.
+pub struct History {
     path: PathBuf,
     files: DirectoryFiles,
     group: GroupId,
@@ -60,7 +60,7 @@ fn open_reader(
     }
 }
 
-impl Log {
+impl History {
     /// The lowest revision in the directory's history, which is how far back [`recover_before`] can reach.
     pub fn earliest_revision(&self) -> Revision {
         self.reader.earliest_revision()
@@ -73,7 +73,7 @@ impl Log {
     }
 
     /// Reads the next record. If the server has renamed or removed a file, continues with a new reader.
-    fn next_record(&mut self) -> Result<Option<LogRecord>, OfflineError> {
+    fn next_record(&mut self) -> Result<Option<HistoryRecord>, OfflineError> {
         let mut attempts = 1;
         loop {
             match guarded(&self.path, || self.reader.next_record(&mut self.files)) {
@@ -93,8 +93,8 @@ impl Log {
     }
 }
 
-impl Iterator for Log {
-    type Item = Result<LogRecord, OfflineError>;
+impl Iterator for History {
+    type Item = Result<HistoryRecord, OfflineError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.has_failed {
@@ -113,23 +113,23 @@ impl Iterator for Log {
 ///
 /// # Errors
 /// Fails if the directory cannot be read, belongs to a witness, or does not contain the group.
-pub fn read_log(directory: &Path, group: GroupId, from: Revision) -> Result<Log, OfflineError> {
+pub fn read_history(directory: &Path, group: GroupId, from: Revision) -> Result<History, OfflineError> {
     let mut files = DirectoryFiles::new(Directory::open(directory)?);
     let (reader, file_names) = open_reader(directory, &mut files, group, from)?;
-    Ok(Log { path: directory.into(), files, group, from, reader, file_names, last: None, has_failed: false })
+    Ok(History { path: directory.into(), files, group, from, reader, file_names, last: None, has_failed: false })
 }
 
 /// Recovers a group to the point just before a command, and **discards that command and everything after it**. Blocks
 /// until the recovery is durable.
 ///
 /// The log is cut before the entry that contains `revision`, so earlier commands in that entry are discarded too. Use
-/// [`read_log`] to see what that includes. In all other respects, this works like
+/// [`read_history`] to see what that includes. In all other respects, this works like
 /// [`recover_quorum`](crate::offline::recover_quorum): all servers of the group must be stopped, and the server that
 /// owns `directory` becomes the only member of a new lineage. It does not start on application-managed state that
 /// includes a discarded command.
 ///
-/// The directory's files are first copied to the subdirectory named by [`data_before_recovery_name`], which needs as
-/// much free disk space as they occupy. A group cannot start on that copy unless it has been recovered there.
+/// The directory's files are first copied to the subdirectory `original-GROUP-REVISION`, which needs as much
+/// free disk space as they occupy. A group cannot start on that copy unless it has been recovered there.
 ///
 /// # Errors
 /// Fails without changing the group if the server is running, the history does not contain the revision, or the copy

@@ -79,8 +79,8 @@ pub fn inspect(directory: &Path) -> Result<DirectoryReport, OfflineError> {
 /// Other groups in the directory are not modified. However, a directory that was rejected because it is a copy serves
 /// only the groups that have been recovered in it.
 ///
-/// With [`RecoveryOptions::accepts_replayed_state`], the directory's files are first copied to the subdirectory named
-/// by [`original_data_name`], which needs as much free disk space as they occupy.
+/// With [`RecoveryOptions::accept_replayed_state`], the directory's files are first copied to a subdirectory whose
+/// name starts with `original-GROUP-`, which needs as much free disk space as they occupy.
 ///
 /// # Errors
 /// Fails without changing anything in the same cases as [`inspect`], and if:
@@ -109,7 +109,7 @@ pub fn recover_quorum(
     getrandom::fill(&mut seed).map_err(OpenError::system("generating a random seed"))?;
 
     let recovery = guarded(directory, || Recovery::open(&mut files, &request, seed))?;
-    if options.accepts_replayed_state {
+    if options.accept_replayed_state {
         save_copy(lock.directory(), &original_data_name(group, last), None)?;
     }
 

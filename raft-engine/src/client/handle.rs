@@ -116,6 +116,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails if the command is not accepted. It does not wait for capacity.
+    #[doc(hidden)]
     pub fn propose_interruptibly(
         &self,
         proposal: Proposal<'_>,
@@ -215,6 +216,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails if the query is not accepted. It does not wait for capacity.
+    #[doc(hidden)]
     pub fn query_interruptibly(
         &self,
         query: QueryRequest,

@@ -132,7 +132,7 @@ impl GroupCounters {
             health: status.health,
             term: status.term,
             proposals: load(&self.proposals),
-            overloaded: load(&self.overloaded),
+            proposals_overloaded: load(&self.overloaded),
             applied: load(&self.applied),
             unapplied_entries: status.commit_index.saturating_sub(status.applied_index),
             campaigns: load(&self.campaigns),
@@ -202,7 +202,7 @@ pub struct GroupMetrics {
     /// Commands that were proposed at this server.
     pub proposals: u64,
     /// Those of the proposed commands that were rejected because of overload.
-    pub overloaded: u64,
+    pub proposals_overloaded: u64,
     /// Commands that the state machine has applied.
     pub applied: u64,
     /// Committed entries that the state machine has not applied yet.
@@ -246,7 +246,7 @@ impl fmt::Display for Metrics {
             "Size of the files kept for recovery to a past point.",
             server.history_bytes,
         )?;
-        page.server("history_seconds", "gauge", "Age of the oldest of those files.", server.history_age.as_secs())?;
+        page.server("history_age_seconds", "gauge", "Age of the oldest of those files.", server.history_age.as_secs())?;
         page.server("log_writes_total", "counter", "Writes to the log.", server.engine.log_writes)?;
         let peers = server.engine.connected_peers.len() as u64;
         page.server("connected_peers", "gauge", "Number of connected peers.", peers)?;
@@ -304,7 +304,7 @@ impl fmt::Display for Metrics {
             ("term", "gauge", "The group's current term.", |group| group.term),
             ("proposals_total", "counter", "Commands proposed on this server.", |group| group.proposals),
             ("proposals_overloaded_total", "counter", "Proposed commands rejected due to overload.", |group| {
-                group.overloaded
+                group.proposals_overloaded
             }),
             ("applied_total", "counter", "Commands that the state machine has applied.", |group| group.applied),
             ("unapplied_entries", "gauge", "Committed entries not yet applied.", |group| group.unapplied_entries),

@@ -32,6 +32,7 @@ pub struct Proposal<'a> {
     pub min_version: Version,
     /// Whether the command is admitted even if the backlog makes it unlikely to finish within its timeout. This is
     /// meant for rare commands that are still useful when they are late, such as the renewal of a lease.
+    #[doc(hidden)]
     pub is_urgent: bool,
 }
 
@@ -51,6 +52,7 @@ impl<'a> Proposal<'a> {
     }
 
     /// Sets [`Proposal::is_urgent`].
+    #[doc(hidden)]
     #[must_use]
     pub fn with_urgency(self, is_urgent: bool) -> Self {
         Self { is_urgent, ..self }

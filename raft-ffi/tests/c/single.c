@@ -182,7 +182,7 @@ static void inspecting(void) {
 
     raft_server_info state = {.size = sizeof state};
     OK(raft_server_status(server, &state, &error));
-    CHECK(state.id == 1 && state.incarnation == 1 && state.ready && !state.stopped && !state.closed);
+    CHECK(state.id == 1 && state.incarnation == 1 && state.log_recovered && !state.stopped && !state.closed);
     CHECK(state.port == 7001 && state.disk >= RAFT_DISK_DIRECT && state.disk <= RAFT_DISK_BUFFERED);
     CHECK(state.log_writes > 0 && state.log_bytes > 0);
     state.size = 0;

@@ -182,7 +182,7 @@ static void requests() {
     CHECK(status.group == 1 && status.role == raft::role::leader && status.leader == 1 && !status.stopped);
     CHECK(status.applied_revision >= answer.revision && status.commit_index <= status.last_index);
     const raft::server_status info = server.status();
-    CHECK(info.id == 1 && info.ready && !info.closed && info.port == 7001 && info.log_writes > 0);
+    CHECK(info.id == 1 && info.log_recovered && !info.closed && info.port == 7001 && info.log_writes > 0);
     CHECK(raft::name(status.role) == std::string("leader") && raft::name(raft::errc::io) == std::string("RAFT_ERR_IO"));
     CHECK(server.descriptor() >= 0);
     server.reload_credentials();

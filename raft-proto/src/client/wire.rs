@@ -26,8 +26,9 @@ use crate::types::{
 /// The first bytes sent on a connection. Neither a peer frame nor a TLS record can start with them.
 pub const PREFACE: [u8; 4] = *b"RAFT";
 
-/// The client protocol version, which is independent of the peer protocol version.
-pub const VERSION: u16 = 1;
+/// The client protocol version, which is independent of the peer protocol version. Version 1 was used only by
+/// 1.0.0-rc.1.
+pub const VERSION: u16 = 2;
 
 /// The maximum number of calls per connection whose responses have not been sent yet.
 pub const MAX_CALLS: usize = 4096;

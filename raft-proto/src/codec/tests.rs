@@ -49,7 +49,7 @@ fn the_encoding_of_every_type_is_fixed() {
         0200000000000000 00000000 22 22222222222222222222222222222222 0300000000000000 623a32 0000000000000000 00 00 \
         0100000000000000 0200000000000000 0900000000000000 \
         0500000000000000 0600000000000000 07000000 08000000 \
-        0100 00000000 00";
+        0200 00000000 00";
     assert_encoding(&configuration(), members);
 
     let meta = SnapshotMeta { configuration: configuration().into(), ..samples::snapshot_meta() };

@@ -168,11 +168,12 @@ pub struct Settings {
     /// How far back `raftctl log` and `raftctl recover --before` can reach. The server retains old snapshots and log
     /// segments for this purpose, for up to one and a half times this period. `None` retains nothing. A witness never
     /// retains anything.
-    pub history: Option<Duration>,
-    /// Maximum total size, in bytes, of the files that are retained for `history_ms`. At the limit, the oldest files
-    /// are removed early. The same happens if they exceed the free disk space, so this space need not be reserved. Set
-    /// it to at least twice the size of the largest snapshot, plus the amount that all groups write in that period.
-    pub history_bytes: u64,
+    pub history_retention: Option<Duration>,
+    /// Maximum total size, in bytes, of the files that are retained for `history_retention_ms`. At the limit, the
+    /// oldest files are removed early. The same happens if they exceed the free disk space, so this space need not be
+    /// reserved. Set it to at least twice the size of the largest snapshot, plus the amount that all groups write in
+    /// that period.
+    pub max_history_bytes: u64,
     /// Maximum total size, in bytes, of the records in one log write. With small segments the effective limit is lower:
     /// it is capped at a sixteenth of `segment_bytes` or 512 KiB, whichever is larger.
     pub batch_bytes: usize,
@@ -262,8 +263,8 @@ impl Default for Settings {
             snapshot_interval: None,
             snapshot_bytes_per_second: 0,
             log_target_bytes: 1 << 30,
-            history: Some(Duration::from_secs(3 * 24 * 3600)),
-            history_bytes: 1 << 30,
+            history_retention: Some(Duration::from_secs(3 * 24 * 3600)),
+            max_history_bytes: 1 << 30,
             batch_bytes: 1536 << 10,
             forwarding: true,
             forward_bytes: 8 << 20,
@@ -312,8 +313,8 @@ impl Settings {
 
     /// How much history the server retains.
     pub(super) fn history_limits(&self) -> HistoryLimits {
-        let period = self.history.filter(|_| !self.is_witness);
-        period.map(|period| HistoryLimits { period, bytes: self.history_bytes }).unwrap_or_default()
+        let period = self.history_retention.filter(|_| !self.is_witness);
+        period.map(|period| HistoryLimits { period, bytes: self.max_history_bytes }).unwrap_or_default()
     }
 
     /// Maximum size of the entries that cannot be freed yet. Beyond it, groups stop accepting entries. The limit is

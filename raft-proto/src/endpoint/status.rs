@@ -25,7 +25,7 @@ impl Endpoint {
             waits.then(|| group.bootstrap.obstacle(common, self.shared.server.me.id, &self.shared.peers));
         let contact = common.leader().and_then(|leader| group.quiescence.contact(leader)).unwrap_or(&common.contact);
         let leader_silence_ms = contact.silence_ms(self.shared.now);
-        let program = common.program(&self.shared.settings);
+        let supported_versions = common.program(&self.shared.settings);
         let health = group.health.get(&self.shared.server, &self.shared.log, common);
 
         let Some(bootstrapped) = &common.bootstrapped else {
@@ -35,7 +35,7 @@ impl Endpoint {
                 stopped: common.stopped.clone(),
                 not_bootstrapped,
                 leader_silence_ms,
-                program,
+                supported_versions,
                 ..GroupStatus::default()
             };
             return true;
@@ -75,7 +75,7 @@ impl Endpoint {
             }),
             wall_time_fault: group.wall_time.fault(),
             versions: raft.versions(),
-            program,
+            supported_versions,
             outdated: common.outdated.as_ref().map(|outdated| outdated.reason.clone()),
             contact: contact.clone(),
             log_clock: raft.log_clock(),
@@ -164,7 +164,7 @@ impl Endpoint {
             id: server.me.id,
             identity: server.identity,
             incarnation: server.incarnation,
-            ready: server.is_ready,
+            log_recovered: server.is_ready,
             stopped: server.stopped.clone(),
             log_writes: log.writes(),
             log_bytes: log.storage.log_bytes(),

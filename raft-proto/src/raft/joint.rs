@@ -64,7 +64,7 @@ pub(super) fn target_of(
                 members.insert(id, Member { id, role, priority, identity, address, metadata, name, is_witness });
             }
             MemberChange::Remove { id } => {
-                if members.remove(id).is_none() && configuration.vacant.iter().all(|vacancy| vacancy.id != *id) {
+                if members.remove(id).is_none() && configuration.vacancies.iter().all(|vacancy| vacancy.id != *id) {
                     return Err(unknown(*id));
                 }
             }
@@ -139,7 +139,7 @@ impl Configuration {
             members: members.into_values().collect(),
             outgoing_voters: Vec::new(),
             removed: self.removed.clone(),
-            vacant: self.vacant.clone(),
+            vacancies: self.vacancies.clone(),
             change: Some(Change { target, added, deadline }),
             settings,
             versions: self.versions,
@@ -159,7 +159,7 @@ impl Configuration {
             members: members.into_values().collect(),
             outgoing_voters: self.voters().collect(),
             removed: self.removed.clone(),
-            vacant: self.vacant.clone(),
+            vacancies: self.vacancies.clone(),
             change: Some(change.clone()),
             settings: self.settings.clone(),
             versions: self.versions,

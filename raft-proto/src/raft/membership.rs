@@ -116,8 +116,8 @@ impl Raft {
             leader.reset_wall_time(replica, now);
         }
 
-        let vacant = replica.configuration().vacancies_during(changes, &target);
-        let configuration = Configuration { vacant, ..Configuration::clone(replica.configuration()) };
+        let vacancies = replica.configuration().vacancies_during(changes, &target);
+        let configuration = Configuration { vacancies, ..Configuration::clone(replica.configuration()) };
         if voters_among(&target).eq(configuration.voters()) {
             leader.end_change(replica, now, configuration.reached(target, settings), ChangeEnd::Done);
             return Ok(());
@@ -180,7 +180,7 @@ impl Leader {
         }
         let is_same = target == configuration.members
             && settings == configuration.settings
-            && configuration.vacancies_during(changes, &target) == configuration.vacant;
+            && configuration.vacancies_during(changes, &target) == configuration.vacancies;
         if is_same && !changes.contains(&MemberChange::ResetWallTime) {
             return Err(ChangeRefusal::Invalid(
                 "the group already has the requested members and settings, so nothing would change".into(),

@@ -52,6 +52,13 @@ pub enum StorageError {
         /// A description of what could not be decoded.
         what: String,
     },
+    /// The directory has a format that predates the stable formats.
+    #[error(
+        "the data directory was written by libraft 1.0.0-rc.1, whose format is no longer supported. Nothing was \
+         changed: export the data with that release, and import it into a new group in an empty directory (see \
+         docs/developing/existing-data.md)"
+    )]
+    Obsolete,
     /// The directory belongs to another server or cluster.
     #[error("the data directory belongs to {what} {found}, not {expected}: start this server with its own directory")]
     Foreign {
@@ -90,6 +97,11 @@ impl StorageError {
     /// Whether the directory is intact but requires a newer release.
     pub fn is_undecodable(&self) -> bool {
         matches!(self, Self::Undecodable { .. })
+    }
+
+    /// Whether the directory predates the stable formats.
+    pub fn is_obsolete(&self) -> bool {
+        matches!(self, Self::Obsolete)
     }
 
     /// Returns the location and description of the corruption if the only remedy is to replace the server.

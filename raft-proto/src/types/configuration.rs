@@ -67,7 +67,7 @@ pub struct Configuration {
     /// whose name was taken over by another member is not listed, because it may ask to reclaim that membership.
     pub removed: Vec<ServerId>,
     /// The voters that a restore or a recovery left out, and that no server has replaced yet.
-    pub vacant: Vec<Vacancy>,
+    pub vacancies: Vec<Vacancy>,
     /// The change in progress. If the leader fails, the next leader continues it.
     pub change: Option<Change>,
     /// The settings that all replicas share.
@@ -259,8 +259,8 @@ impl Configuration {
         removed.extend(self.members.iter().filter(|old| !has_place(old)).map(|old| old.id));
         removed.drain(..removed.len().saturating_sub(Self::MAX_REMOVED));
         let (settings, versions) = (self.settings.clone(), self.versions);
-        let vacant = self.vacancies_with(&members);
-        Self { members, outgoing_voters: Vec::new(), removed, vacant, change: None, settings, versions }
+        let vacancies = self.vacancies_with(&members);
+        Self { members, outgoing_voters: Vec::new(), removed, vacancies, change: None, settings, versions }
     }
 
     /// Returns the voter or learner with this ID.

@@ -224,6 +224,7 @@ impl ConsistencyCheck {
 
 impl Divergence {
     /// Describes the difference, without a remedy.
+    #[doc(hidden)]
     pub fn summary(&self) -> String {
         let Self { check, first_revision, last_revision, .. } = self;
         let reference = match (check.chosen, check.majority) {

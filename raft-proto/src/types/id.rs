@@ -72,6 +72,7 @@ pub struct Lineage(pub [u8; 32]);
 
 impl Lineage {
     /// Stored in place of a hash while a point-in-time recovery rewrites the group's log. The group cannot start.
+    #[doc(hidden)]
     pub const UNFINISHED: Self = Self([0xfe; 32]);
 }
 

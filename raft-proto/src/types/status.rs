@@ -100,7 +100,7 @@ pub struct GroupStatus {
     /// The latest group format and version that this server knows to be committed.
     pub versions: Versions,
     /// The formats and versions that this server supports.
-    pub program: SupportedVersions,
+    pub supported_versions: SupportedVersions,
     /// Set if this server does not support the group's format or version, in which case it does not serve requests.
     /// Describes the problem and how to fix it.
     pub outdated: Option<String>,
@@ -145,7 +145,7 @@ pub struct ServerStatus {
     /// The current incarnation, which counts how many times the directory has been opened.
     pub incarnation: Incarnation,
     /// Whether all data retained during recovery is durable, which allows the server to send messages.
-    pub ready: bool,
+    pub log_recovered: bool,
     /// The reason the server stopped, or `None` if it has not stopped.
     pub stopped: Option<String>,
     /// Log writes since the server last started.

@@ -41,17 +41,17 @@ fn voters_in(members: &[Member]) -> impl Iterator<Item = &Member> {
 
 /// Gives one of the vacancies to a voter that does not have its own, preferring one of the same kind. A named server
 /// never takes the vacancy of another name, because the server with that name may still arrive.
-fn fill_any(vacant: &mut Vec<Vacancy>, voter: &Member) {
-    let candidates = vacant.iter().enumerate().filter(|(_, vacancy)| vacancy.name.is_none() || voter.name.is_none());
+fn fill_any(vacancies: &mut Vec<Vacancy>, voter: &Member) {
+    let candidates = vacancies.iter().enumerate().filter(|(_, vacancy)| vacancy.name.is_none() || voter.name.is_none());
     if let Some((at, _)) = candidates.min_by_key(|(_, vacancy)| vacancy.is_witness != voter.is_witness) {
-        vacant.remove(at);
+        vacancies.remove(at);
     }
 }
 
 impl Configuration {
     /// Returns the vacancy with this name.
-    pub fn vacancy(&self, name: ServerName) -> Option<&Vacancy> {
-        self.vacant.iter().find(|vacancy| vacancy.name == Some(name))
+    fn vacancy(&self, name: ServerName) -> Option<&Vacancy> {
+        self.vacancies.iter().find(|vacancy| vacancy.name == Some(name))
     }
 
     /// Returns the place that a new server with this name would take, whether it is vacant or held by a member.
@@ -66,33 +66,33 @@ impl Configuration {
 
     /// Returns the vacancies of a group that continues with `member` as its only voter.
     pub(crate) fn vacancies_beside(&self, member: &Member) -> Vec<Vacancy> {
-        let mut vacant = self.vacancies_with(&self.members);
-        vacant.extend(voters_in(&self.members).map(Vacancy::from));
+        let mut vacancies = self.vacancies_with(&self.members);
+        vacancies.extend(voters_in(&self.members).map(Vacancy::from));
 
-        if vacant.iter().any(|vacancy| vacancy.belongs_to(member)) {
-            vacant.retain(|vacancy| !vacancy.belongs_to(member));
+        if vacancies.iter().any(|vacancy| vacancy.belongs_to(member)) {
+            vacancies.retain(|vacancy| !vacancy.belongs_to(member));
         } else {
-            fill_any(&mut vacant, member);
+            fill_any(&mut vacancies, member);
         }
-        vacant.truncate(Self::MAX_MEMBERS);
-        vacant
+        vacancies.truncate(Self::MAX_MEMBERS);
+        vacancies
     }
 
     /// Returns the vacancies that remain when a change ends with these members. A voter that only replaces another
     /// voter does not fill one.
     pub(super) fn vacancies_with(&self, members: &[Member]) -> Vec<Vacancy> {
-        let mut vacant = self.vacant.clone();
-        vacant.retain(|vacancy| !voters_in(members).any(|voter| vacancy.belongs_to(voter)));
-        let filled = self.vacant.len() - vacant.len();
+        let mut vacancies = self.vacancies.clone();
+        vacancies.retain(|vacancy| !voters_in(members).any(|voter| vacancy.belongs_to(voter)));
+        let filled = self.vacancies.len() - vacancies.len();
 
         let before = if self.is_joint() { self.outgoing_voters.clone() } else { self.voters().collect() };
         let gained = voters_in(members).count().saturating_sub(before.len() + filled);
         let is_stranger =
-            |voter: &&Member| !before.contains(&voter.id) && !self.vacant.iter().any(|it| it.belongs_to(voter));
+            |voter: &&Member| !before.contains(&voter.id) && !self.vacancies.iter().any(|it| it.belongs_to(voter));
         for voter in voters_in(members).filter(is_stranger).take(gained) {
-            fill_any(&mut vacant, voter);
+            fill_any(&mut vacancies, voter);
         }
-        vacant
+        vacancies
     }
 
     /// Returns the vacancies with which a change to `target` starts. A vacancy that the change removes while it adds a
@@ -103,6 +103,6 @@ impl Configuration {
         let remaining = |&vacancy: &Vacancy| {
             if is_removed(vacancy.id) { new_voters.next().map(Vacancy::from) } else { Some(vacancy) }
         };
-        self.vacant.iter().filter_map(remaining).collect()
+        self.vacancies.iter().filter_map(remaining).collect()
     }
 }

@@ -17,11 +17,11 @@ pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 pub struct Format(pub u16);
 
 impl Format {
-    /// The initial format, which every release supports.
-    pub const FIRST: Self = Self(1);
+    /// The first stable format, which every release since 1.0.0-rc.2 supports. Format 1 was used only by 1.0.0-rc.1.
+    pub const FIRST: Self = Self(2);
 
     /// The newest format that this release supports.
-    pub const NEWEST: Self = Self(1);
+    pub const NEWEST: Self = Self(2);
 
     /// A stand-in for the next release's format, which lets tests rehearse an upgrade. It adds one frame kind, one
     /// field in no-ops, and one field in snapshots. A server supports it only if a test enables it.
@@ -30,7 +30,7 @@ impl Format {
 
     /// Returns the first release that supports this format. Only meaningful for formats that this release supports.
     pub fn first_release(self) -> &'static str {
-        if self == Self::FIRST { "1.0.0" } else { "the trial build" }
+        if self == Self::FIRST { "1.0.0-rc.2" } else { "the trial build" }
     }
 }
 

@@ -113,7 +113,7 @@ fn check_restored(world: &World, report: &BackupReport, disk: &mut Disk) -> Resu
     settings.newest_format = Format::TRIAL;
     let mode = StartMode::Bootstrap { members: vec![MemberSpec::new(me.id, ADDRESS)], settings: Default::default() };
     let mut endpoint = Endpoint::open(settings, me, disk, [2; 32])?;
-    while !endpoint.server_status().ready {
+    while !endpoint.server_status().log_recovered {
         endpoint.flush(Time(0));
         let effects = endpoint.take_effects();
         if effects.is_empty() {

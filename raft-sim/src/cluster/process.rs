@@ -238,7 +238,7 @@ impl World {
         let effects = process.endpoint.take_effects();
 
         let was_ready = process.is_ready;
-        if !was_ready && process.endpoint.server_status().ready {
+        if !was_ready && process.endpoint.server_status().log_recovered {
             process.is_ready = true;
             let number = process.endpoint.server_status().incarnation.number;
             self.servers[server].has_unreported_recovery = false;

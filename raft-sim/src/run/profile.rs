@@ -137,7 +137,7 @@ impl Profile {
         settings.election_timeout = Duration::from_millis(150);
         settings.heartbeat_interval = Duration::from_millis(50);
         settings.disk_stall_timeout = Duration::from_millis(rng.u64(300..1_500));
-        settings.history = None;
+        settings.history_retention = None;
         settings.max_entry_bytes = if has_large_entries { 400_000 } else { max_command_bytes.max(4_096) };
         settings.in_flight_bytes = rng.usize(4_096..60_000);
         settings.uncommitted_bytes = rng.usize(8_000..400_000).max(max_command_bytes + 1_000);
@@ -295,8 +295,8 @@ impl Profile {
             Feature::NewGroups => settings.revision_floor = if rng.u8(..3) == 0 { MAX_REVISION_FLOOR } else { 0 },
             Feature::Backups => {}
             Feature::History => {
-                settings.history = Some(Duration::from_secs(1 << rng.u8(1..8)));
-                settings.history_bytes = settings.segment_bytes << rng.u8(..6);
+                settings.history_retention = Some(Duration::from_secs(1 << rng.u8(1..8)));
+                settings.max_history_bytes = settings.segment_bytes << rng.u8(..6);
             }
             Feature::Adoption => {
                 let full = Vec::from_iter((0..self.initial).filter(|server| self.witnesses >> server & 1 == 0));

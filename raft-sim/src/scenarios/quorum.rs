@@ -78,7 +78,7 @@ pub(crate) fn lose_quorum(world: &mut World) -> Checked {
         return Ok(());
     }
 
-    let rewinds = world.profile.settings.history.is_some() && world.attack_rng.bool();
+    let rewinds = world.profile.settings.history_retention.is_some() && world.attack_rng.bool();
     let rewound = if rewinds { rewind(world, GROUP, full_member)?.map(|after| (full_member, after)) } else { None };
 
     let recovered = if rewound.is_some() { rewound } else { recover_one_of(world, GROUP, &left)? };

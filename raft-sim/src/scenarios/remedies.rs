@@ -300,7 +300,7 @@ mod tests {
             recover(&mut world, 0, &left, Exemption::NoIntactCopy).unwrap();
             crate::run::script::run(&mut world, None).unwrap();
             let configuration = world.configuration_of(world.leader(0).unwrap(), 0).unwrap();
-            assert_eq!((configuration.voters().count(), configuration.vacant.len()), (world.profile.initial, 0));
+            assert_eq!((configuration.voters().count(), configuration.vacancies.len()), (world.profile.initial, 0));
         }
     }
 }

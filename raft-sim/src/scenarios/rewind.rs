@@ -4,7 +4,7 @@
 //! interrupt the attempts. The usual checkers then verify that the server replays exactly the state at that point.
 
 use bytes::Bytes;
-use raft_proto::endpoint::{BlockingDisk, GroupReport, LogReader, LogRecord, LogRecordKind, RecoveryRefusal};
+use raft_proto::endpoint::{BlockingDisk, GroupReport, HistoryRecord, HistoryRecordKind, LogReader, RecoveryRefusal};
 use raft_proto::endpoint::{Rewind, RewindRequest};
 use raft_proto::memory_disk::{Disk, IoQueues};
 use raft_proto::types::{
@@ -64,7 +64,7 @@ pub(crate) fn rewind(world: &mut World, group: usize, server: usize) -> Checked<
         Err(refusal) if world.profile.flipped_bits == 0 => return Err(broken(server, &refusal)),
         _ => return Ok(None),
     };
-    let is_unknown = |it: &&LogRecord| it.is_committed && !world.invariants[group].has_command(it.revision);
+    let is_unknown = |it: &&HistoryRecord| it.is_committed && !world.invariants[group].has_command(it.revision);
     if let Some(unknown) = commands.iter().find(is_unknown) {
         return Err(broken(server, &format!("{unknown:?} is listed as committed")));
     }
@@ -108,10 +108,10 @@ pub(crate) fn rewind(world: &mut World, group: usize, server: usize) -> Checked<
     Ok(Some(after))
 }
 
-fn commands_of(disk: &mut Disk, group: usize) -> Result<Vec<LogRecord>, RecoveryRefusal> {
+fn commands_of(disk: &mut Disk, group: usize) -> Result<Vec<HistoryRecord>, RecoveryRefusal> {
     let (mut reader, mut commands) = (LogReader::open(disk, group_id(group), 0)?, Vec::new());
     while let Some(record) = reader.next_record(disk)? {
-        commands.extend(Some(record).filter(|record| record.kind == LogRecordKind::Command));
+        commands.extend(Some(record).filter(|record| record.kind == HistoryRecordKind::Command));
     }
     Ok(commands)
 }

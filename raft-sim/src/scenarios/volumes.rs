@@ -382,8 +382,8 @@ fn check_step(
         let voters = configuration.members.iter().filter(|member| member.role == MemberRole::Voter);
         let mut names = Vec::from_iter(voters.map(|member| member.name));
         // A vacancy stands for its voter until the change that fills it has ended.
-        let vacant = configuration.vacant.iter().map(|vacancy| vacancy.name);
-        names.extend(Vec::from_iter(vacant.filter(|name| !configuration.is_joint() || !names.contains(name))));
+        let vacancies = configuration.vacancies.iter().map(|vacancy| vacancy.name);
+        names.extend(Vec::from_iter(vacancies.filter(|name| !configuration.is_joint() || !names.contains(name))));
         (names.len(), std::collections::BTreeSet::from_iter(names))
     };
     let is_namesake_of_new = |old: &&Member| {

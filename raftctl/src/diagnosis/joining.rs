@@ -27,7 +27,7 @@ pub(super) fn steps(survey: &Survey, asked: &QueriedServer, answer: &Answer) -> 
 
     let is_own = |other: Option<ServerName>| other.is_some_and(|other| Some(other.as_str()) == name);
     let namesake = configuration.members.iter().find(|member| is_own(member.name)).map(|member| member.id);
-    let has_place = namesake.is_some() || configuration.vacant.iter().any(|vacancy| is_own(vacancy.name));
+    let has_place = namesake.is_some() || configuration.vacancies.iter().any(|vacancy| is_own(vacancy.name));
     let add = add(survey, asked, namesake);
 
     vec![match name {
@@ -80,8 +80,8 @@ fn without_leader(survey: &Survey, asked: &QueriedServer, is_named: bool) -> Vec
 
 /// Reports the voters that a restore or a recovery left out.
 pub(super) fn missing_voters(survey: &Survey) -> Option<Finding> {
-    let configuration = survey.configuration.as_deref().filter(|configuration| !configuration.vacant.is_empty())?;
-    let (voters, missing) = (configuration.voters().count(), configuration.vacant.len());
+    let configuration = survey.configuration.as_deref().filter(|configuration| !configuration.vacancies.is_empty())?;
+    let (voters, missing) = (configuration.voters().count(), configuration.vacancies.len());
     let cause = format!(
         "group {} was restored or recovered, and has only {voters} of its {} voters",
         survey.group,
@@ -89,7 +89,7 @@ pub(super) fn missing_voters(survey: &Survey) -> Option<Finding> {
     );
 
     // A witness can become a voter only after enough full servers have.
-    let of_kind = |is_witness| configuration.vacant.iter().filter(move |vacancy| vacancy.is_witness == is_witness);
+    let of_kind = |is_witness| configuration.vacancies.iter().filter(move |vacancy| vacancy.is_witness == is_witness);
     let absent = survey.servers.iter().filter(|asked| asked.member.is_some() && asked.result.is_err()).count();
     let vacancies = of_kind(false).chain(of_kind(true)).zip(absent..);
     let steps = vacancies.map(|(vacancy, skipped)| fill(survey, configuration, vacancy, skipped));
@@ -105,7 +105,7 @@ pub(super) fn missing_voters(survey: &Survey) -> Option<Finding> {
     let finding = steps.fold(finding, Finding::step);
     Some(finding.step(format!(
         "If the group is meant to have fewer voters, give up each one that will not return: {}.",
-        list(configuration.vacant.iter().map(remove))
+        list(configuration.vacancies.iter().map(remove))
     )))
 }
 

@@ -47,12 +47,12 @@ pub(super) fn slow(survey: &Survey, asked: &QueriedServer, status: &GroupStatus)
     let (name, directory) = (asked.name(), asked.answer()?.directory());
     let finding = match status.health {
         MemberHealth::SlowDisk => {
-            Finding::degraded("disk-slow", format!("the disk of {name} is slow compared with another member's"))
+            Finding::degraded("slow-disk", format!("the disk of {name} is slow compared with another member's"))
                 .step(format!("Check the disk that holds {directory}, and look for other programs that use it."))
         }
         MemberHealth::SlowStateMachine => {
             let cause = format!("the state machine of {name} is slow; {}", unapplied(status));
-            Finding::degraded("state-machine-slow", cause)
+            Finding::degraded("slow-state-machine", cause)
                 .step(format!("Check the CPU load on {name}, and find out what the application is waiting for."))
                 .step("If every member is slow, reduce the load or make the commands cheaper.")
         }

@@ -128,7 +128,7 @@ fn replaces_automatically(survey: &Survey) -> bool {
 /// Returns an ID that neither the group nor any surveyed server uses, after skipping this many.
 fn free_id(survey: &Survey, skipped: usize) -> u64 {
     let of_group = survey.configuration.iter().flat_map(|configuration| {
-        configuration.vacant.iter().map(|vacancy| vacancy.id).chain([configuration.highest_id()])
+        configuration.vacancies.iter().map(|vacancy| vacancy.id).chain([configuration.highest_id()])
     });
     let highest = of_group.chain(survey.servers.iter().filter_map(QueriedServer::id)).max();
     highest.map_or(0, |id| id.0).saturating_add(1 + skipped as u64)

@@ -123,8 +123,8 @@ impl RespondingServer<'_> {
             Finding::degraded("disk-stalled", format!("the disk of {name} is stalled, so the server rejects requests"))
                 .step(format!("Check the disk that holds {directory}. The server resumes once the disk responds."))
                 .step(format!("If the disk has failed, {}.", self.replacement()))
-        } else if !self.answer.server.ready {
-            Finding::degraded("not-ready", format!("{name} has not recovered its log yet"))
+        } else if !self.answer.server.log_recovered {
+            Finding::degraded("log-not-recovered", format!("{name} has not recovered its log yet"))
                 .step(format!("If this persists, check the disk that holds {directory}."))
                 .step(format!("If the disk has failed, {}.", self.replacement()))
         } else {
@@ -173,7 +173,7 @@ impl RespondingServer<'_> {
                 ));
         }
 
-        let configuration = self.survey.configuration.as_deref().filter(|it| !it.vacant.is_empty());
+        let configuration = self.survey.configuration.as_deref().filter(|it| !it.vacancies.is_empty());
         if configuration.is_some_and(|it| it.removed.contains(&self.answer.server.id)) {
             return Finding::degraded("group-not-started", format!("the recovery of group {group} left out {name}"))
                 .step(format!("Do not start group {group} from its directory. It could continue as the old group."))

@@ -98,12 +98,12 @@ fn disk_that_hangs_during_startup_is_reported() {
         let stall = Stall::of(&cluster, 3);
         restart_with_long_timeout(&mut cluster);
         let says = ["server 3 has not recovered its log yet", &cluster.directory(3)];
-        cluster.until_problems(1, &[("not-ready", Some(3))]).says(1, &says);
+        cluster.until_problems(1, &[("log-not-recovered", Some(3))]).says(1, &says);
 
         // Server 3 still has its data, so recovery must not be suggested.
         cluster.stop(2);
         let status =
-            cluster.until_problems(1, &[("no-quorum", None), ("server-down", Some(2)), ("not-ready", Some(3))]);
+            cluster.until_problems(1, &[("no-quorum", None), ("server-down", Some(2)), ("log-not-recovered", Some(3))]);
         assert!(!status.text.contains("raftctl recover"), "{}", status.text);
         drop(stall);
         cluster.until_problems(3, &[("server-down", Some(2))]);
@@ -133,7 +133,7 @@ fn adding_a_server_that_cannot_catch_up_is_canceled() {
     with_faults(|| {
         let mut cluster = Cluster::new();
         cluster.join(4, 1);
-        until("server 4 to open its log", || cluster.node(4).server().status().engine.ready);
+        until("server 4 to open its log", || cluster.node(4).server().status().engine.log_recovered);
         let stall = Stall::of(&cluster, 4);
 
         // A leader change also aborts the membership change, in which case it is started again.

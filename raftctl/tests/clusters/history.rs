@@ -52,7 +52,7 @@ fn a_mistake_is_found_and_undone_even_after_more_snapshots() {
     listed.says(0, &["keep this", r"delete\teverything", "starts at revision"]);
     assert!(!listed.text.contains("later"), "{}", listed.text);
     let last = run(&format!("log {directory} --json --to {mistake} --last 1")).json();
-    assert_eq!((&last["revision"], &last["command"]), (&mistake.into(), &"delete\teverything".into()));
+    assert_eq!((&last["revision"], &last["data"]), (&mistake.into(), &"delete\teverything".into()));
     assert_eq!(run(&format!("log {directory} --json --until 2001-01-01T00:00:00Z")).says(0, &[]).text, "");
 
     run(&recover).says(1, &["DISCARDS", r"delete\teverything", "later", "Nothing was changed"]);

@@ -36,10 +36,10 @@ fn run_with_limit() {
     setrlimit(Resource::Fsize, none).unwrap();
     let server = Server::open(config).unwrap();
     while !messages.recv_timeout(BOUND).unwrap().contains("RLIMIT_FSIZE") {}
-    assert!(!server.status().engine.ready);
+    assert!(!server.status().engine.log_recovered);
 
     setrlimit(Resource::Fsize, usual).unwrap();
-    until("the server to be ready", || server.status().engine.ready);
+    until("the server to be ready", || server.status().engine.log_recovered);
     server.close().unwrap();
 
     setrlimit(Resource::Fsize, none).unwrap();

@@ -321,7 +321,7 @@ impl Operator {
     ///
     /// # Errors
     /// Fails like [`Operator::check_consistency`], and also if `keep` does not provide a digest in time.
-    pub fn keep_replica(
+    pub fn resync_from(
         &mut self,
         group: GroupId,
         keep: ServerId,
@@ -365,6 +365,7 @@ impl Operator {
     ///
     /// # Errors
     /// Returns [`NotApplied::InvalidState`] if the group is not started on the server, or has had a leader there.
+    #[doc(hidden)]
     pub fn abandon_group(&mut self, group: GroupId, timeout: Duration) -> Result<(), OperatorError> {
         match self.ask(group, &OperatorRequest::Abandon { timeout }, Deadline::after(timeout))? {
             OperatorAnswer::Ended(Outcome::GroupStopped) => Ok(()),

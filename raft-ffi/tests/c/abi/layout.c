@@ -274,7 +274,7 @@ AT(raft_server_info, identity, 16);
 AT(raft_server_info, incarnation, 32);
 AT(raft_server_info, port, 40);
 AT(raft_server_info, disk, 44);
-AT(raft_server_info, ready, 48);
+AT(raft_server_info, log_recovered, 48);
 AT(raft_server_info, stopped, 52);
 AT(raft_server_info, closed, 56);
 AT(raft_server_info, client_port, 60);

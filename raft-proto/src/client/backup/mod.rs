@@ -93,7 +93,7 @@ pub enum IncompleteBackup {
         /// The address of each server that has the group, and the reason why it did not provide it.
         reasons: Vec<String>,
         /// The later groups that have data, but were not running on any full member either.
-        also_stopped: Vec<GroupId>,
+        other_stopped_groups: Vec<GroupId>,
     },
     /// A group that was selected does not exist on any server that responded.
     #[error("no server that responded has group {0}")]
@@ -227,8 +227,8 @@ impl Backup {
     fn give_up(&self, reasons: Vec<String>) -> Step {
         let mut fetches = self.fetches.iter().flatten();
         let group = fetches.next().expect("a group is being copied").group;
-        let also_stopped = fetches.filter(|fetch| fetch.is_stopped()).map(|fetch| fetch.group).collect();
-        Step::Finish(Err(IncompleteBackup::Unavailable { group, reasons, also_stopped }))
+        let other_stopped_groups = fetches.filter(|fetch| fetch.is_stopped()).map(|fetch| fetch.group).collect();
+        Step::Finish(Err(IncompleteBackup::Unavailable { group, reasons, other_stopped_groups }))
     }
 }
 

@@ -71,13 +71,13 @@ fn the_frames_between_client_and_member_are_pinned() {
     let hello = Link::new(&cluster(), party, None).take_output().unwrap();
     assert_frame(
         hello.strip_prefix(b"RAFT").unwrap(),
-        "0100 0100 0400000000000000 64656d6f 00000000 0700000000000000 01 0400000000000000 73686f70 01 02000000",
+        "0200 0200 0400000000000000 64656d6f 00000000 0700000000000000 01 0400000000000000 73686f70 01 02000000",
     );
 
     let members = "1111111111111111111111111111111111111111111111111111111111111111 \
                    0000000000000000 01 0100000000000000 00 0200000000000000 \
                    0100000000000000 0300000000000000 613a31 0200000000000000 0300000000000000 623a32";
-    assert_frame(&welcome(2, Some(view())), &format!("00000000 0100 0200000000000000 01 {members}"));
+    assert_frame(&welcome(2, Some(view())), &format!("00000000 0200 0200000000000000 01 {members}"));
     assert_frame(&frame(&Reply::View(view())), &format!("01000000 {members}"));
     assert_frame(&frame(&Greeting::Refused { is_final: true, text: "x".into() }), "01000000 01 0100000000000000 78");
     assert_frame(&frame(&Reply::Busy), "02000000");

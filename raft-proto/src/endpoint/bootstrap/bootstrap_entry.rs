@@ -81,7 +81,7 @@ impl BootstrapEntry {
             members,
             outgoing_voters: Vec::new(),
             removed: Vec::new(),
-            vacant: Vec::new(),
+            vacancies: Vec::new(),
             change: None,
             settings: settings.clone(),
             versions: Versions::default(),

@@ -322,7 +322,7 @@ impl Endpoint {
 
 fn accepts_replayed_state(entry: &&Entry) -> bool {
     entry.kind == EntryKind::Recovery
-        && codec::decode::<QuorumRecovery>(&entry.payload).is_ok_and(|it| it.options.accepts_replayed_state)
+        && codec::decode::<QuorumRecovery>(&entry.payload).is_ok_and(|it| it.options.accept_replayed_state)
 }
 
 fn check_contacts(contacts: &[String]) -> Result<(), String> {

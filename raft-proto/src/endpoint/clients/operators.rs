@@ -195,7 +195,10 @@ impl Endpoint {
             health: status.health,
             unheard_voter: unheard_voter(id),
             logged_version: status.configuration.as_ref().map_or(0, |configuration| configuration.versions.host),
-            has_vacancies: status.configuration.as_ref().is_some_and(|configuration| !configuration.vacant.is_empty()),
+            has_vacancies: status
+                .configuration
+                .as_ref()
+                .is_some_and(|configuration| !configuration.vacancies.is_empty()),
         });
         let groups = groups.collect();
         OperatorAnswer::ServerStatus { server: self.server_status(), groups, next: ids.next() }

@@ -17,7 +17,7 @@ use crate::types::{
 /// An item in the log that can change the application's state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-pub struct LogRecord {
+pub struct HistoryRecord {
     /// The record's revision.
     pub revision: Revision,
     /// The entry that contains the record. An entry can contain many commands.
@@ -25,7 +25,7 @@ pub struct LogRecord {
     /// The group's wall time at that entry.
     pub wall_time: WallTime,
     /// What the record is.
-    pub kind: LogRecordKind,
+    pub kind: HistoryRecordKind,
     /// The name of the client that proposed a command, if it came from a client and is passed to the state machine.
     pub client: Option<String>,
     /// The bytes that were proposed. Empty if the record is not a command.
@@ -34,10 +34,10 @@ pub struct LogRecord {
     pub is_committed: bool,
 }
 
-/// The kind of a [`LogRecord`].
+/// The kind of a [`HistoryRecord`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-pub enum LogRecordKind {
+pub enum HistoryRecordKind {
     /// A command that is passed to the state machine, which may still reject it.
     Command,
     /// A retry of an earlier command. It is not applied again.
@@ -59,7 +59,7 @@ pub struct LogReader {
     earliest_revision: Revision,
     sessions: Sessions,
     next_index: Index,
-    records: VecDeque<LogRecord>,
+    records: VecDeque<HistoryRecord>,
 }
 
 impl LogReader {
@@ -96,7 +96,7 @@ impl LogReader {
     ///
     /// # Errors
     /// Fails if an entry is unreadable or corrupt.
-    pub fn next_record(&mut self, files: &mut dyn ReadFiles) -> Result<Option<LogRecord>, RecoveryRefusal> {
+    pub fn next_record(&mut self, files: &mut dyn ReadFiles) -> Result<Option<HistoryRecord>, RecoveryRefusal> {
         while self.records.is_empty()
             && let Some(entry) = self.history.entry(files, self.next_index).map_err(RecoveryRefusal::Directory)?
         {
@@ -109,7 +109,7 @@ impl LogReader {
     fn replay(&mut self, entry: &Entry) {
         // The replies are not needed, so the changes to them are dropped.
         let (admitted, _) = self.sessions.admit(vec![entry.clone()], 0);
-        let record = |revision, kind| LogRecord {
+        let record = |revision, kind| HistoryRecord {
             revision,
             position: entry.position(),
             wall_time: self.sessions.wall_time(),
@@ -120,25 +120,25 @@ impl LogReader {
         };
 
         let kind = match entry.kind {
-            EntryKind::Commands => LogRecordKind::Command,
-            EntryKind::Tick => LogRecordKind::Tick,
-            EntryKind::Upgrade => LogRecordKind::Upgrade,
-            EntryKind::Recovery => LogRecordKind::Recovery,
+            EntryKind::Commands => HistoryRecordKind::Command,
+            EntryKind::Tick => HistoryRecordKind::Tick,
+            EntryKind::Upgrade => HistoryRecordKind::Upgrade,
+            EntryKind::Recovery => HistoryRecordKind::Recovery,
             _ => return,
         };
-        let Some(commands) = Commands::read(&entry.payload).filter(|_| kind == LogRecordKind::Command) else {
+        let Some(commands) = Commands::read(&entry.payload).filter(|_| kind == HistoryRecordKind::Command) else {
             return self.records.push_back(record(entry.last_revision, kind));
         };
 
         for (position, command) in commands.iter().enumerate() {
             let (kind, client) = match admitted.decision(position) {
-                Decision::Applied(at) => (LogRecordKind::Command, admitted.command(at).client.map(str::to_owned)),
-                Decision::Pending | Decision::Repeated(_) | Decision::Forgotten => (LogRecordKind::Duplicate, None),
-                _ => (LogRecordKind::Skipped, None),
+                Decision::Applied(at) => (HistoryRecordKind::Command, admitted.command(at).client.map(str::to_owned)),
+                Decision::Pending | Decision::Repeated(_) | Decision::Forgotten => (HistoryRecordKind::Duplicate, None),
+                _ => (HistoryRecordKind::Skipped, None),
             };
             let revision = entry.revision_before() + 1 + position as u64;
             let data = entry.payload.slice(command.range);
-            self.records.push_back(LogRecord { client, data, ..record(revision, kind) });
+            self.records.push_back(HistoryRecord { client, data, ..record(revision, kind) });
         }
     }
 }
@@ -154,7 +154,7 @@ pub(super) fn read_history(files: &mut dyn ReadFiles, group: GroupId) -> Result<
         // Inspection explains what is wrong with the directory, or lists its groups.
         let known: Vec<_> = super::inspect(files)?.groups.iter().map(|found| found.group).collect();
         return Err(match known.contains(&group) {
-            true => RecoveryRefusal::NoHistory { group },
+            true => RecoveryRefusal::HistoryCorrupt { group },
             false => RecoveryRefusal::NoGroup { group, known },
         });
     }
@@ -171,7 +171,7 @@ pub(super) fn earliest_revision(
         Some(snapshot) => Some(snapshot.head.last_revision),
         None => history.entry(files, 1).map_err(RecoveryRefusal::Directory)?.map(|first| first.last_revision),
     };
-    before.map(|before| before + 1).ok_or(RecoveryRefusal::NoHistory { group })
+    before.map(|before| before + 1).ok_or(RecoveryRefusal::HistoryCorrupt { group })
 }
 
 fn read_sessions(

@@ -239,7 +239,7 @@ pub enum RecoveryRefusal {
         "the log of group {group} cannot be replayed in this directory because part of it is corrupt. Run `raftctl \
          verify` on the directory, or use the directory of another member"
     )]
-    NoHistory {
+    HistoryCorrupt {
         /// The group.
         group: GroupId,
     },
@@ -615,7 +615,7 @@ fn is_recovery_of(entry: &Entry, last: Position, report: &GroupReport) -> bool {
 /// membership change in progress is discarded. The other voters become vacancies.
 fn sole_voter_configuration(former: &Configuration, member: &Member) -> Configuration {
     let alone = former.with_members(vec![Member { role: MemberRole::Voter, ..member.clone() }]);
-    Configuration { vacant: former.vacancies_beside(member), ..alone }
+    Configuration { vacancies: former.vacancies_beside(member), ..alone }
 }
 
 /// The first term of the recovered group. It is far above any term that the old group can reach, so entries of the two

@@ -226,8 +226,8 @@ impl<'a> Restore<'a> {
         // Applications may keep the option that started the group from existing data, but no server provides it again.
         let origin = BootstrapEntry::read(&head.bootstrap_entry).ok().and_then(|former| former.origin);
         payload.origin = origin.map(|origin| Origin { server: ServerId(0), ..origin });
-        let vacant = former.vacancies_beside(&payload.configuration().members[0]);
-        let configuration = Configuration { vacant, ..payload.configuration().clone() };
+        let vacancies = former.vacancies_beside(&payload.configuration().members[0]);
+        let configuration = Configuration { vacancies, ..payload.configuration().clone() };
 
         let recovery = QuorumRecovery {
             configuration: configuration.clone(),

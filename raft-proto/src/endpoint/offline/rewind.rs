@@ -236,7 +236,7 @@ fn choose_base(
     group: GroupId,
     cut: Index,
 ) -> Result<Option<(BaseSnapshot, SnapshotMeta)>, RecoveryRefusal> {
-    let mut refusal = RecoveryRefusal::NoHistory { group };
+    let mut refusal = RecoveryRefusal::HistoryCorrupt { group };
     for base in history.bases().into_iter().rev() {
         let Some(snapshot) = base else { return Ok(None) };
         if snapshot.head.position.index < cut {
@@ -259,7 +259,10 @@ fn replay(
 ) -> Result<(Point, Point), RecoveryRefusal> {
     let unreadable = |what| RecoveryRefusal::Unreadable { group, what };
     let mut read = |history: &mut GroupHistory, index| {
-        history.entry(files, index).map_err(RecoveryRefusal::Directory)?.ok_or(RecoveryRefusal::NoHistory { group })
+        history
+            .entry(files, index)
+            .map_err(RecoveryRefusal::Directory)?
+            .ok_or(RecoveryRefusal::HistoryCorrupt { group })
     };
 
     let mut kept = match base.map(|base| &base.head) {

@@ -247,7 +247,7 @@ pub(crate) fn check_configuration(configuration: &Configuration) -> Result<(), &
     if members.len() > 2 * Configuration::MAX_MEMBERS || targets.len() > Configuration::MAX_MEMBERS {
         return Err("a configuration with too many members");
     }
-    if removed.len() > Configuration::MAX_REMOVED || configuration.vacant.len() > Configuration::MAX_MEMBERS {
+    if removed.len() > Configuration::MAX_REMOVED || configuration.vacancies.len() > Configuration::MAX_MEMBERS {
         return Err("a configuration with too many removed servers");
     }
 

@@ -203,7 +203,7 @@ fn a_stopped_group_fails_the_backup_unless_it_is_omitted() {
     }
 
     let reasons = vec!["host:1: group 8 is not started on server 1".into()];
-    let expected = IncompleteBackup::Unavailable { group: SECOND, reasons, also_stopped: vec![THIRD] };
+    let expected = IncompleteBackup::Unavailable { group: SECOND, reasons, other_stopped_groups: vec![THIRD] };
     assert_eq!(cluster.back_up(plan(&[1])).error(), expected);
 
     for plan in [Plan { except: vec![SECOND, THIRD], ..plan(&[1]) }, Plan { groups: vec![GROUP], ..plan(&[1]) }] {

@@ -414,10 +414,10 @@ fn a_quiet_group_takes_one_snapshot_after_the_interval() {
 
 // ---- accepting the replayed state ----
 
-fn recover_server_1(cluster: &mut Cluster, accepts_replayed_state: bool) {
+fn recover_server_1(cluster: &mut Cluster, accept_replayed_state: bool) {
     let files = cluster.disk(1);
     let last = inspect(files).expect("a directory").groups[0].last;
-    let options = RecoveryOptions { accepts_replayed_state, ..RecoveryOptions::default() };
+    let options = RecoveryOptions { accept_replayed_state, ..RecoveryOptions::default() };
     let request = RecoveryRequest { server: ServerId(1), group: GROUP, last, clock: WallTime(0), options, ..request() };
     recover_on(files, &request, [9; 32]);
 }

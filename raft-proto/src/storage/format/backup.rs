@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::header::{FILE_HEADER_BYTES, is_sealed, u32_at, u64_at, with_file_header};
+use super::header::{FILE_HEADER_BYTES, is_sealed, release_in, u32_at, u64_at, with_file_header};
 use super::snapshot_file::SnapshotReader;
 use crate::codec;
 use crate::storage::{SnapshotError, SnapshotHead};
@@ -30,12 +30,6 @@ const MAX_MANIFEST_BYTES: u64 = 256 << 20;
 
 fn encode(magic: [u8; 8], body: &impl Serialize) -> Bytes {
     with_file_header(magic, Format::FIRST.0.into(), &codec::encode(body))
-}
-
-/// Decodes the body of a header whose checksum is valid.
-fn decode<T: DeserializeOwned>(header: &[u8]) -> Result<T, InvalidBackup> {
-    let body = codec::decode_own(&header[FILE_HEADER_BYTES..]).ok();
-    body.filter(|_| u32_at(header, 8) == u32::from(Format::FIRST.0)).ok_or(InvalidBackup::Newer)
 }
 
 /// The first header of a backup.
@@ -156,9 +150,12 @@ pub enum InvalidBackup {
         /// A description of the corruption.
         what: String,
     },
-    /// The backup is intact but uses a newer format.
-    #[error("this release does not support the backup's format: use the libraft release that wrote it, or a later one")]
-    Newer,
+    /// The backup is intact, but this release does not support its format.
+    #[error("the backup was written by libraft {release}, in a format that {RELEASE} cannot read: use that release")]
+    Unsupported {
+        /// The release that wrote the backup.
+        release: String,
+    },
 }
 
 /// A verified part of a backup. The rest of the backup may still turn out to be truncated or corrupt.
@@ -344,12 +341,12 @@ impl BackupReader {
 
     fn on_header(&mut self, header: &[u8], parts: &mut Vec<BackupPart>) -> Result<(), InvalidBackup> {
         if header.starts_with(&MAGIC) {
-            self.head = Some(decode(header)?);
+            self.head = Some(self.decode(header)?);
             return Ok(());
         }
 
         if header.starts_with(&CHUNK_MAGIC) {
-            let chunk: Chunk = decode(header)?;
+            let chunk: Chunk = self.decode(header)?;
             let left_bytes = self.current.as_ref().map_or(0, |current| current.file.bytes - current.offset);
             if !(1..=left_bytes).contains(&chunk.bytes) {
                 return Err(self.damaged("a chunk does not belong to a snapshot"));
@@ -362,10 +359,10 @@ impl BackupReader {
             parts.push(BackupPart::Abandon);
         }
         if header.starts_with(&MANIFEST_MAGIC) {
-            return self.on_manifest(decode(header)?);
+            return self.on_manifest(self.decode(header)?);
         }
 
-        let file: BackupFile = decode(header)?;
+        let file: BackupFile = self.decode(header)?;
         if file.group <= self.groups.last().map_or(GroupId(0), |last| last.group) {
             return Err(self.damaged("its groups are out of order"));
         }
@@ -439,8 +436,23 @@ impl BackupReader {
         self.partial.len() >= length
     }
 
+    /// Decodes the body of a header whose checksum is valid.
+    fn decode<T: DeserializeOwned>(&self, header: &[u8]) -> Result<T, InvalidBackup> {
+        let body = &header[FILE_HEADER_BYTES..];
+        match codec::decode_own(body) {
+            Ok(value) if u32_at(header, 8) == u32::from(Format::FIRST.0) => Ok(value),
+            _ if self.head.is_some() => Err(self.unsupported()),
+            _ => Err(InvalidBackup::Unsupported { release: received(release_in(body).unwrap_or_default()) }),
+        }
+    }
+
     fn invalid_snapshot(&self, error: &SnapshotError) -> InvalidBackup {
-        if matches!(error, SnapshotError::Undecodable { .. }) { InvalidBackup::Newer } else { self.damaged(error) }
+        if matches!(error, SnapshotError::Undecodable { .. }) { self.unsupported() } else { self.damaged(error) }
+    }
+
+    fn unsupported(&self) -> InvalidBackup {
+        let head = self.head.as_ref().expect("the file header comes first");
+        InvalidBackup::Unsupported { release: received(head.release.clone()) }
     }
 
     fn damaged(&self, what: impl ToString) -> InvalidBackup {

@@ -3,6 +3,8 @@
 
 use bytes::Bytes;
 
+use crate::codec;
+
 /// The size of a manifest or snapshot file header, in bytes. Its last field is the body length.
 pub(crate) const FILE_HEADER_BYTES: usize = 24;
 
@@ -11,6 +13,12 @@ pub(crate) fn with_file_header(magic: [u8; 8], version: u32, body: &[u8]) -> Byt
     let mut bytes = [&magic[..], &version.to_le_bytes(), &[0; 4], &(body.len() as u64).to_le_bytes(), body].concat();
     seal(&mut bytes);
     bytes.into()
+}
+
+/// Reads the release that starts the body of a manifest, and of a backup's first header, in every format.
+pub(crate) fn release_in(body: &[u8]) -> Option<String> {
+    let length = usize::try_from(u64::from_le_bytes(*body.first_chunk()?)).ok()?;
+    codec::decode(body.get(..length.checked_add(8)?)?).ok()
 }
 
 /// Computes a header's CRC and stores it in the header.

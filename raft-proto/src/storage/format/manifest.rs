@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::header::{FILE_HEADER_BYTES, is_sealed, u32_at, u64_at, with_file_header};
+use super::header::{FILE_HEADER_BYTES, is_sealed, release_in, u32_at, u64_at, with_file_header};
 use super::names::{manifest_name, new_manifest_name, segment_name};
 use super::segment::{SegmentId, SegmentNonce};
 use super::tombstones::Tombstones;
@@ -41,12 +41,6 @@ pub(crate) struct Manifest {
     pub(crate) segments: Vec<LiveSegment>,
     /// The deleted groups. The file may omit tombstones whose records are still in live segments.
     pub(crate) tombstones: Tombstones,
-}
-
-/// Reads the release string that starts the manifest body in every format.
-fn release_in(body: &[u8]) -> Option<String> {
-    let length = usize::try_from(u64::from_le_bytes(*body.first_chunk()?)).ok()?;
-    codec::decode(body.get(..length.checked_add(8)?)?).ok()
 }
 
 fn too_new(format: u32, release: &str) -> StorageError {
@@ -111,7 +105,7 @@ impl Manifest {
     /// Decodes a manifest file.
     ///
     /// # Errors
-    /// Fails if the file is corrupt or was written by a newer release.
+    /// Fails if the file is corrupt or has a format that this release does not support.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, StorageError> {
         let damaged = |what: &str| corrupt(&manifest_name(), 0, what);
         if bytes.len() < FILE_HEADER_BYTES || bytes[..8] != MAGIC {
@@ -126,6 +120,9 @@ impl Manifest {
         let newer = || too_new(version, &release_in(body).unwrap_or_default());
         let format =
             u16::try_from(version).map(Format).ok().filter(|found| *found <= Format::TRIAL).ok_or_else(newer)?;
+        if format < Format::FIRST {
+            return Err(StorageError::Obsolete);
+        }
         if u64_at(bytes, 16) != (bytes.len() - FILE_HEADER_BYTES) as u64 {
             return Err(damaged("the manifest's length does not match its header"));
         }

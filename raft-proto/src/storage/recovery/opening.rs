@@ -119,8 +119,8 @@ impl Storage {
     /// identity, the incarnation nonce and the segment nonces are derived from it.
     ///
     /// # Errors
-    /// Fails if the directory is unreadable, corrupt or marked as rejected, belongs to another server, or was written
-    /// by a newer release. The directory is left unmodified.
+    /// Fails if the directory is unreadable, corrupt or marked as rejected, belongs to another server, or has an
+    /// unsupported format. The directory is left unmodified.
     pub fn open(
         options: StorageOptions,
         files: &mut dyn ReadFiles,

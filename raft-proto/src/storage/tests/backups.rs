@@ -36,6 +36,9 @@ fn backup_with_a_flipped_bit_is_rejected_and_not_reported_as_newer() {
     for bit in 0..8 * bytes.len() {
         let mut changed = bytes.clone();
         changed[bit / 8] ^= 1 << (bit % 8);
-        assert!(read(&changed, 4096).is_err_and(|defect| defect != InvalidBackup::Newer), "bit {bit}");
+        assert!(
+            read(&changed, 4096).is_err_and(|defect| !matches!(defect, InvalidBackup::Unsupported { .. })),
+            "bit {bit}"
+        );
     }
 }

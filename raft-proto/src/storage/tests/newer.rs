@@ -38,7 +38,7 @@ fn extend_header(bytes: &mut Vec<u8>, version: u32) {
 #[test]
 fn new_manifest_or_snapshot_field_is_not_corruption() {
     let (disk, snapshot) = directory();
-    for (name, version) in [(file("manifest"), 1), (file("manifest"), 2), (snapshot.clone(), 1), (snapshot, 2)] {
+    for (name, version) in [(file("manifest"), 2), (file("manifest"), 3), (snapshot.clone(), 2), (snapshot, 3)] {
         let mut disk = disk.clone();
         disk.damage(&name, |bytes| {
             // Preserve a snapshot's length, because the log records it.

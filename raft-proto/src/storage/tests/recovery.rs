@@ -36,9 +36,9 @@ pub(super) fn forge(disk: &mut Disk, name: &FileName, offset: usize, change: imp
     });
 }
 
-fn is_of_version_2(opened: &Result<(), StorageError>) -> bool {
+fn is_of_version_3(opened: &Result<(), StorageError>) -> bool {
     let Err(StorageError::Undecodable { what, .. }) = opened else { return false };
-    what.contains("version 2, but this release supports version 1") || what.contains("it has format 2")
+    what.contains("version 3, but this release supports version 1") || what.contains("it has format 3")
 }
 
 /// Changes the manifest.
@@ -241,7 +241,7 @@ fn each_reason_to_reject_a_directory_has_a_distinct_error() {
 
     for (name, length) in [("manifest", usize::MAX), (FIRST, 4096)] {
         let mut newer = world.disk.clone();
-        newer.damage(&file(name), |bytes| bytes[8] = 2);
+        newer.damage(&file(name), |bytes| bytes[8] = 3);
         assert!(
             !matches!(open(&newer, |_| ()), Err(StorageError::Undecodable { .. })),
             "a bad checksum is just corruption"
@@ -251,7 +251,7 @@ fn each_reason_to_reject_a_directory_has_a_distinct_error() {
             let crc = crc32c::crc32c(&bytes[..length.min(bytes.len())]);
             bytes[12..16].copy_from_slice(&crc.to_le_bytes());
         });
-        assert!(is_of_version_2(&open(&newer, |_| ())));
+        assert!(is_of_version_3(&open(&newer, |_| ())));
     }
 
     world.storage.refuse_directory("it is a copy".into(), 7);
@@ -370,8 +370,8 @@ fn an_intact_batch_of_an_unknown_kind_is_never_dropped() {
     for &at in &offsets[2..5] {
         let forged =
             |from: usize, number: u8| opened(&|disk| forge(disk, &file(FIRST), at, |batch| batch[from] = number));
-        let newer = forged(8, 2);
-        assert!(is_of_version_2(&newer), "{newer:?}");
+        let newer = forged(8, 3);
+        assert!(is_of_version_3(&newer), "{newer:?}");
         for (from, number) in [(10, 3), (ROWS, 200), (ROWS + 1, 2), (ROWS + 4, 99)] {
             let Err(StorageError::Undecodable { offset, what, .. }) = forged(from, number) else { panic!("{from}") };
             assert_eq!(offset, at as u64);
@@ -385,10 +385,10 @@ fn an_intact_batch_of_an_unknown_kind_is_never_dropped() {
     // The same applies after a batch that looks torn, because a newer release may have acknowledged what it wrote
     // there.
     let after_torn = opened(&|disk| {
-        forge(disk, &file(FIRST), offsets[4], |batch| batch[8] = 2);
+        forge(disk, &file(FIRST), offsets[4], |batch| batch[8] = 3);
         disk.damage(&file(FIRST), |bytes| bytes[offsets[3]..][..512].fill(BLANK));
     });
-    assert!(is_of_version_2(&after_torn), "{after_torn:?}");
+    assert!(is_of_version_3(&after_torn), "{after_torn:?}");
 }
 
 #[test]

@@ -63,10 +63,10 @@ fn two_servers_of_one_cluster_connect() {
     let (dialer, acceptor) = run_handshake(TestRegistry::new(2, 3), TestRegistry::new(1, 4));
     let peer = dialer.established().unwrap();
     assert_eq!((peer.id, peer.identity, peer.incarnation), (ServerId(1), identity(1), pair(1, 4)));
-    assert_eq!((peer.format.0, peer.purpose, peer.may_remember), (1, Purpose::Messages, true));
+    assert_eq!((peer.format.0, peer.purpose, peer.may_remember), (2, Purpose::Messages, true));
     let peer = acceptor.established().unwrap();
     assert_eq!((peer.id, peer.identity, peer.incarnation), (ServerId(2), identity(2), pair(2, 3)));
-    assert_eq!((peer.format.0, peer.purpose, peer.may_remember), (1, Purpose::Messages, true));
+    assert_eq!((peer.format.0, peer.purpose, peer.may_remember), (2, Purpose::Messages, true));
     assert_eq!(dialer.connection.deadline(), Time::NEVER);
 }
 
@@ -96,6 +96,19 @@ fn the_highest_common_version_is_chosen() {
                 assert!(text.contains(&format!("{min} to {max}")) && text.contains("upgrade"), "{text}");
             }
         }
+    }
+}
+
+#[test]
+fn a_server_of_rc_1_is_rejected_whichever_side_dials() {
+    for old_side in 0..2 {
+        let mut sides = [TestRegistry::new(2, 1), TestRegistry::new(1, 1)];
+        let old = &mut sides[old_side].local;
+        (old.oldest_format.0, old.newest_format.0) = (1, 1);
+
+        let [dialer, acceptor] = sides;
+        let (dialer, acceptor) = run_handshake(dialer, acceptor);
+        assert!(both_report(&dialer, &acceptor, RefusalKind::Version, false).contains("upgrade the older server"));
     }
 }
 

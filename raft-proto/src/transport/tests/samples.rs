@@ -26,7 +26,7 @@ pub(crate) fn configuration() -> Configuration {
         members: vec![member(1, MemberRole::Voter, "a:1", &[0xc1]), member(2, MemberRole::Learner, "b:2", &[])],
         outgoing_voters: vec![ServerId(1)],
         removed: vec![ServerId(9)],
-        vacant: Vec::new(),
+        vacancies: Vec::new(),
         versions: Default::default(),
         change: None,
         settings: GroupSettings::default(),

@@ -25,7 +25,7 @@ pub struct RecoveryOptions {
     pub are_holders_gone: bool,
     /// Accepts the state that replaying the log produces, even if it differs from the digests that are recorded in the
     /// log. This may change the outcome of acknowledged commands.
-    pub accepts_replayed_state: bool,
+    pub accept_replayed_state: bool,
 }
 
 /// The encoding of [`RecoveryOptions`], in which the flags share one byte.
@@ -41,7 +41,7 @@ const ACCEPTS_REPLAYED_STATE: u8 = 2;
 impl From<RecoveryOptions> for StoredOptions {
     fn from(options: RecoveryOptions) -> Self {
         let holders = if options.are_holders_gone { HOLDERS_GONE } else { 0 };
-        let replay = if options.accepts_replayed_state { ACCEPTS_REPLAYED_STATE } else { 0 };
+        let replay = if options.accept_replayed_state { ACCEPTS_REPLAYED_STATE } else { 0 };
         Self { revision_floor: options.revision_floor, flags: holders | replay }
     }
 }
@@ -56,7 +56,7 @@ impl TryFrom<StoredOptions> for RecoveryOptions {
         Ok(Self {
             revision_floor,
             are_holders_gone: flags & HOLDERS_GONE != 0,
-            accepts_replayed_state: flags & ACCEPTS_REPLAYED_STATE != 0,
+            accept_replayed_state: flags & ACCEPTS_REPLAYED_STATE != 0,
         })
     }
 }
@@ -64,7 +64,7 @@ impl TryFrom<StoredOptions> for RecoveryOptions {
 impl RecoveryOptions {
     /// Creates options for an ordinary recovery, which does not accept a different replayed state.
     pub fn new(revision_floor: Revision, are_holders_gone: bool) -> Self {
-        Self { revision_floor, are_holders_gone, accepts_replayed_state: false }
+        Self { revision_floor, are_holders_gone, accept_replayed_state: false }
     }
 }
 

@@ -8,7 +8,7 @@ fn startup_on_a_full_disk_schedules_a_retry() {
     cluster.run(1, 1, default_settings(), [1; 32]);
 
     let mut iterations = 0;
-    while !cluster.endpoint(1).server_status().ready {
+    while !cluster.endpoint(1).server_status().log_recovered {
         iterations += 1;
         let now = cluster.now;
         assert!(iterations < 100 && now < Time(0) + Duration::from_secs(10), "the server becomes ready automatically");

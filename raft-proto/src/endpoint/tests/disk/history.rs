@@ -4,7 +4,9 @@ use super::super::*;
 use super::offline;
 use crate::apply::sessions::{Decision, Sessions};
 use crate::endpoint::bootstrap::bootstrap_entry::BootstrapEntry;
-use crate::endpoint::{BlockingDisk, LogReader, LogRecord, LogRecordKind, RecoveryRefusal, Rewind, RewindRequest};
+use crate::endpoint::{
+    BlockingDisk, HistoryRecord, HistoryRecordKind, LogReader, RecoveryRefusal, Rewind, RewindRequest,
+};
 use crate::storage::{GroupHistory, Record, Storage};
 use crate::types::{
     DiskDone, DiskError, DiskStep, FileName, Format, Identity, Member, PortableSession, Position, ReadFiles,
@@ -43,7 +45,7 @@ impl Cluster {
     fn with_history(bytes: u64) -> Self {
         let mut cluster = Self::with_groups(1, 2, |_, settings| {
             (settings.segment_bytes, settings.log_target_bytes) = (64 << 10, 256 << 10);
-            (settings.history, settings.history_bytes) = (Some(Duration::from_secs(24 * HOUR_S)), bytes);
+            (settings.history_retention, settings.max_history_bytes) = (Some(Duration::from_secs(24 * HOUR_S)), bytes);
         });
         cluster.set_hour(0);
         cluster.commit_in(OTHER, b"other");
@@ -101,12 +103,12 @@ impl Cluster {
         self.applied(1).into_iter().filter(|command| command.len() < 100 && *command != b"other").collect()
     }
 
-    fn log(&mut self) -> Vec<LogRecord> {
-        read_log(self.disk(1))
+    fn log(&mut self) -> Vec<HistoryRecord> {
+        read_history(self.disk(1))
     }
 }
 
-fn read_log(disk: &mut Disk) -> Vec<LogRecord> {
+fn read_history(disk: &mut Disk) -> Vec<HistoryRecord> {
     let mut reader = LogReader::open(disk, GROUP, 0).expect("a history");
     std::iter::from_fn(|| reader.next_record(disk).expect("an intact log")).collect()
 }
@@ -142,7 +144,7 @@ fn a_group_is_rewound_to_before_a_mistake_however_many_snapshots_follow() {
     assert!(cluster.applied(1).contains(&&b"other"[..]), "the other group is unaffected");
 
     let kinds: Vec<_> = cluster.log().iter().rev().take(3).map(|record| record.kind).collect();
-    assert_eq!(kinds, [LogRecordKind::Command, LogRecordKind::Recovery, LogRecordKind::Command]);
+    assert_eq!(kinds, [HistoryRecordKind::Command, HistoryRecordKind::Recovery, HistoryRecordKind::Command]);
 }
 
 #[test]
@@ -232,7 +234,7 @@ fn an_interrupted_rewind_never_starts_with_part_of_the_log_and_can_be_repeated()
         cluster.kill(1);
         *cluster.disk(1) = interrupted;
 
-        let is_done = cluster.log().iter().any(|record| record.kind == LogRecordKind::Recovery);
+        let is_done = cluster.log().iter().any(|record| record.kind == HistoryRecordKind::Recovery);
         match status {
             None => assert!(refused[0].contains("was interrupted"), "{refused:?}"),
             Some(status) => assert!(status.applied_revision > mistake, "{operations}: {status:?}"),
@@ -272,7 +274,7 @@ fn a_restored_group_is_rewound_past_later_snapshots() {
 fn the_history_starts_over_when_a_member_catches_up_by_snapshot() {
     let mut cluster = Cluster::with_groups(3, 1, |_, settings| {
         (settings.segment_bytes, settings.log_target_bytes) = (64 << 10, 256 << 10);
-        (settings.history, settings.history_bytes) = (Some(Duration::from_secs(24 * HOUR_S)), 8 << 20);
+        (settings.history_retention, settings.max_history_bytes) = (Some(Duration::from_secs(24 * HOUR_S)), 8 << 20);
     });
     let leader = cluster.wait_for_leader();
     let follower = leader % 3 + 1;
@@ -417,13 +419,13 @@ fn the_log_marks_duplicates_and_entries_that_may_not_be_committed() {
         }
     }
 
-    let log = read_log(&mut disk);
+    let log = read_history(&mut disk);
     let found: Vec<_> = log.iter().map(|record| (&record.data[..], record.kind, record.is_committed)).collect();
     let expected: [(&[u8], _, _); 4] = [
-        (b"once", LogRecordKind::Command, true),
-        (b"once", LogRecordKind::Duplicate, true),
-        (b"no session", LogRecordKind::Skipped, true),
-        (b"alone", LogRecordKind::Command, false),
+        (b"once", HistoryRecordKind::Command, true),
+        (b"once", HistoryRecordKind::Duplicate, true),
+        (b"no session", HistoryRecordKind::Skipped, true),
+        (b"alone", HistoryRecordKind::Command, false),
     ];
     assert_eq!(found, expected);
 }

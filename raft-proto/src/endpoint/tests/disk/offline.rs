@@ -110,7 +110,7 @@ fn configuration(identity: Identity) -> Configuration {
     Configuration {
         members: (1..=4).map(member).collect(),
         outgoing_voters: vec![ServerId(1), ME],
-        vacant: Vec::new(),
+        vacancies: Vec::new(),
         versions: Default::default(),
         removed: Vec::new(),
         change: None,
@@ -245,7 +245,7 @@ fn a_recovery_is_recorded_in_the_log() {
     let expected = QuorumRecovery {
         configuration: Configuration {
             members: vec![me],
-            vacant: former.voters().filter(|&id| id != ME).map(|id| former.member(id).unwrap().into()).collect(),
+            vacancies: former.voters().filter(|&id| id != ME).map(|id| former.member(id).unwrap().into()).collect(),
             versions: Default::default(),
             outgoing_voters: Vec::new(),
             removed: former.members.iter().map(|member| member.id).filter(|&id| id != ME).collect(),

@@ -198,7 +198,7 @@ fn a_snapshot_is_restored_only_after_the_recovered_log_is_durable() {
 
     cluster.reopen_directory(2);
     cluster.try_start_with(2, StartMode::Restart, 0).unwrap();
-    assert!(!cluster.endpoint(2).server_status().ready);
+    assert!(!cluster.endpoint(2).server_status().log_recovered);
     assert!(!cluster.endpoint(2).shared.effects.iter().any(restores_the_application));
 
     cluster.assert_adopted(&[1, 2, 3]);

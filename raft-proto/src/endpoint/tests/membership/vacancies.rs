@@ -14,7 +14,7 @@ impl Cluster {
     }
 
     fn vacancies(&self) -> Vec<u64> {
-        self.status(1).configuration.unwrap().vacant.iter().map(|vacancy| vacancy.id.0).collect()
+        self.status(1).configuration.unwrap().vacancies.iter().map(|vacancy| vacancy.id.0).collect()
     }
 
     /// Adds an empty server with a fixed ID as a voter, and removes `replaced` in the same change.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::client::wire::{
-    Call, End, Hello, MAX_CALLS, MAX_WAITS, PREFACE, Party, Reply, Request, Urgency, write_frame,
+    Call, End, Hello, MAX_CALLS, MAX_WAITS, PREFACE, Party, Reply, Request, Urgency, VERSION, write_frame,
 };
 use crate::client::{Heard, Link, OperatorRequest};
 use crate::endpoint::tests::{Cluster, ConnectionId, Event, GROUP, cluster_id};
@@ -67,7 +67,7 @@ impl Cluster {
         authenticated: Option<Subject>,
     ) -> Dialer {
         let (dialer, mut bytes) = (self.accept(server, connection, authenticated), PREFACE.to_vec());
-        write_frame(&Hello { versions: (1, 1), cluster: cluster.into(), party }, &mut bytes);
+        write_frame(&Hello { versions: (VERSION, VERSION), cluster: cluster.into(), party }, &mut bytes);
         self.send_bytes(&dialer, bytes.into());
         dialer
     }
@@ -180,8 +180,13 @@ fn a_hello_for_another_cluster_server_or_version_is_rejected() {
     let lost =
         cluster.send_hello(1, ConnectionId(2_000_001), "test", Party::Operator { server: Some(ServerId(2)) }, None);
     let newer = cluster.accept(1, at_client_port(1), None);
-    cluster.send_bytes(&newer, Bytes::from_static(b"RAFT\x05\0\0\0\x02\0\x03\0?"));
-    for (mut dialer, word) in [(foreign, "another cluster"), (lost, "is not server 2"), (newer, "upgrade")] {
+    cluster.send_bytes(&newer, Bytes::from_static(b"RAFT\x05\0\0\0\x03\0\x04\0?"));
+    let from_rc_1 = cluster.accept(1, at_client_port(2), None);
+    cluster.send_bytes(&from_rc_1, Bytes::from_static(b"RAFT\x05\0\0\0\x01\0\x01\0?"));
+
+    let expected =
+        [(foreign, "another cluster"), (lost, "is not server 2"), (newer, "upgrade"), (from_rc_1, "upgrade")];
+    for (mut dialer, word) in expected {
         let replies = cluster.replies(&mut dialer);
         assert!(matches!(&replies[..], [Some(Heard::Refused { is_final: true, text }), None] if text.contains(word)));
     }

@@ -69,7 +69,7 @@ fn heartbeat_reply(term: u64, round: u64) -> Message {
 fn configuration(index: u64, term: u64, change: impl FnOnce(&mut Configuration)) -> Entry {
     let mut configuration = Configuration {
         members: Vec::new(),
-        vacant: Vec::new(),
+        vacancies: Vec::new(),
         versions: Default::default(),
         outgoing_voters: Vec::new(),
         removed: Vec::new(),

@@ -1,8 +1,10 @@
 package libraft.engine;
 
 import java.time.Duration;
+import java.time.Instant;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 
 /**
@@ -72,10 +74,13 @@ public final class Client implements AutoCloseable {
     public long lineage() { return Native.lineage(handle); }
 
     /**
-     * Returns when the client's credentials expire, in seconds since the Unix epoch, or 0 if they never do. Reads the
-     * credential files, so the result reflects a renewal.
+     * Returns when the client's credentials expire, or an empty value if they never do. Reads the credential files, so
+     * the result reflects a renewal.
      */
-    public long credentialsExpiry() { return Native.credentialsExpiry(handle); }
+    public Optional<Instant> credentialsExpiry() {
+        long seconds = Native.credentialsExpiry(handle);
+        return seconds == 0 ? Optional.empty() : Optional.of(Instant.ofEpochSecond(seconds));
+    }
 
     /**
      * Closes the client. Pending requests fail with {@link Status#CLOSED}; commands that were already sent have an

@@ -114,6 +114,7 @@ class ClientTest {
         assertEquals(Outcome.NOT_APPLIED, failureOf(rejected).outcome());
         assertEquals(Status.CALLBACK, failureOf(malformed).status());
         assertNotEquals(0, client.lineage());
+        assertEquals(java.util.Optional.empty(), client.credentialsExpiry());
     }
 
     @Test
