@@ -323,7 +323,7 @@ class UnavailableError(NotAppliedError):
 
 
 class AuthError(NotAppliedError):
-    """The members rejected the client's cluster name or credentials, or the credentials are read-only."""
+    """The members rejected the client's cluster name, credentials or protocol version, or it may only read."""
 
 
 class UnknownOutcomeError(RequestError):

@@ -35,6 +35,7 @@ fn pending(
 
     let holds = |asked: &&QueriedServer| supported(asked).is_none_or(|supported| allowed(supported) <= current);
     let cause = |asked: &QueriedServer| match supported(asked).map(&known) {
+        None if asked.answer().is_some() => format!("{}, which is not running the group", asked.name()),
         None => format!("{}, which is not responding", asked.name()),
         Some(Some(known)) if known <= current => format!("{}, which is running older software", asked.name()),
         Some(_) => format!("{}, which has a `version_limit`", asked.name()),

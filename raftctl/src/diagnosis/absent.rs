@@ -2,7 +2,7 @@
 
 use raft_engine::operator::ConnectFailure;
 
-use super::{Finding, command, diverged, outsiders, refusals_of, replacement, succession};
+use super::{Finding, OTHER_RELEASE, command, diverged, outsiders, refusals_of, replacement, succession};
 use crate::output::list;
 use crate::survey::{Absence, QueriedServer, Survey};
 
@@ -45,6 +45,7 @@ pub(super) fn finding(survey: &Survey, asked: &QueriedServer, absence: &Absence)
                     "If {own} now uses a different data directory and has no other problem: {}.",
                     succession(survey, old)
                 ))
+                .step(OTHER_RELEASE)
                 .step("Otherwise, correct the cluster name or the host name.")
         }
         ConnectFailure::NotListening => Finding::degraded("server-down", format!("{place} is not running: {message}"))
@@ -75,6 +76,7 @@ pub(super) fn finding(survey: &Survey, asked: &QueriedServer, absence: &Absence)
             Finding::degraded("wrong-server", format!("the connection to {place} was rejected: {message}"))
                 .step("Correct the cluster name, server ID or address, either in this command or on that server.")
                 .step(format!("If the server has moved, run {}.", relocation(survey, asked)))
+                .step(OTHER_RELEASE)
         }
         ConnectFailure::Other => Finding::degraded("unreachable", format!("{place} cannot be reached: {message}"))
             .step(format!("Check the address and the network. Make sure that {name} and its machine are running."))

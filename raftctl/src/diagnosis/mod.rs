@@ -200,5 +200,7 @@ fn diverged(asked: &QueriedServer) -> Finding {
         .step("If no server can reproduce the state, see docs/operating/monitoring.md.")
 }
 
+const OTHER_RELEASE: &str = "If the protocol versions differ, use raftctl from the same release as that server.";
+
 const NOT_DETERMINISTIC: &str = "Find the cause. Look for a command that was changed without a new version, and for clock \
                                  reads, random numbers and hash table iteration order.";

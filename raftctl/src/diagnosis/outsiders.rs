@@ -5,7 +5,7 @@
 
 use raft_engine::operator::{ConnectFailure, EventKind, EventReport};
 
-use super::{Finding, Health, command, latest_event};
+use super::{Finding, Health, OTHER_RELEASE, command, latest_event};
 use crate::survey::{Absence, QueriedServer, Survey};
 
 const CHECK_PORT: &str = "Check --address. It must specify a server's peer port (`listen`), not its client port.";
@@ -65,7 +65,8 @@ pub(super) fn unidentified(survey: &Survey, address: &str, Absence { cause, mess
         }
         ConnectFailure::Refused => finding("wrong-server", format!("{address} rejected raftctl: {message}"))
             .step(format!("Check --cluster, which was \"{}\".", survey.cluster))
-            .step(CHECK_PORT),
+            .step(CHECK_PORT)
+            .step(OTHER_RELEASE),
         ConnectFailure::Other => finding("unreachable", format!("{address} cannot be reached: {message}"))
             .step("Check --address and the network."),
         _ => unreachable!("the lint ensures that every variant is matched"),

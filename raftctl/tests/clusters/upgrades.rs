@@ -1,7 +1,7 @@
 //! Tests what `raftctl` says about downgrades and version limits.
 
 use raft_engine::{ApplyBatch, ApplyFailure, SnapshotReader, SnapshotSource, StateMachine, Version};
-use raft_tests::wait::until;
+use raft_tests::wait::{BOUND, until};
 
 use crate::cluster::Cluster;
 
@@ -57,6 +57,22 @@ fn a_downgrade_is_promised_only_while_it_is_possible() {
     until("the upgrade to fail", || (1..=3).any(|id| cluster.node(id).status().stopped.is_some()));
     let status = cluster.ask(1, "status");
     assert!(!status.text.contains(PROMISE), "{}", status.text);
+}
+
+#[test]
+fn a_member_that_holds_back_an_upgrade_is_not_called_silent_if_it_responds() {
+    let mut cluster = Cluster::stopped();
+    for version in [0, 1] {
+        for id in 1..=3 {
+            start(&mut cluster, id, version, if id == 1 { "0" } else { "off" });
+        }
+        cluster.until_healthy(1);
+    }
+
+    cluster.node(3).group().stop(BOUND).unwrap();
+    cluster.until_says(1, "status", "server 3, which is not running the group");
+    cluster.stop(3);
+    cluster.until_says(1, "status", "server 3, which is not responding");
 }
 
 #[test]

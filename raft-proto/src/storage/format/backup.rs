@@ -151,7 +151,7 @@ pub enum InvalidBackup {
         what: String,
     },
     /// The backup is intact, but this release does not support its format.
-    #[error("the backup was written by libraft {release}, in a format that {RELEASE} cannot read: use that release")]
+    #[error("libraft {RELEASE} cannot read the format of this backup: restore it with {release}, which wrote it")]
     Unsupported {
         /// The release that wrote the backup.
         release: String,
