@@ -103,6 +103,7 @@ def measures() -> dict[str, Measure]:
             for target in [0.98 if row.higher_is_better else 1.02]
         ),
         Measure("against_callers_threads_64", "64 blocking threads", "commands/s", 0.98, True),
+        Measure("against_callers_session_256", "256 outstanding in a session", "commands/s", 0.98, True),
         # The floor is the same engine with the same number of commands submitted as arrays.
         Measure("callers_threads_64", "64 blocking threads vs. arrays", "commands/s", 0.55, True),
         Measure("callers_session_256", "256 outstanding in a session vs. arrays", "commands/s", 0.67, True),

@@ -52,7 +52,11 @@ STEADY_LOADS = {
     ("steady", 5000, 128): {"callers_steady_p50": "p50_us", "callers_steady_cpu": "cores"},
     ("reads", 5000, 128): {"callers_reads_p50": "p50_us"},
 }
-CALLER_LOADS = {**STEADY_LOADS, ("threads", 64, 128): {"callers_threads_64": "commands_per_s"}}
+CALLER_LOADS = {
+    **STEADY_LOADS,
+    ("threads", 64, 128): {"callers_threads_64": "commands_per_s"},
+    ("session", 256, 128): {"callers_session_256": "commands_per_s"},
+}
 DICT_WRITES = {
     ("run", 256, 128): {"dict_256x128": "commands_per_s"},
     ("run", 1, 128): {"dict_p50_1x128": "p50_us"},
@@ -143,13 +147,13 @@ class Bench:
                 print(f"  retrying: {error}", file=sys.stderr)
         raise NodeError("the leader changed during each of three runs")
 
-    def warm_up_log(self, *clusters: Servers) -> None:
+    def warm_up_log(self, *clusters: Servers, request: str = "run") -> None:
         """Writes enough data that the servers start recycling their log files."""
         print(f"warming up the log with {USED_LOG_BYTES >> 20} MiB", flush=True)
         for servers in clusters:
             left = float(USED_LOG_BYTES)
             while left > 0:
-                left -= 4096 * self.ours(servers, "run", 256, 4096)["commands_per_s"] * RUN_MS / 1000
+                left -= 4096 * self.ours(servers, request, 256, 4096)["commands_per_s"] * RUN_MS / 1000
 
     def workloads(self) -> None:
         """Measures throughput and latency, alternating between the floor and the engine."""
@@ -335,8 +339,13 @@ class Bench:
                 spent = max(node.cpu_ns() - before[number] for number, node in servers.nodes.items())
                 self.record("idle_cpu", 100.0 * spent / (time.monotonic_ns() - began_ns))
 
-    def compare_builds(self, prefix: str, workloads: dict, ours: Build, floor: Build, warm_up: bool = True) -> None:
-        """Compares two builds. Only one is under load at a time, and their order alternates between rounds."""
+    def compare_builds(
+        self, prefix: str, workloads: dict, ours: Build, floor: Build, warm_up: str | None = "run"
+    ) -> None:
+        """Compares two builds. Only one is under load at a time, and their order alternates between rounds.
+
+        `warm_up` is the request that fills their logs first, if any.
+        """
         wanted = {
             workload: {f"{prefix}_{name}": key for name, key in names.items()} for workload, names in workloads.items()
         }
@@ -354,7 +363,7 @@ class Bench:
             ):
                 self.disk = first.settled()[1].get("disk")
                 if warm_up:
-                    self.warm_up_log(first, second)
+                    self.warm_up_log(first, second, request=warm_up)
 
                 for number in range(begin, min(begin + ROUNDS_OF_SERVERS, self.rounds)):
                     for (how, commands, size), names in wanted.items():
@@ -382,10 +391,10 @@ class Bench:
         if self.other is None:
             return
 
-        for program, workloads in (("bench-node", WRITES), ("bench-callers", CALLER_LOADS)):
+        for program, workloads, warm_up in (("bench-node", WRITES, "run"), ("bench-callers", CALLER_LOADS, "session")):
             ours, other = self.node.with_name(program), self.other / "build" / "bench" / program
             builds = Build("this build", ours), Build(str(other), other)
-            self.compare_builds("against", workloads, *builds, warm_up=workloads is WRITES)
+            self.compare_builds("against", workloads, *builds, warm_up=warm_up)
 
     def against_python(self) -> None:
         """Measures replicated objects against another checkout's package."""
@@ -399,7 +408,7 @@ class Bench:
             for root in (HERE.parent, self.other.resolve())
         ]
         # The interpreter is the bottleneck, so the state of the log files does not matter.
-        self.compare_builds("against_python", DICT_WRITES, *builds, warm_up=False)
+        self.compare_builds("against_python", DICT_WRITES, *builds, warm_up=None)
 
         if "against_python_snapshot_pause" in self.wanted:
             for number in range(min(self.rounds, ROUNDS)):
@@ -554,7 +563,10 @@ def main() -> int:
     seconds = time.monotonic() - began
     report = bench.report(seconds)
     # The results of a partial run must not replace those of a full one.
-    name = "partial.json" if options.only or any(getattr(options, part) for part in PARTS) else "latest.json"
+    parts = tuple(part for part in PARTS if getattr(options, part))
+    name = (
+        "partial.json" if options.only else {(): "latest.json", ("python",): "python.json"}.get(parts, "partial.json")
+    )
     (OUT / name).write_text(json.dumps(report, indent=2) + "\n")
 
     rows = [measure for measure in bench.all.values() if measure.ours]

@@ -17,7 +17,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 sys.path[:0] = [str(ROOT / "bench"), str(ROOT / "release")]
 from run import RUN_MS, USED_LOG_BYTES  # noqa: E402
-from servers import DATA, Servers  # noqa: E402
+from servers import DATA, NodeError, Servers  # noqa: E402
 from stamp import VERSION  # noqa: E402
 
 RECORD, CHART = ROOT / "bench/out/peers.json", ROOT / "docs/pictures/speed.svg"
@@ -31,6 +31,18 @@ LOADS = {
 }
 
 
+def warm_up(servers: Servers) -> None:
+    """Fills the log. Creating that many files can stall a virtual disk for long enough to cause an election."""
+    for attempts_left in reversed(range(5)):
+        leader, status = servers.settled()
+        try:
+            leader.ask(f"load {max(1, USED_LOG_BYTES // 4096 - status['commands'])} 4096 256", 120)
+            return
+        except NodeError:
+            if not attempts_left:
+                raise
+
+
 def measure(rounds: int) -> dict:
     figures = {title: {name: [] for name in PROGRAMS} for title in LOADS}
     DATA.mkdir(parents=True, exist_ok=True)
@@ -39,7 +51,7 @@ def measure(rounds: int) -> dict:
             name: stack.enter_context(Servers(ROOT / "build/bench" / program, {})) for name, program in PROGRAMS.items()
         }
         # raft-rs and etcd's raft write to prefilled files. After this warm-up, libraft does too.
-        engines["libraft"].settled()[0].ask(f"load {USED_LOG_BYTES // 4096} 4096 256", 120)
+        warm_up(engines["libraft"])
 
         for number in range(rounds):
             for title, (outstanding, size, key) in LOADS.items():
