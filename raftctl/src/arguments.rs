@@ -8,6 +8,7 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use raft_engine::Position;
+use raft_engine::ServerName;
 
 const AFTER_HELP: &str = "\
 If something is broken, start here. This command reports the cause and how to fix it:
@@ -235,6 +236,22 @@ pub(crate) enum Command {
     Manual,
 }
 
+/// A member, specified by its ID or its name. A name starts with a letter, so the two cannot be confused.
+#[derive(Clone, Copy)]
+pub(crate) enum MemberRef {
+    Id(u64),
+    Name(ServerName),
+}
+
+impl std::str::FromStr for MemberRef {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let name = || ServerName::new(text).map(Self::Name);
+        text.parse().ok().map(Self::Id).or_else(name).ok_or("expected the ID or the name of a member")
+    }
+}
+
 #[derive(Subcommand)]
 pub(crate) enum Change {
     /// Add or replace a server. The new server must already be running with an empty data directory, waiting to be
@@ -257,21 +274,24 @@ pub(crate) enum Change {
     },
     /// Remove a member, or give up a voter that a restore or recovery left out. A member's ID can never be reused
     Remove {
-        /// Member ID
-        id: u64,
+        /// Member ID or name
+        #[arg(value_name = "MEMBER")]
+        id: MemberRef,
     },
     /// Change a member's address
     Move {
-        /// Member ID
-        id: u64,
+        /// Member ID or name
+        #[arg(value_name = "MEMBER")]
+        id: MemberRef,
         /// New address at which the other members connect to it
         #[arg(value_name = "HOST:PORT")]
         member_address: String,
     },
     /// Set a voter's leadership priority. Leadership returns to the voter with the highest priority
     Priority {
-        /// Member ID
-        id: u64,
+        /// Member ID or name
+        #[arg(value_name = "MEMBER")]
+        id: MemberRef,
         /// From 1 (the default) to 255, or -1 to lead only while no other voter can
         #[arg(allow_negative_numbers = true, value_parser = clap::value_parser!(i16).range(-1..=255))]
         priority: i16,
@@ -280,9 +300,9 @@ pub(crate) enum Change {
     Cancel,
     /// Transfer leadership to another member
     Transfer {
-        /// ID of the new leader. Defaults to the best candidate
-        #[arg(value_name = "ID")]
-        to: Option<u64>,
+        /// ID or name of the new leader. Defaults to the best candidate
+        #[arg(value_name = "MEMBER")]
+        to: Option<MemberRef>,
     },
     /// Reset the group's wall time to the voters' clocks. Check the clocks first: time may move backward, or data may
     /// expire

@@ -8,7 +8,7 @@ use raft_engine::{CheckResult, GroupId, MemberChange, MemberRole, NotApplied, Pr
 use serde_json::{Value, json};
 
 use crate::abandon;
-use crate::arguments::{Change, Target};
+use crate::arguments::{Change, MemberRef, Target};
 use crate::output::{Exit, Failure, Output, check_result_name, list};
 use crate::status::answered;
 use crate::survey::{Scope, credentials, timeout};
@@ -51,14 +51,17 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
             change_members(changes, format!("server {id} is now a member{instead}"))
         }
         Change::Remove { id } => {
+            let id = resolve(target, id)?;
             let text = format!("server {id} is no longer a member; stop it unless it belongs to other groups");
             change_members(vec![MemberChange::Remove { id: ServerId(id) }], text)
         }
         Change::Move { id, member_address: address } => {
+            let id = resolve(target, id)?;
             let text = format!("server {id} now has address {address}");
             change_members(vec![MemberChange::SetAddress { id: ServerId(id), address }], text)
         }
         Change::Priority { id, priority } => {
+            let id = resolve(target, id)?;
             let priority = Priority::new(priority.into()).expect("the argument parser checks the range");
             let text = format!("server {id} now has priority {}", priority.get());
             change_members(vec![MemberChange::SetPriority { id: ServerId(id), priority }], text)
@@ -68,7 +71,10 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
             "the wall time will be reset to the voters' clocks at the next heartbeat".into(),
         ),
         Change::Cancel => finish(cancel(target, limit)?),
-        Change::Transfer { to } => finish(transfer(target, to, limit)?),
+        Change::Transfer { to } => {
+            let to = to.map(|member| resolve(target, member)).transpose()?;
+            finish(transfer(target, to, limit)?)
+        }
         Change::Upgrade => {
             let mut operator = connect_to_leader(target)?;
             operator.upgrade(group, limit).map_err(explain)?;
@@ -96,6 +102,23 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
             delete_group(&Target { group: id, ..target.clone() }, is_accepted, limit, output)
         }
         Change::Set { settings } => set(target, &settings, output),
+    }
+}
+
+/// Returns the ID of a member. While a server is being replaced, two members have its name, which is then rejected.
+fn resolve(target: &Target, member: MemberRef) -> Result<u64, Failure> {
+    let name = match member {
+        MemberRef::Id(id) => return Ok(id),
+        MemberRef::Name(name) => name,
+    };
+
+    let configuration = answered(target, Scope::Reachable)?.configuration;
+    let members = configuration.iter().flat_map(|configuration| &configuration.members);
+    let ids = Vec::from_iter(members.filter(|member| member.name == Some(name)).map(|member| member.id));
+    match ids[..] {
+        [id] => Ok(id.0),
+        [] => Err(Failure::usage(format_args!("no member is named {name}: run `raftctl members` to list them"))),
+        _ => Err(Failure::usage(format_args!("servers {} are both named {name}: specify an ID", list(ids)))),
     }
 }
 

@@ -123,7 +123,7 @@ fn headline(survey: &Survey, findings: &[Finding]) -> String {
 fn other_addresses(survey: &Survey) -> String {
     let note = |(address, server): &(String, Option<ServerId>)| match server {
         Some(id) => format!("\nNote: {address} also leads to server {id}.\n"),
-        None => format!("\nNote: nothing listens at {address}, and no member has that address. Check --address.\n"),
+        None => format!("\nNote: nothing listens at {address}, and no current member has that address.\n"),
     };
     survey.other_addresses.iter().map(note).collect()
 }

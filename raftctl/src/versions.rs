@@ -74,7 +74,8 @@ fn downgrade(survey: &Survey, current: Versions, formats: Option<&Pending>, vers
     let unknown = Vec::from_iter(members().filter(|asked| logged(asked).is_none()).map(QueriedServer::name));
     if !unknown.is_empty() {
         format!(
-            "It is unknown whether all members can be downgraded, because {} may have logged an upgrade.",
+            "Members can only be downgraded to a build that supports both. Even that is uncertain, because {} may have \
+             logged an upgrade.",
             list(unknown)
         )
     } else if formats.is_some() || versions.is_some() {

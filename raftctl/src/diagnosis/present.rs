@@ -366,9 +366,13 @@ impl RespondingServer<'_> {
 
         Finding::degraded("other-lineage", cause)
             .evidence([format!("its log has {} entries, and its term is {}", status.last_index, status.term)])
+            .step(
+                "Either choice discards the commands that only the other side has, even if they were acknowledged. Use \
+                 `raftctl log DIRECTORY` to find them, and submit them again afterward.",
+            )
             .step(format!(
-                "To keep the running group: {first}stop {name} and move {directory} to a safe place. Start {new} an \
-                 empty directory, then run {} for next steps.",
+                "To keep the other servers' data: {first}stop {name} and move {directory} to a safe place. Start {new} \
+                 an empty directory, then run {} for next steps.",
                 self.run("status")
             ))
             .step(format!(

@@ -21,11 +21,22 @@ fn directory_from_another_lineage_offers_both_remedies() {
     cluster.stop(3);
     cluster.start_named(3, "first-3");
     let status = cluster.until_problems(1, &[("wrong-server", Some(new)), ("other-lineage", Some(old))]);
-    status.says(1, &["may hold the last copy", "To keep the running group", "raftctl recover"]);
+    status.says(1, &["may hold the last copy", "To keep the other servers' data", "raftctl recover"]);
+    status.says(1, &["Either choice discards", "raftctl log"]);
 
     cluster.stop(3);
     cluster.start_named(3, "empty");
     cluster.until_healthy(3);
+}
+
+#[test]
+fn a_member_can_be_specified_by_its_name() {
+    let mut cluster = Cluster::stopped();
+    let [_, id, _] = start_all(&mut cluster, "first");
+
+    cluster.change(1, "priority s2 5").says(0, &[&format!("server {id} now has priority 5")]);
+    cluster.ask(1, "remove nobody").says(2, &["no member is named nobody"]);
+    cluster.ask(1, "transfer Not_a_name").says(2, &["expected the ID or the name"]);
 }
 
 #[test]
@@ -39,6 +50,7 @@ fn a_new_voter_is_not_ready_before_it_votes() {
     cluster.change(1, &format!("add {id} {} --learner", cluster.address(4)));
     let is_waiting = |code, text: &str| code == 1 && text.contains("is not yet a voter");
     cluster.ask_until(4, "health --local", |ran| is_waiting(ran.code, &ran.text));
+    cluster.ask_until(1, "priority s3 1", |ran| ran.code == 2 && ran.text.contains("specify an ID"));
     assert!(cluster.ask(1, &format!("remove {old}")).text.contains("is about to replace"));
     cluster.change(1, &format!("add {id} {} --replace {old}", cluster.address(4)));
     cluster.ask_until(4, "health --local", |ran| ran.code == 0);
