@@ -1,6 +1,7 @@
 """Definitions that the Python fragments in the documentation rely on. Only mypy reads this file."""
 
 import asyncio
+import json
 from dataclasses import dataclass
 from random import Random
 from typing import Annotated, Any, Callable, TypeVar
@@ -50,6 +51,7 @@ class Methods(Replicated):
     jobs: Queue[str]
     prices: Dict[str, float]
     cents: Dict[str, int]
+    is_in_cents: bool = False
     sweep: Any
 
 
@@ -66,6 +68,7 @@ server: raft_engine.Server
 members: list[raft_engine.Member]
 Tenant: type[raft_engine.StateMachine]
 client: Kv
+set_price: Any
 JsonResponse: Any
 FastAPI: Any
 HTTPException: Any
