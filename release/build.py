@@ -76,17 +76,37 @@ def sha256(file: Path) -> str:
     return hashlib.sha256(file.read_bytes()).hexdigest()
 
 
-def without_links(text: str) -> str:
-    """Replace relative links with their text, because they do not work outside the repository."""
-    return re.sub(r"\[([^\[\]]*)\]\([\w./#-]*(?:\.\w+|#[\w-]+)\)", r"\1", text)
+def without_links(text: str, source: str) -> str:
+    """Replace relative links, which do not work outside the repository, with the paths of their targets.
+
+    `source` is the directory in the repository that the text comes from.
+    """
+
+    def replace(link: re.Match[str]) -> str:
+        label, path = link[1], os.path.normpath(f"{source}/{link[2]}")
+        if not link[2]:
+            return label
+        return f"`{path}`" if path.endswith(label.strip("`")) else f"{label} (`{path}`)"
+
+    text, count = re.subn(r"\[([^\[\]]*)\]\((?=[\w./#-]*(?:\.\w+|#[\w-]+)\))([^)#]*)[^)]*\)", replace, text)
+    note = f"\n\nThe paths on this page refer to the source tree of libraft {VERSION}.\n"
+    return text.rstrip() + note if count else text
 
 
-def remove_links(page: Path) -> None:
-    page.write_text(without_links(page.read_text()))
+def remove_links(page: Path, source: str) -> None:
+    page.write_text(without_links(page.read_text(), source))
 
 
 def tutorial_as_readme(language: str, directory: Path) -> None:
-    (directory / "README.md").write_text(without_links((ROOT / f"docs/getting-started/{language}.md").read_text()))
+    shutil.copyfile(ROOT / f"docs/getting-started/{language}.md", directory / "README.md")
+    remove_links(directory / "README.md", "docs/getting-started")
+
+
+def pack(directory: Path) -> None:
+    """Write a directory to a reproducible archive of the same name in dist/."""
+    ownership = ["--owner=0", "--group=0", "--numeric-owner"]
+    reproducible = ["--sort=name", *ownership, f"--mtime=@{os.environ['SOURCE_DATE_EPOCH']}"]
+    run("tar", *reproducible, "-czf", DIST / f"{directory.name}.tar.gz", directory.name, directory=directory.parent)
 
 
 def documents(_: Path) -> None:
@@ -94,7 +114,7 @@ def documents(_: Path) -> None:
     (DIST / f"libraft-{VERSION}.cdx.json").write_text(notices.sbom())
     notes = re.search(rf"^## {re.escape(VERSION)}\b.*?(?=^## |\Z)", (ROOT / "CHANGELOG.md").read_text(), re.M | re.S)
     assert notes, f"CHANGELOG.md has no section for {VERSION}"
-    (DIST / "RELEASE-NOTES.md").write_text(without_links(notes[0]))
+    (DIST / "RELEASE-NOTES.md").write_text(without_links(notes[0], "."))
 
 
 def archives(work: Path) -> None:
@@ -105,15 +125,7 @@ def archives(work: Path) -> None:
         copy_licenses(directory / "share/doc/libraft")
         for file in directory.glob("lib/pkgconfig/*.pc"):  # Make the archive relocatable.
             file.write_text(file.read_text().replace("/usr/local", "${pcfiledir}/../.."))
-
-        reproducible = [
-            "--sort=name",
-            "--owner=0",
-            "--group=0",
-            "--numeric-owner",
-            f"--mtime=@{os.environ['SOURCE_DATE_EPOCH']}",
-        ]
-        run("tar", *reproducible, "-czf", DIST / f"{name}.tar.gz", name, directory=work)
+        pack(directory)
 
 
 def debian(work: Path) -> None:
@@ -154,14 +166,20 @@ def python(work: Path) -> None:
         run("maturin", "pep517", "write-dist-info", "--metadata-directory", directory.parent, directory=ROOT / "python")
         (info,) = directory.parent.glob("*.dist-info")
         copy_licenses(info / "licenses")
-        remove_links(info / "METADATA")
+        remove_links(info / "METADATA", "python")
         tag = f"Tag: cp39-abi3-{target.wheel}_{target.processor}\n"
         (info / "WHEEL").write_text(re.sub("^Tag: .*\n", "", (info / "WHEEL").read_text(), flags=re.M) + tag)
         run("wheel", "pack", "--dest-dir", DIST, directory.parent)
 
-    run("maturin", "sdist", "--out", DIST, directory=ROOT / "python")
+    run("maturin", "sdist", "--out", work, directory=ROOT / "python")
+    sources = work / f"raft_engine-{PYTHON_VERSION}"
+    run("tar", "-xf", f"{sources}.tar.gz", directory=work)
+    for name in ("PKG-INFO", "README.md", "python/README.md"):
+        remove_links(sources / name, "python")
+    pack(sources)
+
     patroni = copy_licenses(copy_sources("python/patroni_libraft", work / "patroni"), has_library=False)
-    remove_links(patroni / "README.md")
+    remove_links(patroni / "README.md", "python/patroni_libraft")
     run("pyproject-build", "--quiet", "--outdir", DIST, patroni)
 
 

@@ -1,6 +1,6 @@
 # Packaging, the documentation site and the interactive lab.
 
-.PHONY: cross release test-release stamp site update-abi-baseline wheel wheels lab wasm picture
+.PHONY: cross release test-release release-checks stamp site update-abi-baseline wheel wheels lab wasm picture
 
 cross: $(VENV)/ready ## Build and test four Linux targets and s390x, and compile-check macOS and FreeBSD
 	@release/tools.sh
@@ -13,7 +13,10 @@ release: ## Build all packages in dist/, or only some with PARTS="debian node" (
 
 test-release: $(VENV)/ready ## Check dist/ with each registry's tools, and run the tutorials (needs root)
 	@tests/tools.sh lintian debootstrap cmake pkg-config
-	$(PYTEST) -s release
+	$(PYTEST) -s release/test_dist.py
+
+release-checks: ## Run the release checks that have not passed on the current code; ARGS=--status only lists them
+	@$(PYTHON) release/check.py $(ARGS)
 
 stamp: ## Copy the version and repository URL from Cargo.toml to the other packages
 	@$(PYTHON) release/stamp.py

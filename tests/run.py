@@ -207,6 +207,14 @@ STEPS = [
     ),
     Step("venv", "the Python test dependencies are installed", make("venv"), ("deny",), queue=SIDE),
     Step(
+        "resuming",
+        "the release checks resume where they stopped",
+        [ROOT / ".venv/bin/python", "-m", "pytest", "release/test_check.py"],
+        ("venv",),
+        queue=SIDE,
+        extra=True,
+    ),
+    Step(
         "pytests",
         "the Python package and its example pass their tests",
         make("pytests", "PROFILE=checked"),
