@@ -432,13 +432,18 @@ class Procedures(Stage):
 
         with self.disaster() as survivor:
             commands = map(json.loads, self.deployment.raftctl("log", survivor.name, "--json").splitlines())
-            revision = next(each["revision"] for each in commands if mistake.encode().hex() in each.get("hex", ""))
+            revision = next(each["revision"] for each in commands if mistake.encode() in to_bytes(each["data"]))
             self.recover(survivor, 1, "--before", revision)
             self.recover_quorum(survivor, self.deployment.groups[1:])
 
         if any(mistake in log for log in self.workload.read_logs(self.finished_logs).values()):
             raise Failure("restore", "the command that was to be undone has survived")
         self.check_survivors(began - 1, float("inf"))
+
+
+def to_bytes(value: str | list[int]) -> bytes:
+    """Decode a byte sequence in the JSON output of raftctl."""
+    return value.encode() if isinstance(value, str) else bytes(value)
 
 
 class Events(Faults, Loads, Procedures):
