@@ -174,8 +174,9 @@ def python(work: Path) -> None:
     run("maturin", "sdist", "--out", work, directory=ROOT / "python")
     sources = work / f"raft_engine-{PYTHON_VERSION}"
     run("tar", "-xf", f"{sources}.tar.gz", directory=work)
-    for name in ("PKG-INFO", "README.md", "python/README.md"):
-        remove_links(sources / name, "python")
+    for page in [sources / "PKG-INFO", *sources.rglob("*.md")]:
+        # The pages at the top are copies of python/README.md.
+        remove_links(page, "python" if page.parent == sources else str(page.parent.relative_to(sources)))
     pack(sources)
 
     patroni = copy_licenses(copy_sources("python/patroni_libraft", work / "patroni"), has_library=False)
