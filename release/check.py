@@ -64,6 +64,7 @@ CHECKS = [
     Check("torture", "make campaign-torture", ENGINE),
     Check("fuzz", "make campaign-fuzz MINUTES=1", [*ENGINE, "fuzz"]),
     Check("proof", "make proof", [*BUILD, "tests/proof"]),
+    Check("lab-budgets", "make lab-budgets", [*PROTOCOL, "lab"]),
     Check("cmake", "make cmake", CODE),
     Check("test-all", "make test-all", EVERYTHING),
     Check("packages", "make release && make test-release", EVERYTHING),

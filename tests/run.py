@@ -200,7 +200,7 @@ STEPS = [
     Step(
         "more-seeds",
         f"simulator seeds up to {ALL_SEEDS}",
-        make("campaign-sim", f"SEEDS={ALL_SEEDS - SEEDS}", f"FLAGS=--from {SEEDS}"),
+        [PROGRAMS / "raft-sim", "--from", SEEDS, "--seeds", ALL_SEEDS - SEEDS, "--threads", CORES],
         ("build", "wasm"),
         queue=LONG,
         extra=True,
@@ -323,14 +323,6 @@ STEPS = [
         "the commands in the README work as written",
         make("readme"),
         ("tools", "examples", "pytests", "wheel"),
-        extra=True,
-    ),
-    # This step measures CPU time, which would be inflated by background steps running on the same core.
-    Step(
-        "lab-budgets",
-        "the lab is small and fast",
-        make("lab-budgets", "PROFILE=checked"),
-        ("tools", "wasm", "more-seeds", "oldest-rust", "sim"),
         extra=True,
     ),
 ]

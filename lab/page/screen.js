@@ -221,10 +221,11 @@ export function safetyPanel() {
   part('safety').firstElementChild.append(steps);
   part('safety').append(lamps);
   const drawLamps = Object.entries(PROPERTIES).map((property) => lamp(lamps, property));
-  const numbers = new Intl.NumberFormat('en');
+  // Creating an `Intl.NumberFormat` would load locale data, which noticeably delays the first lesson.
+  const withCommas = (number) => String(number).replace(/\B(?=(\d{3})+$)/g, ',');
   return ({ run: { scene } }) => {
     drawLamps.forEach((draw) => draw(scene));
-    write(steps, `: ${numbers.format(scene.steps)} events`);
+    write(steps, `: ${withCommas(scene.steps)} events`);
     part('broken').hidden = !scene.broken;
     write(part('broken'), scene.broken && brokenText(scene.broken));
   };

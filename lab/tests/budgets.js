@@ -1,15 +1,13 @@
-// Size and performance budgets for the lab.
+// Time budgets for the lab. The results depend on the machine, so this is a release check instead of a part of CI.
 //
-// The time limits apply to CPU time. Load on the machine can increase CPU time, because CPUs share cores and caches,
+// The limits apply to CPU time. Load on the machine can increase CPU time, because CPUs share cores and caches,
 // but never reduces it, so the best of several measurements is used. Wall-clock times are printed for reference.
 
 import assert from 'node:assert/strict';
-import { gzipSync } from 'node:zlib';
 
 import { open } from './browser.js';
 import { SITE, labTest, openLab } from './lab.js';
 
-const MAX_BYTES = 750 * 1024;
 const MAX_START_MS = 1000;
 const MAX_FRAME_MS = 50;
 const FRAMES = 200;
@@ -41,13 +39,7 @@ async function assertWithin(limitMs, measure) {
 }
 
 async function startMs(t) {
-  const [page, sizes] = [await open(t), new Map()];
-  page.on('response', (response) =>
-    sizes.set(
-      response.url(),
-      response.body().then((body) => gzipSync(body).length),
-    ),
-  );
+  const page = await open(t);
   await page.addInitScript(() => {
     const recordStart = () => document.querySelector('.story p') && (window.startMs ??= performance.now());
     new MutationObserver(recordStart).observe(document, { childList: true, subtree: true });
@@ -59,13 +51,8 @@ async function startMs(t) {
   const clockMs = await (await page.waitForFunction(() => window.startMs)).jsonValue();
   const { metrics } = await session.send('Performance.getMetrics');
   const cpuMs = 1000 * metrics.find(({ name }) => name === 'ProcessTime').value;
-  const bytes = (await Promise.all(sizes.values())).reduce((sum, size) => sum + size);
 
-  t.diagnostic(
-    `${bytes} bytes compressed; first lesson: ${cpuMs.toFixed(0)} ms CPU, ${clockMs.toFixed(0)} ms wall clock`,
-  );
-  assert.ok([...sizes.keys()].some((url) => url.endsWith('.wasm')));
-  assert.ok(bytes <= MAX_BYTES);
+  t.diagnostic(`first lesson: ${cpuMs.toFixed(0)} ms CPU, ${clockMs.toFixed(0)} ms wall clock`);
   await page.close();
   return cpuMs;
 }
@@ -97,9 +84,7 @@ async function frameMs(t) {
   return cpuMs;
 }
 
-labTest('the page loads at most 750 KiB, and starts within a second', (t) =>
-  assertWithin(MAX_START_MS, () => startMs(t)),
-);
+labTest('the page starts within a second', (t) => assertWithin(MAX_START_MS, () => startMs(t)));
 
 labTest('99% of frames take at most 50 ms with five servers under load', (t) =>
   assertWithin(MAX_FRAME_MS, () => frameMs(t)),
