@@ -262,9 +262,9 @@ pub(crate) enum Change {
         /// Address at which the other members connect to the server
         #[arg(value_name = "HOST:PORT")]
         member_address: String,
-        /// Remove this member in the same change. It does not need to be running
-        #[arg(long, value_name = "ID")]
-        replace: Option<u64>,
+        /// ID or name of a member to remove in the same change. It does not need to be running
+        #[arg(long, value_name = "MEMBER")]
+        replace: Option<MemberRef>,
         /// Add the server as a learner, which receives the log but does not vote
         #[arg(long)]
         learner: bool,
@@ -313,9 +313,10 @@ pub(crate) enum Change {
     Snapshot,
     /// Check whether the replicas have diverged. The group stops on any replica that differs from the majority
     CheckConsistency {
-        /// Keep the state of this server. Every replica that differs from it DISCARDS its state and receives a copy
-        #[arg(long, value_name = "ID")]
-        keep: Option<u64>,
+        /// ID or name of the member whose state to keep. Every replica that differs DISCARDS its state and receives a
+        /// copy
+        #[arg(long, value_name = "MEMBER")]
+        keep: Option<MemberRef>,
     },
     /// Stop the group on the server at --address, keeping its data. Only the application can restart it
     StopGroup,

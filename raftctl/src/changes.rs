@@ -28,10 +28,13 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
     let finish = |(json, text): (Value, String)| output.finish(&json, &text);
 
     match change {
-        Change::Add { id, replace, .. } if replace == Some(id) => {
-            Err(Failure::usage(format_args!("server {id} cannot replace itself: give the new server another ID")))
-        }
         Change::Add { id, member_address: address, replace, learner, metadata } => {
+            let replace = replace.map(|member| resolve(target, member)).transpose()?;
+            if replace == Some(id) {
+                let problem = format!("server {id} cannot replace itself: give the new server another ID");
+                return Err(Failure::usage(problem));
+            }
+
             let role = if learner { MemberRole::Learner } else { MemberRole::Voter };
             let (priority, metadata) = (Priority::DEFAULT, metadata.map(String::into_bytes));
             let (id, members) = (ServerId(id), answered(target, Scope::Reachable)?.configuration);
@@ -88,7 +91,10 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
             let text = format!("the snapshot of server {id} covers every command up to revision {revision}");
             output.finish(&json!({ "server": id.0, "revision": revision }), &text)
         }
-        Change::CheckConsistency { keep } => check_consistency(target, keep.map(ServerId), output),
+        Change::CheckConsistency { keep } => {
+            let keep = keep.map(|member| resolve(target, member)).transpose()?;
+            check_consistency(target, keep.map(ServerId), output)
+        }
         Change::StopGroup => {
             let mut operator = connect_to_named(target)?;
             let (_, id) = (operator.stop_group(group, limit).map_err(explain)?, operator.server());

@@ -35,6 +35,8 @@ fn a_member_can_be_specified_by_its_name() {
     let [_, id, _] = start_all(&mut cluster, "first");
 
     cluster.change(1, "priority s2 5").says(0, &[&format!("server {id} now has priority 5")]);
+    cluster.ask(1, "check-consistency --keep nobody").says(2, &["no member is named nobody"]);
+    cluster.ask(1, &format!("add {id} 127.0.0.1:1 --replace s2")).says(2, &["cannot replace itself"]);
     cluster.ask(1, "remove nobody").says(2, &["no member is named nobody"]);
     cluster.ask(1, "transfer Not_a_name").says(2, &["expected the ID or the name"]);
 }
