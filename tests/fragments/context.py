@@ -51,7 +51,6 @@ class Methods(Replicated):
     jobs: Queue[str]
     prices: Dict[str, float]
     cents: Dict[str, int]
-    is_in_cents: bool = False
     sweep: Any
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import inspect
 import math
 import sys
@@ -32,9 +33,11 @@ _Result = TypeVar("_Result")
 def command(function: Callable[Concatenate[Any, _Arguments], _Result]) -> Command[_Arguments, _Result]: ...
 @overload
 def command(
-    *, version: int
+    *, version: int = FIRST_VERSION, allow_clients: bool = True
 ) -> Callable[[Callable[Concatenate[Any, _Arguments], _Result]], Command[_Arguments, _Result]]: ...
-def command(function: Optional[Callable[..., Any]] = None, *, version: int = FIRST_VERSION) -> Any:
+def command(
+    function: Optional[Callable[..., Any]] = None, *, version: int = FIRST_VERSION, allow_clients: bool = True
+) -> Any:
     """Mark a method as a command, so that each call is applied on every server, exactly once and in the same order.
 
         @command
@@ -69,30 +72,44 @@ def command(function: Optional[Callable[..., Any]] = None, *, version: int = FIR
 
     During a rolling upgrade, calls use the earlier implementation. If their arguments match only the new one, they wait
     for the upgrade to complete.
+
+    With `allow_clients=False`, a client's call raises `Rejected` before it reaches the log. Members and timers can
+    still call the command. Deploy this to every member before you remove a command or an earlier implementation.
     """
-    return (lambda function: Command(function, version)) if function is None else Command(function, version)
+    declare = functools.partial(Command, version=version, allow_clients=allow_clients)
+    return declare if function is None else declare(function)
 
 
 class Command(Generic[_Arguments, _Result]):
     """A method decorated with `command`."""
 
-    def __init__(self, function: Callable[Concatenate[Any, _Arguments], _Result], version: int) -> None:
+    def __init__(
+        self, function: Callable[Concatenate[Any, _Arguments], _Result], version: int, allow_clients: bool
+    ) -> None:
         self.name = function.__name__
         if inspect.iscoroutinefunction(function):
             raise TypeError(f"command {self.name} must not be async: it runs on every server and cannot await")
         self.functions: dict[int, Callable[..., Any]] = {checked_version(version): function}
+        self.closed_to_clients: set[Callable[..., Any]] = set() if allow_clients else {function}
         self.__doc__ = function.__doc__
 
     def __set_name__(self, owner: type, name: str) -> None:
         self.name = name
 
-    def earlier(self, *, version: int) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
-        """Register an earlier version of this command, for existing log entries and servers not yet upgraded."""
+    def earlier(
+        self, *, version: int, allow_clients: bool = True
+    ) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+        """Register an earlier version of this command, for existing log entries and servers not yet upgraded.
+
+        See `command` for `allow_clients`, which applies only to this version.
+        """
 
         def keep(function: Callable[..., Any]) -> Callable[..., Any]:
             if version in self.functions:
                 raise TypeError(f"{self.name} already has version {version}")
             self.functions[checked_version(version)] = function
+            if not allow_clients:
+                self.closed_to_clients.add(function)
             return function
 
         return keep

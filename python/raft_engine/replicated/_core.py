@@ -9,7 +9,7 @@ import os
 import threading
 import time
 import weakref
-from collections.abc import Callable, MutableMapping
+from collections.abc import Callable, Mapping, MutableMapping
 from typing import TYPE_CHECKING, Any, ClassVar, Optional, Union
 
 import msgspec
@@ -28,7 +28,7 @@ from ..errors import (
 )
 from ..machine import Request, Wait
 from ..types import LINEARIZABLE, Freshness
-from ._command import FIRST_VERSION, BoundCommand, Version
+from ._command import FIRST_VERSION, BoundCommand, Command, Version, implementations
 from ._exceptions import FAILED, Exceptions, plain_rejection
 from ._field import Alarm, Field, Transactions, Waiting
 from ._locks import Election, Lock
@@ -82,6 +82,7 @@ class Core:
         group_version: A lower bound on the group's version.
         commands: Every command that this application can run, by name and version.
         latest: The latest version of each command.
+        closed_to_clients: The names and versions of the commands that are declared with `allow_clients=False`.
         queries: The queries, by name.
         migrations: The migrations, by version.
         exceptions: Encodes and decodes the exceptions of commands and queries.
@@ -95,10 +96,9 @@ class Core:
         owner: object,
         transactions: Transactions,
         fields: dict[str, Field[Any]],
-        commands: dict[str, dict[int, Callable[..., Any]]],
+        commands: Mapping[str, Command[..., Any]],
         queries: dict[str, Callable[..., Any]],
     ) -> None:
-        """`commands` holds the command functions, by name and version."""
         self.owner = owner
         self.transactions = transactions
         self.timers = Timers(transactions)
@@ -109,9 +109,11 @@ class Core:
         self.values: dict[str, Value[Any]] = {name: field for name, field in fields.items() if type(field) is Value}
 
         self.commands: dict[tuple[str, int], Version] = {}
+        self.closed_to_clients: set[tuple[str, int]] = set()
         self.queries = {name: Version(name, 0, query, hints_of(query), owner) for name, query in queries.items()}
         self.queries[".version"] = Version(".version", 0, Core._answer_version, {"minimum": int, "return": int}, self)
         self.migrations = migrations_of(type(owner))
+        self._retire_fields()
         self.exceptions = Exceptions(type(owner))
 
         self.node: Optional[Node] = None
@@ -121,9 +123,11 @@ class Core:
         # exists only while tasks are waiting to propose.
         self._turns: MutableMapping[tuple[object, int], asyncio.Lock] = weakref.WeakValueDictionary()
 
-        for name, functions in commands.items():
-            for number, function in functions.items():
+        for name, declared in commands.items():
+            for number, function in implementations(declared).items():
                 self._add(name, number, function, owner)
+                if function in declared.closed_to_clients:
+                    self.closed_to_clients.add((name, number))
 
         for name, field in self.fields.items():
             for verb in field._commands:
@@ -148,6 +152,16 @@ class Core:
 
     def _add(self, name: str, number: int, function: Callable[..., Any], owner: object) -> None:
         self.commands[name, number] = Version(name, number, function, hints_of(function), owner)
+
+    def _retire_fields(self) -> None:
+        """Mark each retired field with the first migration that retires it."""
+        for _, migration in sorted(self.migrations.items(), reverse=True):
+            for name in migration.retires:
+                field = self.fields.get(name)
+                if field is None or isinstance(field, (Lock, Election)):
+                    problem = "is not a field" if field is None else "is a lock or an election, which must still expire"
+                    raise TypeError(f"migration {migration.name}: `{name}` {problem}. Remove it from `retires`")
+                field._retired_by = migration
 
     # ---- Opening and closing ----
 

@@ -25,6 +25,7 @@ from ..errors import InCallbackError, NotInCommandError, RaftError
 from ..machine import applying
 from ..types import GroupTime
 from ._command import FIRST_VERSION, Version
+from ._migration import Migration
 from ._values import Codec
 
 _Seen = TypeVar("_Seen")
@@ -57,6 +58,8 @@ class Field(ProcessLocal, Generic[_Seen]):
     """The built-in waiting queries, implemented by `answer_*` methods and bound in the same way."""
     _version = FIRST_VERSION
     """The version of the built-in commands."""
+    _retired_by: Optional[Migration] = None
+    """The migration after which commands must not change this field."""
 
     def __init__(self, transactions: Transactions, name: str, item: Any) -> None:
         """`item` is the type of one item in a snapshot."""
@@ -296,12 +299,21 @@ class Transactions:
             return self.time if self.running is None else self.running.time
 
     def change(self, field: Field[Any]) -> Running:
-        """Record that a field is about to change. Raises `NotInCommandError` outside a command. Requires `lock`."""
+        """Record that a field is about to change, or raise an exception if it must not. Requires `lock`."""
         running = self.running
         if running is None:
             raise NotInCommandError(
                 f"`{field.name}` can be changed only in a command: move the change into a @command method"
             )
+
+        migration, command = field._retired_by, running.command
+        if migration is not None and command is not None and self.version >= migration.version:
+            raise RuntimeError(
+                f"version {command.number} of command {command.name} changed `{field.name}`, which migration "
+                f"{migration.name} retired in version {migration.version}. The command was rolled back. Upgrade its "
+                "caller, or make it check `self.group_version` and use the field's replacement"
+            )
+
         running.changed[id(field)] = field
         return running
 

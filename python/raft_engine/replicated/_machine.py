@@ -50,6 +50,7 @@ class Application(Protocol):
     locks: list[Union[Lock, Election]]
     version: int
     commands: dict[tuple[str, int], Version]
+    closed_to_clients: set[tuple[str, int]]
     queries: dict[str, Version]
     migrations: Mapping[int, Migration]
     exceptions: Exceptions
@@ -163,7 +164,8 @@ class Machine(StateMachine):
             raise LookupError(
                 f"the log contains version {version} of command {name}, which this application does not define. If "
                 "other servers run a newer release, install it here, and assign new commands a higher version in the "
-                "future. If you renamed or removed the command, restore it: see help(raft_engine.command)"
+                "future. If you renamed or removed the command, restore it, and deploy it with allow_clients=False "
+                "before you try again: see help(raft_engine.command)"
             )
         return found, found.decode(arguments)
 
@@ -205,6 +207,11 @@ class Machine(StateMachine):
         command = self._core.commands.get((name, version))
         if command is None:
             raise Rejected(f"the members do not support version {version} of command {name[:100]}")
+        if (name, version) in self._core.closed_to_clients:
+            raise Rejected(
+                f"the members do not accept version {version} of command {name} from clients, because it has "
+                "allow_clients=False. If this client runs an old release, upgrade it"
+            )
 
         try:
             command.arguments.decode(arguments)

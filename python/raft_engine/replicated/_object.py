@@ -15,7 +15,7 @@ from .._process import ProcessLocal
 from ..client import Client
 from ..errors import NotInCommandError, RaftError, Rejected
 from ..server import Node, Opening
-from ._command import BoundCommand, Command, Version, checked_version, implementations
+from ._command import BoundCommand, Command, Version, checked_version
 from ._core import Core
 from ._field import Field, Transactions
 from ._locks import Election, Lock
@@ -108,8 +108,7 @@ class _Schema:
         """Return the transactions, fields, commands and queries that `Core` needs for a new object."""
         transactions = Transactions()
         fields = {name: self._field(transactions, name) for name in self.hints}
-        commands = {name: implementations(found) for name, found in self.commands.items()}
-        return transactions, fields, commands, self.queries
+        return transactions, fields, self.commands, self.queries
 
     def check(self) -> None:
         """Raise TypeError if a field, command or query has an unsupported annotation."""
@@ -303,6 +302,15 @@ class Replicated(ProcessLocal):
         transactions = self._core.transactions
         with transactions.lock:
             return transactions.revision if transactions.running is None else transactions.running.revision
+
+    @property
+    def group_version(self) -> int:
+        """The version of the state. A command or query can use it to find out whether a migration has taken effect.
+
+        It is lower than the class's version until all members run the new code and the group has upgraded.
+        """
+        with self._core.transactions.lock:
+            return self._core.transactions.version
 
     @property
     def client_name(self) -> Optional[str]:

@@ -15,6 +15,8 @@ from raft_engine import Dict, Lock, Queue, Rejected, Replicated, command, query
 from raft_engine.operator import Operator
 from support import SETTINGS, in_child, started
 
+from .test_replicated import close_without_snapshot
+
 
 class Shop(Replicated):
     stock: Dict[str, int]
@@ -230,6 +232,43 @@ def test_a_client_uses_the_version_that_the_members_accept(cluster):
     shutil.rmtree(cluster.directory / "1")
     open_member(cluster, port=port)
     assert until(lambda: new.left("a") == 0 and new.deliver("a", 5, timeout=SECONDS), "the new group") == 5
+
+
+class ClosingShop(Shop):
+    @command(version=2)
+    def deliver(self, sku: str, count: int, note: str = "") -> int:
+        return -1
+
+    @deliver.earlier(version=1, allow_clients=False)
+    def _deliver_1(self, sku: str, count: int) -> int:
+        return 0
+
+    @command(allow_clients=False)
+    def order(self, sku: str) -> str:
+        return "member"
+
+
+def test_a_command_that_is_closed_to_clients_stays_out_of_the_log(cluster):
+    member = open_member(cluster, ClosingShop)
+    old, new = connect(cluster, member), connect(cluster, member, ClosingShop)
+    assert [new.deliver("a", 1, timeout=SECONDS), member.order("a", timeout=SECONDS)] == [-1, "member"]
+
+    with pytest.raises(Rejected, match="do not accept version 1 of command deliver from clients"):
+        old.deliver("a", 1, timeout=SECONDS)
+    with pytest.raises(Rejected, match="do not accept version 1 of command order from clients"):
+        new.order("a", timeout=SECONDS)
+
+    class Removed(Shop):
+        @command(version=2)
+        def deliver(self, sku: str, count: int, note: str = "") -> int:
+            return -1
+
+        @command
+        def order(self, sku: str) -> str:
+            return "member"
+
+    close_without_snapshot(member)
+    assert open_member(cluster, Removed).deliver("a", 1, timeout=SECONDS) == -1
 
 
 def test_serve_runs_a_member_until_a_signal(cluster):

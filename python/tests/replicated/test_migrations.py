@@ -265,3 +265,92 @@ def test_invalid_migrations_are_rejected():
         migration(version=2)(lambda self, extra: None)
     with pytest.raises(TypeError, match="two migrations to version 2"):
         type("Twice", (Migrated,), {"_again": migration(version=2)(lambda self: None)})()
+
+
+# ---- Retired fields ----
+
+
+class Retiring(Old):
+    cents: Dict[str, int]
+
+    @command(version=2)
+    def price(self, sku: str, price: float) -> None:
+        self.cents[sku] = round(price * 100)
+
+    @price.earlier(version=1)
+    def _price_1(self, sku: str, price: float) -> None:
+        self.runs.append(f"price 1 in version {self.group_version}")
+        self.prices[sku] = price
+
+    @migration(version=2, retires=["prices"])
+    def _convert_to_cents(self) -> None:
+        self.cents.update((sku, round(price * 100)) for sku, price in self.prices.items())
+        self.prices.clear()
+
+
+def test_a_field_can_be_written_until_its_migration_retires_it(cluster):
+    addresses = cluster.addresses(1)
+    open_shop(cluster, Old, 1, addresses).close()
+    settings = {"version_limit": 1, "client_listen": "127.0.0.1:0"}
+    member = cluster.enter_context(
+        raft_engine.open(Retiring, raft_engine.Config("shop", 1, cluster.directory / "1", addresses, settings=settings))
+    )
+    server = member.node.server
+    old_client = cluster.enter_context(raft_engine.connect(Old, [server.status().client_listen], cluster="shop"))
+    old_client.price("a", 1.5, timeout=SECONDS)
+
+    server.set({"version_limit": "off"})
+    until(lambda: member.group_version == 2, "the upgrade")
+    with pytest.raises(RuntimeError, match="version 1 of command price changed `prices`, which migration _convert"):
+        old_client.price("a", 2.5, timeout=SECONDS)
+    member.price("b", 3, timeout=SECONDS)
+
+    assert (dict(member.prices), dict(member.cents)) == ({}, {"a": 150, "b": 300})
+    assert list(member.runs) == ["price 1 in version 1"]
+
+
+def test_a_timer_that_writes_to_a_retired_field_is_counted_as_failed():
+    class Sweeping(Old):
+        @migration(version=2, retires=["runs"])
+        def _drop_the_runs(self) -> None: ...
+
+    old = Old()
+    old.subscribe("ann")
+    with upgraded(old, Sweeping) as new:
+        tick(new, 2 * HOUR)
+        assert (list(new.runs), new.timer_failures) == ([], 1)
+
+
+def test_a_field_is_retired_even_if_the_migration_never_ran():
+    class Counting(Replicated):
+        total: int = 0
+
+        @command
+        def add(self) -> None:
+            self.total += 1
+
+        @migration(version=2, retires=["total"])
+        def _drop_the_total(self) -> None: ...
+
+    with pytest.raises(RuntimeError, match="changed `total`"):
+        Counting().add()
+
+
+@pytest.mark.parametrize(
+    ("retires", "message"),
+    [
+        (["price"], "`price` is not a field"),
+        ("prices", "a list of field names"),
+        (["nightly"], "a lock or an election"),
+    ],
+)
+def test_only_a_data_field_can_be_retired(retires, message):
+    with pytest.raises(TypeError, match=message):
+
+        class Mistaken(Old):
+            nightly: raft_engine.Lock
+
+            @migration(version=2, retires=retires)
+            def _convert(self) -> None: ...
+
+        Mistaken()
