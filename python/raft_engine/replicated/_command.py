@@ -91,6 +91,7 @@ class Command(Generic[_Arguments, _Result]):
             raise TypeError(f"command {self.name} must not be async: it runs on every server and cannot await")
         self.functions: dict[int, Callable[..., Any]] = {checked_version(version): function}
         self.closed_to_clients: set[Callable[..., Any]] = set() if allow_clients else {function}
+        self._allow_clients = allow_clients
         self.__doc__ = function.__doc__
 
     def __set_name__(self, owner: type, name: str) -> None:
@@ -101,14 +102,14 @@ class Command(Generic[_Arguments, _Result]):
     ) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
         """Register an earlier version of this command, for existing log entries and servers not yet upgraded.
 
-        See `command` for `allow_clients`, which applies only to this version.
+        `allow_clients=False` rejects clients' calls to this version only, whereas in `command` it covers all versions.
         """
 
         def keep(function: Callable[..., Any]) -> Callable[..., Any]:
             if version in self.functions:
                 raise TypeError(f"{self.name} already has version {version}")
             self.functions[checked_version(version)] = function
-            if not allow_clients:
+            if not (allow_clients and self._allow_clients):
                 self.closed_to_clients.add(function)
             return function
 

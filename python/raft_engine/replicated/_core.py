@@ -168,6 +168,7 @@ class Core:
     def connect(self, config: Config, is_abandoned: threading.Event) -> None:
         """Open a server, so that commands are replicated to its group, and wait for it to recover the state."""
         self.forget_version()
+        self.transactions.version = FIRST_VERSION
         self.node = node = MemberNode(self.machine, self.transactions, config)
         try:
             self._connected.add(self)

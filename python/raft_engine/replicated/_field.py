@@ -311,7 +311,7 @@ class Transactions:
             raise RuntimeError(
                 f"version {command.number} of command {command.name} changed `{field.name}`, which migration "
                 f"{migration.name} retired in version {migration.version}. The command was rolled back. Upgrade its "
-                "caller, or make it check `self.group_version` and use the field's replacement"
+                "caller. If you wrote the command, it can also check `self.group_version` and use the new field"
             )
 
         running.changed[id(field)] = field

@@ -73,6 +73,7 @@ class Machine(StateMachine):
         self.timer_failures = 0
         self._core = core
         self._transactions = core.transactions
+        self._knows_version = False
         self._chain = bytearray()  # The hash of the earlier blocks, followed by the records since then.
         # Fields found in a snapshot that this version of the application does not declare. They are preserved
         # unchanged.
@@ -86,19 +87,26 @@ class Machine(StateMachine):
     def oldest_version(self) -> int:
         return FIRST_VERSION
 
+    def set_group_version(self, version: int) -> None:
+        # Later versions take effect in `upgrade` or `restore`, so that readers see them together with the new state.
+        if not self._knows_version:
+            self._transactions.version, self._knows_version = version or FIRST_VERSION, True
+
     def upgrade(self, to: int, revision: int) -> None:
         core, migration = self._core, self._core.migrations.get(to)
         running = Running(revision, self._transactions.time, is_migration=True)
-        self._transactions.version = to
 
-        if migration is not None:
-            self._transactions.run(running, migration.function, core.owner)
-            if running.error is not None:
-                error = _failure_of_the_call(running.error)
-                raise RuntimeError(
-                    f"migration {migration.name} to version {to} failed: {describe(error)}. The state is "
-                    "unchanged, but the group has already upgraded: correct the migration and restart this server"
-                ) from error
+        with self._transactions.lock:
+            self._transactions.version = to
+            if migration is not None:
+                self._transactions.run(running, migration.function, core.owner)
+
+        if migration is not None and running.error is not None:
+            error = _failure_of_the_call(running.error)
+            raise RuntimeError(
+                f"migration {migration.name} to version {to} failed: {describe(error)}. The state is unchanged. "
+                "Correct the migration and try again. A running group has already upgraded, so it cannot be rolled back"
+            ) from error
 
         self._extend_digest(_UPGRADE, to, running.writes)
         core.learn_version(to)
@@ -164,8 +172,8 @@ class Machine(StateMachine):
             raise LookupError(
                 f"the log contains version {version} of command {name}, which this application does not define. If "
                 "other servers run a newer release, install it here, and assign new commands a higher version in the "
-                "future. If you renamed or removed the command, restore it, and deploy it with allow_clients=False "
-                "before you try again: see help(raft_engine.command)"
+                "future. If you renamed or removed the command, restore it. Before you remove it again, deploy it "
+                "with allow_clients=False and run `raftctl snapshot` on every member"
             )
         return found, found.decode(arguments)
 

@@ -307,7 +307,8 @@ class Replicated(ProcessLocal):
     def group_version(self) -> int:
         """The version of the state. A command or query can use it to find out whether a migration has taken effect.
 
-        It is lower than the class's version until all members run the new code and the group has upgraded.
+        It is lower than the class's version until all members run the new code and the group has upgraded. Like
+        the rest of the state, it may be out of date when you read it directly, and starts at 1 on a new member.
         """
         with self._core.transactions.lock:
             return self._core.transactions.version

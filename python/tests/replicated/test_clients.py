@@ -271,6 +271,18 @@ def test_a_command_that_is_closed_to_clients_stays_out_of_the_log(cluster):
     assert open_member(cluster, Removed).deliver("a", 1, timeout=SECONDS) == -1
 
 
+def test_closing_a_command_to_clients_includes_its_earlier_versions(cluster):
+    class Closed(Shop):
+        @command(version=2, allow_clients=False)
+        def order(self, sku: str, count: int) -> None: ...
+
+        @order.earlier(version=1)
+        def _order_1(self, sku: str) -> None: ...
+
+    with pytest.raises(Rejected, match="do not accept version 1 of command order from clients"):
+        connect(cluster, open_member(cluster, Closed)).order("a", timeout=SECONDS)
+
+
 def test_serve_runs_a_member_until_a_signal(cluster):
     (cluster.directory / "shop.py").write_text(
         f"import sys\nsys.path[:0] = {sys.path!r}\nfrom {__name__} import Shop\n"

@@ -309,6 +309,21 @@ def test_a_field_can_be_written_until_its_migration_retires_it(cluster):
     assert list(member.runs) == ["price 1 in version 1"]
 
 
+@pytest.mark.parametrize(("limit", "version"), [(1, 1), ("off", 2)])
+def test_a_new_group_reports_its_version_before_the_first_command(cluster, limit, version):
+    class Reporting(Retiring):
+        @raft_engine.query
+        def version(self) -> int:
+            return self.group_version
+
+    config = raft_engine.Config(
+        "shop", 1, cluster.directory / "1", cluster.addresses(1), settings={"version_limit": limit}
+    )
+    with raft_engine.open(Reporting, config) as member:
+        assert member.group_version <= version
+        assert member.version(timeout=SECONDS) == version
+
+
 def test_a_timer_that_writes_to_a_retired_field_is_counted_as_failed():
     class Sweeping(Old):
         @migration(version=2, retires=["runs"])
