@@ -85,12 +85,7 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
             let text = format!("group {group} uses format {format}, the newest that all members support");
             output.finish(&json!({ "format": format.0 }), &text)
         }
-        Change::Snapshot => {
-            let mut operator = connect_to_named(target)?;
-            let (revision, id) = (operator.snapshot(group, limit).map_err(explain)?, operator.server());
-            let text = format!("the snapshot of server {id} covers every command up to revision {revision}");
-            output.finish(&json!({ "server": id.0, "revision": revision }), &text)
-        }
+        Change::Snapshot => finish(snapshot(target, limit)?),
         Change::CheckConsistency { keep } => {
             let keep = keep.map(|member| resolve(target, member)).transpose()?;
             check_consistency(target, keep.map(ServerId), output)
@@ -126,6 +121,30 @@ fn resolve(target: &Target, member: MemberRef) -> Result<u64, Failure> {
         [] => Err(Failure::usage(format_args!("no member is named {name}: run `raftctl members` to list them"))),
         _ => Err(Failure::usage(format_args!("servers {} are both named {name}: specify an ID", list(ids)))),
     }
+}
+
+/// Takes a snapshot on one server. It is not an error if the latest snapshot is already up to date.
+fn snapshot(target: &Target, limit: Duration) -> Result<(Value, String), Failure> {
+    let (group, mut operator) = (GroupId(target.group), connect_to_named(target)?);
+    let (revision, is_new) = match operator.snapshot(group, limit) {
+        Ok(revision) => (revision, true),
+        Err(busy @ OperatorError::NotApplied(NotApplied::Busy)) => {
+            let status = operator.group_status(group, limit).map_err(explain)?;
+            // Operators use this command to avoid a replay, so entries that are not applied yet also count.
+            if status.snapshot_index < status.last_index {
+                return Err(explain(busy));
+            }
+            (status.applied_revision, false)
+        }
+        Err(error) => return Err(explain(error)),
+    };
+
+    let id = operator.server();
+    let mut text = format!("the snapshot of server {id} covers every command up to revision {revision}");
+    if !is_new {
+        text += "; no new snapshot was written, because nothing has been applied since the last one";
+    }
+    Ok((json!({ "server": id.0, "revision": revision, "written": is_new }), text))
 }
 
 fn delete_group(target: &Target, is_accepted: bool, limit: Duration, output: Output) -> Result<Exit, Failure> {

@@ -147,11 +147,11 @@ fn recovery(path: &str, DirectoryReport { cluster, server, .. }: &DirectoryRepor
 
 /// Describes the effect of a recovery on a corrupt log, as a clause that completes a sentence.
 fn describe_loss(kept: u64, dropped: u64, commit: u64) -> String {
-    let committed = commit.saturating_sub(kept);
-    format!(
-        "keeps the log through entry {kept} and discards all later entries ({dropped} in total, at least {committed} \
-         of them committed)"
-    )
+    let committed = match commit.saturating_sub(kept) {
+        0 => "any of which may be committed".into(),
+        count => format!("at least {count} of them committed"),
+    };
+    format!("keeps the log through entry {kept} and discards all later entries ({dropped} in total, {committed})")
 }
 
 fn is_unfinished(group: &GroupReport) -> bool {

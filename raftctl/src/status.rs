@@ -112,6 +112,9 @@ fn headline(survey: &Survey, findings: &[Finding]) -> String {
     }
 
     let detail = match survey.leader() {
+        Some(id) if findings.iter().any(|finding| finding.code == "other-lineage") => {
+            format!("server {id} is the leader, but some servers have a different history")
+        }
         Some(id) => format!("server {id} is the leader"),
         None if survey.is_deleted() => "it has been deleted".into(),
         None => "no leader is known".into(),

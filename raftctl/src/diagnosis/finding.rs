@@ -49,7 +49,7 @@ impl Health {
 pub(crate) struct Finding {
     pub(super) severity: Health,
     /// A machine-readable problem code. The codes are listed in docs/operating/troubleshooting.md.
-    pub(super) code: &'static str,
+    pub(crate) code: &'static str,
     pub(super) server: Option<ServerId>,
     /// Whether the server can serve requests despite the problem, so that `health --local` succeeds.
     pub(crate) is_ready: bool,

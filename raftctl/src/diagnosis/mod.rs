@@ -189,6 +189,7 @@ fn diverged(asked: &QueriedServer) -> Finding {
     Finding::degraded("diverged", format!("the state of {name} has diverged, so the group has stopped on that server"))
         .step("Save a copy of its data directory and the application logs, so that you can investigate the cause.")
         .step(NOT_DETERMINISTIC)
+        .step("If the cause is a faulty release or a rollback, follow docs/operating/upgrades.md#rolling-back-a-bug.")
         .step(format!(
             "Restart {name} with the code that originally ran these commands. If the application keeps its own state \
              on disk, remove that state first."

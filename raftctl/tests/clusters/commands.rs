@@ -13,6 +13,31 @@ use serde_json::{Value, json};
 use crate::cluster::{Cluster, PRIVATE, RunResult, raftctl};
 
 #[test]
+fn a_snapshot_is_not_up_to_date_while_the_log_has_unapplied_entries() {
+    let mut cluster = Cluster::new();
+    let has_unapplied_entries = |cluster: &Cluster| {
+        let status = cluster.node(1).group().status().unwrap();
+        status.last_index > status.applied_index
+    };
+
+    // Try again if the leader notices the loss of its followers before it appends the command.
+    loop {
+        cluster.make_leader(1);
+        cluster.stop(2);
+        cluster.stop(3);
+        cluster.propose_expecting_failure(1);
+        if has_unapplied_entries(&cluster) {
+            break;
+        }
+        cluster.start(2);
+        cluster.start(3);
+    }
+
+    cluster.ask(1, "snapshot");
+    cluster.ask(1, "snapshot").says(1, &["not applied"]);
+}
+
+#[test]
 fn an_operator_changes_members_and_leader() {
     let mut cluster = Cluster::new();
     cluster.start(4);
@@ -35,6 +60,7 @@ fn an_operator_changes_members_and_leader() {
     cluster.change(1, "reset-time").says(0, &["the wall time will be reset to the voters' clocks"]);
     let snapshot = cluster.change(2, "snapshot --json").json();
     assert!(snapshot["server"] == 2 && snapshot["revision"].as_u64() >= Some(1), "{snapshot}");
+    cluster.ask_until(2, "snapshot", |ran| ran.code == 0 && ran.text.contains("no new snapshot was written"));
 
     cluster.change(1, &format!("add 4 {} --metadata promoted", cluster.address(4)));
     cluster.ask_until(1, "members --json", |ran| ran.text.contains("promoted") && !ran.text.contains("learner"));
