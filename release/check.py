@@ -14,6 +14,7 @@ from __future__ import annotations
 import argparse
 import datetime
 import json
+import os
 import re
 import subprocess
 import sys
@@ -25,6 +26,9 @@ from typing import NamedTuple
 from stamp import ROOT, VERSION
 
 RECORD = "release/passed.json"
+
+# Through these variables, the arguments of `make release-checks` would reach the make that runs a campaign.
+MAKE_VARIABLES = ("ARGS", "MAKEFLAGS", "MAKEOVERRIDES")
 
 # The inputs of the checks, as git pathspecs. If in doubt, a check depends on more.
 BUILD = ["Cargo.toml", "Cargo.lock", "Makefile", "tests/*.mk", "tests/tools.sh"]
@@ -110,9 +114,10 @@ class Record:
         log = self.root / "build/release-checks" / f"{check.name}.log"
         log.parent.mkdir(parents=True, exist_ok=True)
         began = time.monotonic()
+        environment = {name: value for name, value in os.environ.items() if name not in MAKE_VARIABLES}
         with log.open("w") as output:
             streams = {"stdin": subprocess.DEVNULL, "stdout": output, "stderr": subprocess.STDOUT}
-            status = subprocess.run(check.command, shell=True, cwd=self.root, **streams).returncode
+            status = subprocess.run(check.command, shell=True, cwd=self.root, env=environment, **streams).returncode
 
         if status != 0:
             self.passed.pop(check.name, None)
