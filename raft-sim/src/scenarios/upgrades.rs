@@ -11,6 +11,7 @@
 
 use std::time::Duration;
 
+use raft_proto::endpoint::inspect_in;
 use raft_proto::types::{FileName, Format, Version, VersionRange, phrases};
 
 use crate::checkers::convergence::is_rejected_after_wipe;
@@ -90,7 +91,8 @@ impl Extension for Programs {
         };
         let installed = self.installed[server].0;
         let reports_outdated = reason.contains(phrases::NEEDS_RELEASE) || reason.contains(phrases::GROUP_NEEDS);
-        if !reports_outdated || newest_of(installed, self.appended) == installed {
+        let is_outdated = |needed| newest_of(installed, needed) != installed;
+        if !reports_outdated || !(is_outdated(self.appended) || is_outdated(newest_on_disk(world, server))) {
             return false;
         }
         world.coverage.programs_refused += 1;
@@ -184,6 +186,14 @@ impl Extension for Programs {
             Ok(())
         }
     }
+}
+
+/// Returns the highest format and version in a server's directory. They may be in a bootstrap entry that no process has
+/// reported, because the power failed while it was being written.
+fn newest_on_disk(world: &mut World, server: usize) -> Program {
+    let groups = inspect_in(&mut world.servers[server].disk, Format::TRIAL).map(|report| report.groups);
+    let versions = groups.into_iter().flatten().map(|group| group.configuration.versions);
+    versions.map(|versions| (versions.format, versions.host)).fold(OLDEST, newest_of)
 }
 
 /// Restarts some servers, usually with a newer library or state machine but sometimes with an older one.

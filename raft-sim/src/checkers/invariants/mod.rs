@@ -265,7 +265,7 @@ impl Invariants {
 
     /// Records that all directories were emptied, and that one server starts from a backup.
     pub(crate) fn restored(&mut self) {
-        self.copies.fill(Copy::default());
+        (0..self.copies.len()).for_each(|server| self.is_new(server));
         self.is_bootstrap_entry_replaced = true;
     }
 
@@ -291,9 +291,11 @@ impl Invariants {
         self.copies[server].is_of_old_group
     }
 
-    /// Records that a server that was never a member starts with an empty directory.
+    /// Records that a server that was never a member of this lineage starts with an empty directory, which cannot hold
+    /// the votes that the server cast in an earlier lineage.
     pub fn is_new(&mut self, server: usize) {
         self.copies[server] = Copy::default();
+        self.record.forget_votes_of(server);
     }
 
     /// Records that the server with this ID gets an empty directory, and thereby a new ID.

@@ -235,6 +235,11 @@ impl Record {
         }
     }
 
+    /// Forgets the votes that a server has cast.
+    pub(super) fn forget_votes_of(&mut self, server: usize) {
+        self.votes.retain(|&(voter, _), _| voter != server);
+    }
+
     /// The candidate that a server voted for in a term.
     pub(super) fn voted(&self, server: usize, term: Term) -> Option<usize> {
         self.votes.get(&(server, term)).copied()
