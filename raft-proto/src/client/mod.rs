@@ -421,6 +421,12 @@ impl Client {
 
     fn answered(&mut self, now: Time, id: u64, end: End) -> Result<(), Violation> {
         let is_command = self.commands.has(id);
+        let end = match end {
+            // The backlog of a slow follower does not mean that the leader is overloaded.
+            End::Failed(reason @ NotApplied::Overloaded) if self.has_faster_leader(now) => End::Retry(reason),
+            end => end,
+        };
+
         let mut shows_progress = false;
         match &end {
             End::Done { revision, .. } | End::Rejected { revision: revision @ 1.., .. } => {
@@ -485,6 +491,12 @@ impl Client {
             );
         }
         self.send_output();
+    }
+
+    /// Returns whether the current member is slow, and the client can move to the leader instead.
+    fn has_faster_leader(&self, now: Time) -> bool {
+        let other_leader = |current: &CurrentConnection| self.members.other_leader(now, current.server);
+        self.members.is_slow() && self.current.as_ref().and_then(other_leader).is_some()
     }
 
     fn has_calls(&self) -> bool {

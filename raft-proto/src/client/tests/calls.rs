@@ -434,6 +434,27 @@ fn a_client_leaves_a_slow_member_even_if_the_leader_failed_recently() {
 }
 
 #[test]
+fn a_command_that_a_slow_follower_rejects_is_taken_to_the_leader() {
+    for (is_slow, leader) in [(true, 2), (true, 1), (false, 2)] {
+        let mut scene = Scene::new();
+        scene.propose(1);
+        let sent = scene.attach(None);
+        let current = View { leader: Some(ServerId(leader)), is_slow, ..view() };
+        scene.client.received(scene.now, scene.connection, frame(&Reply::View(current.clone())));
+        scene.answer(&sent[0], End::Failed(NotApplied::Overloaded));
+
+        if is_slow && leader == 2 {
+            assert_eq!(scene.outcomes(), []);
+            scene.greet(welcome(2, Some(View { is_slow: false, ..current })));
+            scene.now = scene.now + Duration::from_millis(100);
+            assert_eq!((scene.attach(Some(SESSION)), &scene.address[..]), (sent, "b:2"));
+        } else {
+            assert_eq!(scene.outcomes(), [Outcome::NotApplied(NotApplied::Overloaded)]);
+        }
+    }
+}
+
+#[test]
 fn a_client_behind_a_load_balancer_redials_it_first() {
     let mut scene = Scene::through("balancer:1", 2);
     for _ in 0..5 {
