@@ -108,7 +108,7 @@ impl Rewind {
             return Err(RecoveryRefusal::NotInHistory { group, revision: before, earliest, last });
         };
 
-        let base = choose_base(files, &history, group, cut)?;
+        let base = choose_base(files, &storage, &history, group, cut)?;
         let (kept, end) = replay(files, &mut history, group, base.as_ref().map(|(base, _)| base), cut)?;
 
         // The members are the current ones, but an upgrade that is discarded never reaches a state machine.
@@ -230,8 +230,11 @@ fn interrupted(cause: impl ToString) -> RecoveryRefusal {
 }
 
 /// Returns the latest intact snapshot before the entry at `cut`, or `None` if the log is replayed from its beginning.
+///
+/// A snapshot that the log has not recorded is skipped, because the storage removes its file as soon as it writes.
 fn choose_base(
     files: &mut dyn ReadFiles,
+    storage: &Storage,
     history: &GroupHistory,
     group: GroupId,
     cut: Index,
@@ -239,7 +242,7 @@ fn choose_base(
     let mut refusal = RecoveryRefusal::HistoryCorrupt { group };
     for base in history.bases().into_iter().rev() {
         let Some(snapshot) = base else { return Ok(None) };
-        if snapshot.head.position.index < cut {
+        if snapshot.head.position.index < cut && !storage.is_leftover(&snapshot.file) {
             match snapshot.read(files, group, |_, _| true) {
                 Ok(meta) => return Ok(meta.map(|meta| (snapshot, meta))),
                 Err(error) => refusal = RecoveryRefusal::Directory(error),

@@ -55,7 +55,7 @@ struct Located {
 #[derive(Clone, Debug)]
 pub(crate) struct BaseSnapshot {
     pub(crate) head: SnapshotHead,
-    file: FileName,
+    pub(crate) file: FileName,
 }
 
 impl GroupHistory {

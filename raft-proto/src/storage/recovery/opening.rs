@@ -267,6 +267,11 @@ impl Storage {
         self.leftovers = leftovers;
     }
 
+    /// Whether a file is no longer referenced, and will be removed when the directory has been opened.
+    pub(crate) fn is_leftover(&self, file: &FileName) -> bool {
+        self.leftovers.contains(file)
+    }
+
     pub(in crate::storage) fn complete_recovery(&mut self, result: Result<(), DiskError>) {
         if let Err(error) = result {
             return self.fail(error.into());

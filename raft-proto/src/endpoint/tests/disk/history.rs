@@ -254,6 +254,31 @@ fn an_interrupted_rewind_never_starts_with_part_of_the_log_and_can_be_repeated()
 }
 
 #[test]
+fn a_rewind_does_not_start_from_a_snapshot_that_the_log_never_recorded() {
+    let mut cluster = Cluster::with_history(8 << 20);
+    cluster.commit_in(GROUP, b"kept");
+    let without_snapshot = cluster.disk(1).clone();
+    cluster.submit(1, Request::Snapshot);
+    cluster.advance(20);
+    let file = cluster.disk(1).names().into_iter().find(|file| file.0.starts_with("snapshot-")).unwrap();
+    let data = Bytes::copy_from_slice(&cluster.disk(1).content(&file).unwrap());
+
+    // The server stops after the file is complete, but before its mark is written to the log.
+    cluster.kill(1);
+    *cluster.disk(1) = without_snapshot;
+    cluster.start(1);
+    cluster.wait_for_leader();
+    let mistake = cluster.commit_in(GROUP, b"mistake");
+    cluster.kill(1);
+    cluster.disk(1).perform(DiskWork::Job(vec![DiskStep::Create { file, data }])).unwrap();
+
+    cluster.rewind(mistake, usize::MAX).unwrap();
+    cluster.start(1);
+    cluster.wait_for_leader();
+    assert_eq!(cluster.short_commands(), [b"kept"]);
+}
+
+#[test]
 fn a_restored_group_is_rewound_past_later_snapshots() {
     let mut cluster = Cluster::with_history(8 << 20);
     cluster.commit_in(GROUP, b"in the backup");
