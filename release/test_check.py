@@ -55,6 +55,13 @@ def test_a_check_does_not_pass_if_it_fails_or_skips_a_test_or_its_inputs_change(
     assert Record(root).passed == {}
 
 
+def test_the_arguments_of_make_do_not_reach_a_check(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    commit(root, {"Makefile": "all:\n\techo ran $(ARGS) >>build/runs\n"})
+    monkeypatch.setenv("ARGS", "system")
+    monkeypatch.setenv("MAKEFLAGS", " -- ARGS=system")
+    assert resume(root, ENGINE._replace(command="make")) == (["ran"], True)
+
+
 def test_a_failure_does_not_stop_the_other_checks(root: Path) -> None:
     failing = ENGINE._replace(command="false")
     assert resume(root, failing, ALL) == (["all"], False)

@@ -1,12 +1,13 @@
-// Time budgets for the lab. The results depend on the machine, so this is a release check instead of a part of CI.
+// All of the lab's budgets. The times depend on the machine, so this is a release check instead of a part of CI.
 //
-// The limits apply to CPU time. Load on the machine can increase CPU time, because CPUs share cores and caches,
+// The time limits apply to CPU time. Load on the machine can increase CPU time, because CPUs share cores and caches,
 // but never reduces it, so the best of several measurements is used. Wall-clock times are printed for reference.
 
 import assert from 'node:assert/strict';
 
 import { open } from './browser.js';
 import { SITE, labTest, openLab } from './lab.js';
+import './size.test.js';
 
 const MAX_START_MS = 1000;
 const MAX_FRAME_MS = 50;
