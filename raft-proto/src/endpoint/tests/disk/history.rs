@@ -261,7 +261,7 @@ fn a_rewind_does_not_start_from_a_snapshot_that_the_log_never_recorded() {
     cluster.submit(1, Request::Snapshot);
     cluster.advance(20);
     let file = cluster.disk(1).names().into_iter().find(|file| file.0.starts_with("snapshot-")).unwrap();
-    let data = Bytes::copy_from_slice(&cluster.disk(1).content(&file).unwrap());
+    let data = Bytes::copy_from_slice(cluster.disk(1).content(&file).unwrap());
 
     // The server stops after the file is complete, but before its mark is written to the log.
     cluster.kill(1);
