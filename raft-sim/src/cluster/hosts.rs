@@ -224,7 +224,7 @@ impl World {
             match report {
                 Report::Stopped(stop) => {
                     self.host(server, group).has_stopped = true;
-                    if !self.host(server, group).has_ended {
+                    if !self.is_ending(server, group) {
                         self.expect_stop(server, Some(group), &stop.to_string());
                     }
                 }
@@ -523,6 +523,13 @@ impl World {
         self.states[group].saved(server);
     }
 
+    /// Whether the application is about to be closed, in which case its failures are no longer reported. A deleted
+    /// group loses its snapshots before it is unloaded if it has to wait for a slow disk read.
+    fn is_ending(&self, server: usize, group: usize) -> bool {
+        let Some(process) = &self.servers[server].process else { return false };
+        process.hosts[group].has_ended || process.endpoint.is_deleted(group_id(group))
+    }
+
     fn restore(
         &mut self,
         server: usize,
@@ -535,7 +542,7 @@ impl World {
         {
             return Ok(Err(format!("{} is damaged", file.0)));
         }
-        if self.host(server, group).has_ended && self.servers[server].disk.content(file).is_none() {
+        if self.is_ending(server, group) && self.servers[server].disk.content(file).is_none() {
             // The state machine is about to be dropped, so it is not called.
             return Ok(Err(format!("{} has gone with its group", file.0)));
         }

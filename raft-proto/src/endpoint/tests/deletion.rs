@@ -187,6 +187,22 @@ fn a_member_that_stopped_the_group_learns_of_the_deletion() {
     assert!(cluster.has_deleted(follower));
 }
 
+/// A restore that is still queued fails in this way, because the deletion removes its snapshot.
+#[test]
+fn a_state_machine_failure_after_the_deletion_is_not_reported() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, _) = cluster.roles();
+    cluster.slow_log = Some((follower, Vec::new()));
+    cluster.delete(leader);
+    assert!(cluster.endpoint(follower).is_deleted(GROUP) && cluster.endpoint(follower).is_started(GROUP));
+
+    cluster.stop_group(follower, GROUP);
+    cluster.complete_slow_work();
+    cluster.advance(200);
+    assert!(cluster.has_deleted(follower));
+    assert!(!cluster.server(follower).host_events.iter().any(|event| matches!(event, HostEvent::GroupStopped { .. })));
+}
+
 #[test]
 fn a_joining_server_learns_of_the_deletion() {
     let mut cluster = Cluster::new(3);
