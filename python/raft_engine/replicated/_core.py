@@ -79,7 +79,7 @@ class Core:
         locks: The fields that are locks or elections.
         values: The fields that back plain attributes.
         version: The class's version, which is the highest version of any command, migration or attribute.
-        group_version: A lower bound on the group's version.
+        known_version: A lower bound on the group's version.
         commands: Every command that this application can run, by name and version.
         latest: The latest version of each command.
         closed_to_clients: The names and versions of the commands that are declared with `allow_clients=False`.
@@ -140,7 +140,7 @@ class Core:
                     setattr(field, verb, BoundQuery(owner, f"{name}.{verb}", waits=True))
 
         self.latest = {name: version for (name, _), version in sorted(self.commands.items(), key=lambda item: item[0])}
-        self.version = self.group_version = transactions.version = max(
+        self.version = self.known_version = transactions.version = max(
             FIRST_VERSION,
             *self.migrations,
             *(number for _, number in self.commands),
@@ -209,17 +209,17 @@ class Core:
     def learn_version(self, version: int) -> None:
         """Record that the group has reached at least `version`."""
         # If a race loses this update, a later call queries the version again.
-        self.group_version = max(self.group_version, version)
+        self.known_version = max(self.known_version, version)
 
     def forget_version(self) -> None:
         """Discard the cached group version."""
-        self.group_version, self._next_version_poll = FIRST_VERSION, 0.0
+        self.known_version, self._next_version_poll = FIRST_VERSION, 0.0
 
     def _answer_version(self, minimum: int) -> int:
         self.learn_version(0 if self.node is None else self.node.status().version)
-        if self.group_version < minimum:
+        if self.known_version < minimum:
             raise Waiting(b".version")  # An upgrade wakes all queries.
-        return self.group_version
+        return self.known_version
 
     def _versions_of(self, name: str, limit: int) -> list[Version]:
         """Return the implementations of a command up to the given version, newest first."""
@@ -229,11 +229,11 @@ class Core:
     def _choose(self, name: str, args: Any, kwargs: Any) -> Optional[Chosen]:
         """Encode a call for the version in use, or return None if the group's version must be queried first."""
         latest = self.latest[name]
-        if latest.number <= self.group_version:
+        if latest.number <= self.known_version:
             return latest, latest.encode(args, kwargs)
         if time.monotonic() < self._next_version_poll:
             with contextlib.suppress(TypeError):
-                if earlier := self._versions_of(name, self.group_version):
+                if earlier := self._versions_of(name, self.known_version):
                     return earlier[0], earlier[0].encode(args, kwargs)
             latest.encode(args, kwargs)  # Raises if the arguments match neither version.
         return None
@@ -262,7 +262,7 @@ class Core:
 
             # Calls that were waiting for an upgrade go first once the group has reached their version.
             for key, waiting in list(self._turns.items()):
-                if key[0] is loop and 0 < key[1] <= self.group_version:
+                if key[0] is loop and 0 < key[1] <= self.known_version:
                     async with waiting:
                         pass
             if (chosen := self._choose(name, args, kwargs)) is not None:
@@ -277,10 +277,10 @@ class Core:
     def _proposal_timeout_error(self, name: str) -> RequestError:
         """Return the error for a command that timed out before it was proposed."""
         needed = self.latest[name].number
-        if needed <= self.group_version or not self._next_version_poll:
+        if needed <= self.known_version or not self._next_version_poll:
             return AbortedError(f"timed out before proposing {name}: no member reported the group's version")
         return AbortedError(
-            f"version {needed} of {name} is not enabled yet: the group has version {self.group_version}. "
+            f"version {needed} of {name} is not enabled yet: the group has version {self.known_version}. "
             "Run `raftctl status` to see which member is blocking the upgrade"
         )
 
