@@ -66,7 +66,7 @@ export type Status =
   | 'disk-full'
   /** Another request of this kind is in progress, or there is currently nothing to do. You can retry later. */
   | 'busy'
-  /** The group is not bootstrapped yet: its initial members have not all connected to each other. */
+  /** The initial members have not all connected to each other yet, or the group has not added this server yet. */
   | 'bootstrapping'
   /**
    * The group or server has stopped, because of a failure or on request, and its status reports the reason. A request's

@@ -293,7 +293,7 @@ enum {
     RAFT_ERR_DISK_FULL = -19,
     /** Another request of this kind is in progress, or there is currently nothing to do. You can retry later. */
     RAFT_ERR_BUSY = -20,
-    /** The group is not bootstrapped yet: its initial members have not all connected to each other. */
+    /** The initial members have not all connected to each other yet, or the group has not added this server yet. */
     RAFT_ERR_BOOTSTRAPPING = -21,
     /**
      * The group or server has stopped, because of a failure or on request, and its status reports the reason. A

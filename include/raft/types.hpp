@@ -76,7 +76,7 @@ enum class errc : std::int32_t {
     disk_full = RAFT_ERR_DISK_FULL,
     /// Another request of this kind is in progress, or there is currently nothing to do. You can retry later.
     busy = RAFT_ERR_BUSY,
-    /// The group is not bootstrapped yet: its initial members have not all connected to each other.
+    /// The initial members have not all connected to each other yet, or the group has not added this server yet.
     bootstrapping = RAFT_ERR_BOOTSTRAPPING,
     /// The group or server has stopped, because of a failure or on request, and its status reports the reason. A
     /// request's outcome can be either not applied or unknown.

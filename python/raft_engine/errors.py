@@ -242,7 +242,7 @@ class BusyError(NotAppliedError):
 
 
 class BootstrappingError(NotAppliedError):
-    """The group is not bootstrapped yet: its initial members have not all connected to each other."""
+    """The initial members have not all connected to each other yet, or the group has not added this server yet."""
 
     retriable = True
 

@@ -57,7 +57,7 @@ pub const RAFT_ERR_TOO_LARGE: i32 = -18;
 pub const RAFT_ERR_DISK_FULL: i32 = -19;
 /// Another request of this kind is in progress, or there is currently nothing to do. You can retry later.
 pub const RAFT_ERR_BUSY: i32 = -20;
-/// The group is not bootstrapped yet: its initial members have not all connected to each other.
+/// The initial members have not all connected to each other yet, or the group has not added this server yet.
 pub const RAFT_ERR_BOOTSTRAPPING: i32 = -21;
 /// The group or server has stopped, because of a failure or on request, and its status reports the reason. A request's
 /// outcome can be either not applied or unknown.

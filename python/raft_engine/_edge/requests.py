@@ -51,7 +51,7 @@ _FAILURES: dict[str, Callable[[Any], errors.RequestError]] = {
     "busy": lambda _: errors.BusyError(
         "another request of this kind is in progress (wait for it or cancel it), or there is nothing to do"
     ),
-    "bootstrapping": lambda _: errors.BootstrappingError("the group is not bootstrapped yet"),
+    "bootstrapping": lambda _: errors.BootstrappingError("the group is not bootstrapped or has not added this server"),
     "failed": errors.StateMachineError,
     "unknown_leadership_lost": lambda _: errors.LeadershipLostError(
         "this server lost leadership or lost its connection to the leader; the request may still take effect"

@@ -202,7 +202,9 @@ impl fmt::Display for ConsistencyCheck {
             write!(f, ", {} reported {digest}{mark}", self.named(DigestAnswer::Given(digest)))?;
         }
 
-        for (answer, what) in [(DigestAnswer::Unable, "had no digest"), (DigestAnswer::Missing, "did not answer")] {
+        for (answer, what) in
+            [(DigestAnswer::Unable, "had no digest"), (DigestAnswer::Missing, "did not answer in time")]
+        {
             if self.replicas.iter().any(|(_, other)| *other == answer) {
                 write!(f, ", {} {what}", self.named(answer))?;
             }
@@ -249,7 +251,11 @@ impl fmt::Display for Divergence {
             write!(f, ", or with the setting on_divergence=resync to replace its state with the leader's")?;
         }
 
-        write!(f, ". If no server can reproduce the state, see docs/operating/monitoring.md. Digests: ")?;
+        write!(
+            f,
+            ". If you are rolling back, see docs/operating/upgrades.md first. If no server can reproduce the state, \
+             see docs/operating/monitoring.md. Digests: "
+        )?;
         if let Some(own) = self.own {
             write!(f, "this server computed {own}; ")?;
         }
@@ -301,7 +307,7 @@ mod tests {
         assert_eq!(
             check.to_string(),
             "at entry 9, servers 1, 2 reported 0a0b0c0d0e0f1011/00000007 (the majority), server 3 reported \
-             0000000000000002/00000007, server 4 had no digest, server 5 did not answer"
+             0000000000000002/00000007, server 4 had no digest, server 5 did not answer in time"
         );
     }
 

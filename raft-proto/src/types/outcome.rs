@@ -83,7 +83,7 @@ pub enum NotApplied {
     Closed,
     /// Another request of the same kind is in progress, or there is nothing to do.
     Busy,
-    /// The group has not been bootstrapped yet.
+    /// The group is not bootstrapped yet, or has not added this server yet.
     Bootstrapping,
     /// A leadership transfer is in progress: retry in a moment.
     Transferring,
@@ -223,7 +223,7 @@ impl fmt::Display for NotApplied {
             Self::Busy => {
                 "another request of this kind is in progress (wait for it or cancel it), or there is nothing to do"
             }
-            Self::Bootstrapping => "the group is not bootstrapped yet",
+            Self::Bootstrapping => "the group is not bootstrapped yet, or has not added this server yet",
             Self::Transferring => "a leadership transfer is in progress",
             Self::Abandoned => "the session had already abandoned this command",
             Self::VersionTooLow { present } => {

@@ -126,8 +126,8 @@ impl SupportedVersions {
                 self.format
             )),
             Some(newest) if newest < host => Err(format!(
-                "its state machine has version {newest}, {GROUP_NEEDS} version {host}: start it with a newer \
-                 version of the application"
+                "its state machine has version {newest}, {GROUP_NEEDS} version {host}: start it with a build of \
+                 the application that declares version {host} or higher"
             )),
             _ => Ok(()),
         }

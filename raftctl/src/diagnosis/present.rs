@@ -225,7 +225,11 @@ impl RespondingServer<'_> {
         if let Some(reason) = &status.stopped {
             let finding = Finding::degraded("group-stopped", format!("group {group} has stopped on {name}: {reason}"))
                 .step("If the state machine failed, fix the application. If reading the log failed, check the disk.")
-                .step(format!("Restart {name} with the same arguments. It resumes at the command that failed."))
+                .step(
+                    "If it cannot restore a snapshot that another build wrote, follow \
+                     docs/operating/upgrades.md#rolling-back-a-bug.",
+                )
+                .step(format!("Restart {name} with the same arguments. It retries the operation that failed."))
                 .step(format!("If it stops again but other members do not, {}.", self.replacement()))
                 .step(
                     "If one command stops every member and you cannot fix the application, find it with `raftctl log \
