@@ -262,8 +262,10 @@ impl Endpoint {
                     self.groups.raft(group).map_or(Err(NotApplied::Stopped), |raft| check_version(raft, min_version))
                 };
                 match if min_version > 0 { check() } else { Ok(()) } {
-                    // This is final, because a retry would have even less time left.
+                    // This is final, because a retry would have even less time left. The view comes first, because
+                    // it tells the client whether the leader might still accept the command.
                     Ok(()) if !self.admit_command(now, (id, group), key, deadline) => {
+                        self.add_view(id);
                         self.clients.answer(caller, End::Failed(NotApplied::Overloaded));
                     }
                     Ok(()) => self.gather_command(group, (caller, key, deadline), name, command),

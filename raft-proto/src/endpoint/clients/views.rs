@@ -125,7 +125,9 @@ impl Endpoint {
         let Some(client) = self.clients.connections.get(&id).and_then(|connection| connection.client()) else { return };
         let Some(served) = self.clients.served.get_mut(&client.group) else { return };
         let leader = self.groups.raft(client.group).and_then(|raft| raft.leader());
+        let is_slow = self.groups.get(client.group).is_some_and(|slot| slot.group.health.is_outpaced());
         served.versions.0 += u64::from(std::mem::replace(&mut served.view.leader, leader) != leader);
+        served.versions.1 += u64::from(std::mem::replace(&mut served.view.is_slow, is_slow) != is_slow);
         if client.view != served.versions {
             let (view, versions) = (served.view.clone(), served.versions);
             self.clients.send_view(id, view, versions);

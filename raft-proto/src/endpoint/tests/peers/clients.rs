@@ -1,12 +1,14 @@
 //! Tests for client permissions, and for isolating clients from each other and from operators.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use crate::client::wire::{
     Call, End, Hello, MAX_CALLS, MAX_WAITS, PREFACE, Party, Reply, Request, Urgency, VERSION, write_frame,
 };
 use crate::client::{Heard, Link, OperatorRequest};
-use crate::endpoint::tests::{Cluster, ConnectionId, Event, GROUP, cluster_id};
+use crate::endpoint::tests::{Cluster, ConnectionId, Event, GROUP, cluster_id, transfer_to};
 use crate::types::{ClientName, Consistency, NotApplied, ServerId, SessionId, Subject};
 
 /// A client's or operator's connection to a server.
@@ -143,6 +145,40 @@ fn clients_are_sent_away_from_a_slow_member_and_rejected_by_a_stalled_one() {
     assert_eq!(cluster.replies(&mut client).last(), Some(&None));
     let mut late = cluster.client(slow, 1, Subject::Client(name("b")), false);
     assert!(matches!(&cluster.replies(&mut late)[0], Some(Heard::Refused { is_final: false, .. })));
+}
+
+/// The client decides from its view whether to retry the command at the leader.
+#[test]
+fn a_slow_member_sends_its_current_view_before_it_rejects_a_command() {
+    let mut cluster = Cluster::new(3);
+    let (leader, slow, fast) = cluster.roles();
+    let (mut client, _) = cluster.writer(slow, 0, "a");
+    let mut view_at_rejection = |cluster: &mut Cluster, sequence: u64| {
+        let (lowest_outstanding, command) = (sequence, Bytes::new());
+        let hasty = Request::Propose { sequence, lowest_outstanding, min_version: 0, timeout_ms: 1, command };
+        cluster.call(&client, [(sequence, hasty)]);
+
+        let mut replies = cluster.replies(&mut client).into_iter().flatten().rev();
+        let end = End::Failed(NotApplied::Overloaded);
+        assert!(replies.any(|heard| heard == Heard::Reply(Reply::Answer { id: sequence, end: end.clone() })));
+        replies.find_map(|heard| match heard {
+            Heard::Reply(Reply::View(view)) => Some((view.is_slow, view.leader)),
+            _ => None,
+        })
+    };
+
+    cluster.slow_down(slow, |delays| delays.apply_ms = 300);
+    let is_outpaced =
+        |cluster: &mut Cluster| cluster.endpoint(slow).groups.get(GROUP).unwrap().group.health.is_outpaced();
+    let deadline = cluster.now + Duration::from_secs(10);
+    while !is_outpaced(&mut cluster) && cluster.now < deadline {
+        cluster.load(20);
+    }
+    assert_eq!(view_at_rejection(&mut cluster, 1), Some((true, Some(ServerId(leader)))));
+
+    cluster.submit(leader, transfer_to(fast));
+    cluster.load(2_000);
+    assert_eq!(view_at_rejection(&mut cluster, 2), Some((true, Some(ServerId(fast)))));
 }
 
 #[test]
