@@ -151,8 +151,8 @@ pub enum Request {
     /// Cancels the query that has the same ID as this call, unless it has already run. The cancellation does not get
     /// a separate response.
     Cancel,
-    /// Closes the connection's session.
-    CloseSession,
+    /// Closes one of the client's sessions, which does not have to be attached to this connection.
+    CloseSession(SessionId),
     /// An operator request concerning a group or the server.
     Operate { group: GroupId, request: OperatorRequest },
 }

@@ -23,8 +23,8 @@ impl SessionId {
         Some(Self(u64::from_le_bytes(payload.try_into().ok()?)))
     }
 
-    /// Decodes a renewal payload into the session ID and, if a client made the request, the client's name.
-    pub(crate) fn read_renewal(payload: &[u8]) -> Option<(Self, Option<ClientName>)> {
+    /// Decodes a request to renew or close a session into the ID and, if a client made the request, the client's name.
+    pub(crate) fn read_with_client(payload: &[u8]) -> Option<(Self, Option<ClientName>)> {
         let (id, name) = payload.split_at_checked(8)?;
         Some((Self::read(id)?, ClientName::read(name)?))
     }

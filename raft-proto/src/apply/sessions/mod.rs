@@ -410,15 +410,12 @@ impl Sessions {
             }
             EntryKind::SessionRenewal => {
                 self.table.expire(ended);
-                let is_used = SessionId::read_renewal(&entry.payload).is_some_and(|(id, client)| {
-                    // A session is invisible to clients with a different name.
-                    client.is_none_or(|it| self.table.client_of(id) == Some(&it)) && self.table.touch(id, revision)
-                });
+                let is_used = self.session_in(entry).is_some_and(|id| self.table.touch(id, revision));
                 if is_used { Decision::Done { revision, term } } else { Decision::Expired }
             }
             EntryKind::SessionClose => {
                 self.table.expire(ended);
-                if let Some(session) = SessionId::read(&entry.payload).filter(|&id| self.table.end(id)) {
+                if let Some(session) = self.session_in(entry).filter(|&id| self.table.end(id)) {
                     ended(session);
                 }
                 Decision::Done { revision, term }
@@ -426,6 +423,12 @@ impl Sessions {
         };
 
         admitted.decisions.push(decision);
+    }
+
+    /// Returns the session that an entry renews or closes. A session is invisible to clients with a different name.
+    fn session_in(&self, entry: &Entry) -> Option<SessionId> {
+        let (id, client) = SessionId::read_with_client(&entry.payload)?;
+        client.is_none_or(|client| self.table.client_of(id) == Some(&client)).then_some(id)
     }
 
     fn admit_command(

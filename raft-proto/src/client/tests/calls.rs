@@ -132,6 +132,24 @@ fn command_is_resent_to_next_member_with_same_sequence() {
 }
 
 #[test]
+fn a_closing_client_ends_its_session_even_after_it_has_changed_members() {
+    for has_changed in [false, true] {
+        let mut scene = Scene::new();
+        scene.propose(1);
+        let sent = scene.attach(None);
+        scene.answer(&sent[0], done(1));
+        if has_changed {
+            scene.change_member(view());
+        }
+        assert_eq!(scene.after(0), []);
+
+        scene.client.close();
+        let requests = Vec::from_iter(scene.after(0).into_iter().map(|call| call.request));
+        assert_eq!(requests, [Request::CloseSession(SESSION)]);
+    }
+}
+
+#[test]
 fn rejected_retry_keeps_outcome_unknown() {
     let check = End::Rejected { revision: 0, term: 0, code: 0, reason: Bytes::new() };
     for refusal in [check, End::Failed(NotApplied::TooLarge)] {

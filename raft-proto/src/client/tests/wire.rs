@@ -32,7 +32,7 @@ pub(crate) fn requests() -> [(&'static str, Request, &'static str); 5] {
             "02000000 02000000 0500000000000000 0300000000000000 0400000000000000 01 0100000000000000 78",
         ),
         ("cancel", Request::Cancel, "03000000"),
-        ("close session", Request::CloseSession, "04000000"),
+        ("close session", Request::CloseSession(SessionId(9)), "04000000 0900000000000000"),
     ]
 }
 

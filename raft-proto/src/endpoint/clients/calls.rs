@@ -231,7 +231,7 @@ impl Endpoint {
                 return Ok(());
             }
             wire::Request::Propose { command, .. } => (Kind::Command, command.len(), is_in_window),
-            wire::Request::Session(_) | wire::Request::CloseSession => {
+            wire::Request::Session(_) | wire::Request::CloseSession(_) => {
                 client.writes = true;
                 (Kind::Other, 0, open[2] == 0)
             }
@@ -278,11 +278,12 @@ impl Endpoint {
             }
             (wire::Request::Session(session), _) => {
                 let request_id = self.clients.begin(Pending::Session(caller, session));
-                self.propose(now, group, vec![(request_id, NewEntry::session_of(name, session))], None);
+                let entry = session.map_or_else(NewEntry::session_open, NewEntry::session_renewal);
+                self.propose(now, group, vec![(request_id, entry.for_client(name))], None);
             }
-            (wire::Request::CloseSession, Some(session)) => {
+            (wire::Request::CloseSession(session), _) => {
                 let request_id = self.clients.begin(Pending::Other(caller));
-                self.propose(now, group, vec![(request_id, NewEntry::session_close(session))], None);
+                self.propose(now, group, vec![(request_id, NewEntry::session_close(session).for_client(name))], None);
             }
             _ => self.clients.answer(
                 caller,

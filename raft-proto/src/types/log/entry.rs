@@ -28,7 +28,7 @@ pub enum EntryKind {
     /// Keeps a session from expiring. The payload is a [`crate::types::SessionId`], followed by the client's name if a
     /// client made the request.
     SessionRenewal = 6,
-    /// Closes a session. The payload is a [`crate::types::SessionId`].
+    /// Closes a session. The payload is the same as for a renewal.
     SessionClose = 7,
     /// A [`crate::types::QuorumRecovery`]: the group lost its quorum and continues from here with one member. Like any
     /// other configuration, the one in this entry takes effect as soon as it is appended.
@@ -113,8 +113,7 @@ impl EntryKind {
             Self::Tick | Self::Deletion => payload.is_empty() && count == 1,
             Self::Commands => Commands::read(payload).is_some_and(|commands| commands.count() == count),
             Self::SessionOpen => ClientName::read(payload).is_some() && count == 1,
-            Self::SessionRenewal => SessionId::read_renewal(payload).is_some() && count == 1,
-            Self::SessionClose => SessionId::read(payload).is_some() && count == 1,
+            Self::SessionRenewal | Self::SessionClose => SessionId::read_with_client(payload).is_some() && count == 1,
         }
     }
 }
@@ -209,15 +208,15 @@ impl NewEntry {
         Self::new(EntryKind::SessionRenewal, 1, id.payload())
     }
 
-    /// Opens a session for `client` or, if `id` is given, renews that session provided that it belongs to the client.
-    pub(crate) fn session_of(client: ClientName, id: Option<SessionId>) -> Self {
-        let entry = id.map_or_else(Self::session_open, Self::session_renewal);
-        Self { payload: [&entry.payload, client.as_str().as_bytes()].concat().into(), ..entry }
-    }
-
     /// Ends a session.
     pub fn session_close(id: SessionId) -> Self {
         Self::new(EntryKind::SessionClose, 1, id.payload())
+    }
+
+    /// Attributes a session request to a remote client. A session that the request opens belongs to that client, and a
+    /// session that belongs to anyone else is neither renewed nor closed.
+    pub(crate) fn for_client(self, client: ClientName) -> Self {
+        Self { payload: [&self.payload, client.as_str().as_bytes()].concat().into(), ..self }
     }
 
     /// A tick.

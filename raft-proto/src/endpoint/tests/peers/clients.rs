@@ -272,6 +272,27 @@ fn a_session_belongs_to_one_name() {
 }
 
 #[test]
+fn a_session_can_be_closed_through_any_member_but_only_by_its_owner() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, _) = cluster.roles();
+    let (mut owner, session) = cluster.writer(leader, 0, "shop");
+
+    for (number, closer) in [(1, "other"), (2, "shop")] {
+        let client = cluster.client(follower, number, Subject::Client(name(closer)), true);
+        cluster.call(&client, [(0, Request::CloseSession(session))]);
+        cluster.advance(200);
+
+        cluster.call(&owner, [propose(number, "x")]);
+        cluster.advance(200);
+        match &cluster.ends(&mut owner)[..] {
+            [(_, End::Done { .. })] => assert_eq!(closer, "other"),
+            [(_, End::SessionEnded)] => assert_eq!(closer, "shop"),
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[test]
 fn a_follower_validates_commands_before_forwarding() {
     let mut cluster = Cluster::new(3);
     let (leader, follower, _) = cluster.roles();
