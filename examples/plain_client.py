@@ -147,9 +147,9 @@ class Client:
 
     def close(self):
         """Close the session if the member is reachable, then close the connection."""
-        if self._socket and self._has_session:
+        if self._socket and self._session is not None:
             with self._disconnect_on_error():
-                self._call(struct.pack("<I", CLOSE_SESSION), time.monotonic() + SILENCE_SECONDS)
+                self._call(struct.pack("<IQ", CLOSE_SESSION, self._session), time.monotonic() + SILENCE_SECONDS)
         self._session = None
         self._disconnect()
 

@@ -88,6 +88,16 @@ def test_a_client_written_from_the_protocol_documentation_works(cluster):
     assert client.query(b"300", SECONDS, wait=True) == b"plain"
 
 
+def test_the_plain_client_closes_its_session(cluster):
+    plain, node = runpy.run_path(str(PLAIN_CLIENT)), open_leader(cluster, Guarded(), **PORT)
+    client = plain["Client"]("test", [node.server.status().client_listen], "plain")
+    client.propose(b"1", SECONDS)
+
+    before = node.propose(b"2", timeout=SECONDS).revision
+    client.close()
+    assert node.propose(b"3", timeout=SECONDS).revision == before + 2, "closing a session takes a revision"
+
+
 def test_the_plain_client_reports_a_deleted_group(cluster):
     plain, node = runpy.run_path(str(PLAIN_CLIENT)), open_leader(cluster, Guarded(), **PORT)
     client = plain["Client"]("test", [node.server.status().client_listen], "plain")

@@ -340,9 +340,9 @@ impl Commands {
     }
 
     /// Asks the group to close the session. If the request fails, the session eventually expires.
-    pub(super) fn close_session(&self, link: &mut Link) {
+    pub(super) fn close_session(&self, id: u64, link: &mut Link) {
         if let Some(session) = self.session {
-            link.call(SESSION_CALL, Request::CloseSession(session));
+            link.call(id, Request::CloseSession(session));
         }
     }
 

@@ -240,7 +240,7 @@ impl Client {
         self.is_closed = true;
         self.end_all(&NotApplied::Closed);
         if let Some(current) = &mut self.current {
-            self.commands.close_session(&mut current.link);
+            self.commands.close_session(self.last_id + 1, &mut current.link);
         }
         self.send_output();
         let connections =

@@ -231,10 +231,12 @@ impl Endpoint {
                 return Ok(());
             }
             wire::Request::Propose { command, .. } => (Kind::Command, command.len(), is_in_window),
-            wire::Request::Session(_) | wire::Request::CloseSession(_) => {
+            wire::Request::Session(_) => {
                 client.writes = true;
                 (Kind::Other, 0, open[2] == 0)
             }
+            // A closing client does not wait for a renewal that is still pending.
+            wire::Request::CloseSession(_) => (Kind::Other, 0, open[2] <= 1),
         };
 
         self.clients.counts.calls += 1;

@@ -279,7 +279,7 @@ fn a_session_can_be_closed_through_any_member_but_only_by_its_owner() {
 
     for (number, closer) in [(1, "other"), (2, "shop")] {
         let client = cluster.client(follower, number, Subject::Client(name(closer)), true);
-        cluster.call(&client, [(0, Request::CloseSession(session))]);
+        cluster.call(&client, [(0, Request::Session(Some(session))), (1, Request::CloseSession(session))]);
         cluster.advance(200);
 
         cluster.call(&owner, [propose(number, "x")]);
