@@ -132,7 +132,7 @@ class Epoch:
             held = Operation(name, "lock", 1, "lock", str(lease.token), self.history.now())
 
             release_at = held.start + random.choice([0, 0, 0.1, 0.5, 1.5 * LOCK_TTL])
-            while (now := self.history.now()) and lease.is_held:
+            while (now := self.history.now()) and lease.is_held():
                 held.end = now
                 if now >= release_at:
                     break
