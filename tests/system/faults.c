@@ -59,8 +59,10 @@ ssize_t writev(int descriptor, const struct iovec *parts, int count) {
     return REAL(writev)(descriptor, parts, count);
 }
 
+/* Sleeps in steps, because a delay must not outlast the fault: the test then expects the disk to be healthy. */
 static void wait_for_disk(void) {
-    if (controls->disk_delay_ms > 0) usleep(1000 * controls->disk_delay_ms);
+    enum { STEP_MS = 10 };
+    for (int waited_ms = 0; waited_ms < controls->disk_delay_ms; waited_ms += STEP_MS) usleep(1000 * STEP_MS);
 }
 
 int fdatasync(int file) {
