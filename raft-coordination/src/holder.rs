@@ -30,7 +30,8 @@ struct Held {
 #[derive(Debug)]
 pub(crate) struct Renewal {
     pub(crate) leases: Vec<u64>,
-    /// The request timeout, short enough to try another member before the deadline.
+    /// The time until the first automatically renewed lease is lost. An earlier timeout would discard a slow response
+    /// that still arrives in time, and it is not needed for failover, because the transport retries automatically.
     pub(crate) timeout: Duration,
 }
 
@@ -92,9 +93,9 @@ impl Holder {
             return None;
         }
 
-        // No other renewal is sent while this one is pending, so the shortest TTL determines the timeout.
-        let automatic = self.leases.values().filter(|held| !held.options.is_manual);
-        renewal.timeout = automatic.map(|held| held.options.ttl / 4).min()?;
+        // No other renewal is sent while this one is pending, so leases that are not yet due also limit the timeout.
+        let automatic = self.leases.values().filter(|held| !held.options.is_manual && now < held.deadline);
+        renewal.timeout = automatic.map(|held| held.deadline - now).min()?;
         Some(renewal)
     }
 

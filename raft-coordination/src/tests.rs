@@ -51,6 +51,30 @@ fn a_holder_relies_on_90_percent_of_the_ttl_from_its_request() {
 }
 
 #[test]
+fn a_lease_survives_renewals_that_take_40_percent_of_the_ttl() {
+    let (mut holder, mut now, latency) = (Holder::default(), at(0), TTL * 4 / 10);
+    holder.granted(1, LeaseOptions::new(TTL), now);
+
+    while now < TTL * 10 {
+        now = now.max(holder.next().unwrap());
+        let (asked_at, renewal) = (now, holder.due(now).expect("the lease should still be held"));
+        now += latency.min(renewal.timeout);
+        if latency <= renewal.timeout {
+            assert!(holder.renewed(1, asked_at, now));
+        }
+    }
+}
+
+#[test]
+fn a_renewal_does_not_outlast_a_lease_that_is_not_yet_due() {
+    let mut holder = Holder::default();
+    holder.granted(1, LeaseOptions::new(TTL * 9), at(0));
+    holder.granted(2, LeaseOptions::new(TTL), at(30));
+    let renewal = holder.due(at(30)).unwrap();
+    assert_eq!((renewal.leases, renewal.timeout), (vec![1], at(9)));
+}
+
+#[test]
 fn a_late_renewal_does_not_revive_a_lost_lease() {
     let mut holder = Holder::default();
     holder.granted(1, LeaseOptions { is_manual: true, ..LeaseOptions::new(TTL) }, at(0));
