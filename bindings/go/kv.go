@@ -73,8 +73,8 @@ func ConnectKV(cluster string, addresses []string, settings map[string]string) (
 
 func isKVSetting(key string) bool { return key == "state_bytes" || key == "max_ttl_ms" }
 
-// Close closes the client and, for a member, its server. Blocked calls fail with [ErrClosed]. Leases are not released;
-// they expire after their TTL.
+// Close closes the client and, for a member, its server. Blocked calls fail with [ErrClosed], except that a pending
+// write may have an unknown outcome. Leases are not released; they expire after their TTL.
 func (c *KV) Close() (err error) {
 	c.close.Do(func() {
 		C.raft_kv_free(c.handle)

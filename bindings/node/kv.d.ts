@@ -173,6 +173,9 @@ export class Kv {
   members(options?: Timeout): Promise<Member[]>;
   /** Returns key, lease and waiter metrics in the Prometheus text format. */
   metrics(options?: Timeout): Promise<string>;
-  /** Closes the client and, for a member, its server. Pending calls fail with `closed`. Leases are not released. */
+  /**
+   * Closes the client and, for a member, its server. Pending calls fail with `closed`, except that a write may have an
+   * unknown outcome. Leases are not released.
+   */
   close(): Promise<void>;
 }

@@ -215,7 +215,7 @@ impl Kv {
     ///
     /// The lock is stored as a key with the given name and value. Any client can read and watch it, but transactions
     /// cannot modify it. Callers acquire the lock in request order. It is not reentrant, so a second call by the holder
-    /// also waits. The call may exceed `timeout` by up to two seconds, or five if a member stops responding.
+    /// also waits. The call may exceed `timeout` by up to two seconds, or six if a member stops responding.
     ///
     /// # Errors
     /// Returns [`Error::LockHeld`] if the timeout expires, and can also fail with [`Error::Invalid`] or

@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 use std::io::{Cursor, Read};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use raft_engine::service::encode_into;
 use raft_engine::{
-    ApplyBatch, ApplyFailure, Completion, Event, Group, HostDigest, MemberRole, Query, Revision, SnapshotReader,
-    SnapshotSource, StateMachine, ValidateBatch,
+    ApplyBatch, ApplyFailure, Event, Group, HostDigest, MemberRole, Query, Revision, SnapshotReader, SnapshotSource,
+    StateMachine, ValidateBatch,
 };
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -34,8 +33,8 @@ pub(crate) struct Shared {
     pub(crate) group: OnceLock<Group>,
     /// The leases of the member's own client. The state machine marks them as lost when they end.
     pub(crate) holding: Arc<Holding>,
-    /// The queries that the client's threads are blocked on, by tag.
-    pub(crate) waits: Mutex<BTreeMap<u64, SyncSender<Completion>>>,
+    /// The bells of the client's threads that are blocked on a request, by address.
+    pub(crate) blocked: Mutex<BTreeMap<usize, Arc<Bell>>>,
     /// Notified when the member may have new duties.
     pub(crate) bell: Arc<Bell>,
     /// Whether the replica has begun this server's lineage. Once set, it is never cleared.
@@ -69,10 +68,12 @@ impl Shared {
         self.has_begun.load(Ordering::Acquire)
     }
 
-    /// Closes the member's own client and cancels its waiting queries.
+    /// Closes the member's own client and interrupts its blocking calls.
     pub(crate) fn close_client(&self) {
         self.holding.close();
-        lock(&self.waits).clear();
+        for bell in lock(&self.blocked).values() {
+            bell.ring();
+        }
     }
 
     pub(crate) fn metrics(&self) -> String {
@@ -211,15 +212,6 @@ impl StateMachine for Machine {
     fn digest(&mut self) -> Result<Option<HostDigest>, String> {
         let snapshot = lock(&self.0.replica).snapshot();
         Ok(HostDigest::new(&Sha256::digest(snapshot)))
-    }
-
-    fn completed(&mut self, completions: &[Completion]) {
-        let mut waits = lock(&self.0.waits);
-        for completion in completions {
-            if let Some(waiter) = waits.remove(&completion.tag) {
-                let _ = waiter.try_send(completion.clone());
-            }
-        }
     }
 
     fn event(&mut self, event: &Event) {

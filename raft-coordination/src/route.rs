@@ -73,7 +73,7 @@ impl Route {
                 Err(error @ Error::Unavailable(_)) => {
                     self.holding.pause(PAUSE.min(deadline.left()));
                     if deadline.is_over() {
-                        return Err(error);
+                        return Err(self.holding.why_closed().unwrap_or(error));
                     }
                 }
                 ended => return ended,
@@ -101,7 +101,7 @@ impl Route {
         self.retry(deadline, || {
             let applied = match &self.transport {
                 Transport::Member(member) => {
-                    member.check_begun().map(|()| member.session.propose(proposal, deadline.left()))?
+                    member.check_begun().map(|()| member.propose(proposal, deadline.left()))?
                 }
                 Transport::Remote(remote) => client_of(remote).propose(proposal, deadline.left()),
             };
@@ -142,7 +142,7 @@ impl Route {
         deadline: Deadline,
     ) -> Result<T, Error> {
         self.ask(request, deadline, |request| match &self.transport {
-            Transport::Member(member) => Ok(member.group.query(request, consistency, deadline.left())?.result),
+            Transport::Member(member) => member.query(request, consistency, deadline.left()),
             Transport::Remote(remote) => Ok(remote.client.query(request, consistency, deadline.left())?.result),
         })
     }
@@ -203,13 +203,18 @@ impl Route {
         matches!(&self.transport, Transport::Member(member) if !lock(&member.shared.replica).state.leases.contains_key(&lease))
     }
 
-    /// Cancels the calls that are waiting for changes, a lease or the network. `last` is proposed before disconnecting.
+    /// Interrupts all blocking calls. `last` is proposed before disconnecting.
     pub(crate) fn close(&self, last: Option<(Command, Duration)>) {
         let last = last.map(|(command, timeout)| (encode(&command), timeout));
         match &self.transport {
             Transport::Member(member) => {
                 member.shared.close_client();
-                last.map(|(data, timeout)| member.session.propose(data, timeout));
+                // The session keeps retrying the client's earlier commands, so the last one must not give up either.
+                if let Some((data, timeout)) = last
+                    && member.session.propose(Proposal::new(0, &data), timeout).is_err()
+                {
+                    let _ = member.session.propose_submit([Proposal::new(0, &data)], Duration::MAX);
+                }
             }
             Transport::Remote(remote) => {
                 last.map(|(data, timeout)| remote.client.propose(data, timeout));

@@ -258,9 +258,10 @@ class Kv(ProcessLocal):
         return None if self._member is None else self._member.listen_address
 
     def close(self) -> None:
-        """Close the client and, for a member, its server. Blocked calls raise `ClosedError`.
+        """Close the client and, for a member, its server.
 
-        Leases are not released, so each one expires after its `ttl`. Calling `close` again has no effect.
+        Blocked calls raise `ClosedError`, except that a pending write may raise `UnknownOutcomeError`. Leases are not
+        released, so each one expires after its `ttl`. Calling `close` again has no effect.
         """
         self._close()
 

@@ -167,8 +167,8 @@ public final class Kv implements AutoCloseable {
     }
 
     /**
-     * Closes the client and, for a member, its server. Blocked calls fail with {@link Status#CLOSED}. Leases are not
-     * released; they expire after their TTL.
+     * Closes the client and, for a member, its server. Blocked calls fail with {@link Status#CLOSED}, except that a
+     * pending write may have an unknown outcome. Leases are not released; they expire after their TTL.
      */
     @Override
     public void close() {
