@@ -127,6 +127,9 @@ pub(crate) fn receive(stream: BorrowedFd<'_>, buffer: &mut BytesMut, max_bytes: 
 
 /// Physically contiguous memory for direct I/O. A heap buffer is scattered across small pages, which makes a
 /// one-megabyte direct write take nearly twice as long.
+///
+/// The memory is mapped through libc, because ThreadSanitizer does not see the system calls of rustix, and would report
+/// a race whenever the kernel reuses an address.
 pub(crate) struct LargePage {
     start: std::ptr::NonNull<u8>,
 }
@@ -140,18 +143,18 @@ impl LargePage {
 
     /// Allocates a large page, falling back to regular pages if none is available. Returns `None` if out of memory.
     pub(crate) fn new() -> Option<Self> {
-        use rustix::mm::{MapFlags, ProtFlags, mmap_anonymous, munmap};
-        let (protection, flags) = (ProtFlags::READ | ProtFlags::WRITE, MapFlags::PRIVATE);
+        let (protection, flags) = (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANON);
         // SAFETY: the mapping is new, so nothing else refers to it. A mapping of twice the size always contains an
         // aligned page. The excess is unmapped, and nothing refers to that either.
         unsafe {
-            let start = mmap_anonymous(std::ptr::null_mut(), 2 * Self::BYTES, protection, flags).ok()?.cast::<u8>();
+            let start = libc::mmap(std::ptr::null_mut(), 2 * Self::BYTES, protection, flags, -1, 0);
+            let start = (start != libc::MAP_FAILED).then_some(start.cast::<u8>())?;
             let before = start.align_offset(Self::BYTES);
             let page = start.add(before);
             if before > 0 {
-                let _ = munmap(start.cast(), before);
+                libc::munmap(start.cast(), before);
             }
-            let _ = munmap(page.add(Self::BYTES).cast(), Self::BYTES - before);
+            libc::munmap(page.add(Self::BYTES).cast(), Self::BYTES - before);
             system::prefer_large_page(std::slice::from_raw_parts_mut(page, Self::BYTES));
             Some(Self { start: std::ptr::NonNull::new(page)? })
         }
@@ -169,7 +172,7 @@ impl LargePage {
 impl Drop for LargePage {
     fn drop(&mut self) {
         // SAFETY: the mapping belongs to this value, and no write from it is in flight.
-        let _ = unsafe { rustix::mm::munmap(self.start.as_ptr().cast(), Self::BYTES) };
+        unsafe { libc::munmap(self.start.as_ptr().cast(), Self::BYTES) };
     }
 }
 
