@@ -91,8 +91,9 @@ pub(crate) fn preview(directory: &Path, group: GroupId, revision: u64, decode: D
 
     let (Some(first), Some(last), true) = (listed.first(), last, is_found) else {
         return Err(Failure::new(format_args!(
-            "group {group} has no command with revision {revision} in {}, whose history {start}. Check the \
-             revision with `raftctl log`, try the directory of another member, or restore a backup",
+            "group {group} has no command with revision {revision} in {}, whose history {start}. If you already \
+             recovered to this point, the command is gone and nothing is left to do. Otherwise, check the revision \
+             with `raftctl log`, try the directory of another member, or restore a backup",
             quoted(directory.display())
         )));
     };
@@ -129,7 +130,7 @@ fn format_time(time: SystemTime) -> String {
 }
 
 fn line(revision: &str, time: &str, client: &str, command: &str) -> String {
-    format!("{revision:16}  {time:24}  {client:8}  {command}")
+    format!("{revision:16}  {time:24}  {client:9}  {command}")
 }
 
 fn record_line(record: &HistoryRecord, decode: Decoding) -> String {

@@ -61,7 +61,9 @@ impl Listener {
                     return Ok(Self { listener, address, named_address, credentials, plaintext });
                 }
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
-                    message = format!("{error}; is this server already running?");
+                    let setting = if port == Port::Clients { "client_listen" } else { "listen" };
+                    message =
+                        format!("{error}; is this server already running? If not, change its `{setting}` address");
                 }
                 Err(error) => message = error.to_string(),
             }

@@ -47,6 +47,11 @@ impl Directory {
     pub(crate) fn make(path: &Path) -> Result<Arc<Self>, OpenError> {
         let was_there = match DirBuilder::new().mode(0o700).create(path) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => true,
+            // The parent is not created, because it may be on a volume that is not mounted.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                let reason = "its parent directory does not exist: mount or create the parent, or correct the path";
+                return Err(failed("create", path, &io::Error::new(error.kind(), reason)));
+            }
             result => result.map(|()| false).map_err(|error| failed("create", path, &error))?,
         };
         let directory = Self::open(path)?;

@@ -552,17 +552,16 @@ impl Endpoint {
         let reason = if original == Some(theirs) {
             format!(
                 "server {from} still has the history of group {id} (lineage {theirs}) from before the group was \
-                 recovered from quorum loss (lineage {own}), so the two servers cannot communicate. That server can \
-                 only rejoin as a new server: stop it, and give it an empty data directory and, unless it is a named \
-                 server, a new ID"
+                 recovered (lineage {own}), so the two servers cannot communicate. That server can only rejoin as a \
+                 new server: stop it, and give it an empty data directory and, unless it is a named server, a new ID"
             )
         } else {
             format!(
                 "group {id} has lineage {theirs} on server {from} but lineage {own} on this server, so the two \
-                 servers cannot communicate. If the group was recovered from quorum loss without this server, this \
-                 server can only rejoin as a new server: stop it, and give it an empty data directory and, unless it \
-                 is a named server, a new ID. If these are different groups with the same ID, start one of them under \
-                 another group ID or in another cluster"
+                 servers cannot communicate. If the group was recovered without this server, this server can only \
+                 rejoin as a new server: stop it, and give it an empty data directory and, unless it is a named \
+                 server, a new ID. If these are different groups with the same ID, start one of them under another \
+                 group ID or in another cluster"
             )
         };
 

@@ -71,8 +71,9 @@ pub enum StorageError {
     },
     /// The directory is marked as rejected. It cannot be opened until an operator has recovered a group in it.
     #[error(
-        "the data directory has been marked as unusable: {reason}. Start with an empty directory and a new server ID. \
-         If the group cannot continue without this directory, run `raftctl inspect` for recovery instructions"
+        "the data directory has been marked as unusable: {reason}. Start the server on its most recent directory or, \
+         if that is lost, on an empty one with a new server ID. If the group cannot continue without this directory, \
+         run `raftctl inspect` for recovery instructions"
     )]
     Refused {
         /// The reason given when it was marked.

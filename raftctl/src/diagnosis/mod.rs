@@ -162,9 +162,9 @@ fn replacement(survey: &Survey, old: Option<ServerId>) -> String {
         return "start it with the same arguments and an empty directory".into();
     }
 
-    // Suggest a different ID for each absent member, because two new servers must not share an ID.
-    let absent = survey.servers.iter().filter(|asked| asked.result.is_err()).filter_map(QueriedServer::id);
-    let new = free_id(survey, absent.filter(|&id| id < old).count());
+    // Suggest a different ID for each server that is not running the group, because new servers must not share an ID.
+    let inactive = survey.servers.iter().filter(|asked| asked.answer().is_none_or(|answer| answer.active().is_none()));
+    let new = free_id(survey, inactive.filter_map(QueriedServer::id).filter(|&id| id < old).count());
     let has_metadata = configuration.member(old).is_some_and(|member| !member.metadata.is_empty());
     let metadata = if has_metadata { " --metadata TEXT" } else { "" };
     let (kind, join) = if configuration.is_witness(old) {

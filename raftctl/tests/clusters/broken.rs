@@ -130,6 +130,19 @@ fn a_lost_quorum_comes_back_or_is_recovered() {
 }
 
 #[test]
+fn two_wiped_servers_are_offered_different_ids() {
+    let mut cluster = Cluster::without(&[1, 2]);
+    for id in [1, 2] {
+        let mut config = cluster.config(id);
+        config.data_dir = cluster.path(&format!("wiped-{id}"));
+        cluster.start_with(config);
+    }
+
+    let status = cluster.until_says(3, "status", "server 2 is using a different data directory").text;
+    assert!(status.contains("with ID 4") && status.contains("with ID 5"), "{status}");
+}
+
+#[test]
 fn inspect_recommends_recovering_the_most_recent_log() {
     let mut cluster = Cluster::without(&[1]);
     cluster.propose(2, 1);

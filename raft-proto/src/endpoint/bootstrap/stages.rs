@@ -221,13 +221,13 @@ impl Bootstrap {
                 bootstrapping.introduced.remove(&from);
             }
             let reason = format!(
-                "server {} was started for group {} with a different cluster, group or member list: start all initial \
-                 members with the same arguments. After a restore, the other servers must join, not bootstrap",
+                "servers {} and {from} were started for group {} with different arguments (cluster, group or member \
+                 list): start all initial members with the same arguments. After a restore, the other servers must \
+                 join, not bootstrap",
                 cx.me(),
                 cx.id()
             );
             cx.send(from, &PeerMessage::BootstrapRefused { reason: reason.clone() });
-            let reason = format!("server {from} and this server were started with different arguments: {reason}");
             if let Self::Bootstrapping(bootstrapping) = self {
                 bootstrapping.refusal = Some((from, reason.clone()));
             }

@@ -146,8 +146,9 @@ impl Registry for Known<'_> {
                 RefusalKind::IdentityBound,
                 format!(
                     "server ID {id} belongs to another data directory, not {identity}: a new, wiped or copied \
-                     directory may have lost votes and cannot reuse an old ID. Put the old directory back, or start \
-                     with an empty one under a new ID and add that server"
+                     directory may have lost votes and cannot reuse an old ID. If you restored a backup to \
+                     replace the group, stop its old servers. Otherwise, put the old directory back, or start with an \
+                     empty one under a new ID and add that server"
                 ),
             )),
             // No configuration determines which of the two owns the ID. Keep the connected one, because otherwise they
