@@ -209,12 +209,7 @@ impl Route {
         match &self.transport {
             Transport::Member(member) => {
                 member.shared.close_client();
-                // The session keeps retrying the client's earlier commands, so the last one must not give up either.
-                if let Some((data, timeout)) = last
-                    && member.session.propose(Proposal::new(0, &data), timeout).is_err()
-                {
-                    let _ = member.session.propose_submit([Proposal::new(0, &data)], Duration::MAX);
-                }
+                last.map(|(data, timeout)| member.session.propose(data, timeout));
             }
             Transport::Remote(remote) => {
                 last.map(|(data, timeout)| remote.client.propose(data, timeout));

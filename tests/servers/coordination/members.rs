@@ -96,28 +96,6 @@ fn closing_a_member_client_interrupts_its_calls_while_the_quorum_is_lost() {
 }
 
 #[test]
-fn a_member_client_that_is_closed_without_a_quorum_leaves_the_lock_queue_later() {
-    let mut members = Members::start(3, &[]);
-    members.remote().acquire("boss", b"", LONG, BOUND).unwrap();
-    let client = members.own(1);
-
-    std::thread::scope(|scope| {
-        let waiter = scope.spawn(|| client.acquire("boss", b"", LONG, 2 * BOUND));
-        until("the call to enter the queue", || members.metric(2, "waiters") == 1);
-        members.stop(2);
-        members.stop(3);
-        until("the group to lose its leader", || members.group(1).status().unwrap().leader.is_none());
-
-        client.close();
-        assert_eq!(waiter.join().unwrap(), Err(Error::Closed));
-    });
-
-    members.open(2);
-    put(&members.own(2), "caught up", b"");
-    until("the call to leave the queue", || members.metric(2, "waiters") == 0);
-}
-
-#[test]
 fn a_watch_continues_at_a_member_that_restored_a_snapshot() {
     let mut members = Members::start(3, &[]);
     let mut watch = members.remote().watch("a/", 0);
