@@ -36,7 +36,8 @@ PROTOCOL = [*BUILD, "raft-proto", "raft-sim"]
 ENGINE = [*PROTOCOL, "raft-engine", "raft-coordination"]
 MUTANTS = [*ENGINE, "tests/Cargo.toml", "tests/mutants", "tests/servers", "tests/src"]
 EVERYTHING = [".", f":!{RECORD}"]
-CODE = [*EVERYTHING, ":!*.md", ":!docs", ":!bench", ":!findings", ":!release", ":!site"]
+CODE = [*EVERYTHING, ":!*.md", ":!docs", ":!bench", ":!findings", ":!release", ":!site", ":!.ci", ":!tests/run.py"]
+LIBRARY = [*CODE, ":!python", ":!raftctl"]
 
 # Every version gets its own simulator seeds, far from those that are used during development.
 FIRST_SEED = zlib.crc32(VERSION.encode()) * 1_000_000
@@ -59,7 +60,7 @@ CHECKS = [
     simulator("many-groups", FIRST_SEED + 20_000, 500, " --many-groups"),
     *(Check(f"mutants-{part}", f"make campaign-mutants SHARD={part}/8", MUTANTS) for part in range(1, 9)),
     *(
-        Check(f"sanitizer-{name}", f"make campaign-sanitizers ARGS='--sanitizers {name}'", CODE)
+        Check(f"sanitizer-{name}", f"make campaign-sanitizers ARGS='--sanitizers {name}'", LIBRARY)
         for name in ("thread", "address")
     ),
     Check("hostile", "make campaign-hostile", CODE),

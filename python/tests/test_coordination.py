@@ -230,6 +230,14 @@ def test_list_paginates_and_put_can_keep_a_lease(cluster):
     assert [(item.key, item.value, item.lease) for item in page] == [("b", b"new", lease.id), ("c", b"", lease.id)]
 
 
+def test_the_timeout_of_a_watch_also_limits_reading_its_first_revision(cluster, monkeypatch):
+    monkeypatch.setattr("raft_engine.coordination._client.TIMEOUT", 2 * SECONDS)
+    monkeypatch.setitem(Kv.txn.__kwdefaults__, "timeout", 2 * SECONDS)
+    without_quorum = open_member(cluster, 1, cluster.addresses(2))
+    watch = started(lambda: without_quorum.watch("a", timeout=0))
+    assert isinstance(watch.exception(SECONDS), raft_engine.UnavailableError)
+
+
 def test_a_watch_can_require_a_leader(cluster):
     addresses = cluster.addresses(2)
     first, second = (open_member(cluster, id, addresses) for id in addresses)

@@ -167,7 +167,7 @@ fn unfinished(path: &str, report: &DirectoryReport) -> Finding {
 fn refused(path: &str, reason: &str) -> Finding {
     Finding::degraded("directory-refused", format!("{path} is an older copy of a data directory and was rejected"))
         .evidence([plain(reason)])
-        .step("If the original directory still exists, put it back and start the server.")
+        .step("If the server's most recent directory still exists, start the server on that one.")
         .step(format!("Otherwise, {REPLACE}."))
         .step(format!(
             "Only if the group cannot continue without this server: compare all remaining directories with \
@@ -291,8 +291,18 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
                 return Err(unconfirmed(&(preview + REWIND_WARNING)));
             }
             check_owner(directory, target.cluster.as_deref(), recovery.id)?;
-            let recovered = offline::recover_before(directory, group, revision, options)?;
-            (recovered, raft_engine::service::data_before_recovery_name(group, revision))
+            let original = raft_engine::service::data_before_recovery_name(group, revision);
+            match offline::recover_before(directory, group, revision, options) {
+                Err(OfflineError::Refused { refusal: RecoveryRefusal::NotInHistory { .. }, .. })
+                    if directory.join(&original).exists() =>
+                {
+                    return Err(Failure::new(format_args!(
+                        "group {group} has already been recovered to before revision {revision} in this directory, \
+                         so nothing was changed. Start this server, and do not recover another member"
+                    )));
+                }
+                recovered => (recovered?, original),
+            }
         }
         (None, Some((id, last))) => {
             let no_cluster = || Failure::usage("specify --cluster NAME; see `raftctl inspect`");

@@ -153,9 +153,11 @@ class Kv(ProcessLocal):
             after: Report changes after this revision. Defaults to the group's revision at the time of the call.
             require_leader: Raise `UnavailableError` within three seconds if no reachable member has a leader.
             timeout: Stop iterating after this many seconds without a change. If no member is up to date at that point,
-                the iterator raises `UnavailableError`.
+                the watch raises `UnavailableError`, which can take one second longer.
         """
-        return self._changes(prefix, self.txn().revision if after is None else after, require_leader, timeout)
+        if after is None:
+            after = self.txn(timeout=min(Deadline(timeout).at_most(TIMEOUT) + 1, TIMEOUT)).revision
+        return self._changes(prefix, after, require_leader, timeout)
 
     def _changes(self, prefix: str, after: int, require_leader: bool, timeout: Optional[float]) -> Iterator[Item]:
         deadline = Deadline(timeout)

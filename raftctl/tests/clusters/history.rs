@@ -64,6 +64,7 @@ fn a_mistake_is_found_and_undone_even_after_more_snapshots() {
 
     let copy = format!("{directory}/original-1-{mistake}");
     run(&confirmed).says(0, &["is now the only member", &copy]);
+    run(&confirmed).says(1, &["has already been recovered"]);
     run(&format!("log {copy}")).says(0, &["later"]);
     run(&confirmed.replace(&directory, &copy)).says(1, &["is the copy that an earlier recovery saved"]);
     cluster.start(1);
