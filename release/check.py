@@ -37,7 +37,8 @@ ENGINE = [*PROTOCOL, "raft-engine", "raft-coordination"]
 MUTANTS = [*ENGINE, "tests/Cargo.toml", "tests/mutants", "tests/servers", "tests/src"]
 EVERYTHING = [".", f":!{RECORD}"]
 CODE = [*EVERYTHING, ":!*.md", ":!docs", ":!bench", ":!findings", ":!release", ":!site", ":!.ci", ":!tests/run.py"]
-LIBRARY = [*CODE, ":!python", ":!raftctl"]
+SANITIZERS = [*CODE, ":!python", ":!raftctl"]
+PROCESSES = [*CODE, ":!tests/sanitizers"]
 
 # Every version gets its own simulator seeds, far from those that are used during development.
 FIRST_SEED = zlib.crc32(VERSION.encode()) * 1_000_000
@@ -55,22 +56,22 @@ def simulator(name: str, first_seed: int, seeds: int, flags: str = "") -> Check:
 
 # The checks that are most likely to find a bug come first, because fixing it invalidates earlier results.
 CHECKS = [
-    *(Check(f"system-{part}", "make campaign-system MINUTES=30", CODE) for part in range(1, 5)),
+    *(Check(f"system-{part}", "make campaign-system MINUTES=30", PROCESSES) for part in range(1, 5)),
     *(simulator(f"seeds-{part + 1:02}", FIRST_SEED + 2000 * part, 2000) for part in range(10)),
     simulator("many-groups", FIRST_SEED + 20_000, 500, " --many-groups"),
     *(Check(f"mutants-{part}", f"make campaign-mutants SHARD={part}/8", MUTANTS) for part in range(1, 9)),
     *(
-        Check(f"sanitizer-{name}", f"make campaign-sanitizers ARGS='--sanitizers {name}'", LIBRARY)
+        Check(f"sanitizer-{name}", f"make campaign-sanitizers ARGS='--sanitizers {name}'", SANITIZERS)
         for name in ("thread", "address")
     ),
-    Check("hostile", "make campaign-hostile", CODE),
-    Check("losses", "make campaign-losses", CODE),
-    Check("soak", "make campaign-soak", CODE),
+    Check("hostile", "make campaign-hostile", PROCESSES),
+    Check("losses", "make campaign-losses", PROCESSES),
+    Check("soak", "make campaign-soak", PROCESSES),
     Check("torture", "make campaign-torture", ENGINE),
     Check("fuzz", "make campaign-fuzz MINUTES=1", [*ENGINE, "fuzz"]),
     Check("proof", "make proof", [*BUILD, "tests/proof"]),
     Check("lab-budgets", "make lab-budgets", [*PROTOCOL, "lab"]),
-    Check("cmake", "make cmake", CODE),
+    Check("cmake", "make cmake", PROCESSES),
     Check("test-all", "make test-all", EVERYTHING),
     Check("packages", "make release && make test-release", EVERYTHING),
 ]

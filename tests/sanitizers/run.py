@@ -32,7 +32,7 @@ STRESS = PROGRAMS / "cpp" / "stress.cpp"
 PARTS = ("servers", "programs", "stress", "bugs")
 SECONDS_PER_SEED = 60
 # A program that runs this much longer than it should has hung.
-GRACE_SECONDS = 300
+GRACE_SECONDS = 900
 
 
 class Bug(NamedTuple):
@@ -58,6 +58,8 @@ SANITIZERS = [
             "raft-ffi/src/edge/live.rs",
             "    let mut registry = REGISTRY.write().unwrap_or_else(PoisonError::into_inner);\n    let (server, group)",
             "    let guard = REGISTRY.read().unwrap();\n"
+            "    // Let another thread read the registry first, even if only one CPU is available.\n"
+            "    std::thread::sleep(std::time::Duration::from_millis(20));\n"
             "    let address = std::hint::black_box(std::ptr::from_ref::<Registry>(&guard).cast_mut());\n"
             "    let registry = unsafe { &mut *address };\n"
             "    let mut registry = registry;\n    let (server, group)",
