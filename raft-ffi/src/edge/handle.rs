@@ -9,8 +9,8 @@
 
 use std::collections::VecDeque;
 use std::ptr;
-use std::sync::atomic::{AtomicPtr, AtomicU64, Ordering};
-use std::sync::{Mutex, TryLockError};
+use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError, TryLockError};
 
 /// Number of free slots that are quarantined before the oldest is reused.
 const QUARANTINED_SLOTS: usize = 1024;
@@ -65,18 +65,31 @@ struct Slot {
 
 static FREE: Mutex<VecDeque<&'static Slot>> = Mutex::new(VecDeque::new());
 
-/// Runs `step` on the queue of free slots. Gives up and returns `None` if the queue stays locked, because in a forked
-/// child it may be locked forever.
+/// Whether this process was forked while another thread had locked [`FREE`], which therefore stays locked forever.
+static IS_FREE_LOST: AtomicBool = AtomicBool::new(false);
+
+/// Runs `step` on the queue of free slots. Returns `None` if the queue was lost in a fork.
 fn with_free<R>(step: impl FnOnce(&mut VecDeque<&'static Slot>) -> R) -> Option<R> {
-    const TRIES: usize = 100;
-    for _ in 0..TRIES {
-        match FREE.try_lock() {
-            Ok(mut free) => return Some(step(&mut free)),
-            Err(TryLockError::Poisoned(error)) => return Some(step(&mut error.into_inner())),
-            Err(TryLockError::WouldBlock) => std::thread::yield_now(),
-        }
+    watch_forks();
+    if IS_FREE_LOST.load(Ordering::Relaxed) {
+        return None;
     }
-    None
+    Some(step(&mut FREE.lock().unwrap_or_else(PoisonError::into_inner)))
+}
+
+/// Installs the fork handler that sets [`IS_FREE_LOST`]. Threads that race may each install it, which is harmless,
+/// whereas a `Once` could itself be locked during a fork.
+fn watch_forks() {
+    extern "C" fn in_child() {
+        IS_FREE_LOST.store(matches!(FREE.try_lock(), Err(TryLockError::WouldBlock)), Ordering::Relaxed);
+    }
+
+    static IS_INSTALLED: AtomicBool = AtomicBool::new(false);
+    if !IS_INSTALLED.load(Ordering::Acquire) {
+        // SAFETY: the handler uses only atomics and a futex.
+        let status = unsafe { libc::pthread_atfork(None, None, Some(in_child)) };
+        IS_INSTALLED.store(status == 0, Ordering::Release);
+    }
 }
 
 impl Slot {
@@ -98,7 +111,7 @@ impl Slot {
     fn take<T: Boxed>(&'static self) -> Option<*mut T> {
         let value = self.value.load(Ordering::Relaxed);
         self.kind.compare_exchange(T::KIND as u64, 0, Ordering::AcqRel, Ordering::Relaxed).ok()?;
-        // If the queue is unavailable, the 16-byte slot is leaked.
+        // If the queue was lost in a fork, the 16-byte slot is leaked.
         with_free(|free| free.push_back(self));
         Some(value.cast())
     }
@@ -187,6 +200,9 @@ impl<T: Boxed> Drop for Lent<T> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::mpsc;
+    use std::time::Duration;
+
     use super::*;
 
     struct Number(u32);
@@ -211,6 +227,33 @@ mod tests {
                 assert_eq!(release(own(Number(round))).map(|number| number.0), Some(round));
             }
         }
+    }
+
+    #[test]
+    fn a_slot_is_not_leaked_while_another_thread_uses_the_queue() {
+        let (slot, (released, has_released)) = (Slot::of(ptr::null_mut::<Other>()), mpsc::channel());
+        with_free(|_| {
+            std::thread::spawn(move || released.send(slot.take::<Other>().is_some()));
+            assert!(has_released.recv_timeout(Duration::from_millis(200)).is_err(), "the thread should wait");
+        });
+        assert_eq!(has_released.recv(), Ok(true));
+    }
+
+    #[test]
+    fn a_child_that_inherits_the_locked_queue_can_use_handles() {
+        with_free(|_| {
+            // SAFETY: the child only allocates memory, and exits without running any destructors.
+            unsafe {
+                let child = libc::fork();
+                if child == 0 {
+                    libc::alarm(60);
+                    libc::_exit(i32::from(release(own(Number(1))).is_none()));
+                }
+                let mut status = -1;
+                assert_eq!((libc::waitpid(child, &raw mut status, 0), status), (child, 0));
+            }
+        })
+        .unwrap();
     }
 
     #[test]
