@@ -32,7 +32,7 @@ STRESS = PROGRAMS / "cpp" / "stress.cpp"
 PARTS = ("servers", "programs", "stress", "bugs")
 SECONDS_PER_SEED = 60
 # A program that runs this much longer than it should has hung.
-GRACE_SECONDS = 900
+GRACE_SECONDS = 300
 
 
 class Bug(NamedTuple):
