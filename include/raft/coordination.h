@@ -121,7 +121,7 @@ int32_t raft_kv_metrics(raft_kv *client, int64_t timeout_ms, raft_kv_response **
  * already in flight. The client's leases are considered lost, but the group keeps them until they expire, so release
  * them first if you can.
  *
- * Blocks for up to one second while the client's waiters leave their lock queues.
+ * Blocks for up to one second while the client's waiters leave their lock queues, or while a release is being retried.
  */
 void raft_kv_free(raft_kv *client);
 

@@ -222,7 +222,7 @@ pub unsafe extern "C" fn raft_kv_metrics(
 /// already in flight. The client's leases are considered lost, but the group keeps them until they expire, so release
 /// them first if you can.
 ///
-/// Blocks for up to one second while the client's waiters leave their lock queues.
+/// Blocks for up to one second while the client's waiters leave their lock queues, or while a release is being retried.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_kv_free(client: *mut raft_kv) {
     infallible_entry((), || _ = live::remove_kv(client).inspect(|live| live.client.close()));
