@@ -298,7 +298,9 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
                 {
                     return Err(Failure::new(format_args!(
                         "group {group} has already been recovered to before revision {revision} in this directory, \
-                         so nothing was changed. Start this server, and do not recover another member"
+                         so nothing was changed. Start this server, and do not recover another member. If the server \
+                         rejects the directory as a copy, the last step was interrupted: copy the subdirectory \
+                         {original} to a new location, and repeat the recovery there"
                     )));
                 }
                 recovered => (recovered?, original),

@@ -99,7 +99,8 @@ pub(crate) fn preview(directory: &Path, group: GroupId, revision: u64, decode: D
     };
 
     let (begin, end) = (format_time(time(first)), format_time(last));
-    let mut text = format!("This recovery DISCARDS {count} commands of group {group}, from {begin} to {end}:\n\n");
+    let commands = if count == 1 { "command" } else { "commands" };
+    let mut text = format!("This recovery DISCARDS {count} {commands} of group {group}, from {begin} to {end}:\n\n");
     for record in &listed {
         let _ = writeln!(text, "  {}", record_line(record, decode));
     }
@@ -111,7 +112,7 @@ pub(crate) fn preview(directory: &Path, group: GroupId, revision: u64, decode: D
     text += "\n";
     if first.revision < revision {
         let earlier = revision - first.revision;
-        let _ = writeln!(text, "That includes {earlier} earlier commands, which share a log entry with {revision}.");
+        let _ = writeln!(text, "That includes {earlier} before revision {revision}, which is in the same log entry.");
     }
     Ok(text + &problem)
 }

@@ -338,7 +338,11 @@ impl fmt::Display for HostEvent {
             Self::Removed { group, index } => {
                 write!(f, "this server was removed from group {group} as of entry {index}")
             }
-            Self::Diverged { group, check } => write!(f, "the replicas of group {group} differ: {check}"),
+            Self::Diverged { group, check } => write!(
+                f,
+                "the replicas of group {group} differed {check}. A restart repeats this event while the check is in \
+                 the log; `raftctl status` shows whether they still differ"
+            ),
             Self::Snapshot { group, revision } => write!(f, "a snapshot of group {group} covers revision {revision}"),
             Self::GroupStopped { reason, .. } | Self::ServerStopped { reason } | Self::Refused { reason, .. } => {
                 f.write_str(reason)

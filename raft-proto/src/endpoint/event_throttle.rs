@@ -140,7 +140,7 @@ impl EventLimit {
         pause.until = now + pause.length;
         Some(match std::mem::take(&mut pause.suppressed) {
             0 => text.to_string(),
-            count => format!("{text} ({count} similar events were suppressed)"),
+            count => format!("{text} (similar events suppressed: {count})"),
         })
     }
 }
@@ -182,7 +182,7 @@ mod tests {
             limit.throttle(now, About::UnknownPeer, Topic::Refusal, "refused")
         };
         assert_eq!([throttle(0), throttle(0), throttle(0)], [Some("refused".into()), None, None]);
-        assert_eq!(throttle(1), Some("refused (2 similar events were suppressed)".into()));
+        assert_eq!(throttle(1), Some("refused (similar events suppressed: 2)".into()));
         assert_eq!(throttle(3), Some("refused".into()));
     }
 

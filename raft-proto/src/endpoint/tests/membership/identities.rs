@@ -207,7 +207,7 @@ fn unknown_peers_cause_few_events() {
         cluster.advance(10);
     }
     assert_eq!(host_events.len(), 2, "{host_events:?}");
-    assert!(format!("{:?}", host_events[1]).contains("99 similar events"), "{host_events:?}");
+    assert!(format!("{:?}", host_events[1]).contains("suppressed: 99"), "{host_events:?}");
 }
 
 #[test]
