@@ -234,11 +234,17 @@ fn a_slow_successor_does_not_block_others() {
 #[test]
 fn no_replacement_begins_while_the_others_lag() {
     let mut cluster = Cluster::with_named_servers(3);
+    // Server 2 responds to heartbeats, so server 1 remains the leader, but it lacks a committed entry.
+    cluster.slow_log = Some((2, Vec::new()));
+    assert!(matches!(cluster.propose_and_settle(1, b"without 2"), Some(End::Applied(..))));
     cluster.lose_volume(3, 13);
-    cluster.advance(AFTER_MS - 300);
-    cluster.held.insert((2, 1));
-    cluster.advance(SOON_MS);
+    cluster.advance(AFTER_MS + SOON_MS);
+    assert_eq!(cluster.leader(), Some(1));
     assert_eq!(cluster.voters_and_learners(1), [vec![1, 2, 3], vec![]]);
+
+    cluster.complete_slow_work();
+    cluster.advance(2 * SOON_MS);
+    assert_eq!(cluster.voters_and_learners(1), [vec![1, 2, 13], vec![]]);
 }
 
 #[test]
