@@ -33,6 +33,7 @@ struct Shared {
     ticks: AtomicU64,
     values: AtomicU64,
     acknowledged: AtomicU64,
+    is_ledger_sparse: AtomicBool,
     stop: AtomicBool,
 }
 
@@ -94,6 +95,9 @@ impl Request {
             35..65 => Self::Read { key: random.u64(..REGISTERS) },
             65..80 => Self::Increment { key: random.u64(..COUNTERS) },
             80..88 => Self::ReadCounter { key: random.u64(..COUNTERS) },
+            88..99 if shared.is_ledger_sparse.load(Ordering::Relaxed) => {
+                Self::Write { key: random.u64(..REGISTERS), value: value() }
+            }
             _ => Self::Note { value: value() },
         }
     }
@@ -136,6 +140,12 @@ impl Workload {
     /// Replaces the clients' server list, as if they had refreshed the cluster topology.
     pub fn set_servers(&self, servers: &[SocketAddr]) {
         *self.shared.servers.lock().expect("poisoned lock") = servers.to_vec();
+    }
+
+    /// Reduces ledger writes from 12% to 1% of the requests, and writes registers instead. Use this in a test that
+    /// measures memory, because every ledger write adds a key to the servers' state.
+    pub fn make_ledger_sparse(&self) {
+        self.shared.is_ledger_sparse.store(true, Ordering::Relaxed);
     }
 
     /// Returns the number of requests acknowledged so far.
