@@ -277,7 +277,7 @@ const (
 	// it.
 	EventRemoved EventKind = C.RAFT_EVENT_REMOVED
 	// The replicas' states differ at entry `index`, and `message` lists the servers. If a majority agrees, the group
-	// then stops on the servers that differ.
+	// then stops on the servers that differ. The event is delivered again if a restart replays the check's result.
 	EventDiverged EventKind = C.RAFT_EVENT_DIVERGED
 	// This server took a snapshot, received one from the leader, or found one at startup. `message` includes its
 	// revision.

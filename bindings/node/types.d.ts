@@ -270,7 +270,7 @@ export type EventKind =
   | 'removed'
   /**
    * The replicas' states differ at entry `index`, and `message` lists the servers. If a majority agrees, the group then
-   * stops on the servers that differ.
+   * stops on the servers that differ. The event is delivered again if a restart replays the check's result.
    */
   | 'diverged'
   /**

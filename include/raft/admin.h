@@ -198,7 +198,7 @@ enum {
     RAFT_EVENT_REMOVED = 8,
     /**
      * The replicas' states differ at entry `index`, and `message` lists the servers. If a majority agrees, the group
-     * then stops on the servers that differ.
+     * then stops on the servers that differ. The event is delivered again if a restart replays the check's result.
      */
     RAFT_EVENT_DIVERGED = 9,
     /**

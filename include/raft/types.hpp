@@ -253,7 +253,7 @@ enum class event_kind : std::uint32_t {
     /// confirm it.
     removed = RAFT_EVENT_REMOVED,
     /// The replicas' states differ at entry `index`, and `message` lists the servers. If a majority agrees, the group
-    /// then stops on the servers that differ.
+    /// then stops on the servers that differ. The event is delivered again if a restart replays the check's result.
     diverged = RAFT_EVENT_DIVERGED,
     /// This server took a snapshot, received one from the leader, or found one at startup. `message` includes its
     /// revision.

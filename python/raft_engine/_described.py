@@ -100,7 +100,8 @@ class EventKind(enum.Enum):
             its role is `FOLLOWER`. If the server only learned of its removal from other members, it periodically asks
             them to confirm it.
         DIVERGED: The replicas' states differ at entry `index`, and `message` lists the servers. If a majority
-            agrees, the group then stops on the servers that differ.
+            agrees, the group then stops on the servers that differ. The event is delivered again if a restart replays
+            the check's result.
         SNAPSHOT: This server took a snapshot, received one from the leader, or found one at startup. `message`
             includes its revision.
         WRITABLE: The server is accepting requests again after rejecting some with `OVERLOADED`.

@@ -111,8 +111,7 @@ pub(crate) fn preview(directory: &Path, group: GroupId, revision: u64, decode: D
 
     text += "\n";
     if first.revision < revision {
-        let earlier = revision - first.revision;
-        let _ = writeln!(text, "That includes {earlier} before revision {revision}, which is in the same log entry.");
+        let _ = writeln!(text, "That includes the earlier commands that share a log entry with revision {revision}.");
     }
     Ok(text + &problem)
 }

@@ -227,7 +227,7 @@ impl Siege {
         let (mut ratios, mut peak_bytes, mut made) = (Vec::new(), 0, 0);
 
         for round in 0..plan.rounds * ROUNDS_WHEN_CLOSE {
-            if round >= plan.rounds && (may_slow_down || !is_close(&mut ratios)) {
+            if round >= plan.rounds && !is_close(&mut ratios) {
                 break;
             }
 
