@@ -37,8 +37,9 @@ ENGINE = [*PROTOCOL, "raft-engine", "raft-coordination"]
 MUTANTS = [*ENGINE, "tests/Cargo.toml", "tests/mutants", "tests/servers", "tests/src"]
 EVERYTHING = [".", f":!{RECORD}"]
 CODE = [*EVERYTHING, ":!*.md", ":!docs", ":!bench", ":!findings", ":!release", ":!site", ":!.ci", ":!tests/run.py"]
-SANITIZERS = [*CODE, ":!python", ":!raftctl"]
-PROCESSES = [*CODE, ":!tests/sanitizers"]
+SYSTEM = [*CODE, ":!tests/sanitizers"]
+SANITIZERS = [*CODE, ":!tests/system", ":!python", ":!raftctl"]
+PROCESSES = [*SYSTEM, ":!tests/system"]
 
 # Every version gets its own simulator seeds, far from those that are used during development.
 FIRST_SEED = zlib.crc32(VERSION.encode()) * 1_000_000
@@ -56,7 +57,7 @@ def simulator(name: str, first_seed: int, seeds: int, flags: str = "") -> Check:
 
 # The checks that are most likely to find a bug come first, because fixing it invalidates earlier results.
 CHECKS = [
-    *(Check(f"system-{part}", "make campaign-system MINUTES=30", PROCESSES) for part in range(1, 5)),
+    *(Check(f"system-{part}", "make campaign-system MINUTES=30", SYSTEM) for part in range(1, 5)),
     *(simulator(f"seeds-{part + 1:02}", FIRST_SEED + 2000 * part, 2000) for part in range(10)),
     simulator("many-groups", FIRST_SEED + 20_000, 500, " --many-groups"),
     *(Check(f"mutants-{part}", f"make campaign-mutants SHARD={part}/8", MUTANTS) for part in range(1, 9)),
