@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::{Cursor, Read};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use raft_engine::{
@@ -21,6 +22,8 @@ enum Mistake {
     HashOrder,
     /// A result contains the current time, in units of this many milliseconds.
     Clock(u128),
+    /// A result contains [`SLOW_CLOCK_MS`], in seconds.
+    ClockOnSlowMachine,
     /// The snapshot omits the write count.
     ForgottenField,
     /// The snapshot omits the write count, and no result exposes it.
@@ -33,6 +36,9 @@ enum Mistake {
     CountsBatches,
 }
 
+/// The time on an imaginary machine that needs 10 ms for each replica, independent of the speed of the real one.
+static SLOW_CLOCK_MS: AtomicU64 = AtomicU64::new(0);
+
 /// A small map of counters that also tracks the total number of writes.
 #[derive(Clone)]
 struct Shelf {
@@ -43,6 +49,9 @@ struct Shelf {
 
 impl Shelf {
     fn new(mistake: Mistake) -> Self {
+        if mistake == Mistake::ClockOnSlowMachine {
+            SLOW_CLOCK_MS.fetch_add(10, Ordering::Relaxed);
+        }
         Self { mistake, values: BTreeMap::new(), writes: 0 }
     }
 
@@ -70,6 +79,7 @@ impl Shelf {
                     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
                     (now / milliseconds).to_string().into_bytes()
                 }
+                Mistake::ClockOnSlowMachine => (SLOW_CLOCK_MS.load(Ordering::Relaxed) / 1_000).to_string().into_bytes(),
                 Mistake::HiddenField => Vec::new(),
                 _ => self.writes.to_string().into_bytes(),
             },
@@ -162,6 +172,13 @@ fn the_order_of_a_hash_table_is_found() {
 #[test]
 fn a_clock_in_seconds_is_found() {
     let difference = found(Mistake::Clock(1_000));
+    assert_eq!((difference.kind, &verbs(&difference)[..]), (DifferenceKind::Time, "w"), "{difference}");
+}
+
+/// Trying all the smaller histories takes several seconds here, so the clock keeps advancing during the search.
+#[test]
+fn a_clock_is_identified_even_if_replays_are_slow() {
+    let difference = found(Mistake::ClockOnSlowMachine);
     assert_eq!((difference.kind, &verbs(&difference)[..]), (DifferenceKind::Time, "w"), "{difference}");
 }
 

@@ -136,13 +136,19 @@ fn parts(length: usize, max_parts: usize) -> impl Iterator<Item = Range<usize>> 
 /// Returns the smallest of these logs that behaves differently over a second later.
 fn first_in_time(check: &mut DeterminismCheck<'_, '_>, mut histories: Vec<History>) -> Option<Failing> {
     histories.sort_by_key(|history| history.commands.len());
-    let earlier: Vec<_> = histories
-        .into_iter()
-        .filter_map(|history| check.run(&history).ok().map(|replay| Earlier::new(history, replay)))
-        .collect();
-    let earlier: Vec<_> =
-        earlier.into_iter().filter(|earlier| (0..REPETITIONS).all(|_| earlier.repeat(check).is_ok())).collect();
-    earlier.into_iter().find_map(|earlier| {
+
+    // Each replay is repeated before the next one starts. Otherwise, a clock could advance between all replays and
+    // their repetitions, and rule out every log that reads it.
+    let mut stable = Vec::new();
+    for history in histories {
+        let Ok(replay) = check.run(&history) else { continue };
+        let earlier = Earlier::new(history, replay);
+        if (0..REPETITIONS).all(|_| earlier.repeat(check).is_ok()) {
+            stable.push(earlier);
+        }
+    }
+
+    stable.into_iter().find_map(|earlier| {
         let found = earlier.repeat_later(check).err().filter(|found| found.kind == DifferenceKind::Time)?;
         Some((earlier.history, found))
     })
