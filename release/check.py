@@ -37,8 +37,9 @@ ENGINE = [*PROTOCOL, "raft-engine", "raft-coordination"]
 MUTANTS = [*ENGINE, "tests/Cargo.toml", "tests/mutants", "tests/servers", "tests/src"]
 EVERYTHING = [".", f":!{RECORD}"]
 CODE = [*EVERYTHING, ":!*.md", ":!docs", ":!bench", ":!findings", ":!release", ":!site", ":!.ci", ":!tests/run.py"]
-SYSTEM = [*CODE, ":!tests/sanitizers"]
 SANITIZERS = [*CODE, ":!tests/system", ":!python", ":!raftctl"]
+# Servers never run the state machine simulator.
+SYSTEM = [*CODE, ":!tests/sanitizers", ":!raft-engine/src/check", ":!raft-engine/tests/simulate.rs"]
 PROCESSES = [*SYSTEM, ":!tests/system"]
 
 # Every version gets its own simulator seeds, far from those that are used during development.
@@ -72,7 +73,7 @@ CHECKS = [
     Check("fuzz", "make campaign-fuzz MINUTES=1", [*ENGINE, "fuzz"]),
     Check("proof", "make proof", [*BUILD, "tests/proof"]),
     Check("lab-budgets", "make lab-budgets", [*PROTOCOL, "lab"]),
-    Check("cmake", "make cmake", PROCESSES),
+    Check("cmake", "make cmake", CODE),
     Check("test-all", "make test-all", EVERYTHING),
     Check("packages", "make release && make test-release", EVERYTHING),
 ]
