@@ -37,7 +37,7 @@ ENGINE = [*PROTOCOL, "raft-engine", "raft-coordination"]
 MUTANTS = [*ENGINE, "tests/Cargo.toml", "tests/mutants", "tests/servers", "tests/src"]
 EVERYTHING = [".", f":!{RECORD}"]
 CODE = [*EVERYTHING, ":!*.md", ":!docs", ":!bench", ":!findings", ":!release", ":!site", ":!.ci", ":!tests/run.py"]
-SANITIZERS = [*CODE, ":!tests/system", ":!python", ":!raftctl"]
+SANITIZERS = [*CODE, ":!tests/system", ":!raft-engine/tests/simulate.rs", ":!python", ":!raftctl"]
 # Servers never run the state machine simulator.
 SYSTEM = [*CODE, ":!tests/sanitizers", ":!raft-engine/src/check", ":!raft-engine/tests/simulate.rs"]
 PROCESSES = [*SYSTEM, ":!tests/system"]

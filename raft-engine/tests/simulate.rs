@@ -36,8 +36,8 @@ enum Mistake {
     CountsBatches,
 }
 
-/// The time on an imaginary machine that needs 10 ms for each replica, independent of the speed of the real one.
-static SLOW_CLOCK_MS: AtomicU64 = AtomicU64::new(0);
+/// The time on an imaginary machine that needs 10 ms for each replica. The second changes during the first replay.
+static SLOW_CLOCK_MS: AtomicU64 = AtomicU64::new(960);
 
 /// A small map of counters that also tracks the total number of writes.
 #[derive(Clone)]
@@ -178,7 +178,9 @@ fn a_clock_in_seconds_is_found() {
 /// Trying all the smaller histories takes several seconds here, so the clock keeps advancing during the search.
 #[test]
 fn a_clock_is_identified_even_if_replays_are_slow() {
-    let difference = found(Mistake::ClockOnSlowMachine);
+    // With several seeds, the number of replays would depend on the speed of the real machine.
+    let report = simulated(Mistake::ClockOnSlowMachine, SimulationOptions::new(command).seeds(1..2));
+    let difference = report.difference.expect("the clock should be found");
     assert_eq!((difference.kind, &verbs(&difference)[..]), (DifferenceKind::Time, "w"), "{difference}");
 }
 
