@@ -21,8 +21,6 @@ WARNING = re.compile(r"^(?:[\d.]+ (?:WARNING|ERROR|CRITICAL)|system: (?:warning|
 # The workload causes these on purpose: a command raises an exception, and abandoned sessions fill a small table.
 EXPECTED_WARNING = re.compile(r"command refuse failed|evicted a session")
 SNAPSHOT = re.compile(r"a snapshot of group 1 covers revision (\d+)")
-# How much longer a leader may keep its role if it stalls during a snapshot (docs/operating/slow-members.md).
-SNAPSHOT_GRACE_SECONDS = 30
 
 
 def check_exactly_once(history: History, logs: Logs) -> None:
@@ -92,10 +90,8 @@ def check_timers(history: History, epoch: Epoch) -> None:
         delay, fired = epoch.workload.delays[timer.value], epoch.seen_at[timer.value]
         condition = history.worst_condition(timer.start, fired)
         is_early = condition == Condition.HEALTHY and fired < timer.start + delay - 0.01
-        max_lateness = MAX_LATENESS.get(condition, float("inf"))
-        if any(began <= fired and timer.start <= ended for began, ended in history.hung_snapshots):
-            max_lateness += SNAPSHOT_GRACE_SECONDS
-        if is_early or fired - (timer.end + delay) > max_lateness:
+        due = max([timer.end + delay, *(ended for began, ended in history.hung_snapshots if began <= fired)])
+        if is_early or fired - due > MAX_LATENESS.get(condition, float("inf")):
             raise Failure("timer", f"{timer} had a delay of {delay:.1f} s, and fired at {fired:.1f} s")
 
 

@@ -249,6 +249,15 @@ class Loads(Stage):
     def idle(self, event: Event) -> None:
         self.be_idle(event.seconds, self.choices.choice([None, event.seconds - 1]))
 
+    def reopen_sessions(self) -> None:
+        """Write with the clients that seldom do, because many new sessions may have evicted theirs.
+
+        If such a client only found out while retrying a command during the next fault, the outcome would be unknown.
+        """
+        key = self.workload.epochs[-1].key("a")
+        for name in ("rare", "sleeper"):
+            self.workload.append(f"{name}-reopening", self.workload.client(name), 1, key)
+
     def short_jobs(self, event: Event) -> None:
         """Processes that write once, and exit without closing their clients. Evicting their sessions is a warning."""
         self.disturb()
@@ -259,12 +268,7 @@ class Loads(Stage):
         self.workload.is_idle = False
         if ended.returncode != 0:
             raise Failure("unexpected error", f"a short job failed: {ended.stderr}")
-
-        # The jobs may have evicted the sessions of the clients that seldom write, which must not cause an error. If
-        # such a client only found out while retrying a command during the next fault, the outcome would be unknown.
-        key = self.workload.epochs[-1].key("a")
-        for name in ("rare", "sleeper"):
-            self.workload.append(f"{name}-after-jobs", self.workload.client(name), 1, key)
+        self.reopen_sessions()
 
     def flood(self, event: Event) -> None:
         """Far more requests than the limits allow at once. Each must complete, and memory must stay bounded."""
@@ -280,6 +284,7 @@ class Loads(Stage):
             raise Failure("stuck client", "a request did not complete long after its timeout")
         for client in clients:
             client.close()
+        self.reopen_sessions()
 
 
 class Procedures(Stage):
