@@ -9,7 +9,7 @@ import re
 import statistics
 import subprocess
 
-from deployment import PROGRAMS, Deployment, Failure, Server
+from deployment import PROGRAMS, Deployment, Failure
 from history import Condition, History
 from workload import MAX_LATENESS, Epoch
 
@@ -20,7 +20,6 @@ MAX_MEMORY_BYTES = {True: 120 << 20, False: 400 << 20}
 WARNING = re.compile(r"^(?:[\d.]+ (?:WARNING|ERROR|CRITICAL)|system: (?:warning|error)): .*", re.M)
 # The workload causes these on purpose: a command raises an exception, and abandoned sessions fill a small table.
 EXPECTED_WARNING = re.compile(r"command refuse failed|evicted a session")
-SNAPSHOT = re.compile(r"a snapshot of group 1 covers revision (\d+)")
 
 
 def check_exactly_once(history: History, logs: Logs) -> None:
@@ -90,8 +89,7 @@ def check_timers(history: History, epoch: Epoch) -> None:
         delay, fired = epoch.workload.delays[timer.value], epoch.seen_at[timer.value]
         condition = history.worst_condition(timer.start, fired)
         is_early = condition == Condition.HEALTHY and fired < timer.start + delay - 0.01
-        due = max([timer.end + delay, *(ended for began, ended in history.hung_snapshots if began <= fired)])
-        if is_early or fired - due > MAX_LATENESS.get(condition, float("inf")):
+        if is_early or fired - (timer.end + delay) > MAX_LATENESS.get(condition, float("inf")):
             raise Failure("timer", f"{timer} had a delay of {delay:.1f} s, and fired at {fired:.1f} s")
 
 
@@ -173,11 +171,6 @@ def check_memory(deployment: Deployment) -> None:
 
 def log_sizes(deployment: Deployment) -> dict[str, int]:
     return {server.name: server.log_file.stat().st_size for server in deployment.servers}
-
-
-def snapshot_revisions(server: Server, log_size: int) -> list[int]:
-    """The last revision of each snapshot of group 1 that a server has completed since its log had this size."""
-    return list(map(int, SNAPSHOT.findall(server.log_file.read_bytes()[log_size:].decode(errors="replace"))))
 
 
 def check_warnings(deployment: Deployment, sizes: dict[str, int]) -> None:

@@ -9,7 +9,7 @@ import random
 import signal
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import NamedTuple
 
 import checks
@@ -144,9 +144,7 @@ class Faults(Stage):
         return self.choices.sample(candidates, min(count, len(candidates)))
 
     @contextlib.contextmanager
-    def fault(
-        self, event: Event, needs_state_machine: bool = False, before_end: Callable[[], None] = lambda: None
-    ) -> Iterator[list[Server]]:
+    def fault(self, event: Event, needs_state_machine: bool = False) -> Iterator[list[Server]]:
         """Yield the victims, for the caller to inject its fault. Then let it last, and clear the controls."""
         victims = self.choose_victims(event, needs_state_machine)
         self.history.note("victims: " + ", ".join(server.name for server in victims))
@@ -167,7 +165,6 @@ class Faults(Stage):
         if event.with_backup:
             self.take_backup(must_succeed=is_tolerable)
 
-        before_end()
         for server in self.deployment.servers:
             server.controls.clear()
 
@@ -212,26 +209,9 @@ class Faults(Stage):
                 server.controls.apply_delay_ms = SLOW_MS
 
     def hang(self, event: Event) -> None:
-        """A leader that hangs in the middle of a snapshot is slower to hand over, so the history records that case."""
-        leader, began = self.deployment.leader(), self.history.now()
-        log_size, applied_revision = 0, -1
-
-        def observe_leader() -> None:
-            nonlocal log_size, applied_revision
-            for each in self.deployment.status()["servers"] if leader in victims else []:
-                if each["address"] == leader.address and each["state"] == "leader":
-                    log_size, applied_revision = leader.log_file.stat().st_size, each["group"]["applied_revision"]
-
-        with self.fault(event, needs_state_machine=True, before_end=observe_leader) as victims:
+        with self.fault(event, needs_state_machine=True) as victims:
             for server in victims:
                 server.controls.is_hung = 1
-        ended = self.history.now()
-
-        # A snapshot that was merely queued behind the hung command covers that command, and does not count.
-        self.repair()
-        if any(revision <= applied_revision for revision in checks.snapshot_revisions(leader, log_size)):
-            self.history.note(f"{leader.name} was taking a snapshot when it hung")
-            self.history.hung_snapshots.append((began, ended))
 
     def fail(self, event: Event) -> None:
         with self.fault(event, needs_state_machine=True) as victims:

@@ -44,8 +44,6 @@ class History:
         self.began = time.monotonic()
         self.operations: list[Operation] = []
         self.conditions = [(0.0, Condition.DISRUPTED)]
-        # The start and end of each fault in which the leader's state machine hung in the middle of a snapshot.
-        self.hung_snapshots: list[tuple[float, float]] = []
         self.notes = [(0.0, f"the servers' logs have Unix times, and the run began at {time.time():.3f}")]
         self.failures: list[Failure] = []
         self.has_failed = threading.Event()

@@ -77,8 +77,6 @@ def run(schedule: Schedule) -> Result:
         workload.close()
 
         summary = f"seed {schedule.seed}: {history.now():.0f} s, {len(history.operations)} operations"
-        if history.hung_snapshots:
-            summary += f", hung snapshots: {len(history.hung_snapshots)}"
         if not history.failures:
             return Result(history.now(), None, f"{summary}: ok")
         kept = keep_evidence(schedule, deployment, history)
