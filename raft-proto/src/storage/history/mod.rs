@@ -232,14 +232,16 @@ impl Storage {
         }
     }
 
-    /// Removes the whole history because the disk is full. Returns whether there was any.
+    /// Removes the whole history because the disk is full, including the files that have yet to join it. Returns
+    /// whether there was anything to remove.
     pub(super) fn release_history(&mut self) -> bool {
-        if self.history.is_frozen || self.history.files.is_empty() {
+        if self.history.is_frozen {
             return false;
         }
+        let has_any = !self.history.files.is_empty();
         self.history.bytes = 0;
         self.work.remove(self.history.files.drain(..).map(|retired| retired.file));
-        true
+        self.release_obsolete_files() || has_any
     }
 
     /// Starts a group's history over, because the snapshot at `index` has replaced its log. Earlier snapshots can no

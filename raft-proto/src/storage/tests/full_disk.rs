@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::damage::killed;
 use super::rules::{GROUP, append, file, last_of, ready, ready_with, write, write_while};
-use super::world::{World, options};
+use super::world::{Crash, World, options};
 use crate::memory_disk::Disk;
 use crate::storage::{Record, Storage, StorageOptions};
 use crate::types::{DiskStep, HardState, Index, ServerId, SnapshotSection, Time};
@@ -284,4 +284,89 @@ fn recovery_gets_the_space_of_a_spare_file_that_a_killed_process_removed() {
     let mut world = World::open(disk, 2).unwrap();
     advance_time(&mut world);
     assert!(world.is_ready);
+}
+
+/// Reopens the directory of a killed server on a full disk, without any spare file that could yield its space.
+fn reopened_on_a_full_disk(world: World, copies_on_write: bool) -> World {
+    let mut disk = killed(world);
+    for name in disk.names().iter().filter(|name| name.0.starts_with("spare-")) {
+        disk.remove(name);
+    }
+    disk.step(&DiskStep::SyncDirectory).unwrap();
+    disk.copies_on_write = copies_on_write;
+    disk.set_capacity(Some(0));
+    World::open_with(disk, 2, long_segments()).unwrap()
+}
+
+/// An offline tool leaves dead segments behind, and so does a server that is killed before it has retired them.
+#[test]
+fn dead_segments_make_room_for_the_startup() {
+    for copies_on_write in [false, true] {
+        let mut world = ready_with(Disk::default(), 1, long_segments());
+        world.storage.freeze_history();
+        let last = write_into_third_segment(&mut world, 100 << 10, 10_000);
+        assert!(takes_snapshot(&mut world, last, b"small"));
+        let last = write_while(&mut world, 10_000, |world| world.storage.active.id.number < 4);
+
+        let mut world = reopened_on_a_full_disk(world, copies_on_write);
+        advance_time(&mut world);
+        assert_eq!((world.is_ready, last_of(&world)), (true, last), "copies on write: {copies_on_write}");
+    }
+}
+
+/// A server is killed while it has two snapshots, either before or after the log has recorded the newer one.
+#[test]
+fn an_unused_snapshot_makes_room_for_the_startup() {
+    for is_marked in [false, true] {
+        let mut world = ready_with(Disk::default(), 1, long_segments());
+        world.storage.freeze_history();
+        write(&mut world, 1, 3, 1, 100);
+        assert!(takes_snapshot(&mut world, 2, &[7; 200_000]));
+        if is_marked {
+            assert!(takes_snapshot(&mut world, 3, &[8; 200_000]));
+        } else {
+            world.begin_snapshot(GROUP, 3, &[8; 200_000]);
+            world.settle();
+        }
+
+        let mut world = reopened_on_a_full_disk(world, false);
+        advance_time(&mut world);
+        assert_eq!((world.is_ready, last_of(&world)), (true, 3), "marked: {is_marked}");
+    }
+}
+
+/// The previous process may have been killed before the mark or the manifest that makes a file obsolete was durable.
+#[test]
+fn a_power_failure_during_a_startup_on_a_full_disk_loses_nothing() {
+    for seed in 0..300 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut world = ready(Disk::default(), 1);
+        world.storage.freeze_history();
+        let last = write_while(&mut world, 10_000, |world| world.storage.active.id.number < 2);
+        world.mark_snapshot(GROUP, 1, b"old");
+
+        // The mark supersedes the old snapshot, and the large entry causes a rotation that omits the first segment.
+        world.begin_snapshot(GROUP, last, b"new");
+        world.settle();
+        assert_eq!(world.mark_stored(), 1);
+        world.storage.write_next();
+        world.storage.compact(GROUP, last, &[]);
+        append(&mut world, last + 1, last + 1, 1, 60_000);
+        for _ in 0..random.u32(..20) {
+            world.step(&mut random);
+            world.storage.write_next();
+        }
+
+        let (mut disk, ..) = world.crash(Crash::Kill, &mut random);
+        (disk.capacity_bytes, disk.copies_on_write) = (Some(0), true);
+        let mut world = World::open(disk, 2).unwrap();
+        for _ in 0..random.u32(..10) {
+            world.step(&mut random);
+        }
+
+        let (mut disk, ..) = world.crash(Crash::PowerCut, &mut random);
+        disk.set_capacity(None);
+        let world = World::open(disk, 3).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+        assert!(last_of(&world) >= last, "seed {seed}");
+    }
 }

@@ -86,7 +86,7 @@ pub(crate) struct Rotation {
     /// The actions to perform once the manifest currently being written is durable.
     goals_in_progress: Option<Vec<Goal>>,
     /// Whether the segments listed in the manifest are durable. The manifest must not be written until they are.
-    is_recovered: bool,
+    pub(crate) is_recovered: bool,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -147,8 +147,8 @@ impl Filling {
 
 #[derive(Debug, PartialEq, Eq)]
 enum Goal {
-    /// The recovered state is durable. Remove these files and start writing.
-    Recovered { leftovers: Vec<FileName> },
+    /// The recovered state is durable. Dispose of the obsolete files and start writing.
+    Recovered,
     /// The rotation is complete. Recycle these dead segments and resume writing.
     Rotated { dead: Vec<LiveSegment> },
     /// These dead segments were released without waiting for a rotation. Recycle them.
@@ -220,9 +220,9 @@ impl Storage {
     }
 
     /// Writes the manifest once the recovered state is durable.
-    pub(in crate::storage) fn recovered(&mut self, leftovers: Vec<FileName>) {
+    pub(in crate::storage) fn recovered(&mut self) {
         self.rotation.is_recovered = true;
-        self.write_manifest(Goal::Recovered { leftovers });
+        self.write_manifest(Goal::Recovered);
     }
 
     /// Starts a rotation, because the active segment has no space for a batch of `need` bytes.
@@ -434,10 +434,10 @@ impl Storage {
 
         for goal in self.rotation.goals_in_progress.take().unwrap_or_default() {
             match goal {
-                Goal::Recovered { leftovers } => {
+                Goal::Recovered => {
                     let unretired = std::mem::take(&mut self.unretired);
                     let unwanted = self.retire(unretired).into_iter().map(|(file, _)| file);
-                    self.work.remove(leftovers.into_iter().chain(unwanted));
+                    self.work.remove(self.leftovers.drain(..).chain(unwanted));
                     self.resume();
                 }
                 Goal::Rotated { dead } => {
