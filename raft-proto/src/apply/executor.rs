@@ -151,6 +151,9 @@ pub enum Report {
     /// The digest of the state and sessions for the digest request at `index`. It is `None` if the application does not
     /// provide digests or its state is ahead of `index`, and `Err` if the application failed.
     Digested { index: Index, digest: Result<Option<StateDigest>, String> },
+    /// The application has started to capture its state or to produce a chunk, or has finished capturing its state.
+    /// [`Report::SnapshotChunk`] and [`Report::SnapshotFailed`] also mean that the callback has finished.
+    SnapshotCallback { is_running: bool },
     /// The next snapshot chunk. The session chunks come first, followed by the application's data.
     SnapshotChunk { section: SnapshotSection, bytes: Bytes, is_last: bool },
     /// The application failed to write the snapshot. The log is unchanged.
@@ -400,10 +403,15 @@ impl Executor {
                 recipient.report(Report::SnapshotFailed { message: "the group stopped".into() });
                 return None;
             }
+            Work::WriteSnapshot if is_over => return None,
             Work::BeginSnapshot { index } => {
+                recipient.report(Report::SnapshotCallback { is_running: true });
                 (Running::BeginSnapshot, Task::BeginSnapshot { index, sessions: self.applier.sessions.freeze().into() })
             }
-            Work::WriteSnapshot => return (!is_over).then_some(Task::WriteSnapshot),
+            Work::WriteSnapshot => {
+                recipient.report(Report::SnapshotCallback { is_running: true });
+                return Some(Task::WriteSnapshot);
+            }
             Work::ReleaseSnapshot => return Some(Task::ReleaseSnapshot),
             Work::Restore { file, meta, .. } if self.applier.is_suspended() => {
                 (self.applier.over, self.applier.included) = (None, 0);
@@ -621,9 +629,10 @@ impl Executor {
                 checks.complete(result);
                 self.checks = Some(checks);
             }
-            (Some(Running::BeginSnapshot), TaskResult::BeginSnapshot(begun)) => {
-                begun.unwrap_or_else(|message| recipient.report(Report::SnapshotFailed { message }));
-            }
+            (Some(Running::BeginSnapshot), TaskResult::BeginSnapshot(begun)) => recipient.report(match begun {
+                Ok(()) => Report::SnapshotCallback { is_running: false },
+                Err(message) => Report::SnapshotFailed { message },
+            }),
             (Some(Running::Restore(meta)), TaskResult::Restore(Ok(sessions))) => {
                 self.applier.restored(*sessions, &meta);
                 self.queries.wake_all();

@@ -15,6 +15,7 @@
 use std::time::Duration;
 
 use super::apply_speed::ApplySpeed;
+use super::snapshots::SnapshotLoad;
 use crate::endpoint::context::{Context, GroupState, ServerState};
 use crate::endpoint::event_throttle::Topic;
 use crate::endpoint::latencies::milliseconds;
@@ -60,6 +61,16 @@ impl Symptom {
             Self::Unready => true,
             Self::SlowDisk => own.disk_latency_ms / SPEED_FACTOR >= peer.disk_latency_ms,
             Self::Stalled | Self::SlowApply => own.apply_time_ms / SPEED_FACTOR >= peer.apply_time_ms,
+        }
+    }
+
+    /// Whether a snapshot may be the cause. A snapshot that waits for a slow or hung state machine is a victim instead,
+    /// and would excuse the fault for as long as the fault prolongs the snapshot.
+    fn is_excused(self, snapshots: SnapshotLoad) -> bool {
+        match self {
+            Self::SlowDisk => snapshots.uses_disk,
+            Self::Stalled => snapshots.uses_application,
+            Self::Unready | Self::SlowApply => false,
         }
     }
 
@@ -185,8 +196,8 @@ impl Health {
     }
 
     /// Reevaluates the health, and acts on it. Called in every iteration that involves the group, before Raft sends
-    /// heartbeats. `is_excused` means that a snapshot may be slowing down this member.
-    pub(super) fn check(&mut self, cx: &mut Context<'_>, is_excused: bool) {
+    /// heartbeats.
+    pub(super) fn check(&mut self, cx: &mut Context<'_>, snapshots: SnapshotLoad) {
         if cx.settings.is_witness {
             cx.common.run(|raft| raft.health_mut().fitness = Fitness::Unready);
             return;
@@ -203,7 +214,7 @@ impl Health {
             apply_time_ms: milliseconds(self.speed.recent_time(cx.now)),
             fitness: Fitness::Fit,
         };
-        self.compare(raft, cx, &own, is_excused);
+        self.compare(raft, cx, &own, snapshots);
         self.confirm(cx);
         self.was_apply_slow |= self.confirmed() == Some(Symptom::SlowApply);
 
@@ -268,7 +279,7 @@ impl Health {
     }
 
     /// Finds the most severe symptom that a peer does not share.
-    fn compare(&mut self, raft: &Raft, cx: &Context<'_>, own: &HealthReport, is_excused: bool) {
+    fn compare(&mut self, raft: &Raft, cx: &Context<'_>, own: &HealthReport, snapshots: SnapshotLoad) {
         let threshold = cx.settings.slow_threshold;
         self.was_apply_slow &= self.speed.batches.are_slow(threshold);
         if !Symptom::ALL.iter().any(|&symptom| self.has(symptom, cx)) {
@@ -292,6 +303,7 @@ impl Health {
         }
 
         // Several heartbeats must fit into the period, or the peers' reports could all predate the symptom.
+        let is_excused = symptom.is_some_and(|symptom| symptom.is_excused(snapshots));
         let thresholds = if is_excused { THRESHOLDS_TO_GIVE_UP } else { THRESHOLDS_TO_CONFIRM };
         let confirm_at = cx.now + (threshold * thresholds).max(3 * cx.settings.heartbeat_interval);
         self.outpaced = symptom.map(|symptom| match self.outpaced {

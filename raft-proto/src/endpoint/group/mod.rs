@@ -165,7 +165,7 @@ impl Group {
         self.digests.advance(cx);
         self.membership.begin_if_ready(cx);
         self.upgrade.advance(cx);
-        self.health.check(cx, self.snapshots.is_busy(cx) || cx.snapshot_permits.is_another_running(cx.id()));
+        self.health.check(cx, self.snapshots.load(cx));
 
         let (now, has_capacity) = (cx.now, cx.lacks_capacity().is_none());
         let may_tick = self.may_tick(cx);

@@ -38,6 +38,8 @@ pub(crate) struct SnapshotPermits {
     holders: Vec<GroupId>,
     /// The groups that have started a snapshot without a permit. Only the last one is known to be still taking it.
     requested: Vec<GroupId>,
+    /// The group that most recently started a snapshot callback, until the callback returns or is considered hung.
+    in_callback: Option<GroupId>,
     waiting: BTreeSet<Ticket>,
     checked_at: Time,
 }
@@ -55,6 +57,16 @@ impl SnapshotPermits {
     /// Whether any group other than `id` is taking a snapshot, with or without a permit.
     pub(crate) fn is_another_running(&self, id: GroupId) -> bool {
         self.holders.iter().chain(&self.requested).any(|&other| other != id)
+    }
+
+    /// Whether the application is running a snapshot callback for any group.
+    pub(crate) fn is_in_callback(&self) -> bool {
+        self.in_callback.is_some()
+    }
+
+    /// Records that a group's snapshot callback has started or finished.
+    pub(crate) fn note_callback(&mut self, id: GroupId, is_running: bool) {
+        self.in_callback = if is_running { Some(id) } else { self.in_callback.filter(|&other| other != id) };
     }
 
     /// Records that a group has started a snapshot that the application requested.
@@ -106,6 +118,7 @@ pub(crate) fn reassign(now: Time, groups: &mut Groups, shared: &mut Shared) {
     let is_running =
         |id| groups.get(id).is_some_and(|slot| slot.common.active().is_some() && slot.group.snapshots.uses_permit(now));
     permits.holders.retain(|&id| is_running(id));
+    permits.in_callback.take_if(|&mut id| !is_running(id));
     while permits.requested.last().is_some_and(|&id| !is_running(id)) {
         permits.requested.pop();
     }

@@ -322,6 +322,57 @@ fn a_snapshot_that_is_queued_behind_a_hung_command_is_no_excuse() {
 }
 
 #[test]
+fn a_snapshot_that_has_begun_does_not_excuse_a_hung_command_or_read() {
+    for is_read in [false, true] {
+        let mut cluster = Cluster::new(3);
+        let (hung, follower, _) = cluster.roles();
+        cluster.load(100);
+        cluster.snapshot_not_ready = Some(0);
+        cluster.submit(hung, Request::Snapshot);
+        cluster.advance(100);
+
+        cluster.stalled_machine = Some((hung, Vec::new()));
+        if is_read {
+            cluster.submit(hung, Request::Read { consistency: Consistency::Stale });
+        } else {
+            cluster.propose_one(follower, b"x");
+        }
+        cluster.advance(4_500);
+        assert_ne!(cluster.leader(), Some(hung), "read: {is_read}");
+    }
+}
+
+#[test]
+fn a_snapshot_does_not_excuse_slow_commands() {
+    let mut cluster = Cluster::new(3);
+    let (slow, ..) = cluster.roles();
+    cluster.load(100);
+    cluster.snapshot_not_ready = Some(0);
+    cluster.submit(slow, Request::Snapshot);
+    cluster.slow_down(slow, SLOW_APPLY);
+    cluster.load(5_000);
+    assert_ne!(cluster.leader(), Some(slow));
+}
+
+#[test]
+fn a_snapshot_of_one_group_does_not_excuse_a_hung_command_in_another() {
+    let mut cluster = Cluster::with_groups(3, 2, |_, _| {});
+    let (hung, follower, _) = cluster.roles();
+    let other = cluster.group_ids()[1];
+    cluster.propose_in(other, cluster.leader_of(other).expect("a leader"), &[b"x"]);
+    cluster.advance(200);
+    cluster.snapshot_not_ready = Some(0);
+    let (request_id, request) = (RequestId(cluster.next_tag()), Request::Snapshot);
+    cluster.handle(hung, Event::Request { group: other, request_id, request, deadline: None });
+    cluster.advance(100);
+
+    cluster.stalled_machine = Some((hung, Vec::new()));
+    cluster.propose_one(follower, b"x");
+    cluster.advance(3_500);
+    assert_ne!(cluster.leader(), Some(hung));
+}
+
+#[test]
 fn a_failed_explicit_transfer_does_not_delay_a_handover() {
     let mut cluster = Cluster::with_settings(3, |_, settings| settings.election_timeout = Duration::from_secs(1));
     let (hung, follower, dead) = cluster.roles();

@@ -401,6 +401,7 @@ impl Cluster {
         executor.set_deadline(server.timers.first().map_or(Deadline::NEVER, |&at| at.into()));
         executor.push(work);
         while let Some(task) = executor.next(self.now, self.server(id)) {
+            self.deliver_reports(id, group);
             if let Some(delays) = self.delays.get_mut(&id) {
                 let delay_ms = match task {
                     Task::Apply => delays.apply_ms * executor.batch().0.len() as u64,
@@ -454,6 +455,11 @@ impl Cluster {
         }
 
         self.server(id).executors.insert(group, executor);
+        self.deliver_reports(id, group);
+    }
+
+    /// Delivers the state machine's reports once it has finished its delayed work, unless it is stalled.
+    fn deliver_reports(&mut self, id: u64, group: GroupId) {
         for report in std::mem::take(&mut self.server(id).reports) {
             let report = Event::Report { group, report };
             match self.stalled_machine.as_mut().filter(|(of, _)| *of == id) {
@@ -471,8 +477,7 @@ impl Cluster {
         assert!(self.snapshot_not_ready < Some(10_000), "server {id} polls for a snapshot endlessly");
         let (section, is_last) = (SnapshotSection::Host, self.snapshot_not_ready.is_none());
         let bytes = Bytes::from(vec![b's'; if is_last { self.state_bytes } else { 0 }]);
-        let report = Report::SnapshotChunk { section, bytes, is_last };
-        self.handle_at(self.busy_until(id), id, Event::Report { group, report });
+        self.server(id).reports.push(Report::SnapshotChunk { section, bytes, is_last });
     }
 
     /// When a server's state machine finishes its delayed work.

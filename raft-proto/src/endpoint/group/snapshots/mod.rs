@@ -68,6 +68,15 @@ fn is_fit_to_send(cx: &Context<'_>) -> bool {
     !is_damaged(cx) && !cx.is_suspended()
 }
 
+/// The ways in which snapshots may be slowing down a group.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SnapshotLoad {
+    /// A snapshot is being written or sent.
+    pub(crate) uses_disk: bool,
+    /// A snapshot callback is running. It may occupy the thread that applies commands, or hold a lock that they need.
+    pub(crate) uses_application: bool,
+}
+
 impl Snapshots {
     /// When [`Snapshots::tick`] must be called next.
     pub(crate) fn deadline(&self) -> Time {
@@ -147,9 +156,13 @@ impl Snapshots {
         self.taking.is_in_progress() || self.requested.is_some() || self.receiving.is_installing()
     }
 
-    /// Whether a snapshot is being taken or sent, which competes with entries for the state machine and the disk.
-    pub(crate) fn is_busy(&self, cx: &Context<'_>) -> bool {
-        self.taking.has_begun(cx.common.machine.applied.index) || self.sending.is_in_progress()
+    /// The resources for which this group currently competes with a snapshot, whether its own or another group's.
+    pub(crate) fn load(&self, cx: &Context<'_>) -> SnapshotLoad {
+        let (permits, is_own) = (&cx.snapshot_permits, self.taking.is_in_progress() || self.sending.is_in_progress());
+        SnapshotLoad {
+            uses_disk: is_own || permits.is_another_running(cx.id()),
+            uses_application: self.taking.is_in_callback || permits.is_in_callback(),
+        }
     }
 
     /// Whether an attempt to take a snapshot failed recently.

@@ -43,6 +43,8 @@ pub(super) struct Taking {
     /// Whether a chunk was requested from the application and has not been returned yet. Until it is, no other snapshot
     /// may start, even if this one has failed, because the chunk would end up in the wrong snapshot.
     is_asked: bool,
+    /// Whether the application is working on the snapshot, as opposed to the work that was queued before it.
+    pub(super) is_in_callback: bool,
     /// The requests that complete with this snapshot.
     waiting: Vec<RequestId>,
     /// After a failure, the time of the next attempt.
@@ -291,10 +293,17 @@ impl Snapshots {
         }
     }
 
+    /// Records that a snapshot callback has started or finished.
+    pub(crate) fn note_callback(&mut self, cx: &mut Context<'_>, is_running: bool) {
+        self.taking.is_in_callback = is_running;
+        cx.snapshot_permits.note_callback(cx.common.id, is_running);
+    }
+
     /// Handles a chunk produced by the application.
     pub(crate) fn on_chunk(&mut self, cx: &mut Context<'_>, section: SnapshotSection, bytes: Bytes, is_last: bool) {
         let id = cx.id();
         self.taking.is_asked = false;
+        self.note_callback(cx, false);
         // A chunk may arrive after the snapshot has failed.
         let Some(writing) = self.taking.writing.as_mut().filter(|writing| !writing.is_complete) else { return };
 
@@ -316,6 +325,7 @@ impl Snapshots {
     /// Called when the application failed to write its state.
     pub(crate) fn on_host_failed(&mut self, cx: &mut Context<'_>, message: String) {
         self.taking.is_asked = false;
+        self.note_callback(cx, false);
         cx.log.storage.abort_snapshot(cx.common.id, SnapshotOrigin::Host);
         self.taking.failed(cx, message);
     }
@@ -324,11 +334,6 @@ impl Snapshots {
 impl Taking {
     pub(super) fn is_in_progress(&self) -> bool {
         self.writing.is_some() || self.is_asked || self.recording.is_some()
-    }
-
-    /// Whether a snapshot is in progress, and is not merely queued behind entries after `applied`.
-    pub(super) fn has_begun(&self, applied: Index) -> bool {
-        self.is_in_progress() && self.writing.is_none_or(|writing| writing.index <= applied)
     }
 
     /// The last entry of the snapshot that is being written.
