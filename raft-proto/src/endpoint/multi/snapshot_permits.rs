@@ -40,6 +40,8 @@ pub(crate) struct SnapshotPermits {
     requested: Vec<GroupId>,
     /// The group that most recently started a snapshot callback, until the callback returns or is considered hung.
     in_callback: Option<GroupId>,
+    /// Until this time, the last callback still counts as running, because another group's may follow it.
+    grace_until: Time,
     waiting: BTreeSet<Ticket>,
     checked_at: Time,
 }
@@ -60,13 +62,17 @@ impl SnapshotPermits {
     }
 
     /// Whether the application is running a snapshot callback for any group.
-    pub(crate) fn is_in_callback(&self) -> bool {
-        self.in_callback.is_some()
+    pub(crate) fn is_in_callback(&self, now: Time) -> bool {
+        self.in_callback.is_some() || now < self.grace_until
     }
 
-    /// Records that a group's snapshot callback has started or finished.
-    pub(crate) fn note_callback(&mut self, id: GroupId, is_running: bool) {
-        self.in_callback = if is_running { Some(id) } else { self.in_callback.filter(|&other| other != id) };
+    pub(crate) fn begin_callback(&mut self, id: GroupId) {
+        self.in_callback = Some(id);
+    }
+
+    pub(crate) fn end_callback(&mut self, id: GroupId, grace_until: Time) {
+        self.in_callback.take_if(|&mut other| other == id);
+        self.grace_until = grace_until;
     }
 
     /// Records that a group has started a snapshot that the application requested.

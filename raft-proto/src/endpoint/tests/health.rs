@@ -373,6 +373,35 @@ fn a_snapshot_of_one_group_does_not_excuse_a_hung_command_in_another() {
 }
 
 #[test]
+fn a_chunk_request_for_a_failed_snapshot_is_no_excuse() {
+    let mut cluster = Cluster::new(3);
+    let (hung, follower, _) = cluster.roles();
+    // The request was queued behind the failing callback. There is nothing to write, so it never gets a response.
+    cluster.handle(hung, Event::Report { group: GROUP, report: Report::SnapshotCallback { is_running: true } });
+
+    cluster.stalled_machine = Some((hung, Vec::new()));
+    cluster.propose_one(follower, b"x");
+    cluster.advance(3_500);
+    assert_ne!(cluster.leader(), Some(hung));
+}
+
+#[test]
+fn a_short_gap_between_snapshot_callbacks_does_not_end_the_excuse() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, _) = cluster.roles();
+    cluster.load(100);
+    cluster.stalled_machine = Some((leader, Vec::new()));
+    cluster.submit(leader, Request::Snapshot);
+    cluster.propose_one(follower, b"x");
+    cluster.assert_nothing_moves(|cluster| {
+        for (is_running, milliseconds) in [(true, 4_000), (false, 50), (true, 4_000)] {
+            cluster.handle(leader, Event::Report { group: GROUP, report: Report::SnapshotCallback { is_running } });
+            cluster.advance(milliseconds);
+        }
+    });
+}
+
+#[test]
 fn a_failed_explicit_transfer_does_not_delay_a_handover() {
     let mut cluster = Cluster::with_settings(3, |_, settings| settings.election_timeout = Duration::from_secs(1));
     let (hung, follower, dead) = cluster.roles();

@@ -8,7 +8,8 @@ use crate::storage::error::corrupt;
 use crate::storage::format::key::{DirectoryKey, derive_bytes};
 use crate::storage::format::manifest::{Manifest, Refused};
 use crate::storage::format::names::{
-    SnapshotKey, incoming, is_scratch, is_segment, manifest_name, retired, segment_name, snapshot_name,
+    SnapshotKey, incoming, is_scratch, is_segment, manifest_name, new_manifest_name, retired, segment_name,
+    snapshot_name,
 };
 use crate::storage::format::record::{Control, StoredEntry};
 use crate::storage::format::segment::BLOCK_BYTES;
@@ -281,21 +282,26 @@ impl Storage {
     /// Removes the obsolete files that recovery found without waiting for the new manifest, because the disk has no
     /// room to finish the startup. Returns whether there were any.
     pub(in crate::storage) fn release_obsolete_files(&mut self) -> bool {
-        // A segment is obsolete according to the manifest. Any other file may be needed until the log is durable.
-        let is_recovered = self.rotation.is_recovered;
-        let old = self.unretired.extract_if(.., |(file, _)| is_recovered || is_segment(file)).map(|(file, _)| file);
-        let leftovers = self.leftovers.extract_if(.., |_| is_recovered);
+        // A segment is obsolete according to the manifest, but any other file may be needed until the log is durable.
+        // Without their segments, the snapshots are of no use to the history.
+        let mut files = Vec::new();
+        for (file, _) in self.unretired.drain(..) {
+            if is_segment(&file) { files.push(file) } else { self.leftovers.push(file) }
+        }
+        if self.rotation.is_recovered {
+            // The new manifest is being written under the name of any interrupted one.
+            files.extend(self.leftovers.extract_if(.., |file| *file != new_manifest_name()));
+        }
+        if files.is_empty() {
+            return false;
+        }
 
         // The previous process may have been killed before the name of its last manifest was durable.
         let mut steps = vec![DiskStep::Sync { file: manifest_name() }, DiskStep::SyncDirectory];
-        let sync_steps = steps.len();
-        steps.extend(old.chain(leftovers).map(|file| DiskStep::Remove { file }));
-        let has_any = steps.len() > sync_steps;
-        if has_any {
-            steps.push(DiskStep::SyncDirectory);
-            self.work.submit(DiskWork::Job(steps), Purpose::CleanUp);
-        }
-        has_any
+        steps.extend(files.into_iter().map(|file| DiskStep::Remove { file }));
+        steps.push(DiskStep::SyncDirectory);
+        self.work.submit(DiskWork::Job(steps), Purpose::CleanUp);
+        true
     }
 
     fn report(

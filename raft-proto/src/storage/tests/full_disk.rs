@@ -338,7 +338,7 @@ fn an_unused_snapshot_makes_room_for_the_startup() {
 /// The previous process may have been killed before the mark or the manifest that makes a file obsolete was durable.
 #[test]
 fn a_power_failure_during_a_startup_on_a_full_disk_loses_nothing() {
-    for seed in 0..300 {
+    for seed in 0..80 {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut world = ready(Disk::default(), 1);
         world.storage.freeze_history();
@@ -352,7 +352,8 @@ fn a_power_failure_during_a_startup_on_a_full_disk_loses_nothing() {
         world.storage.write_next();
         world.storage.compact(GROUP, last, &[]);
         append(&mut world, last + 1, last + 1, 1, 60_000);
-        for _ in 0..random.u32(..20) {
+        // Many kills interrupt the write of the mark. The others cover every step of the rotation.
+        for _ in 0..seed.saturating_sub(40) {
             world.step(&mut random);
             world.storage.write_next();
         }
@@ -360,13 +361,13 @@ fn a_power_failure_during_a_startup_on_a_full_disk_loses_nothing() {
         let (mut disk, ..) = world.crash(Crash::Kill, &mut random);
         (disk.capacity_bytes, disk.copies_on_write) = (Some(0), true);
         let mut world = World::open(disk, 2).unwrap();
-        for _ in 0..random.u32(..10) {
-            world.step(&mut random);
+        while world.step(&mut random) {
+            for _ in 0..8 {
+                let mut disk = world.disk.clone();
+                disk.power_cut(&mut random);
+                let reopened = World::open(disk, 3).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+                assert!(last_of(&reopened) >= last, "seed {seed}");
+            }
         }
-
-        let (mut disk, ..) = world.crash(Crash::PowerCut, &mut random);
-        disk.set_capacity(None);
-        let world = World::open(disk, 3).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
-        assert!(last_of(&world) >= last, "seed {seed}");
     }
 }

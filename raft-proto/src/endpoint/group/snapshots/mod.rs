@@ -161,7 +161,7 @@ impl Snapshots {
         let (permits, is_own) = (&cx.snapshot_permits, self.taking.is_in_progress() || self.sending.is_in_progress());
         SnapshotLoad {
             uses_disk: is_own || permits.is_another_running(cx.id()),
-            uses_application: self.taking.is_in_callback || permits.is_in_callback(),
+            uses_application: self.taking.is_in_callback || permits.is_in_callback(cx.now),
         }
     }
 

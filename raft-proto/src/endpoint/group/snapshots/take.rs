@@ -295,8 +295,13 @@ impl Snapshots {
 
     /// Records that a snapshot callback has started or finished.
     pub(crate) fn note_callback(&mut self, cx: &mut Context<'_>, is_running: bool) {
-        self.taking.is_in_callback = is_running;
-        cx.snapshot_permits.note_callback(cx.common.id, is_running);
+        // A chunk request that was queued behind a failed callback does not reach the application, and never finishes.
+        self.taking.is_in_callback = is_running && self.taking.is_in_progress();
+        if self.taking.is_in_callback {
+            cx.snapshot_permits.begin_callback(cx.common.id);
+        } else {
+            cx.snapshot_permits.end_callback(cx.common.id, cx.now + cx.settings.health_interval());
+        }
     }
 
     /// Handles a chunk produced by the application.
