@@ -8,6 +8,7 @@ use super::damage::killed;
 use super::rules::{GROUP, append, file, last_of, ready, ready_with, write, write_while};
 use super::world::{Crash, World, options};
 use crate::memory_disk::Disk;
+use crate::storage::format::names::is_segment;
 use crate::storage::{Record, Storage, StorageOptions};
 use crate::types::{DiskStep, HardState, Index, ServerId, SnapshotSection, Time};
 
@@ -338,31 +339,34 @@ fn an_unused_snapshot_makes_room_for_the_startup() {
 /// The previous process may have been killed before the mark or the manifest that makes a file obsolete was durable.
 #[test]
 fn a_power_failure_during_a_startup_on_a_full_disk_loses_nothing() {
-    for seed in 0..80 {
+    let mut has_found_dead_segment = false;
+    for seed in 0..60 {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut world = ready(Disk::default(), 1);
         world.storage.freeze_history();
         let last = write_while(&mut world, 10_000, |world| world.storage.active.id.number < 2);
         world.mark_snapshot(GROUP, 1, b"old");
 
-        // The mark supersedes the old snapshot, and the large entry causes a rotation that omits the first segment.
+        // The mark supersedes the old snapshot, and large entries cause a rotation that omits the first segment.
         world.begin_snapshot(GROUP, last, b"new");
         world.settle();
         assert_eq!(world.mark_stored(), 1);
         world.storage.write_next();
-        world.storage.compact(GROUP, last, &[]);
-        append(&mut world, last + 1, last + 1, 1, 60_000);
+        let length = world.storage.active.left_bytes() as usize;
+        append(&mut world, last + 1, last + 2, 1, length);
         // Many kills interrupt the write of the mark. The others cover every step of the rotation.
         for _ in 0..seed.saturating_sub(40) {
             world.step(&mut random);
+            world.storage.compact(GROUP, world.storage.marked_index(GROUP), &[]);
             world.storage.write_next();
         }
 
         let (mut disk, ..) = world.crash(Crash::Kill, &mut random);
         (disk.capacity_bytes, disk.copies_on_write) = (Some(0), true);
         let mut world = World::open(disk, 2).unwrap();
+        has_found_dead_segment |= world.storage.unretired.iter().any(|(file, _)| is_segment(file));
         while world.step(&mut random) {
-            for _ in 0..8 {
+            for _ in 0..16 {
                 let mut disk = world.disk.clone();
                 disk.power_cut(&mut random);
                 let reopened = World::open(disk, 3).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
@@ -370,4 +374,5 @@ fn a_power_failure_during_a_startup_on_a_full_disk_loses_nothing() {
             }
         }
     }
+    assert!(has_found_dead_segment);
 }
