@@ -8,6 +8,7 @@ const LOG_BYTES: u64 = 4 << 20;
 fn cluster() -> Cluster {
     Cluster::with_settings(3, |_, settings| {
         (settings.log_target_bytes, settings.snapshot_log_bytes) = (LOG_BYTES, 1 << 20);
+        settings.max_entry_bytes = 1 << 20;
     })
 }
 
@@ -41,7 +42,7 @@ fn the_log_of_a_stalled_replica_stays_bounded() {
     for _ in 0..30 {
         assert_eq!(write(&mut cluster, 10), 0, "the other replicas continue");
         let log_bytes = cluster.endpoint(stalled).server_status().log_bytes;
-        assert!(log_bytes < 3 * LOG_BYTES, "{log_bytes}");
+        assert!(log_bytes < 2 * LOG_BYTES, "{log_bytes}");
         if !cluster.endpoint(stalled).has_capacity(GROUP) {
             refusals += 1;
             assert_eq!(cluster.propose_and_settle(stalled, b"x"), Some(&refused(NotApplied::Overloaded)));
@@ -76,7 +77,7 @@ fn a_leader_with_a_stalled_state_machine_gives_up_leadership() {
     cluster.stalled_machine = Some((leader, Vec::new()));
     write(&mut cluster, 200);
     assert_ne!(cluster.leader(), Some(leader));
-    assert!(cluster.endpoint(leader).server_status().log_bytes < 3 * LOG_BYTES);
+    assert!(cluster.endpoint(leader).server_status().log_bytes < 2 * LOG_BYTES);
     cluster.resume_machine();
     cluster.advance(2_000);
     assert_eq!(cluster.status(leader).applied_index, cluster.status(other).applied_index);
