@@ -140,6 +140,9 @@ def _ranges(seeds: Sequence[int]) -> Iterator[tuple[int, int]]:
 class _Simulated(Bridge):
     """A bridge that propagates Ctrl-C instead of treating it as a state machine failure."""
 
+    # The steps of a simulation must not depend on the speed of the machine.
+    snapshot_step_seconds = float("inf")
+
     def __init__(self, machine: StateMachine, interrupts: list[BaseException]) -> None:
         super().__init__(machine)
         self._interrupts = interrupts

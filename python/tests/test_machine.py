@@ -151,6 +151,28 @@ def test_an_empty_snapshot_chunk_means_not_ready(cluster):
     assert open_leader(cluster).propose(b"b", timeout=SECONDS).result == b"2"
 
 
+def test_commands_are_applied_while_a_snapshot_yields_tiny_chunks(cluster):
+    has_begun, is_applied = threading.Event(), threading.Event()
+    chunks = []
+
+    class Trickling(Journal):
+        def snapshot(self):
+            # All of these chunks would fit into one of the engine's buffers.
+            while not is_applied.wait(0.001) and len(chunks) < 10_000:
+                chunks.append(b"x")
+                yield b"x"
+                has_begun.set()
+
+    node = open_leader(cluster, Trickling())
+    node.propose(b"a", timeout=SECONDS)
+    snapshot = node.snapshot_submit(SECONDS)
+    assert has_begun.wait(SECONDS)
+    node.propose(b"b", timeout=SECONDS)
+    is_applied.set()
+    snapshot.result()
+    assert len(chunks) < 10_000
+
+
 def test_a_failed_restore_stops_the_group(cluster, node):
     node.propose(b"a", timeout=SECONDS)
     node.snapshot(SECONDS)

@@ -11,6 +11,7 @@ import contextlib
 import copy
 import os
 import threading
+import time
 import traceback
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
@@ -106,6 +107,9 @@ class Bridge:
         at_end: Called when the group is closed or stops, possibly more than once.
         released: Completes after the engine has made its last callback.
     """
+
+    snapshot_step_seconds = 0.01
+    """How long one step of a snapshot collects chunks. Commands may have to wait for the step."""
 
     def __init__(self, machine: StateMachine, members: Iterable[Member] = (), is_joining: bool = False) -> None:
         self._machine = machine
@@ -226,8 +230,8 @@ class Bridge:
         """Begin a snapshot."""
         taken = self._machine.snapshot()
         if isinstance(taken, (bytes, bytearray, memoryview)):
-            return Pieces(iter((bytes(taken),)))
-        return Pieces(iter(taken))
+            taken = (bytes(taken),)
+        return Pieces(iter(taken), self.snapshot_step_seconds)
 
     @_task
     def restore(self, native: NativeReader) -> tuple[Deadline, Optional[str]]:
@@ -358,8 +362,9 @@ class Bridge:
 class Pieces:
     """A snapshot in progress, which the native module reads incrementally."""
 
-    def __init__(self, pieces: Iterator[bytes]) -> None:
+    def __init__(self, pieces: Iterator[bytes], step_seconds: float) -> None:
         self._pieces = pieces
+        self._step_seconds = step_seconds
         # Generators start lazily, so fetch the first chunk now, before the next command is applied.
         self._next: Optional[bytes] = self._pull()
         self._offset = 0
@@ -371,7 +376,7 @@ class Pieces:
     @_callback
     def read(self, size: int) -> tuple[bytes, bool]:
         """Return up to `size` bytes and whether the snapshot is complete. Until it is, empty bytes mean "not ready"."""
-        step = bytearray()
+        step, deadline = bytearray(), time.monotonic() + self._step_seconds
         if self._next == b"":
             self._next = self._pull()
         while self._next:
@@ -381,6 +386,8 @@ class Pieces:
                 self._offset = end
                 break
             self._next, self._offset = self._pull(), 0
+            if time.monotonic() >= deadline:
+                break
         return bytes(step), self._next is None
 
     @_callback
