@@ -38,10 +38,8 @@ pub(crate) struct SnapshotPermits {
     holders: Vec<GroupId>,
     /// The groups that have started a snapshot without a permit. Only the last one is known to be still taking it.
     requested: Vec<GroupId>,
-    /// The group that most recently started a snapshot callback, until the callback returns or is considered hung.
-    in_callback: Option<GroupId>,
-    /// Until this time, the last callback still counts as running, because another group's may follow it.
-    grace_until: Time,
+    /// The group that most recently started a snapshot callback, and until when that callback counts as running.
+    callback: Option<(GroupId, Time)>,
     waiting: BTreeSet<Ticket>,
     checked_at: Time,
 }
@@ -63,16 +61,19 @@ impl SnapshotPermits {
 
     /// Whether the application is running a snapshot callback for any group.
     pub(crate) fn is_in_callback(&self, now: Time) -> bool {
-        self.in_callback.is_some() || now < self.grace_until
+        self.callback.is_some_and(|(_, until)| now < until)
     }
 
-    pub(crate) fn begin_callback(&mut self, id: GroupId) {
-        self.in_callback = Some(id);
+    /// Records that a group has started a snapshot callback, which is considered hung at `until`.
+    pub(crate) fn begin_callback(&mut self, id: GroupId, until: Time) {
+        self.callback = Some((id, until));
     }
 
-    pub(crate) fn end_callback(&mut self, id: GroupId, grace_until: Time) {
-        self.in_callback.take_if(|&mut other| other == id);
-        self.grace_until = grace_until;
+    /// Records that the callback has returned. It counts until `until`, because another group's may follow it.
+    pub(crate) fn end_callback(&mut self, id: GroupId, until: Time) {
+        if self.callback.is_some_and(|(other, _)| other == id) {
+            self.callback = Some((id, until));
+        }
     }
 
     /// Records that a group has started a snapshot that the application requested.
@@ -124,7 +125,6 @@ pub(crate) fn reassign(now: Time, groups: &mut Groups, shared: &mut Shared) {
     let is_running =
         |id| groups.get(id).is_some_and(|slot| slot.common.active().is_some() && slot.group.snapshots.uses_permit(now));
     permits.holders.retain(|&id| is_running(id));
-    permits.in_callback.take_if(|&mut id| !is_running(id));
     while permits.requested.last().is_some_and(|&id| !is_running(id)) {
         permits.requested.pop();
     }

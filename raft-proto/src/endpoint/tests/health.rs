@@ -468,6 +468,24 @@ fn a_snapshot_of_one_group_does_not_move_another() {
 }
 
 #[test]
+fn nothing_moves_for_slow_snapshots_that_wait_for_each_other() {
+    let mut cluster = Cluster::with_groups(3, 4, |_, _| {});
+    let (leader, ..) = cluster.roles();
+    for group in cluster.group_ids() {
+        cluster.propose_in(group, cluster.leader_of(group).expect("a leader"), &[b"x"]);
+    }
+    cluster.advance(200);
+    cluster.slow_down(leader, |delays| delays.snapshot_ms = 5_000);
+    cluster.assert_nothing_moves(|cluster| {
+        for group in cluster.group_ids() {
+            let (request_id, request) = (RequestId(cluster.next_tag()), Request::Snapshot);
+            cluster.handle(leader, Event::Request { group, request_id, request, deadline: None });
+        }
+        cluster.load(25_000);
+    });
+}
+
+#[test]
 fn a_hang_without_a_faster_peer_is_reported_as_slow_and_then_as_stalled() {
     let mut cluster = Cluster::new(1);
     cluster.stalled_machine = Some((1, Vec::new()));

@@ -298,7 +298,7 @@ impl Snapshots {
         // A chunk request that was queued behind a failed callback does not reach the application, and never finishes.
         self.taking.is_in_callback = is_running && self.taking.is_in_progress();
         if self.taking.is_in_callback {
-            cx.snapshot_permits.begin_callback(cx.common.id);
+            cx.snapshot_permits.begin_callback(cx.common.id, cx.now + HUNG_AFTER);
         } else {
             cx.snapshot_permits.end_callback(cx.common.id, cx.now + cx.settings.health_interval());
         }
