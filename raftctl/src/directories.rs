@@ -161,7 +161,7 @@ fn is_unfinished(group: &GroupReport) -> bool {
 fn unfinished(path: &str, report: &DirectoryReport) -> Finding {
     let groups = list(report.groups.iter().filter(|group| is_unfinished(group)).map(|group| group.group));
     Finding::degraded("recovery-interrupted", format!("a point-in-time recovery of group {groups} was interrupted"))
-        .step(format!("Run `raftctl recover {path} --before` again with the same options. The group cannot start."))
+        .step(format!("Run `raftctl recover {path} --before` again with the same options. The server cannot start."))
 }
 
 fn refused(path: &str, reason: &str) -> Finding {

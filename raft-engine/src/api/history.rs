@@ -128,13 +128,14 @@ pub fn read_history(directory: &Path, group: GroupId, from: Revision) -> Result<
 /// owns `directory` becomes the only member of a new lineage. It does not start on application-managed state that
 /// includes a discarded command.
 ///
-/// The directory's files are first copied to the subdirectory `original-GROUP-REVISION`, which needs as much
-/// free disk space as they occupy. A group cannot start on that copy unless it has been recovered there.
+/// The directory's files are first copied to the subdirectory `original-GROUP-REVISION`, on which a group cannot
+/// start unless it has been recovered there. The entries that are kept are then written again, so the call needs free
+/// disk space of up to twice the directory's size, plus two segments.
 ///
 /// # Errors
 /// Fails without changing the group if the server is running, the history does not contain the revision, or the copy
 /// cannot be saved. After [`RecoveryRefusal::Interrupted`](crate::offline::RecoveryRefusal::Interrupted) or a crash,
-/// the group may not start until the call has been repeated.
+/// the server may not start until the call has been repeated.
 pub fn recover_before(
     directory: &Path,
     group: GroupId,

@@ -79,6 +79,15 @@ pub enum StorageError {
         /// The reason given when it was marked.
         reason: String,
     },
+    /// A point-in-time recovery of a group was interrupted. The directory cannot be opened until it has been repeated.
+    #[error(
+        "a point-in-time recovery of group {group} was interrupted: run `raftctl recover --before` again with the same \
+         options"
+    )]
+    Unfinished {
+        /// The group.
+        group: GroupId,
+    },
     /// An option is out of bounds.
     #[error("storage option {option}: {message}")]
     Option {

@@ -33,7 +33,7 @@ pub struct StorageOptions {
     pub planned_bytes: u64,
     /// The target size of a write in bytes. A larger entry is written separately.
     pub batch_bytes: usize,
-    /// Opens the directory even if it is marked as rejected. Only for inspection and quorum recovery.
+    /// Opens the directory even if it is marked as rejected or a recovery is unfinished. Only for offline tools.
     pub ignores_refusal: bool,
     /// The approximate total size of the entries returned in [`Recovered`], which are the latest of each group.
     pub tail_bytes: usize,

@@ -11,13 +11,12 @@ use crate::endpoint::context::{Bootstrapped, GroupState, Machine};
 use crate::endpoint::event::StartMode;
 use crate::endpoint::event_throttle::Topic;
 use crate::endpoint::group::Group;
-use crate::endpoint::offline::unfinished_rewind;
 use crate::endpoint::settings::{MemberSpec, Settings};
 use crate::raft::{Raft, Restored, configuration_in};
 use crate::storage::RecoveredGroup;
 use crate::types::phrases::{DIFFERENT_ARGUMENTS, DROPPED_BY_RECOVERY, SERVER_NOT_RUNNING};
 use crate::types::{
-    Configuration, Entry, EntryKind, FIRST_INDEX, FileName, FirstState, GroupId, GroupSettings, Index, Lineage, Member,
+    Configuration, Entry, EntryKind, FIRST_INDEX, FileName, FirstState, GroupId, GroupSettings, Index, Member,
     MemberRole, Position, QuorumRecovery, Reached, Revision, SnapshotMeta, SupportedVersions, Time, Version,
     VersionRange,
 };
@@ -373,9 +372,6 @@ fn check_restart(
     applied: Revision,
 ) -> Result<(), String> {
     let id = recovered.group;
-    if recovered.lineage == Some(Lineage::UNFINISHED) {
-        return Err(unfinished_rewind(id));
-    }
     let bootstrap_entry = recovered.bootstrap_entry.as_ref().ok_or("the bootstrap entry is missing")?;
     let payload = BootstrapEntry::read(bootstrap_entry)?;
 

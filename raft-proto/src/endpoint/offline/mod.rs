@@ -244,13 +244,13 @@ pub enum RecoveryRefusal {
         group: GroupId,
     },
     /// A point-in-time recovery failed while it was modifying the directory.
-    #[error("{cause}. The group may not start until the recovery is complete: fix the cause and run the same command")]
+    #[error("{cause}. The server may not start until the recovery is complete: fix the cause and run the same command")]
     Interrupted {
         /// The operation that failed, and its error.
         cause: String,
     },
     /// An earlier point-in-time recovery of the group was interrupted.
-    #[error("{}", unfinished_rewind(*.group))]
+    #[error("{}", StorageError::Unfinished { group: *.group })]
     Unfinished {
         /// The group.
         group: GroupId,
@@ -269,14 +269,6 @@ pub enum RecoveryRefusal {
         /// The operation that failed, and its error.
         error: DiskError,
     },
-}
-
-/// Explains why a group with the lineage [`Lineage::UNFINISHED`] cannot be used.
-pub(super) fn unfinished_rewind(group: GroupId) -> String {
-    format!(
-        "a point-in-time recovery of group {group} was interrupted: stop the server and run `raftctl recover --before` \
-         again"
-    )
 }
 
 /// Reports what a server would find if it were started on this data directory. Does not modify the directory.

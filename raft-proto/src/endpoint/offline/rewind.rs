@@ -5,7 +5,7 @@
 //! of a new lineage, all sessions end, and revisions continue above all that were issued before.
 //!
 //! This takes many log writes. The first one sets the group's lineage to [`Lineage::UNFINISHED`], which prevents the
-//! group from starting, and the last one sets the new lineage. The history remains readable in between, so an
+//! server from starting, and the last one sets the new lineage. The history remains readable in between, so an
 //! interrupted rewind is completed by repeating it.
 
 use bytes::Bytes;
@@ -158,7 +158,7 @@ impl Rewind {
     /// Rewinds the group. On success, everything is durable.
     ///
     /// # Errors
-    /// Fails if the disk does. The group may then be unable to start until the rewind is repeated.
+    /// Fails if the disk does. The server may then be unable to start until the rewind is repeated.
     pub fn run(mut self, disk: &mut dyn BlockingDisk) -> Result<Recovered, RecoveryRefusal> {
         let QuorumRecovery { group, kept, committed, .. } = self.result.recovery;
         self.write(disk, RecordNumber(1))?;

@@ -21,7 +21,7 @@ use crate::storage::format::segment::{BLOCK_BYTES, PIECE_BYTES, read_header};
 use crate::storage::format::stamps::are_all_tagged;
 use crate::storage::format::state::State;
 use crate::storage::{SnapshotError, SnapshotReader, StorageError, StorageOptions, TornTail};
-use crate::types::{FileName, ReadFiles};
+use crate::types::{FileName, Lineage, ReadFiles};
 
 /// The result of reading a data directory.
 #[derive(Debug)]
@@ -100,6 +100,12 @@ pub(crate) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Re
         manifest.tombstones.insert(group, lineage);
     }
     check_unlisted_segments(files, &listed, &manifest)?;
+
+    // Repeating the recovery requires the history, which a running server may remove at any time.
+    let unfinished = log.state.groups.iter().find(|(_, state)| state.lineage == Some(Lineage::UNFINISHED));
+    if let Some((&group, _)) = unfinished.filter(|_| !options.ignores_refusal) {
+        return Err(StorageError::Unfinished { group });
+    }
 
     let last = &manifest.segments[at - 1];
     let SegmentEnd { offset: end, synced, torn_tail } = end;

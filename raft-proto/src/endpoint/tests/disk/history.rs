@@ -9,7 +9,7 @@ use crate::endpoint::{
 };
 use crate::storage::{GroupHistory, Record, Storage};
 use crate::types::{
-    DiskDone, DiskError, DiskStep, FileName, Format, Identity, Member, PortableSession, Position, ReadFiles,
+    DiskDone, DiskError, DiskStep, FileName, Format, Identity, Lineage, Member, PortableSession, Position, ReadFiles,
     RecoveryOptions, Revision, SessionId, SessionKey, WallTime,
 };
 
@@ -225,21 +225,22 @@ fn an_interrupted_rewind_never_starts_with_part_of_the_log_and_can_be_repeated()
             break;
         }
 
-        let interrupted = cluster.disk(1).clone();
-        cluster.run(1, 1, cluster.settings[&1].clone(), [9; 32]);
-        cluster.server(1).refusals = Some(Vec::new());
-        cluster.start_group(1, GROUP, StartMode::Restart);
-        cluster.advance(1_000);
-        let (status, refused) = (cluster.endpoint(1).group_status(GROUP), cluster.server(1).refusals.take().unwrap());
-        cluster.kill(1);
-        *cluster.disk(1) = interrupted;
-
+        // A server that started would discard the history, without which the rewind cannot be repeated.
         let is_done = cluster.log().iter().any(|record| record.kind == HistoryRecordKind::Recovery);
-        match status {
-            None => assert!(refused[0].contains("was interrupted"), "{refused:?}"),
-            Some(status) => assert!(status.applied_revision > mistake, "{operations}: {status:?}"),
+        let report = crate::endpoint::inspect(cluster.disk(1)).unwrap();
+        let is_unfinished = report.groups.iter().any(|group| group.lineage == Lineage::UNFINISHED);
+        let refusal = cluster.open(1, 1, cluster.settings[&1].clone(), [9; 32]).err().map(|error| error.to_string());
+        assert_eq!(refusal.is_some_and(|it| it.contains("was interrupted")), is_unfinished, "{operations}");
+        refusals += usize::from(is_unfinished);
+
+        if !is_unfinished {
+            let interrupted = cluster.disk(1).clone();
+            cluster.start(1);
+            cluster.advance(1_000);
+            assert!(cluster.status(1).applied_revision > mistake, "{operations}");
+            cluster.kill(1);
+            *cluster.disk(1) = interrupted;
         }
-        refusals += refused.len();
         if !is_done {
             assert_eq!(commands(&mut cluster), all, "{operations}");
             cluster.rewind(mistake, usize::MAX).unwrap();
