@@ -17,6 +17,7 @@ use crate::checkers::violation::Violation;
 use crate::cluster::extensions::{Extension, Key, Notice};
 use crate::cluster::scheduled::Scheduled;
 use crate::cluster::{Checked, World, group_id};
+use crate::exemptions::Exemption;
 use crate::random::Rng;
 
 const BACKUPS: Key<Backups> = Key::new();
@@ -27,6 +28,8 @@ const INTERVAL: Duration = Duration::from_millis(1_500);
 const SUCCEEDS_WITHIN: Duration = Duration::from_secs(60);
 /// Additional time for each group, because groups are copied one after another. Each takes several round trips.
 const TIME_PER_GROUP: Duration = Duration::from_millis(500);
+/// A backup that is over its time limit must copy more data at least this often.
+const PROGRESS_WITHIN: Duration = Duration::from_secs(5);
 
 /// The operator.
 pub(crate) struct Backups {
@@ -227,6 +230,8 @@ fn answered(world: &mut World, answers: Answers) -> Checked {
 pub(crate) struct FinalBackup {
     began_at: Option<Time>,
     lists_groups: bool,
+    /// The size of the output in bytes, and when it last changed.
+    progress: (usize, Time),
 }
 
 impl Scenario for FinalBackup {
@@ -248,8 +253,15 @@ impl Scenario for FinalBackup {
             return Ok(Progress::Finished);
         }
 
-        let passed = world.queue.now().since(self.began_at.unwrap_or_default());
-        if passed > SUCCEEDS_WITHIN + TIME_PER_GROUP * (world.profile.groups as u32 - 1) {
+        let (now, groups) = (world.queue.now(), world.profile.groups as u32);
+        let output_bytes = running.as_ref().map_or(0, |running| running.output.len());
+        if output_bytes != self.progress.0 {
+            self.progress = (output_bytes, now);
+        }
+
+        let is_late = now.since(self.began_at.unwrap_or_default()) > SUCCEEDS_WITHIN + TIME_PER_GROUP * (groups - 1);
+        let is_copying = groups > 1 && result.is_none() && now.since(self.progress.1) < PROGRESS_WITHIN;
+        if is_late && !world.exemptions.grant(Exemption::SequentialBackup, is_copying) {
             return Err(Violation::new(
                 "after faults end, a backup succeeds",
                 format!("the last result is {result:?}"),
