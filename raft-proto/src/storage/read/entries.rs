@@ -367,13 +367,17 @@ impl Storage {
         }
         let Some(log) = self.groups.get(&group).filter(|log| !log.locations.damaged.lacks_a_row()) else { return };
 
+        let max_bytes = MOVE_BYTES.min(MOVE_BATCHES * self.options.batch_bytes as u64);
         let mut runs = Vec::new();
         let (mut bytes, mut count) = (0, 0);
         for run in log.locations.runs().filter(|run| run.location.segment == oldest) {
-            bytes += u64::from(run.bytes);
-            count += run.count as usize;
-            runs.push(*run);
-            if bytes >= MOVE_BYTES.min(MOVE_BATCHES * self.options.batch_bytes as u64) {
+            // A single run can exceed the limit, because it may have been written with a larger `batch_bytes`.
+            let fitting = (u64::from(run.count) * max_bytes).div_ceil(u64::from(run.bytes.max(1)));
+            let part = run.part(run.first, run.last().min(run.first + fitting - 1));
+            bytes += u64::from(part.bytes);
+            count += part.count as usize;
+            runs.push(part);
+            if bytes >= max_bytes {
                 break;
             }
         }

@@ -263,6 +263,29 @@ fn small_batches_limit_the_copies_queued_before_a_vote() {
 }
 
 #[test]
+fn a_large_batch_is_moved_in_parts_after_the_batch_size_is_lowered() {
+    let options = StorageOptions { batch_bytes: 1, ..options() };
+    let mut world = ready_with(short_log(50).disk, 2, options);
+    world.settle_all();
+
+    world.storage.relocate(GROUP);
+    world.settle();
+    assert_eq!(world.storage.pending_bytes(), entry(1, 0, 100).cost_bytes());
+
+    for _ in 1..50 {
+        world.settle_all();
+        world.storage.relocate(GROUP);
+        world.settle();
+    }
+    world.settle_all();
+    assert_ne!(world.storage.oldest_segment_in_use(), Some(1));
+
+    let mut world = world.recover_from(Crash::Kill, &mut fastrand::Rng::with_seed(0));
+    read(&mut world, 2, 50, usize::MAX);
+    assert_eq!(read_result(&mut world), Ok((2..=50).map(|index| entry(index, 1, 100)).collect()));
+}
+
+#[test]
 fn a_moved_copy_does_not_restore_a_truncated_entry() {
     let mut world = long_log(1);
     world.storage.relocate(GROUP);
