@@ -94,6 +94,8 @@ pub struct Storage {
     /// Records that have been appended but not yet included in a write.
     pending: VecDeque<Pending>,
     pending_bytes: usize,
+    /// Whether every write contains all pending records, however large that makes it.
+    writes_all_pending: bool,
     /// The last record appended.
     last_record: RecordNumber,
     /// See [`Storage::appended_bytes`].
@@ -138,6 +140,7 @@ impl Storage {
             live: LiveEntries::default(),
             pending: VecDeque::new(),
             pending_bytes: 0,
+            writes_all_pending: false,
             last_record: RecordNumber(0),
             appended_bytes: 0,
             last_submitted_record: RecordNumber(0),

@@ -465,11 +465,12 @@ impl Recovery {
         let Some(found) = bootstrapped().find(|recovered| recovered.group == group) else {
             return Err(RecoveryRefusal::NoGroup { group, known: bootstrapped().map(|group| group.group).collect() });
         };
-        let report = report(&storage, found)?;
-        if report.lineage == Lineage::UNFINISHED {
-            return Err(RecoveryRefusal::Unfinished { group });
+        // This applies to every group, because the server cannot start until that recovery is complete.
+        if let Some(unfinished) = bootstrapped().find(|recovered| recovered.lineage == Some(Lineage::UNFINISHED)) {
+            return Err(RecoveryRefusal::Unfinished { group: unfinished.group });
         }
 
+        let report = report(&storage, found)?;
         let payload = found.bootstrap_entry.as_ref().and_then(|entry| BootstrapEntry::read(entry).ok());
         if found.snapshot.is_none() && payload.is_some_and(|payload| payload.origin.is_some()) {
             return Err(RecoveryRefusal::NoFirstSnapshot(group));
@@ -583,6 +584,8 @@ impl Recovery {
     /// Appends all recovery records. This server votes for itself in the new term, so no other server can become leader
     /// in that term.
     fn append(&mut self) {
+        self.storage.write_all_pending_together();
+
         let group = self.group;
         let state = HardState { term: self.entry.term, vote: Some(self.result.recovery.configuration.members[0].id) };
         self.storage.append(Record::HardState { group, state });

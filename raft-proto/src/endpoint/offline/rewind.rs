@@ -187,6 +187,7 @@ impl Rewind {
         self.write(disk, number)?;
 
         // These records form one write. The server votes for itself, so that no other server can lead the new term.
+        self.storage.write_all_pending_together();
         let vote = Some(self.result.recovery.configuration.members[0].id);
         self.storage.append(Record::HardState { group, state: HardState { term: self.entry.term, vote } });
         self.storage.append(Record::Entries { group, entries: vec![self.entry.clone()] });

@@ -156,6 +156,11 @@ impl Storage {
         Some(self.write(plan))
     }
 
+    /// Makes each later write include all pending records, so that they become durable together or not at all.
+    pub(crate) fn write_all_pending_together(&mut self) {
+        self.writes_all_pending = true;
+    }
+
     /// Selects as many pending records as fit in a write of `capacity_bytes`, but at least one.
     pub(in crate::storage) fn plan(&self, capacity_bytes: u64) -> Plan {
         let mut plan = Plan::watermark();
@@ -170,9 +175,8 @@ impl Storage {
             payload_bytes += pending.row().map_or(0, |(_, entry, _)| entry.payload.len());
             let total_bytes = batch::batch_bytes(records_bytes, payload_bytes);
 
-            if plan.records > 0
-                && (records_bytes + payload_bytes > self.options.batch_bytes || total_bytes > capacity_bytes)
-            {
+            let is_too_large = records_bytes + payload_bytes > self.options.batch_bytes || total_bytes > capacity_bytes;
+            if plan.records > 0 && is_too_large && !self.writes_all_pending {
                 break;
             }
 

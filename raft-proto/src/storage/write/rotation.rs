@@ -333,8 +333,9 @@ impl Storage {
     }
 
     /// Handles a lack of disk space for the next segment. If the segment is large because many records are pending,
-    /// resubmits it with room for only the first record, since later records such as a snapshot mark may free space.
-    /// Returns whether the segment was resubmitted.
+    /// resubmits it with room for only the first record, since later records such as a snapshot mark may free space. If
+    /// its spare file cannot be overwritten, replaces that file with a short one. Returns whether the segment was
+    /// resubmitted.
     pub(in crate::storage) fn shorten_segment(&mut self, lacking: &Lacking) -> bool {
         let (Stage::Segment { next, offset }, DiskWork::Job(steps)) = (&self.rotation.stage, &lacking.rest) else {
             return false;
@@ -342,6 +343,8 @@ impl Storage {
         let (file, file_bytes, is_new) = match steps.first() {
             Some(DiskStep::WriteBlank { file, offset, .. }) => (file.clone(), *offset, false),
             Some(DiskStep::CreateBlank { file, .. }) => (file.clone(), 0, true),
+            // A copy-on-write file system needs free space even to overwrite a spare file.
+            Some(DiskStep::Write { file, .. }) => (file.clone(), SHORT_BYTES, true),
             _ => return false,
         };
 
@@ -350,6 +353,9 @@ impl Storage {
             return false;
         }
 
+        if matches!(steps[0], DiskStep::Write { .. }) {
+            self.work.remove([file.clone()]);
+        }
         self.submit_segment(need, file, file_bytes, is_new);
         true
     }

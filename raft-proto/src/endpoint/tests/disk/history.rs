@@ -5,7 +5,8 @@ use super::offline;
 use crate::apply::sessions::{Decision, Sessions};
 use crate::endpoint::bootstrap::bootstrap_entry::BootstrapEntry;
 use crate::endpoint::{
-    BlockingDisk, HistoryRecord, HistoryRecordKind, LogReader, RecoveryRefusal, Rewind, RewindRequest,
+    BlockingDisk, HistoryRecord, HistoryRecordKind, LogReader, Recovery, RecoveryRefusal, RecoveryRequest, Rewind,
+    RewindRequest,
 };
 use crate::storage::{GroupHistory, Record, Storage};
 use crate::types::{
@@ -233,7 +234,12 @@ fn an_interrupted_rewind_never_starts_with_part_of_the_log_and_can_be_repeated()
         assert_eq!(refusal.is_some_and(|it| it.contains("was interrupted")), is_unfinished, "{operations}");
         refusals += usize::from(is_unfinished);
 
-        if !is_unfinished {
+        if is_unfinished {
+            // A quorum recovery of another group must not advise the operator to start the server either.
+            let request = RecoveryRequest { server: ServerId(1), group: OTHER, ..offline::request() };
+            let refusal = Recovery::open(cluster.disk(1), &request, [9; 32]).unwrap_err();
+            assert_eq!(refusal, RecoveryRefusal::Unfinished { group: GROUP });
+        } else {
             let interrupted = cluster.disk(1).clone();
             cluster.start(1);
             cluster.advance(1_000);

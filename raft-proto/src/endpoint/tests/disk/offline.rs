@@ -10,8 +10,8 @@ use crate::memory_disk::{self, Disk, Ending};
 use crate::raft::Directory;
 use crate::storage::{Record, Storage, StorageError, StorageOptions};
 use crate::types::{
-    ClusterId, Configuration, DiskWork, DiskWorkId, Entry, EntryKind, GroupId, GroupSettings, HardState, Identity,
-    LogTime, MAX_REVISION_FLOOR, MAX_TERM, Member, MemberRole, Position, Priority, QuorumRecovery, ReadFiles,
+    ClusterId, Configuration, DiskStep, DiskWork, DiskWorkId, Entry, EntryKind, GroupId, GroupSettings, HardState,
+    Identity, LogTime, MAX_REVISION_FLOOR, MAX_TERM, Member, MemberRole, Position, Priority, QuorumRecovery, ReadFiles,
     RecoveryOptions, ResourceShortage, ServerId, TERMS_PER_AGE, Term, WallTime,
 };
 
@@ -351,6 +351,46 @@ fn a_recovery_on_a_full_disk_fails_and_changes_nothing() {
         "{outcome:?}"
     );
     assert!(!is_recovered(&busy.disk, &disk));
+}
+
+/// Runs a recovery with every amount of free space. It must complete if there is room for one segment, and otherwise
+/// either complete or leave the group unchanged.
+fn recover_with_little_space(mut disk: Disk) {
+    for spare in disk.names().into_iter().filter(|name| name.0.starts_with("spare-")) {
+        disk.perform(DiskWork::Job(vec![DiskStep::Remove { file: spare }, DiskStep::SyncDirectory])).unwrap();
+    }
+
+    for free_bytes in (0..=24).map(|blocks| blocks << 12) {
+        disk.set_capacity(Some(free_bytes));
+        let (busy, outcome) = recover(&disk, usize::MAX, &mut fastrand::Rng::with_seed(4));
+        let outcome = outcome.expect("the recovery has finished");
+        assert_eq!(is_recovered(&busy.disk, &disk), outcome.is_ok(), "{free_bytes} bytes are free");
+        if let Err(refusal) = outcome {
+            assert!(matches!(refusal, RecoveryRefusal::Lacking { .. }), "{refusal}");
+            assert!(free_bytes < options().segment_bytes, "{free_bytes} bytes are free: {refusal}");
+        }
+    }
+}
+
+#[test]
+fn a_recovery_completes_if_a_spare_file_leaves_no_room_to_copy_on_write() {
+    let mut disk = directory(20_000);
+    disk.copies_on_write = true;
+    recover_with_little_space(disk);
+}
+
+#[test]
+fn a_large_recovery_entry_is_not_split_to_fit_the_end_of_a_segment() {
+    let with_metadata = |identity| {
+        let mut configuration = configuration(identity);
+        for member in &mut configuration.members {
+            member.metadata = vec![1; MemberSpec::MAX_METADATA_BYTES];
+        }
+        configuration
+    };
+    for filler in [0, 4_000, 8_000, 12_000] {
+        recover_with_little_space(directory_with(filler, [6, 0], with_metadata));
+    }
 }
 
 #[test]
