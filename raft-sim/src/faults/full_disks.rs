@@ -55,24 +55,29 @@ pub(crate) fn enlarge_exhausted_disks(world: &mut World, passed: Duration) {
 
 /// Enlarges exhausted disks immediately, as a recovery from quorum loss requires.
 pub(crate) fn enlarge_exhausted_disks_now(world: &mut World) {
+    for server in 0..world.profile.servers {
+        enlarge_if_exhausted(world, server);
+    }
+}
+
+/// Enlarges one server's disk if its segments are small and the reserve is exhausted.
+pub(crate) fn enlarge_if_exhausted(world: &mut World, server: usize) {
     let segment_bytes = world.profile.settings.segment_bytes;
     if segment_bytes >= SAFE_SEGMENT_BYTES {
         return;
     }
 
-    for server in 0..world.profile.servers {
-        let waits = world.endpoint(server).is_some_and(|endpoint| !endpoint.has_capacity_on_disk());
-        let Server { disk, added_disk_bytes, .. } = &mut world.servers[server];
-        let Some(free_bytes) = disk.capacity() else { continue };
+    let waits = world.endpoint(server).is_some_and(|endpoint| !endpoint.has_capacity_on_disk());
+    let Server { disk, added_disk_bytes, .. } = &mut world.servers[server];
+    let Some(free_bytes) = disk.capacity() else { return };
 
-        // Startup overwrites the rest of the newest segment, which a large checkpoint can extend beyond the
-        // configured size.
-        let newest = disk.names().into_iter().rfind(|file| file.0.starts_with("segment-"));
-        let overwritten = newest.filter(|_| waits && disk.copies_on_write).and_then(|file| disk.content(&file));
-        let needed_bytes = segment_bytes.max(overwritten.map_or(0, |content| content.len() as u64));
-        if world.exemptions.grant(Exemption::ShortSegments, free_bytes < needed_bytes) {
-            *added_disk_bytes += 2 * needed_bytes - free_bytes;
-            disk.set_capacity(Some(2 * needed_bytes));
-        }
+    // Startup overwrites the rest of the newest segment, which a large checkpoint can extend beyond the configured
+    // size.
+    let newest = disk.names().into_iter().rfind(|file| file.0.starts_with("segment-"));
+    let overwritten = newest.filter(|_| waits && disk.copies_on_write).and_then(|file| disk.content(&file));
+    let needed_bytes = segment_bytes.max(overwritten.map_or(0, |content| content.len() as u64));
+    if world.exemptions.grant(Exemption::ShortSegments, free_bytes < needed_bytes) {
+        *added_disk_bytes += 2 * needed_bytes - free_bytes;
+        disk.set_capacity(Some(2 * needed_bytes));
     }
 }

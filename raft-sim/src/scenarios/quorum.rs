@@ -208,6 +208,9 @@ fn recover_on(world: &mut World, group: usize, server: usize) -> Checked<Option<
     let mut before = inspected(world, group, server)?;
     let id = Endpoint::id_in(&mut world.servers[server].disk).ok().flatten().expect("it was inspected");
     loop {
+        // Like a server start, each earlier attempt has used up part of the reserve.
+        full_disks::enlarge_if_exhausted(world, server);
+
         let request = RecoveryRequest {
             cluster: ClusterId::new("simulated").expect("a valid name"),
             server: id,
