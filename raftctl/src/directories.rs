@@ -43,7 +43,7 @@ impl<'a> Inspection<'a> {
         let path = quoted(self.path.display());
         let error = match &self.result {
             Ok(DirectoryReport { refused: Some(reason), .. }) => return Some(refused(&path, reason)),
-            Ok(report) if report.groups.iter().any(is_unfinished) => return Some(unfinished(&path, report)),
+            Ok(report) if report.groups.iter().any(is_unfinished) => return Some(unfinished(self.path, report)),
             Ok(report) if report.repairable.is_empty() => return None,
             Ok(report) => return Some(repairable(&path, report)),
             Err(error) => error,
@@ -158,10 +158,34 @@ fn is_unfinished(group: &GroupReport) -> bool {
     group.lineage == Lineage::UNFINISHED
 }
 
-fn unfinished(path: &str, report: &DirectoryReport) -> Finding {
-    let groups = list(report.groups.iter().filter(|group| is_unfinished(group)).map(|group| group.group));
-    Finding::degraded("recovery-interrupted", format!("a point-in-time recovery of group {groups} was interrupted"))
-        .step(format!("Run `raftctl recover {path} --before` again with the same options. The server cannot start."))
+/// Returns the finding for a directory in which a point-in-time recovery was interrupted.
+fn unfinished(directory: &Path, report: &DirectoryReport) -> Finding {
+    let path = quoted(directory.display());
+    let groups = || report.groups.iter().filter(|group| is_unfinished(group)).map(|group| group.group);
+    let summary = format!(
+        "a point-in-time recovery of group {} was interrupted, so the server cannot start on {path}",
+        list(groups())
+    );
+
+    let mut finding = Finding::degraded("recovery-interrupted", summary);
+    for group in groups() {
+        let revision = last_recovery_revision(directory, group).map_or("REVISION".into(), |found| found.to_string());
+        finding = finding.step(format!(
+            "Repeat `raftctl recover {path} --group {group} --before {revision}` with the same options as before."
+        ));
+    }
+    finding
+}
+
+/// Returns the revision of the group's latest point-in-time recovery, from the name of the copy that it saved.
+fn last_recovery_revision(directory: &Path, group: GroupId) -> Option<u64> {
+    let copies = directory.read_dir().ok()?.flatten().filter_map(|entry| {
+        let name = entry.file_name().into_string().ok()?;
+        let revision = name.rsplit('-').next()?.parse().ok()?;
+        let saved_at = entry.metadata().ok()?.modified().ok()?;
+        (name == raft_engine::service::data_before_recovery_name(group, revision)).then_some((saved_at, revision))
+    });
+    copies.max().map(|(_, revision)| revision)
 }
 
 fn refused(path: &str, reason: &str) -> Finding {
@@ -198,7 +222,7 @@ fn group_json(group: &GroupReport) -> Value {
         "snapshot_index": group.snapshot.index,
         "voters": voters(group),
         "lineage": group.lineage.to_string(),
-        "recovered": group.is_recovered,
+        "recovered": group.is_recovered && !is_unfinished(group),
     })
 }
 
@@ -216,12 +240,8 @@ fn finish(directories: &[Inspection<'_>], mut text: String, output: Output) -> R
 pub(crate) fn verify(paths: &[PathBuf], output: Output) -> Result<Exit, Failure> {
     let directories = Inspection::all(paths);
     let mut text = String::new();
-    for Inspection { path, result } in &directories {
-        let Some(DirectoryReport { server, cluster, groups, .. }) =
-            result.as_ref().ok().filter(|report| report.refused.is_none() && report.repairable.is_empty())
-        else {
-            continue;
-        };
+    for Inspection { path, result } in directories.iter().filter(|directory| directory.problem().is_none()) {
+        let Ok(DirectoryReport { server, cluster, groups, .. }) = result else { continue };
 
         let path = quoted(path.display());
         text += &format!("{path} is intact. Only server {server} of cluster {cluster} can start on it.\n");
@@ -255,13 +275,18 @@ pub(crate) fn inspect(paths: &[PathBuf], output: Output) -> Result<Exit, Failure
         let server = format!("{}{}", report.server, if report.is_witness { " (witness)" } else { "" });
         let mut row = vec![report.cluster.to_string(), group.group.to_string(), server, last(group)];
         row.extend([group.commit_index, group.term, group.snapshot.index].map(|number| number.to_string()));
-        let recovered = if group.is_recovered { " (recovered)" } else { "" };
-        row.extend([list(voters(group)), format!("{}{recovered}", group.lineage), plain(path.display())]);
+        let lineage = if is_unfinished(group) {
+            "(recovery interrupted)".into()
+        } else {
+            format!("{}{}", group.lineage, if group.is_recovered { " (recovered)" } else { "" })
+        };
+        row.extend([list(voters(group)), lineage, plain(path.display())]);
         rows.push(row);
     }
 
     groups.retain(|(_, report, group)| group.configuration.member(report.server).is_some() && !report.is_witness);
     groups.dedup_by_key(|(_, report, group)| (report.cluster.clone(), group.group));
+    groups.retain(|(_, report, _)| !report.groups.iter().any(is_unfinished));
     groups.retain(|(_, report, group)| {
         voters(group) != [report.server.0] || group.entries_after_corruption > 0 || group.needs_recovery
     });

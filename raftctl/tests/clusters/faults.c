@@ -1,12 +1,15 @@
 /*
  * Simulates a stalled disk and a wrong clock when loaded with LD_PRELOAD. Writes to log segments block for as long as a
  * file named "stall" exists next to the data directory. The time of day is a day ahead for as long as a file named
- * "tomorrow" exists in the working directory.
+ * "tomorrow" exists in the working directory. If RAFT_TEST_LOG_WRITES is set, the process exits after that many writes
+ * to log segments.
  */
 
 #define _GNU_SOURCE
 #include <limits.h>
+#include <stdatomic.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/syscall.h>
 #include <time.h>
@@ -17,6 +20,12 @@ ssize_t pwrite64(int fd, const void *bytes, size_t length, off64_t offset) {
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     char *name = readlink(link, path, sizeof path - 1) > 0 ? strstr(path, "/segment-") : NULL;
     if (name != NULL) {
+        static atomic_int writes;
+        const char *max_writes = getenv("RAFT_TEST_LOG_WRITES");
+        if (max_writes != NULL && writes++ == atoi(max_writes)) {
+            _exit(9);
+        }
+
         strcpy(name, "/../stall");
         while (access(path, F_OK) == 0) {
             usleep(10000);

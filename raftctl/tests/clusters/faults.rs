@@ -1,13 +1,14 @@
-//! Tests with stalled disks and wrong clocks. Each test reruns itself in a process that preloads `faults.c`.
+//! Tests with stalled disks, wrong clocks and crashes. Each test reruns itself in a process that preloads `faults.c`.
 
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use raft_tests::wait::{retry, until};
 
 use crate::advice::all_advised;
-use crate::cluster::{Cluster, RunResult};
+use crate::cluster::{Cluster, RunResult, raftctl};
 
 /// Runs the test in a process whose disks can stall and whose clock can jump.
 fn with_faults(test: impl FnOnce()) {
@@ -168,5 +169,36 @@ fn a_wall_time_that_is_ahead_is_reset() {
         });
         cluster.follow(1, &status, "reset-time");
         cluster.until_healthy(1);
+    });
+}
+
+#[test]
+fn a_directory_with_an_interrupted_recovery_is_not_reported_as_intact() {
+    with_faults(|| {
+        let mut cluster = Cluster::new();
+        let session = cluster.node(1).group().session();
+        let mistake = retry(|| session.propose("mistake", Duration::from_secs(30))).revision;
+        for id in 1..=3 {
+            cluster.stop(id);
+        }
+
+        let directory = cluster.directory(1);
+        let run = |verb: &str| RunResult::of(&mut raftctl(&format!("{verb} {directory}")));
+        let recover = format!("recover --before {mistake} --i-accept-that-data-may-be-lost");
+        let verified = (0..).find_map(|writes: u32| {
+            let mut crashing = raftctl(&format!("{recover} {directory}"));
+            crashing.env("LD_PRELOAD", std::env::var_os("LD_PRELOAD").unwrap());
+            RunResult::of(crashing.env("RAFT_TEST_LOG_WRITES", writes.to_string())).says(9, &[]);
+            Some(run("verify")).filter(|verified| verified.code != 0)
+        });
+
+        for result in [verified.unwrap(), run("inspect")] {
+            result.says(1, &["was interrupted", &format!("--group 1 --before {mistake}")]);
+            for wrong in ["is intact", "(recovered)", "--last"] {
+                assert!(!result.text.contains(wrong), "{}", result.text);
+            }
+        }
+        run(&recover).says(0, &[]);
+        run("verify").says(0, &["is intact"]);
     });
 }
