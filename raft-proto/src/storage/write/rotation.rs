@@ -340,7 +340,7 @@ impl Storage {
         let (Stage::Segment { next, offset }, DiskWork::Job(steps)) = (&self.rotation.stage, &lacking.rest) else {
             return false;
         };
-        let (file, file_bytes, is_new) = match steps.first() {
+        let (mut file, file_bytes, is_new) = match steps.first() {
             Some(DiskStep::WriteBlank { file, offset, .. }) => (file.clone(), *offset, false),
             Some(DiskStep::CreateBlank { file, .. }) => (file.clone(), 0, true),
             // A copy-on-write file system needs free space even to overwrite a spare file.
@@ -354,7 +354,9 @@ impl Storage {
         }
 
         if matches!(steps[0], DiskStep::Write { .. }) {
-            self.work.remove([file.clone()]);
+            // Use another name, because the removal may itself be retried after the segment has been submitted.
+            self.work.remove([file]);
+            file = self.next_spare_name();
         }
         self.submit_segment(need, file, file_bytes, is_new);
         true
