@@ -28,7 +28,8 @@ const INTERVAL: Duration = Duration::from_millis(1_500);
 const SUCCEEDS_WITHIN: Duration = Duration::from_secs(60);
 /// Additional time for each group, because groups are copied one after another. Each takes several round trips.
 const TIME_PER_GROUP: Duration = Duration::from_millis(500);
-/// A backup that is over its time limit must copy more data at least this often.
+/// A backup that is over its time limit must copy more data at least this often, and gets at most this much time for
+/// each group.
 const PROGRESS_WITHIN: Duration = Duration::from_secs(5);
 
 /// The operator.
@@ -259,9 +260,10 @@ impl Scenario for FinalBackup {
             self.progress = (output_bytes, now);
         }
 
-        let is_late = now.since(self.began_at.unwrap_or_default()) > SUCCEEDS_WITHIN + TIME_PER_GROUP * (groups - 1);
-        let is_copying = groups > 1 && result.is_none() && now.since(self.progress.1) < PROGRESS_WITHIN;
-        if is_late && !world.exemptions.grant(Exemption::SequentialBackup, is_copying) {
+        let passed = now.since(self.began_at.unwrap_or_default());
+        let exceeds = |time_per_group| passed > SUCCEEDS_WITHIN + time_per_group * (groups - 1);
+        let is_copying = result.is_none() && now.since(self.progress.1) < PROGRESS_WITHIN && !exceeds(PROGRESS_WITHIN);
+        if exceeds(TIME_PER_GROUP) && !world.exemptions.grant(Exemption::SequentialBackup, is_copying) {
             return Err(Violation::new(
                 "after faults end, a backup succeeds",
                 format!("the last result is {result:?}"),
