@@ -1,6 +1,7 @@
 //! Commands that work on the data directories of stopped servers: `verify`, `inspect` and `recover`.
 
 use std::cmp::Reverse;
+use std::fs::DirEntry;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -42,8 +43,8 @@ impl<'a> Inspection<'a> {
     fn problem(&self) -> Option<Finding> {
         let path = quoted(self.path.display());
         let error = match &self.result {
-            Ok(DirectoryReport { refused: Some(reason), .. }) => return Some(refused(&path, reason)),
             Ok(report) if report.groups.iter().any(is_unfinished) => return Some(unfinished(self.path, report)),
+            Ok(DirectoryReport { refused: Some(reason), .. }) => return Some(refused(&path, reason)),
             Ok(report) if report.repairable.is_empty() => return None,
             Ok(report) => return Some(repairable(&path, report)),
             Err(error) => error,
@@ -169,23 +170,29 @@ fn unfinished(directory: &Path, report: &DirectoryReport) -> Finding {
 
     let mut finding = Finding::degraded("recovery-interrupted", summary);
     for group in groups() {
-        let revision = last_recovery_revision(directory, group).map_or("REVISION".into(), |found| found.to_string());
+        let revisions = revisions_of_saved_copies(directory, group);
+        let revision = if let [only] = revisions[..] { only.to_string() } else { "REVISION".into() };
         finding = finding.step(format!(
             "Repeat `raftctl recover {path} --group {group} --before {revision}` with the same options as before."
         ));
+        if revisions.len() > 1 {
+            finding =
+                finding.evidence([format!("group {group} has saved copies for the revisions {}", list(revisions))]);
+        }
     }
     finding
 }
 
-/// Returns the revision of the group's latest point-in-time recovery, from the name of the copy that it saved.
-fn last_recovery_revision(directory: &Path, group: GroupId) -> Option<u64> {
-    let copies = directory.read_dir().ok()?.flatten().filter_map(|entry| {
+/// Returns the revisions that point-in-time recoveries of a group have used, from the names of their saved copies.
+fn revisions_of_saved_copies(directory: &Path, group: GroupId) -> Vec<u64> {
+    let revision_of = |entry: DirEntry| {
         let name = entry.file_name().into_string().ok()?;
         let revision = name.rsplit('-').next()?.parse().ok()?;
-        let saved_at = entry.metadata().ok()?.modified().ok()?;
-        (name == raft_engine::service::data_before_recovery_name(group, revision)).then_some((saved_at, revision))
-    });
-    copies.max().map(|(_, revision)| revision)
+        (name == raft_engine::service::data_before_recovery_name(group, revision)).then_some(revision)
+    };
+    let mut revisions: Vec<_> = directory.read_dir().into_iter().flatten().flatten().filter_map(revision_of).collect();
+    revisions.sort_unstable();
+    revisions
 }
 
 fn refused(path: &str, reason: &str) -> Finding {
@@ -284,9 +291,12 @@ pub(crate) fn inspect(paths: &[PathBuf], output: Output) -> Result<Exit, Failure
         rows.push(row);
     }
 
+    // An interrupted recovery must be completed first. Recovering another member as well would cause a split brain.
+    if groups.iter().any(|(_, _, group)| is_unfinished(group)) {
+        groups.clear();
+    }
     groups.retain(|(_, report, group)| group.configuration.member(report.server).is_some() && !report.is_witness);
     groups.dedup_by_key(|(_, report, group)| (report.cluster.clone(), group.group));
-    groups.retain(|(_, report, _)| !report.groups.iter().any(is_unfinished));
     groups.retain(|(_, report, group)| {
         voters(group) != [report.server.0] || group.entries_after_corruption > 0 || group.needs_recovery
     });
@@ -319,7 +329,8 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
             let original = raft_engine::service::data_before_recovery_name(group, revision);
             match offline::recover_before(directory, group, revision, options) {
                 Err(OfflineError::Refused { refusal: RecoveryRefusal::NotInHistory { .. }, .. })
-                    if directory.join(&original).exists() =>
+                    if directory.join(&original).exists()
+                        && !offline::inspect(directory)?.groups.iter().any(is_unfinished) =>
                 {
                     return Err(Failure::new(format_args!(
                         "group {group} has already been recovered to before revision {revision} in this directory, \

@@ -192,7 +192,7 @@ fn a_directory_with_an_interrupted_recovery_is_not_reported_as_intact() {
             Some(run("verify")).filter(|verified| verified.code != 0)
         });
 
-        for result in [verified.unwrap(), run("inspect")] {
+        for result in [verified.unwrap(), run(&format!("inspect {}", cluster.directory(2)))] {
             result.says(1, &["was interrupted", &format!("--group 1 --before {mistake}")]);
             for wrong in ["is intact", "(recovered)", "--last"] {
                 assert!(!result.text.contains(wrong), "{}", result.text);
