@@ -106,8 +106,9 @@ def test_the_status_describes_server_and_group(node):
 
 
 def test_events_report_the_bootstrap_and_the_role(node, machine):
-    kinds = {event.kind for event in machine.events}
-    assert {raft_engine.EventKind.BOOTSTRAPPED, raft_engine.EventKind.ROLE} <= kinds
+    # The status can show the leader before the state machine has received the event.
+    until(lambda: any(event.role is Role.LEADER for event in machine.events), "the leader's event")
+    assert raft_engine.EventKind.BOOTSTRAPPED in {event.kind for event in machine.events}
     last = [event for event in machine.events if event.kind is raft_engine.EventKind.ROLE][-1]
     assert (last.role, last.leader) == (Role.LEADER, 1)
 
