@@ -164,6 +164,11 @@ pub(super) fn serve() {
     {
         config.set(key, value).unwrap();
     }
+    if count >= 1_000 {
+        // Alongside other tests, this unoptimized server may get a tenth of a core. With the default timeout, its
+        // groups would then keep electing new leaders.
+        config.set("election_timeout_ms", "2000").unwrap();
+    }
     let server = Server::open(config).unwrap();
 
     let members: Vec<_> = (1..).zip(addresses).map(|(id, address)| MemberSpec::new(ServerId(id), *address)).collect();

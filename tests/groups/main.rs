@@ -6,15 +6,19 @@ mod heap;
 mod host;
 
 use std::process::Command;
+use std::sync::RwLock;
 use std::time::{Duration, Instant};
 
 use raft_tests::linux::resident_bytes;
 use raft_tests::processes::Cluster;
-use raft_tests::wait::until;
+use raft_tests::wait::{retry, until};
 
 /// Maximum time from a kill until every group commits again. It allows for one or two election timeouts, plus the time
 /// that two slow cores need for several hundred elections.
 const FAILOVER_BOUND: Duration = Duration::from_secs(10);
+
+/// Keeps the tests that write heavily from running alongside the test that limits the failover time.
+static MACHINE: RwLock<()> = RwLock::new(());
 
 /// Entry point of a server subprocess. Does nothing in the main test process.
 #[test]
@@ -45,6 +49,7 @@ fn until_all_hold(cluster: &Cluster, groups: u64, last: u64) {
 #[test]
 fn a_thousand_groups_survive_a_killed_server() {
     const GROUPS: u64 = 1_000;
+    let _exclusive = MACHINE.write();
     let (began, mut cluster) = (Instant::now(), Cluster::default());
     for id in 1..=3 {
         start(&mut cluster, id, GROUPS);
@@ -52,15 +57,13 @@ fn a_thousand_groups_survive_a_killed_server() {
     ask(&cluster, 1, "propose 1");
     println!("bootstrapped and committed in each group: {:?}", began.elapsed());
 
-    // A group occasionally elects a new leader and is briefly leaderless.
-    let leads = loop {
+    // Groups are briefly leaderless while the servers balance their leaders, or if a server is starved of CPU time.
+    let leads = retry(|| {
         let leads = [1, 2, 3].map(|id| ask(&cluster, id, "leads"));
-        println!("leads: {leads:?}");
-        if leads.iter().sum::<u64>() == GROUPS {
-            break leads;
-        }
-        assert!(began.elapsed() < FAILOVER_BOUND, "{leads:?}");
-    };
+        let is_complete = leads.iter().sum::<u64>() == GROUPS;
+        is_complete.then_some(leads).ok_or_else(|| format!("a leader in every group: {leads:?}"))
+    });
+    println!("leads: {leads:?}");
     let (led, victim) = (leads[1], 2).max((leads[2], 3));
     assert!(led >= 100, "{leads:?}");
 
@@ -80,6 +83,7 @@ fn a_thousand_groups_survive_a_killed_server() {
 #[test]
 fn idle_groups_do_not_keep_the_log_from_shrinking() {
     const GROUPS: u64 = 200;
+    let _shared = MACHINE.read();
     let mut cluster = Cluster::default();
     for id in 1..=3 {
         start(&mut cluster, id, GROUPS);
@@ -114,6 +118,7 @@ fn idle_groups_do_not_keep_the_log_from_shrinking() {
 #[test]
 fn a_deleted_group_leaves_at_most_100_bytes() {
     const ROUNDS: u64 = 10;
+    let _shared = MACHINE.read();
     let groups: u64 = std::env::var("RAFT_TEST_CHURN").map_or(500, |count| count.parse().unwrap());
     let mut cluster = Cluster::default();
     for id in 1..=3 {
