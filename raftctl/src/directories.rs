@@ -170,14 +170,18 @@ fn unfinished(directory: &Path, report: &DirectoryReport) -> Finding {
 
     let mut finding = Finding::degraded("recovery-interrupted", summary);
     for group in groups() {
-        let revisions = revisions_of_saved_copies(directory, group);
-        let revision = if let [only] = revisions[..] { only.to_string() } else { "REVISION".into() };
+        // The log does not record the revision, and a saved copy may belong to an earlier recovery.
         finding = finding.step(format!(
-            "Repeat `raftctl recover {path} --group {group} --before {revision}` with the same options as before."
+            "Repeat `raftctl recover {path} --group {group} --before REVISION` with the same revision and options as \
+             before. If you are not sure of the revision, look up the command again with `raftctl log {path} --group \
+             {group}`."
         ));
-        if revisions.len() > 1 {
-            finding =
-                finding.evidence([format!("group {group} has saved copies for the revisions {}", list(revisions))]);
+        let revisions = revisions_of_saved_copies(directory, group);
+        if !revisions.is_empty() {
+            let revisions = list(revisions);
+            finding = finding.evidence([format!(
+                "this or earlier recoveries of group {group} saved copies for these revisions: {revisions}"
+            )]);
         }
     }
     finding
@@ -329,8 +333,7 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
             let original = raft_engine::service::data_before_recovery_name(group, revision);
             match offline::recover_before(directory, group, revision, options) {
                 Err(OfflineError::Refused { refusal: RecoveryRefusal::NotInHistory { .. }, .. })
-                    if directory.join(&original).exists()
-                        && !offline::inspect(directory)?.groups.iter().any(is_unfinished) =>
+                    if was_recovered_since(directory, &directory.join(&original), group) =>
                 {
                     return Err(Failure::new(format_args!(
                         "group {group} has already been recovered to before revision {revision} in this directory, \
@@ -422,6 +425,14 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
         }),
         &text,
     )
+}
+
+/// Whether a recovery of the group has completed since a copy of the directory was saved.
+fn was_recovered_since(directory: &Path, copy: &Path, group: GroupId) -> bool {
+    let (Ok(current), Ok(saved)) = (offline::inspect(directory), offline::inspect(copy)) else { return false };
+    let lineage =
+        |report: &DirectoryReport| report.groups.iter().find(|found| found.group == group).map(|found| found.lineage);
+    !current.groups.iter().any(is_unfinished) && lineage(&current) != lineage(&saved)
 }
 
 /// Asks the operator to confirm a recovery.

@@ -2,18 +2,20 @@
 //! (docs/operating/point-in-time-recovery.md).
 
 use std::path::{Path, PathBuf};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
 use raft_proto::endpoint::{
-    BlockingDisk, HistoryRecord, LogReader, Recovered, Rewind, RewindRequest, admit_group, manifest_of_copy,
+    BlockingDisk, HistoryRecord, LogReader, Recovered, Rewind, RewindRequest, admit_group, is_file_of_log,
+    manifest_of_copy,
 };
 use raft_proto::types::{
     DiskDone, DiskError, DiskWork, DiskWorkId, FileName, GroupId, Index, ReadFiles, RecoveryOptions, Revision,
 };
 
 use super::offline::{
-    OfflineError, check_not_saved_copy, guarded, lock_directory, open_disk, save_copy, write_manifest,
+    OfflineError, check_not_saved_copy, guarded, lock_directory, open_disk, remove_incomplete_copy, save_copy,
+    write_manifest,
 };
 use crate::disk::{Completed, Directory, DirectoryFiles, Disk};
 use crate::error::OpenError;
@@ -130,12 +132,18 @@ pub fn read_history(directory: &Path, group: GroupId, from: Revision) -> Result<
 ///
 /// The directory's files are first copied to the subdirectory `original-GROUP-REVISION`, on which a group cannot
 /// start unless it has been recovered there. The entries that are kept are then written again, so the call needs free
-/// disk space of up to twice the directory's size, plus two segments.
+/// disk space of up to twice the directory's size. It checks that this space is available before it begins.
 ///
 /// # Errors
-/// Fails without changing the group if the server is running, the history does not contain the revision, or the copy
-/// cannot be saved. After [`RecoveryRefusal::Interrupted`](crate::offline::RecoveryRefusal::Interrupted) or a crash,
-/// the server may not start until the call has been repeated.
+/// Fails without changing the group if:
+///
+/// - the server is running;
+/// - the history does not contain the revision;
+/// - there is not enough free disk space, or the copy cannot be saved;
+/// - an earlier attempt has left a copy that no longer matches the group's log.
+///
+/// After [`RecoveryRefusal::Interrupted`](crate::offline::RecoveryRefusal::Interrupted) or a crash, the server may not
+/// start until the call has been repeated.
 pub fn recover_before(
     directory: &Path,
     group: GroupId,
@@ -152,7 +160,17 @@ pub fn recover_before(
     let request = RewindRequest { group, before: revision, options, clock, newest_format };
     let rewind = guarded(directory, || Rewind::open(&mut files, &request, seed))?;
     let manifest = guarded(directory, || manifest_of_copy(&mut files))?;
-    save_copy(lock.directory(), &data_before_recovery_name(group, revision), Some(&manifest))?;
+
+    let copy_name = data_before_recovery_name(group, revision);
+    let copy = lock.directory().subdirectory(&FileName(copy_name.clone()));
+    let copy = copy.map_err(OpenError::system("opening the copy of the original data"))?;
+    let needs_copy = copy.is_none();
+    if let Some(copy) = copy {
+        check_copy_is_current(copy, &request, &rewind)?;
+    }
+    remove_incomplete_copy(lock.directory(), &copy_name).map_err(OpenError::system("removing an incomplete copy"))?;
+    check_free_space(lock.directory(), needs_copy)?;
+    save_copy(lock.directory(), &copy_name, Some(&manifest))?;
 
     let (disk, completions) = open_disk(&lock)?;
     let mut disk = OfflineDisk { files, disk, completions };
@@ -162,6 +180,56 @@ pub fn recover_before(
         write_manifest(&lock, work)?;
     }
     Ok(recovered)
+}
+
+/// Checks that the copy from an earlier attempt contains everything that `rewind` discards. It does not if that attempt
+/// was abandoned and the server has run since.
+fn check_copy_is_current(copy: Directory, request: &RewindRequest, rewind: &Rewind) -> Result<(), OpenError> {
+    let extent = |rewind: &Rewind| {
+        let plan = rewind.plan();
+        (plan.former_lineage, plan.former_term, plan.kept, plan.dropped, plan.committed)
+    };
+
+    // This rewind is never run, so its seed does not matter.
+    let path = copy.path().to_owned();
+    let rewind_of_copy = guarded(&path, || Rewind::open(&mut DirectoryFiles::new(Arc::new(copy)), request, [0; 32]));
+    if rewind_of_copy.is_ok_and(|rewind_of_copy| extent(&rewind_of_copy) == extent(rewind)) {
+        return Ok(());
+    }
+
+    let message = format!(
+        "{} is left from an earlier attempt and no longer matches the log, so it may lack commands that the recovery \
+         discards. Nothing was changed. Remove it or move it elsewhere, and run the recovery again to save a new copy",
+        path.display()
+    );
+    Err(OpenError::Refused { message })
+}
+
+/// Checks that a rewind has enough disk space to finish. One that ran out of space would keep the server from starting,
+/// and would not release what it had written.
+fn check_free_space(directory: &Directory, needs_copy: bool) -> Result<(), OpenError> {
+    let mut files = directory.list().map_err(OpenError::system("listing the data directory"))?;
+    files.retain(|(file, _)| is_file_of_log(file));
+
+    // The entries that are written again come from the live and retired segments. Snapshots are only renamed.
+    let segments = files.iter().filter(|(file, _)| file.0.contains("segment-"));
+    let rewrite_bytes: u64 = segments.map(|(_, bytes)| bytes).sum();
+    let copy_bytes: u64 = if needs_copy { files.iter().map(|(_, bytes)| bytes).sum() } else { 0 };
+    let required_bytes = copy_bytes + rewrite_bytes;
+
+    match directory.free_bytes() {
+        Some(free_bytes) if free_bytes < required_bytes => {
+            let message = format!(
+                "the recovery needs {} MiB of free disk space in {}, but only {} MiB are available. Nothing was \
+                 changed. Free up space, or move the directory to a larger disk, and run the recovery again",
+                required_bytes.div_ceil(1 << 20),
+                directory.path().display(),
+                free_bytes >> 20
+            );
+            Err(OpenError::Refused { message })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Returns the name of the subdirectory in which [`recover_before`] saves the original data.

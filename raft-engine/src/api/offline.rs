@@ -151,15 +151,12 @@ pub(super) fn save_copy(
     name: &str,
     manifest: Option<&(FileName, Bytes)>,
 ) -> Result<(), OpenError> {
-    let [name, staging_name] = [name.into(), format!("{name}.new")].map(FileName);
-    let remove_staging = || std::fs::remove_dir_all(directory.current_path()?.join(&staging_name.0));
+    let (final_name, staging_name) = (FileName(name.into()), incomplete_copy_name(name));
 
     // Only a complete copy gets the final name.
     let copy = || {
-        if directory.subdirectory(&name)?.is_none() {
-            if directory.subdirectory(&staging_name)?.is_some() {
-                remove_staging()?;
-            }
+        if directory.subdirectory(&final_name)?.is_none() {
+            remove_incomplete_copy(directory, name)?;
             let staging = directory.create_subdirectory(&staging_name)?;
             for (file, _) in directory.list()?.iter().filter(|(file, _)| endpoint::is_file_of_log(file)) {
                 let mut copy = staging.create(file)?;
@@ -170,14 +167,27 @@ pub(super) fn save_copy(
                 copy.sync_all()?;
             }
             staging.sync()?;
-            directory.rename(&staging_name, &name)?;
+            directory.rename(&staging_name, &final_name)?;
         }
         directory.sync()
     };
 
     // An incomplete copy would keep the disk full.
-    let copied = copy().inspect_err(|_| drop(remove_staging()));
+    let copied = copy().inspect_err(|_| drop(remove_incomplete_copy(directory, name)));
     copied.map_err(OpenError::system("saving a copy of the original data"))
+}
+
+fn incomplete_copy_name(name: &str) -> FileName {
+    FileName(format!("{name}.new"))
+}
+
+/// Removes whatever an interrupted [`save_copy`] with this name has left.
+pub(super) fn remove_incomplete_copy(directory: &Directory, name: &str) -> io::Result<()> {
+    let incomplete = incomplete_copy_name(name);
+    if directory.subdirectory(&incomplete)?.is_some() {
+        std::fs::remove_dir_all(directory.current_path()?.join(incomplete.0))?;
+    }
+    Ok(())
 }
 
 pub(super) fn write_manifest(lock: &DirectoryLock, work: DiskWork) -> Result<(), OpenError> {

@@ -40,8 +40,8 @@ fn a_dead_server_is_started_or_replaced() {
     replace(&mut cluster, &status);
 }
 
-#[test]
-fn full_disk_is_reported_until_space_is_freed() {
+/// Runs the test on a cluster in which server 3 has a disk of 32 MiB.
+fn with_small_disk(test: impl FnOnce(&mut Cluster)) {
     const INSIDE: &str = "RAFT_TEST_MAY_MOUNT";
     if std::env::var_os(INSIDE).is_none() {
         // An unprivileged user can mount a small file system in private namespaces, so rerun the test inside them.
@@ -52,36 +52,76 @@ fn full_disk_is_reported_until_space_is_freed() {
             let line = b"\nnot run: raftctl with a full disk, because `unshare -Urm` cannot mount one\n";
             return std::io::stderr().write_all(line).unwrap();
         }
+
+        // The test runner names a thread after its test.
+        let name = std::thread::current().name().unwrap().to_owned();
         let mut inside = unshare();
-        inside.arg("-Urm").arg(std::env::current_exe().unwrap()).arg("full_disk_is_reported").env(INSIDE, "1");
+        inside.arg("-Urm").arg(std::env::current_exe().unwrap()).args(["--exact", &name]).env(INSIDE, "1");
         RunResult::of(&mut inside).says(0, &["1 passed"]);
         return;
     }
 
     let cluster = Cluster::stopped();
-    let (disk, ballast) = (cluster.path("disk-3"), cluster.path("disk-3/ballast"));
+    let disk = cluster.path("disk-3");
     RunResult::of(Command::new("mount").args(["-t", "tmpfs", "-o", "size=32m", "tmpfs"]).arg(&disk)).says(0, &[]);
     let mut cluster = cluster.started();
-
-    fs::write(&ballast, vec![1; 32 << 20]).unwrap_err();
-    for _ in 0..16 {
-        cluster.propose(1, 256 << 10);
-    }
-    let remedy = format!("Free up space on the disk that holds {}", cluster.directory(3));
-    let says = ["the disk of server 3 is full", "No space left", &remedy];
-    cluster.until_problems(1, &[("disk-full", Some(3))]).says(1, &says);
-    cluster.ask(3, "health --local").says(1, &says);
-
-    // A server that starts on a full disk does not talk to its peers, but still responds to operators.
-    cluster.stop(3);
-    fs::write(cluster.path("disk-3/more"), vec![1; 32 << 20]).unwrap_err();
-    cluster.start(3);
-    cluster.until_problems(1, &[("disk-full", Some(3))]).says(1, &says);
-
-    fs::remove_file(ballast).unwrap();
-    cluster.until_healthy(1);
+    test(&mut cluster);
     cluster.stop(3);
     RunResult::of(Command::new("umount").arg("--lazy").arg(&disk)).says(0, &[]);
+}
+
+#[test]
+fn full_disk_is_reported_until_space_is_freed() {
+    with_small_disk(|cluster| {
+        let ballast = cluster.path("disk-3/ballast");
+        fs::write(&ballast, vec![1; 32 << 20]).unwrap_err();
+        for _ in 0..16 {
+            cluster.propose(1, 256 << 10);
+        }
+        let remedy = format!("Free up space on the disk that holds {}", cluster.directory(3));
+        let says = ["the disk of server 3 is full", "No space left", &remedy];
+        cluster.until_problems(1, &[("disk-full", Some(3))]).says(1, &says);
+        cluster.ask(3, "health --local").says(1, &says);
+
+        // A server that starts on a full disk does not talk to its peers, but still responds to operators.
+        cluster.stop(3);
+        fs::write(cluster.path("disk-3/more"), vec![1; 32 << 20]).unwrap_err();
+        cluster.start(3);
+        cluster.until_problems(1, &[("disk-full", Some(3))]).says(1, &says);
+
+        fs::remove_file(ballast).unwrap();
+        cluster.until_healthy(1);
+    });
+}
+
+#[test]
+fn a_point_in_time_recovery_does_not_begin_without_the_space_to_finish() {
+    with_small_disk(|cluster| {
+        for _ in 0..16 {
+            cluster.propose(1, 256 << 10);
+        }
+        let session = cluster.node(3).group().session();
+        let mistake = retry(|| session.propose("mistake", BOUND)).revision;
+        cluster.seen(3).wait("the mistake", |state| state.items.last().is_some_and(|item| item == b"mistake"));
+        for id in 1..=3 {
+            cluster.stop(id);
+        }
+
+        // Free more and more space. At some point it is enough for the copy, but not for the entries that are kept.
+        let (directory, ballast) = (cluster.directory(3), cluster.path("disk-3/ballast"));
+        fs::write(&ballast, vec![1; 32 << 20]).unwrap_err();
+        let ballast = fs::File::options().write(true).open(ballast).unwrap();
+        loop {
+            ballast.set_len(ballast.metadata().unwrap().len() - (1 << 20)).unwrap();
+            let recovery = offline(&format!("recover {directory} --before {mistake} {ACCEPT}"));
+            offline(&format!("verify {directory}")).says(0, &["is intact"]);
+            if recovery.code == 0 {
+                break;
+            }
+            recovery.says(1, &["MiB of free disk space", "Nothing was changed"]);
+        }
+        cluster.start(3);
+    });
 }
 
 #[test]

@@ -172,33 +172,82 @@ fn a_wall_time_that_is_ahead_is_reset() {
     });
 }
 
+/// Commits a command, stops all servers, and returns the command's revision.
+fn commit_and_stop(cluster: &mut Cluster, command: &str) -> u64 {
+    let session = cluster.node(1).group().session();
+    let revision = retry(|| session.propose(command, Duration::from_secs(30))).revision;
+    for id in 1..=3 {
+        cluster.stop(id);
+    }
+    revision
+}
+
+/// Returns the command that recovers server 1 to just before a revision.
+fn recover_before(cluster: &Cluster, revision: u64) -> Command {
+    raftctl(&format!("recover {} --before {revision} --i-accept-that-data-may-be-lost", cluster.directory(1)))
+}
+
+/// Runs a command that crashes after this many writes to the log.
+fn crash_after(writes: u32, mut command: Command) {
+    command.env("LD_PRELOAD", std::env::var_os("LD_PRELOAD").unwrap());
+    RunResult::of(command.env("RAFT_TEST_LOG_WRITES", writes.to_string())).says(9, &[]);
+}
+
 #[test]
 fn a_directory_with_an_interrupted_recovery_is_not_reported_as_intact() {
     with_faults(|| {
         let mut cluster = Cluster::new();
-        let session = cluster.node(1).group().session();
-        let mistake = retry(|| session.propose("mistake", Duration::from_secs(30))).revision;
-        for id in 1..=3 {
-            cluster.stop(id);
-        }
+        let mistake = commit_and_stop(&mut cluster, "mistake");
 
         let directory = cluster.directory(1);
         let run = |verb: &str| RunResult::of(&mut raftctl(&format!("{verb} {directory}")));
-        let recover = format!("recover --before {mistake} --i-accept-that-data-may-be-lost");
-        let verified = (0..).find_map(|writes: u32| {
-            let mut crashing = raftctl(&format!("{recover} {directory}"));
-            crashing.env("LD_PRELOAD", std::env::var_os("LD_PRELOAD").unwrap());
-            RunResult::of(crashing.env("RAFT_TEST_LOG_WRITES", writes.to_string())).says(9, &[]);
+        let verified = (0..).find_map(|writes| {
+            crash_after(writes, recover_before(&cluster, mistake));
             Some(run("verify")).filter(|verified| verified.code != 0)
         });
 
+        // A saved copy may be left from another recovery, so its revision must not be part of the suggested command.
         for result in [verified.unwrap(), run(&format!("inspect {}", cluster.directory(2)))] {
-            result.says(1, &["was interrupted", &format!("--group 1 --before {mistake}")]);
+            result.says(1, &["was interrupted", "--group 1 --before REVISION", &mistake.to_string()]);
             for wrong in ["is intact", "(recovered)", "--last"] {
                 assert!(!result.text.contains(wrong), "{}", result.text);
             }
         }
-        run(&recover).says(0, &[]);
+        run("log").says(0, &["mistake"]);
+        RunResult::of(&mut recover_before(&cluster, mistake)).says(0, &[]);
         run("verify").says(0, &["is intact"]);
+    });
+}
+
+#[test]
+fn a_recovery_does_not_rely_on_the_outdated_copy_of_an_abandoned_attempt() {
+    with_faults(|| {
+        let mut cluster = Cluster::new();
+        let mistake = commit_and_stop(&mut cluster, "mistake");
+        crash_after(0, recover_before(&cluster, mistake));
+        for id in 1..=3 {
+            cluster.start(id);
+        }
+        commit_and_stop(&mut cluster, "acknowledged later");
+
+        let copy = format!("{}/original-1-{mistake}", cluster.directory(1));
+        RunResult::of(&mut recover_before(&cluster, mistake)).says(1, &[&copy, "earlier attempt", "move it elsewhere"]);
+        fs::remove_dir_all(&copy).unwrap();
+        RunResult::of(&mut recover_before(&cluster, mistake)).says(0, &[&copy]);
+        RunResult::of(&mut raftctl(&format!("log {copy}"))).says(0, &["acknowledged later"]);
+    });
+}
+
+#[test]
+fn an_abandoned_attempt_is_not_mistaken_for_a_completed_recovery() {
+    with_faults(|| {
+        let mut cluster = Cluster::new();
+        let mistake = commit_and_stop(&mut cluster, "mistake");
+        crash_after(0, recover_before(&cluster, mistake));
+
+        // The result is the same as if the copy's revision had expired from the history.
+        let copy = |revision| format!("{}/original-1-{revision}", cluster.directory(1));
+        fs::rename(copy(mistake), copy(5)).unwrap();
+        RunResult::of(&mut recover_before(&cluster, 5)).says(1, &["no command with revision 5"]);
     });
 }
