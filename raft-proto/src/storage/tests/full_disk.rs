@@ -270,6 +270,38 @@ fn spare_file_without_a_header_is_removed_to_free_space() {
     assert!(takes_snapshot(&mut world, 3, b"small"));
 }
 
+/// Work that runs out of space is retried immediately once the spare files have been removed. If a new spare file were
+/// started in the meantime, there would always be another one to remove, and the retries would never pause.
+#[test]
+fn work_that_does_not_fit_waits_instead_of_keeping_the_disk_busy() {
+    let log_write: fn(&mut World) = |world| {
+        append(world, 4, 4, 1, 20_000);
+        world.storage.write_next();
+    };
+    let manifest_write: fn(&mut World) = |world| world.storage.refuse_directory("a test".into(), 0);
+
+    for (name, begin) in [("log write", log_write), ("manifest write", manifest_write)] {
+        let mut world = ready(Disk::default(), 1);
+        write(&mut world, 1, 3, 1, 100);
+        (world.disk.capacity_bytes, world.disk.copies_on_write) = (Some(0), true);
+        begin(&mut world);
+
+        // Complete the work in the order of its submission, as the offline tools do.
+        let is_idle = (0..100).any(|_| {
+            let work = world.storage.take_work();
+            for (id, work) in &work {
+                world.storage.complete(*id, world.disk.perform(work.clone()));
+            }
+            work.is_empty()
+        });
+        assert!(is_idle, "{name}");
+
+        world.disk.set_capacity(None);
+        advance_time(&mut world);
+        assert!(world.storage.has_capacity(), "{name}");
+    }
+}
+
 /// A copy-on-write file system may not reuse the space of a removed file until the removal is durable.
 #[test]
 fn recovery_gets_the_space_of_a_spare_file_that_a_killed_process_removed() {

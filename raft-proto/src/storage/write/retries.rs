@@ -31,6 +31,8 @@ pub(crate) struct Retries {
     waiting: Vec<Waiting>,
     /// Work that hit a shortage and has not completed yet. It is either waiting or being retried.
     incomplete: Vec<(Purpose, ResourceShortage)>,
+    /// Work that is being retried in the space of the spare files. No spare file is started until it has ended.
+    displacing_spares: Option<Purpose>,
     /// The shortages reported to the endpoint, each with the time at which the resource became available again, if it
     /// has.
     reported: BTreeMap<ResourceShortage, Option<Time>>,
@@ -49,6 +51,12 @@ impl Retries {
     /// Stops tracking work that has completed or failed.
     pub(crate) fn ended(&mut self, purpose: &Purpose) {
         self.incomplete.retain(|(incomplete, _)| incomplete != purpose);
+        self.displacing_spares.take_if(|displacing| displacing == purpose);
+    }
+
+    /// Whether work is being retried in the space of the spare files.
+    pub(crate) fn is_displacing_spares(&self) -> bool {
+        self.displacing_spares.is_some()
     }
 
     /// Whether this work is awaiting a retry because the log cannot grow.
@@ -103,6 +111,7 @@ impl Storage {
         if has_freed_space && !self.work.continues(purpose) {
             // Jobs run in order, so the spare files are removed first.
             self.work.submit(lacking.rest, purpose.clone());
+            self.retries.displacing_spares = Some(purpose.clone());
         } else if *purpose == Purpose::Segment && self.shorten_segment(&lacking) {
             // A smaller segment has been submitted, which may fit.
         } else if purpose.may_wait() {

@@ -533,9 +533,10 @@ impl Storage {
         self.continue_filling();
     }
 
-    /// Resumes filling a spare file after the disk was full, unless a snapshot needs the space.
+    /// Resumes filling a spare file after the disk was full, unless a snapshot or a retry needs the space.
     pub(in crate::storage) fn fill_again(&mut self) {
-        let may_fill = matches!(self.rotation.stage, Stage::Idle | Stage::Draining { .. });
+        let may_fill =
+            matches!(self.rotation.stage, Stage::Idle | Stage::Draining { .. }) && !self.retries.is_displacing_spares();
         if self.rotation.lacks_capacity && may_fill && self.closing == Closing::No {
             self.ensure_spare();
         }
