@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use raft_engine::offline::{
-    self, DirectoryReport, GroupReport, OfflineError, QuorumRecovery, RECOVERY_WARNING, RecoveryRefusal,
+    self, DirectoryReport, GroupReport, HistoryRecordKind, OfflineError, QuorumRecovery, RECOVERY_WARNING,
+    RecoveryRefusal,
 };
 use raft_engine::{GroupId, Lineage, OpenError};
 use serde_json::{Value, json};
@@ -333,7 +334,7 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
             let original = raft_engine::service::data_before_recovery_name(group, revision);
             match offline::recover_before(directory, group, revision, options) {
                 Err(OfflineError::Refused { refusal: RecoveryRefusal::NotInHistory { .. }, .. })
-                    if was_recovered_since(directory, &directory.join(&original), group) =>
+                    if is_recovered_before(directory, &directory.join(&original), group, revision) =>
                 {
                     return Err(Failure::new(format_args!(
                         "group {group} has already been recovered to before revision {revision} in this directory, \
@@ -427,12 +428,14 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
     )
 }
 
-/// Whether a recovery of the group has completed since a copy of the directory was saved.
-fn was_recovered_since(directory: &Path, copy: &Path, group: GroupId) -> bool {
-    let (Ok(current), Ok(saved)) = (offline::inspect(directory), offline::inspect(copy)) else { return false };
-    let lineage =
-        |report: &DirectoryReport| report.groups.iter().find(|found| found.group == group).map(|found| found.lineage);
-    !current.groups.iter().any(is_unfinished) && lineage(&current) != lineage(&saved)
+/// Whether a recovery has replaced the entry that has this revision in the saved copy, and the server can start.
+fn is_recovered_before(directory: &Path, copy: &Path, group: GroupId, revision: u64) -> bool {
+    let records = |path| offline::read_history(path, group, revision).into_iter().flatten().map_while(Result::ok);
+    let Some(cut) = records(copy).find(|record| record.revision == revision) else { return false };
+    let replacement = records(directory).find(|record| record.position.index == cut.position.index);
+
+    replacement.is_some_and(|record| record.kind == HistoryRecordKind::Recovery)
+        && offline::inspect(directory).is_ok_and(|report| !report.groups.iter().any(is_unfinished))
 }
 
 /// Asks the operator to confirm a recovery.

@@ -132,7 +132,7 @@ pub fn read_history(directory: &Path, group: GroupId, from: Revision) -> Result<
 ///
 /// The directory's files are first copied to the subdirectory `original-GROUP-REVISION`, on which a group cannot
 /// start unless it has been recovered there. The entries that are kept are then written again, so the call needs free
-/// disk space of up to twice the directory's size. It checks that this space is available before it begins.
+/// disk space of up to twice the directory's size, plus two segments and 4 MiB. It checks this before it begins.
 ///
 /// # Errors
 /// Fails without changing the group if:
@@ -185,25 +185,24 @@ pub fn recover_before(
 /// Checks that the copy from an earlier attempt contains everything that `rewind` discards. It does not if that attempt
 /// was abandoned and the server has run since.
 fn check_copy_is_current(copy: Directory, request: &RewindRequest, rewind: &Rewind) -> Result<(), OpenError> {
-    let extent = |rewind: &Rewind| {
-        let plan = rewind.plan();
-        (plan.former_lineage, plan.former_term, plan.kept, plan.dropped, plan.committed)
-    };
-
     // This rewind is never run, so its seed does not matter.
     let path = copy.path().to_owned();
-    let rewind_of_copy = guarded(&path, || Rewind::open(&mut DirectoryFiles::new(Arc::new(copy)), request, [0; 32]));
-    if rewind_of_copy.is_ok_and(|rewind_of_copy| extent(&rewind_of_copy) == extent(rewind)) {
-        return Ok(());
-    }
+    let problem = match guarded(&path, || Rewind::open(&mut DirectoryFiles::new(Arc::new(copy)), request, [0; 32])) {
+        Ok(rewind_of_copy) if rewind_of_copy.discards_same_entries_as(rewind) => return Ok(()),
+        Ok(_) => "no longer matches the log, so it may lack commands that the recovery discards".into(),
+        Err(error) => format!("cannot be used ({error})"),
+    };
 
     let message = format!(
-        "{} is left from an earlier attempt and no longer matches the log, so it may lack commands that the recovery \
-         discards. Nothing was changed. Remove it or move it elsewhere, and run the recovery again to save a new copy",
+        "{} is left from an earlier attempt and {problem}. Nothing was changed. Remove it or move it elsewhere, and \
+         run the recovery again to save a new copy",
         path.display()
     );
     Err(OpenError::Refused { message })
 }
+
+/// The free space that a copy-on-write file system needs in order to overwrite a batch in a preallocated segment.
+const OVERWRITE_BYTES: u64 = 4 << 20;
 
 /// Checks that a rewind has enough disk space to finish. One that ran out of space would keep the server from starting,
 /// and would not release what it had written.
@@ -215,7 +214,11 @@ fn check_free_space(directory: &Directory, needs_copy: bool) -> Result<(), OpenE
     let segments = files.iter().filter(|(file, _)| file.0.contains("segment-"));
     let rewrite_bytes: u64 = segments.map(|(_, bytes)| bytes).sum();
     let copy_bytes: u64 = if needs_copy { files.iter().map(|(_, bytes)| bytes).sum() } else { 0 };
-    let required_bytes = copy_bytes + rewrite_bytes;
+
+    // The rewind also needs its last segment and a spare file, which are as large as the smallest live segment.
+    let live_segments = files.iter().filter(|(file, _)| file.0.starts_with("segment-"));
+    let segment_bytes = live_segments.map(|(_, bytes)| *bytes).min().unwrap_or_default();
+    let required_bytes = copy_bytes + rewrite_bytes + 2 * segment_bytes + OVERWRITE_BYTES;
 
     match directory.free_bytes() {
         Some(free_bytes) if free_bytes < required_bytes => {

@@ -97,11 +97,10 @@ fn full_disk_is_reported_until_space_is_freed() {
 #[test]
 fn a_point_in_time_recovery_does_not_begin_without_the_space_to_finish() {
     with_small_disk(|cluster| {
-        for _ in 0..16 {
+        for _ in 0..8 {
             cluster.propose(1, 256 << 10);
         }
-        let session = cluster.node(3).group().session();
-        let mistake = retry(|| session.propose("mistake", BOUND)).revision;
+        let mistake = cluster.commit("mistake");
         cluster.seen(3).wait("the mistake", |state| state.items.last().is_some_and(|item| item == b"mistake"));
         for id in 1..=3 {
             cluster.stop(id);

@@ -3,7 +3,6 @@
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use raft_tests::wait::{retry, until};
 
@@ -174,8 +173,7 @@ fn a_wall_time_that_is_ahead_is_reset() {
 
 /// Commits a command, stops all servers, and returns the command's revision.
 fn commit_and_stop(cluster: &mut Cluster, command: &str) -> u64 {
-    let session = cluster.node(1).group().session();
-    let revision = retry(|| session.propose(command, Duration::from_secs(30))).revision;
+    let revision = cluster.commit(command);
     for id in 1..=3 {
         cluster.stop(id);
     }
@@ -242,12 +240,12 @@ fn a_recovery_does_not_rely_on_the_outdated_copy_of_an_abandoned_attempt() {
 fn an_abandoned_attempt_is_not_mistaken_for_a_completed_recovery() {
     with_faults(|| {
         let mut cluster = Cluster::new();
+        let earlier = cluster.commit("earlier");
         let mistake = commit_and_stop(&mut cluster, "mistake");
         crash_after(0, recover_before(&cluster, mistake));
 
-        // The result is the same as if the copy's revision had expired from the history.
-        let copy = |revision| format!("{}/original-1-{revision}", cluster.directory(1));
-        fs::rename(copy(mistake), copy(5)).unwrap();
-        RunResult::of(&mut recover_before(&cluster, 5)).says(1, &["no command with revision 5"]);
+        RunResult::of(&mut recover_before(&cluster, earlier)).says(0, &[]);
+        RunResult::of(&mut recover_before(&cluster, earlier)).says(1, &["has already been recovered"]);
+        RunResult::of(&mut recover_before(&cluster, mistake)).says(1, &["no command with revision"]);
     });
 }

@@ -21,7 +21,7 @@ fn contents(directory: &str) -> BTreeMap<String, Vec<u8>> {
 
 impl Cluster {
     /// Commits a command through server 1, and returns its revision.
-    fn commit(&self, command: &str) -> u64 {
+    pub(crate) fn commit(&self, command: &str) -> u64 {
         let session = self.node(1).group().session();
         retry(|| session.propose(command, Duration::from_secs(30))).revision
     }

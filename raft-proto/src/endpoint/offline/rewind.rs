@@ -155,6 +155,15 @@ impl Rewind {
         &self.result.recovery
     }
 
+    /// Whether both rewinds cut the same log at the same entry.
+    pub fn discards_same_entries_as(&self, other: &Self) -> bool {
+        let extent = |rewind: &Self| {
+            let last = rewind.history.last_entry().map(|last| last.position());
+            (rewind.plan().former_lineage, rewind.plan().kept, last)
+        };
+        extent(self) == extent(other)
+    }
+
     /// Rewinds the group. On success, everything is durable.
     ///
     /// # Errors
