@@ -10,7 +10,7 @@ use crate::arguments::Target;
 use crate::changes::{connect, explain};
 use crate::output::{Exit, Failure, Output, list};
 use crate::status::answered;
-use crate::survey::{QueriedServer, Scope, Survey};
+use crate::survey::{QueriedServer, Scope, Survey, timeout};
 
 /// Assesses the bootstrap of the surveyed group from the responses of these servers.
 pub(crate) fn assess<'a>(servers: impl IntoIterator<Item = &'a QueriedServer>) -> Abandonment {
@@ -70,7 +70,8 @@ pub(crate) fn abandon_group(
     limit: Duration,
     output: Output,
 ) -> Result<Exit, Failure> {
-    let survey = answered(target, Scope::Reachable)?;
+    // An explicit timeout applies to every member. Those of a stuck bootstrap may be running without being heard.
+    let survey = answered(&Target { timeout: Some(timeout(target)), ..target.clone() }, Scope::Members)?;
     let (group, servers) = (survey.group, select(&survey, is_accepted)?);
     let operators: Vec<_> = servers.iter().map(|asked| connect(target, &asked.address)).collect::<Result<_, _>>()?;
     let ids = Vec::from_iter(operators.iter().map(|operator| operator.server().0));

@@ -1,12 +1,14 @@
 //! Tests for groups that wait for a bootstrap or a deletion that cannot finish.
 
 use std::fs;
+use std::net::TcpListener;
+use std::time::{Duration, Instant};
 
 use raft_engine::Event;
 use raft_tests::wait::{retry, until};
 
 use crate::advice::advised;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, RunResult};
 
 #[test]
 fn a_stuck_bootstrap_is_abandoned_and_repeated() {
@@ -37,6 +39,19 @@ fn a_stuck_bootstrap_is_abandoned_and_repeated() {
     }
     cluster.until_healthy(1);
     cluster.ask(1, &abandon).says(1, &["has finished its bootstrap"]);
+}
+
+/// The members of a stuck bootstrap may be running even though they do not hear from each other.
+#[test]
+fn abandon_group_waits_for_members_that_nobody_has_heard_from() {
+    let mut cluster = Cluster::without(&[1, 2]);
+    cluster.start(3);
+    until("server 3 to open its log", || cluster.node(3).server().status().engine.log_recovered);
+    let _slow = [1, 2].map(|id| retry(|| TcpListener::bind(cluster.address(id))));
+
+    let began = Instant::now();
+    RunResult::of(&mut cluster.command(3, "abandon-group 1")).says(1, &[]);
+    assert!(began.elapsed() >= Duration::from_secs(2), "every member should get the full timeout");
 }
 
 #[test]
