@@ -64,18 +64,27 @@ pub(crate) fn incoming(file: &FileName) -> Option<(GroupId, Index)> {
 }
 
 /// The name of a segment or snapshot in the history. `number` is its position in the queue, and `at_s` is when it was
-/// retired, in seconds since 1970.
-pub(crate) fn retired_name(number: u64, at_s: u64, original: &FileName) -> FileName {
-    FileName(format!("history-{number}-{at_s}-{}", original.0))
+/// retired, in seconds since 1970. An optional file is the first to be evicted.
+pub(crate) fn retired_name(number: u64, at_s: u64, is_optional: bool, original: &FileName) -> FileName {
+    FileName(format!("history-{number}-{at_s}-{}{}", if is_optional { OPTIONAL } else { "" }, original.0))
+}
+
+const OPTIONAL: &str = "optional-";
+
+/// Whether a [`retired`] file is optional.
+pub(crate) fn is_optional(file: &FileName) -> bool {
+    file.0.splitn(4, '-').nth(3).is_some_and(|name| name.starts_with(OPTIONAL))
 }
 
 /// The inverse of [`retired_name`]. Returns `None` for other files.
 pub(crate) fn retired(file: &FileName) -> Option<(u64, u64, FileName)> {
     let mut parts = file.0.strip_prefix("history-")?.splitn(3, '-');
     let (number, at_s) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
-    let original = FileName(parts.next()?.into());
+    let name = parts.next()?;
+    let original = FileName(name.strip_prefix(OPTIONAL).unwrap_or(name).into());
     let may_retire = (is_segment(&original) || stored_snapshot(&original).is_some()) && is_ours(&original);
-    (may_retire && retired_name(number, at_s, &original) == *file).then_some((number, at_s, original))
+    (may_retire && retired_name(number, at_s, is_optional(file), &original) == *file)
+        .then_some((number, at_s, original))
 }
 
 /// Parses the group and last included index from the name of a stored snapshot. Returns `None` for other files.

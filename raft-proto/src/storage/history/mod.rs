@@ -5,6 +5,10 @@
 //! space is needed. The entries that follow a snapshot stay live until that snapshot is superseded, so their segments
 //! are retired after it. A snapshot in the queue can therefore always be replayed up to the current end of the log.
 //!
+//! Most snapshots are not retained, because their state can be replayed from an earlier one. The application's code may
+//! have changed at a restart, however, so the snapshot that a server started from is retained anyway. Such a snapshot
+//! is *optional*: it leaves the queue first when space is needed, so that restarts never shorten the history.
+//!
 //! Architecture invariant: a server never reads a retired file, and neither the manifest nor the log refers to one.
 //! Losing any of them only shortens the history.
 
@@ -13,7 +17,7 @@ pub(super) mod reader;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use super::format::names::{retired, retired_name, stored_snapshot};
+use super::format::names::{is_optional, retired, retired_name, stored_snapshot};
 use super::format::segment::BLOCK_BYTES;
 use super::work::Purpose;
 use super::{Storage, StorageEvent};
@@ -47,6 +51,8 @@ pub(super) struct History {
     has_reported_large_snapshot: bool,
     /// For each group whose log was replaced by a snapshot, the index of that snapshot.
     starts: BTreeMap<GroupId, Index>,
+    /// For each group, the index of the snapshot that it had when the directory was opened.
+    pub(super) snapshots_at_open: BTreeMap<GroupId, Index>,
 }
 
 /// A file in the queue.
@@ -59,13 +65,15 @@ struct Retired {
     bytes: u64,
     /// The group and last index of a snapshot, or `None` for a segment.
     snapshot: Option<(GroupId, Index)>,
+    is_optional: bool,
 }
 
 impl History {
     /// Adds a file that an earlier incarnation retired. Ignores any other file.
     pub(super) fn found(&mut self, file: FileName, bytes: u64) {
         let Some((number, at_s, original)) = retired(&file) else { return };
-        self.insert(Retired { number, at_s, file, bytes, snapshot: stored_snapshot(&original) });
+        let (snapshot, is_optional) = (stored_snapshot(&original), is_optional(&file));
+        self.insert(Retired { number, at_s, file, bytes, snapshot, is_optional });
     }
 
     fn insert(&mut self, mut file: Retired) {
@@ -75,8 +83,12 @@ impl History {
         self.files.insert(self.files.partition_point(|other| other.number < file.number), file);
     }
 
-    fn pop_oldest(&mut self) -> Option<Retired> {
-        self.files.pop_front().inspect(|file| self.bytes -= file.bytes)
+    /// Removes the oldest file if it has expired. Otherwise, frees space by removing the oldest optional snapshot or,
+    /// if there is none, the oldest file.
+    fn evict_one(&mut self) -> Option<Retired> {
+        let has_expired = self.has_expired(self.files.front()?);
+        let position = self.files.iter().position(|file| has_expired || file.is_optional).unwrap_or(0);
+        self.files.remove(position).inspect(|file| self.bytes -= file.bytes)
     }
 
     /// The time between the snapshots that a group retains, in seconds. A mistake may be this much more recent than its
@@ -94,7 +106,7 @@ impl History {
     /// Otherwise it would only displace that base, from which the same state can be replayed.
     fn needs_base(&self, (group, index): (GroupId, Index), bytes: u64) -> bool {
         let mut later_bytes = 0;
-        for file in self.files.iter().rev() {
+        for file in self.files.iter().rev().filter(|file| !file.is_optional) {
             if file.snapshot.is_some_and(|(other, through)| other == group && through <= index) {
                 let is_old = file.at_s != 0 && self.now_s.saturating_sub(file.at_s) >= self.base_interval_s();
                 let left_bytes = self.limits.bytes.saturating_sub(file.bytes + later_bytes);
@@ -152,17 +164,18 @@ impl Storage {
         let (mut unwanted, last_number) = (Vec::new(), self.history.last_number);
         for (original, bytes) in files {
             let snapshot = stored_snapshot(&original);
-            if !self.wants_for_history(snapshot, bytes) {
+            let is_optional = snapshot.is_some_and(|snapshot| !self.history.needs_base(snapshot, bytes));
+            if !self.wants_for_history(snapshot, bytes, is_optional) {
                 unwanted.push((original, snapshot.is_none().then_some(bytes)));
                 continue;
             }
 
             let (number, at_s) = (self.history.last_number.saturating_add(1), self.history.now_s);
-            let file = retired_name(number, at_s, &original);
+            let file = retired_name(number, at_s, is_optional, &original);
             // The new name need not be durable, because the next open retires a file that still has its old name.
             let rename = DiskStep::Rename { from: original.clone(), to: file.clone() };
             self.work.submit(DiskWork::Job(vec![rename]), Purpose::Retire { number, original });
-            self.history.insert(Retired { number, at_s, file, bytes, snapshot });
+            self.history.insert(Retired { number, at_s, file, bytes, snapshot, is_optional });
         }
 
         if self.history.last_number > last_number {
@@ -172,7 +185,7 @@ impl Storage {
         unwanted
     }
 
-    fn wants_for_history(&mut self, snapshot: Option<(GroupId, Index)>, bytes: u64) -> bool {
+    fn wants_for_history(&mut self, snapshot: Option<(GroupId, Index)>, bytes: u64, is_optional: bool) -> bool {
         let limit_bytes = self.history.limits.bytes;
         if limit_bytes == 0 || !self.has_capacity() {
             return false;
@@ -186,8 +199,8 @@ impl Storage {
                 }
                 false
             }
-            Some(snapshot) => self.history.needs_base(snapshot, bytes),
-            None => true,
+            Some((group, index)) if is_optional => Some(&index) <= self.history.snapshots_at_open.get(&group),
+            _ => true,
         }
     }
 
@@ -198,7 +211,7 @@ impl Storage {
             .files
             .front()
             .is_some_and(|file| history.bytes > history.limits.bytes || history.has_expired(file))
-            && let Some(Retired { file, bytes, snapshot, .. }) = history.pop_oldest()
+            && let Some(Retired { file, bytes, snapshot, .. }) = history.evict_one()
         {
             evicted.push((file, snapshot.is_none().then_some(bytes)));
         }
@@ -226,8 +239,8 @@ impl Storage {
     pub(super) fn complete_space_check(&mut self, has_space: bool) {
         self.history.space_check.1 = false;
         if !has_space && self.is_open() {
-            let oldest = self.history.pop_oldest();
-            self.work.remove(oldest.map(|oldest| oldest.file));
+            let evicted = self.history.evict_one();
+            self.work.remove(evicted.map(|evicted| evicted.file));
             self.check_free_space();
         }
     }
@@ -256,6 +269,7 @@ impl Storage {
     /// Removes the retired snapshots of a group.
     pub(super) fn forget_history(&mut self, group: GroupId) {
         self.history.starts.remove(&group);
+        self.history.snapshots_at_open.remove(&group);
         let (History { files, bytes, .. }, mut removed) = (&mut self.history, Vec::new());
         files.retain(|retired| {
             let is_kept = retired.snapshot.is_none_or(|(other, _)| other != group);

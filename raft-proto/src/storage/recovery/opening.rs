@@ -175,6 +175,7 @@ impl Storage {
             storage.groups.insert(group, GroupLog::recovered(state.outline.clone(), locations, marked));
             if let Some(meta) = state.snapshot.as_ref().filter(|meta| meta.has_file()) {
                 storage.snapshots.found(group, meta);
+                storage.history.snapshots_at_open.insert(group, meta.position.index);
             }
         }
 

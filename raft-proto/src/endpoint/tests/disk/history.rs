@@ -75,6 +75,13 @@ impl Cluster {
         self.advance(20);
     }
 
+    fn restart_after_kill(&mut self) {
+        self.kill(1);
+        self.start(1);
+        self.wait_for_leader();
+        self.advance(1_000);
+    }
+
     /// The names and total size of the retired files that contain `part`.
     fn retired(&mut self, part: &str) -> (usize, u64) {
         let files = self.disk(1).list().expect("a directory");
@@ -146,6 +153,43 @@ fn a_group_is_rewound_to_before_a_mistake_however_many_snapshots_follow() {
 
     let kinds: Vec<_> = cluster.log().iter().rev().take(3).map(|record| record.kind).collect();
     assert_eq!(kinds, [HistoryRecordKind::Command, HistoryRecordKind::Recovery, HistoryRecordKind::Command]);
+}
+
+/// The build that made the mistake may be unable to replay what an earlier build applied.
+#[test]
+fn a_rewind_does_not_replay_more_than_the_last_restart_did() {
+    let mut cluster = Cluster::with_history(8 << 20);
+    cluster.write_and_snapshot();
+    cluster.commit_in(GROUP, b"removed in the next build");
+    cluster.write_and_snapshot();
+    cluster.restart_after_kill();
+
+    cluster.commit_in(GROUP, b"kept");
+    let mistake = cluster.commit_in(GROUP, b"mistake");
+    cluster.write_and_snapshot();
+    cluster.restart_after_kill();
+    cluster.kill(1);
+
+    cluster.rewind(mistake, usize::MAX).unwrap();
+    cluster.start(1);
+    cluster.wait_for_leader();
+    assert_eq!(cluster.short_commands(), [b"kept"]);
+}
+
+#[test]
+fn optional_snapshots_yield_before_the_history_is_shortened() {
+    let mut cluster = Cluster::with_history(256 << 10);
+    let mistake = cluster.commit_in(GROUP, b"mistake");
+    let mut counts = Vec::new();
+    while cluster.reaches(mistake) {
+        cluster.commit_in(GROUP, b"later");
+        cluster.submit(1, Request::Snapshot);
+        cluster.advance(20);
+        cluster.restart_after_kill();
+        counts.push(cluster.retired("optional").0);
+    }
+    assert!(counts.iter().any(|&count| count > 2), "{counts:?}");
+    assert!(counts.last() <= Some(&1), "only a snapshot that was retired just now may remain: {counts:?}");
 }
 
 #[test]
