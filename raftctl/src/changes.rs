@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::abandon;
 use crate::arguments::{Change, MemberRef, Target};
-use crate::output::{Exit, Failure, Output, check_result_name, list};
+use crate::output::{Exit, Failure, Output, check_result_name, list, with_names};
 use crate::status::answered;
 use crate::survey::{Scope, credentials, timeout};
 
@@ -211,15 +211,17 @@ pub(crate) fn cancel(target: &Target, limit: Duration) -> Result<(Value, String)
 /// Transfers leadership. Returns the result as JSON and as text.
 pub(crate) fn transfer(target: &Target, to: Option<u64>, limit: Duration) -> Result<(Value, String), Failure> {
     let group = GroupId(target.group);
-    let leader = connect_to_leader(target)?.transfer_leadership(group, to.map(ServerId), limit);
-    let leader = leader.map_err(explain)?;
-    Ok((json!({ "leader": leader.0 }), format!("server {leader} is now the leader")))
+    let mut operator = connect_to_leader(target)?;
+    let members = operator.group_status(group, limit).ok().and_then(|status| status.configuration);
+    let leader = operator.transfer_leadership(group, to.map(ServerId), limit).map_err(explain)?;
+    Ok((json!({ "leader": leader.0 }), with_names(&format!("server {leader} is now the leader"), members.as_deref())))
 }
 
 #[deny(clippy::wildcard_enum_match_arm)]
 fn check_consistency(target: &Target, keep: Option<ServerId>, output: Output) -> Result<Exit, Failure> {
     let (group, limit) = (GroupId(target.group), target.timeout.unwrap_or(CHECK_TIMEOUT));
     let mut leader = connect_to_leader(target)?;
+    let members = leader.group_status(group, limit).ok().and_then(|status| status.configuration);
     let check = match keep {
         Some(keep) => leader.resync_from(group, keep, limit),
         None => leader.check_consistency(group, limit),
@@ -246,7 +248,7 @@ fn check_consistency(target: &Target, keep: Option<ServerId>, output: Output) ->
     let replicas =
         check.replicas.iter().map(|(id, reply)| json!({ "id": id.0, "digest": reply.given().map(|d| d.to_string()) }));
     let json = json!({ "result": result, "index": check.index, "replicas": replicas.collect::<Vec<_>>() });
-    output.show(&json, &format!("{result}: {check}\n{meaning}"))?;
+    output.show(&json, &with_names(&format!("{result}: {check}\n{meaning}"), members.as_deref()))?;
     Ok(if keep.is_some() || check.result() == CheckResult::Agreed { Exit::Done } else { Exit::Failed })
 }
 

@@ -10,6 +10,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use raft_engine::CheckResult;
+use raft_engine::{Configuration, ServerId};
 use serde_json::{Value, json};
 
 /// The exit code.
@@ -168,6 +169,26 @@ pub(crate) fn check_result_name(result: CheckResult) -> &'static str {
         CheckResult::Undecided => "undecided",
         _ => unreachable!("the lint ensures that every variant is matched"),
     }
+}
+
+/// Adds the name of a named member wherever the text mentions "server ID", because generated IDs are hard to recognize.
+/// This works on finished text so that it also covers the messages that come from the servers.
+pub(crate) fn with_names(text: &str, configuration: Option<&Configuration>) -> String {
+    let mut named = String::new();
+    for (position, part) in text.split("server ").enumerate() {
+        if position == 0 {
+            named += part;
+            continue;
+        }
+
+        let (digits, rest) = part.split_at(part.find(|next: char| !next.is_ascii_digit()).unwrap_or(part.len()));
+        let name = digits.parse().ok().and_then(|id| configuration?.member(ServerId(id))?.name);
+        named += &match name {
+            Some(name) => format!("server {digits} ({name}){rest}"),
+            None => format!("server {part}"),
+        };
+    }
+    named
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::arguments::Target;
 use crate::diagnosis::{Finding, Health, command, diagnose, latest_event, not_ready, spare_voters};
-use crate::output::{Exit, Failure, Output, check_result_name, heading, list, table};
+use crate::output::{Exit, Failure, Output, check_result_name, heading, list, table, with_names};
 use crate::survey::{Answer, QueriedServer, Scope, Survey};
 use crate::versions;
 
@@ -39,7 +39,7 @@ pub(crate) fn health(target: &Target, is_local: bool, output: Output) -> Result<
 
     let text =
         headline(&survey, &findings) + &other_addresses(&survey) + &inactive_groups(&survey) + &problems(&findings);
-    output.show(&summary(&survey, &findings), &text)?;
+    output.show(&summary(&survey, &findings), &with_names(&text, survey.configuration.as_deref()))?;
     Ok(if is_ready(&findings) { Exit::Done } else { Health::of(&findings).exit() })
 }
 
@@ -88,6 +88,7 @@ pub(crate) fn describe(survey: &Survey) -> (Value, String, Health) {
         };
     }
 
+    let text = with_names(&text, survey.configuration.as_deref());
     (status_json(survey, &findings), text, Health::of(&findings))
 }
 

@@ -38,6 +38,12 @@ pub(super) fn finding(survey: &Survey, asked: &QueriedServer, absence: &Absence)
                  are listed under the problem reported for that server.",
             )
         }
+        ConnectFailure::Refused if has_successor(survey, asked) => {
+            let (own, old) = own_name.zip(asked.id()).expect("only a named member has a successor");
+            let cause = format!("{own} now has a different data directory, and has not yet replaced {place}");
+            Finding::degraded("wrong-server", cause)
+                .step(format!("If {own} has no other problem: {}.", succession(survey, old)))
+        }
         ConnectFailure::Refused if own_name.is_some() => {
             let (own, old) = own_name.zip(asked.id()).expect("a member has an id");
             Finding::degraded("wrong-server", format!("the connection to {place} was rejected: {message}"))
@@ -85,6 +91,13 @@ pub(super) fn finding(survey: &Survey, asked: &QueriedServer, absence: &Absence)
     };
 
     finding.evidence(refusals_of(survey, asked))
+}
+
+/// Returns whether another server responded at a named member's address, under that member's name.
+fn has_successor(survey: &Survey, asked: &QueriedServer) -> bool {
+    let Some(name) = asked.member.as_ref().and_then(|member| member.name) else { return false };
+    let mut answers = survey.answers();
+    answers.any(|(other, answer)| other.address == asked.address && answer.setting("name") == Some(name.as_str()))
 }
 
 /// Formats the command that records a member's new address.

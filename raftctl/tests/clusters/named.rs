@@ -42,6 +42,35 @@ fn a_member_can_be_specified_by_its_name() {
 }
 
 #[test]
+fn members_are_reported_with_their_names() {
+    let mut cluster = Cluster::stopped();
+    let [_, second, third] = start_all(&mut cluster, "first");
+    cluster.change(1, "transfer s2").says(0, &[&format!("server {second} (s2) is now the leader")]);
+
+    cluster.stop(3);
+    for command in ["status", "health"] {
+        cluster.until_says(1, command, &format!("Start server {third} (s3) with its usual arguments"));
+    }
+}
+
+#[test]
+fn a_replacement_is_not_reported_as_a_connection_fault() {
+    let mut cluster = Cluster::stopped();
+    for slot in 1..=3 {
+        let mut config = cluster.named_config(slot, &format!("first-{slot}"));
+        config.set("replace_after_ms", "3600000").unwrap();
+        cluster.start_named_with(slot, config);
+    }
+    cluster.until_healthy(1);
+
+    cluster.stop(3);
+    cluster.start_named(3, "empty");
+    let status = cluster.until_says(1, "status", "s3 now has a different data directory");
+    status.says(1, &["automatically as long as the group has a leader"]);
+    assert!(!status.text.contains("correct the cluster name"), "{}", status.text);
+}
+
+#[test]
 fn a_new_voter_is_not_ready_before_it_votes() {
     let mut cluster = Cluster::stopped();
     let [.., old] = start_all(&mut cluster, "first");
