@@ -603,31 +603,21 @@ fn other_groups_that_still_include_a_removed_server_are_reported() {
 fn status_does_not_wait_for_unresponsive_members() {
     let cluster = Cluster::without(&[1, 2]);
     // The kernel accepts connections on these ports, as it does for a suspended process.
-    let suspend = || [1, 2].map(|id| retry(|| TcpListener::bind(cluster.address(id))));
-    let timed = |words| {
-        let began = Instant::now();
-        let result = RunResult::of(&mut cluster.command(3, words));
-        (result, began.elapsed())
-    };
-
-    // One fast attempt is enough, because waiting for these members would take 2 s on every attempt. On a busy machine,
-    // the limit grows with the time that the command takes when there is nothing to wait for.
+    let _silent = [1, 2].map(|id| retry(|| TcpListener::bind(cluster.address(id))));
+    // Load can only add time, so one fast attempt is enough. Waiting for these members would take 2 s on every attempt.
     retry(|| {
-        let (_, with_closed_ports) = timed("status");
-        let limit = (3 * with_closed_ports).clamp(Duration::from_millis(100), Duration::from_secs(1));
-        let _silent = suspend();
-        let (status, elapsed) = timed("status");
-        if elapsed < limit { Ok(status) } else { Err(format!("{elapsed:?} to be less than {limit:?}")) }
+        let began = Instant::now();
+        let status = RunResult::of(&mut cluster.command(3, "status"));
+        if began.elapsed() < Duration::from_millis(100) { Ok(status) } else { Err(format!("{:?}", began.elapsed())) }
     })
     .says(
         3,
         &["has lost its quorum", &format!("server 1 at {} is not responding", cluster.address(1)), "start server 2"],
     );
 
-    let _silent = suspend();
-    let (status, elapsed) = timed("status --timeout 0.5");
-    status.says(3, &[]);
-    assert!(elapsed >= Duration::from_millis(500), "an explicit --timeout should apply to every member");
+    let began = Instant::now();
+    RunResult::of(&mut cluster.command(3, "status --timeout 0.5")).says(3, &[]);
+    assert!(began.elapsed() >= Duration::from_millis(500), "an explicit --timeout should apply to every member");
 }
 
 #[test]
