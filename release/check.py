@@ -23,7 +23,7 @@ import zlib
 from pathlib import Path
 from typing import NamedTuple
 
-from stamp import ROOT, VERSION
+from stamp import ROOT
 
 RECORD = "release/passed.json"
 
@@ -42,8 +42,14 @@ SANITIZERS = [*CODE, ":!tests/system", ":!raft-engine/tests/simulate.rs", ":!pyt
 SYSTEM = [*CODE, ":!tests/sanitizers", ":!raft-engine/src/check", ":!raft-engine/tests/simulate.rs"]
 PROCESSES = [*SYSTEM, ":!tests/system"]
 
-# Every version gets its own simulator seeds, far from those that are used during development.
-FIRST_SEED = zlib.crc32(VERSION.encode()) * 1_000_000
+
+def git(root: Path, *words: str) -> str:
+    return subprocess.run(["git", *words], cwd=root, check=True, capture_output=True, text=True).stdout
+
+
+# Every change to the protocol or the simulator selects new seeds, far from those that are used during development. A
+# fix is therefore never judged by the seeds that led to it.
+FIRST_SEED = zlib.crc32(git(ROOT, "rev-parse", "HEAD:raft-proto", "HEAD:raft-sim").encode()) * 1_000_000
 
 
 class Check(NamedTuple):
@@ -87,7 +93,7 @@ class Record:
         self.passed = json.loads(self.file.read_text()) if self.file.exists() else {}
 
     def git(self, *words: str) -> str:
-        return subprocess.run(["git", *words], cwd=self.root, check=True, capture_output=True, text=True).stdout
+        return git(self.root, *words)
 
     def changes(self, commit: str, inputs: list[str]) -> list[str]:
         """Return the inputs that differ from a commit, including uncommitted changes and new files."""
