@@ -256,7 +256,7 @@ func (v Phase) String() string {
 type EventKind uint32
 
 const (
-	// The group is bootstrapped: its initial members have connected to each other.
+	// This server has joined the group, either when the group was bootstrapped or because it was added later.
 	EventBootstrapped EventKind = C.RAFT_EVENT_BOOTSTRAPPED
 	// This server's role in the group, the term or the leader changed.
 	EventRole EventKind = C.RAFT_EVENT_ROLE

@@ -243,7 +243,7 @@ export type Phase =
 
 /** The type of an event. */
 export type EventKind =
-  /** The group is bootstrapped: its initial members have connected to each other. */
+  /** This server has joined the group, either when the group was bootstrapped or because it was added later. */
   | 'bootstrapped'
   /** This server's role in the group, the term or the leader changed. */
   | 'role'

@@ -166,7 +166,7 @@ int32_t raft_server_reload_credentials(raft_server *server, raft_error **error);
 /* ---- Events ------------------------------------------------------------------------------------------------------ */
 
 enum {
-    /** The group is bootstrapped: its initial members have connected to each other. */
+    /** This server has joined the group, either when the group was bootstrapped or because it was added later. */
     RAFT_EVENT_BOOTSTRAPPED = 1,
     /** This server's role in the group, the term or the leader changed. */
     RAFT_EVENT_ROLE = 2,

@@ -232,7 +232,7 @@ enum class phase : std::uint32_t {
 /// The type of an event.
 enum class event_kind : std::uint32_t {
     none = 0,
-    /// The group is bootstrapped: its initial members have connected to each other.
+    /// This server has joined the group, either when the group was bootstrapped or because it was added later.
     bootstrapped = RAFT_EVENT_BOOTSTRAPPED,
     /// This server's role in the group, the term or the leader changed.
     role = RAFT_EVENT_ROLE,

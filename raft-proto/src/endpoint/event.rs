@@ -241,7 +241,7 @@ pub enum Effect {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum HostEvent {
-    /// The group has its bootstrap entry.
+    /// This server has the group's bootstrap entry, either as an initial member or because it was added later.
     Bootstrapped { group: GroupId },
     /// The role, the term or the leader changed. On a candidate or a leader, `reason` is the reason for the election.
     Role { group: GroupId, role: Role, term: Term, leader: Option<ServerId>, reason: Option<ElectionReason> },
@@ -314,7 +314,7 @@ impl From<&HostEvent> for LogLevel {
 impl fmt::Display for HostEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Bootstrapped { group } => write!(f, "group {group} has been bootstrapped"),
+            Self::Bootstrapped { group } => write!(f, "group {group} is bootstrapped, and this server has joined it"),
             Self::Role { group, role, term, leader, reason } => {
                 write!(f, "{role} in group {group} and term {term}")?;
                 match (reason, leader) {

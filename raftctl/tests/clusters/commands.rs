@@ -111,7 +111,8 @@ fn events_metrics_and_settings_come_from_the_servers() {
     assert_eq!(bootstrapped, [1, 2, 3].map(Some));
     assert!(events.is_sorted_by_key(|event| event["time"].as_str()));
     assert_eq!(cluster.ask(1, "events --last 2").text.lines().count(), 3);
-    assert!(!cluster.ask(1, "events --warnings").text.contains("has been bootstrapped"));
+    assert!(cluster.ask(1, "events --last 1000").text.contains("this server has joined it"));
+    assert!(!cluster.ask(1, "events --warnings").text.contains("this server has joined it"));
 
     cluster.ask(2, "metrics").says(0, &["# TYPE raft_term gauge\n", "raft_term{server=\"2\",group=\"1\"} "]);
     let metrics = cluster.ask(1, "metrics --json").json();

@@ -3,7 +3,7 @@ package libraft.engine;
 
 /** The type of an event. */
 public enum EventKind {
-    /** The group is bootstrapped: its initial members have connected to each other. */
+    /** This server has joined the group, either when the group was bootstrapped or because it was added later. */
     BOOTSTRAPPED(1),
     /** This server's role in the group, the term or the leader changed. */
     ROLE(2),
