@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::disk::offline::{recover_on, request};
 use super::*;
 use crate::endpoint::{RecoveryRequest, inspect};
+use crate::storage::GroupHistory;
 use crate::types::{CheckResult, MemberChange, MemberRole, OnDivergence, Priority, RecoveryOptions, WallTime};
 
 const OLD: Option<u64> = Some(7);
@@ -315,6 +316,39 @@ fn a_replica_resynchronizes_once_and_then_stops() {
 
     cluster.advance(CHECK_MS);
     assert!(cluster.has_stopped_diverged(different));
+}
+
+/// A point-in-time recovery would otherwise bring the diverged state back.
+#[test]
+fn resynchronizing_replaces_the_snapshots_in_the_history() {
+    let mut cluster = Cluster::with_settings(3, |_, settings| {
+        check_every_second(settings);
+        (settings.history_retention, settings.max_history_bytes) = (Some(Duration::from_secs(3600)), 8 << 20);
+    });
+    cluster.digests = (1..=3).map(|id| (id, OLD)).collect();
+    cluster.command_and_check();
+    let (_, different, _) = cluster.roles();
+    let snapshot_and_command = |cluster: &mut Cluster| {
+        cluster.submit(different, Request::Snapshot);
+        cluster.advance(200);
+        cluster.command_and_check();
+    };
+    for _ in 0..2 {
+        snapshot_and_command(&mut cluster);
+    }
+    let diverged = cluster.status(different).snapshot_index;
+
+    cluster.allow_resync(different);
+    cluster.deploy(different, EDITED);
+    let received = cluster.status(different).snapshot_index;
+    assert!(cluster.is_serving(different) && received > diverged);
+    cluster.deploy(different, OLD);
+    cluster.command_and_check();
+    snapshot_and_command(&mut cluster);
+    let latest = cluster.status(different).snapshot_index;
+
+    let bases = GroupHistory::read(cluster.disk(different), GROUP).unwrap().bases();
+    assert_eq!(Vec::from_iter(bases.iter().flatten().map(|base| base.head.position.index)), [received, latest]);
 }
 
 #[test]

@@ -49,7 +49,7 @@ pub(super) struct History {
     /// When the free disk space was last checked, and whether that check is still in progress.
     space_check: (u64, bool),
     has_reported_large_snapshot: bool,
-    /// For each group whose log was replaced by a snapshot, the index of that snapshot.
+    /// For each group whose state was replaced by a received snapshot, the index of that snapshot.
     starts: BTreeMap<GroupId, Index>,
     /// For each group, the index of the snapshot that it had when the directory was opened.
     pub(super) snapshots_at_open: BTreeMap<GroupId, Index>,
@@ -257,13 +257,11 @@ impl Storage {
         self.release_obsolete_files() || has_any
     }
 
-    /// Starts a group's history over, because the snapshot at `index` has replaced its log. Earlier snapshots can no
-    /// longer be replayed, and would keep later ones from being retained.
-    pub(super) fn restart_history(&mut self, group: GroupId, index: Index) {
-        if !self.history.is_frozen {
-            self.forget_history(group);
-            self.history.starts.insert(group, index);
-        }
+    /// Starts a group's history over, because another server's snapshot at `index` replaces its state. Earlier
+    /// snapshots may have diverged or be followed by a gap in the log, and would keep later ones from being retained.
+    pub(crate) fn restart_history(&mut self, group: GroupId, index: Index) {
+        self.forget_history(group);
+        self.history.starts.insert(group, index);
     }
 
     /// Removes the retired snapshots of a group.

@@ -82,7 +82,6 @@ impl Storage {
                 let kept = self.groups.get_or_default(*group).mark(meta.position, number);
                 if kept == Ok(false) {
                     self.forget_reads(*group, 0);
-                    self.restart_history(*group, meta.position.index);
                 }
                 kept.map(drop)
             }
