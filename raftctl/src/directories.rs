@@ -409,7 +409,14 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
     } else {
         String::new()
     };
-    let warnings = [original, other_groups(directory, group), ahead_of_clock(revision)].concat();
+    let corrupt = String::from_iter(recovered.corrupt_snapshots.iter().map(|file| {
+        format!(
+            "\n  WARNING: the snapshot {file} is corrupt, so this server replays the log from an earlier point than \
+             the preview showed. If you have deployed a release since then, that can produce a different state. In \
+             that case, do not start this server, and recover the directory of another member instead."
+        )
+    }));
+    let warnings = [corrupt, original, other_groups(directory, group), ahead_of_clock(revision)].concat();
     let text = format!(
         "{loss}Server {id} is now the only member of group {group}. Revisions continue after {revision}.\n  \
          What to do:\n    \
@@ -422,7 +429,7 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
     output.finish(
         &json!({
             "group": group.0, "server": id, "dropped": dropped, "revision": revision,
-            "lineage": recovered.lineage.to_string(),
+            "lineage": recovered.lineage.to_string(), "corrupt_snapshots": recovered.corrupt_snapshots,
         }),
         &text,
     )

@@ -61,14 +61,15 @@ pub(crate) fn log(options: &LogOptions, group: GroupId, output: Output) -> Resul
     latest.iter().try_for_each(show).map(|()| Exit::Done)
 }
 
-/// Describes what a recovery to just before `revision` would discard.
+/// Describes what a recovery to just before `revision` would discard, and what the server would replay.
 pub(crate) fn preview(directory: &Path, group: GroupId, revision: u64, decode: Decoding) -> Result<String, Failure> {
     let log = offline::read_history(directory, group, revision)?;
     let start = start_of_history(&log);
 
     // Until the revision is reached, `listed` holds the earlier records of the current entry.
     let (mut listed, mut count, mut last, mut is_found) = (Vec::<HistoryRecord>::new(), 0, None, false);
-    let mut problem = String::new();
+    // The reader starts at the snapshot that the recovery uses, so its first record is the first to be replayed.
+    let (mut replay_start, mut problem) = (None, String::new());
     for record in log {
         let record = match record {
             Ok(record) => record,
@@ -79,6 +80,7 @@ pub(crate) fn preview(directory: &Path, group: GroupId, revision: u64, decode: D
             Err(error) => return Err(error.into()),
         };
 
+        replay_start.get_or_insert_with(|| (record.revision, known_time(&record)));
         if !is_found && listed.last().is_some_and(|earlier| earlier.position != record.position) {
             (listed, count) = (Vec::new(), 0);
         }
@@ -113,7 +115,16 @@ pub(crate) fn preview(directory: &Path, group: GroupId, revision: u64, decode: D
     if first.revision < revision {
         let _ = writeln!(text, "That includes the earlier commands that share a log entry with revision {revision}.");
     }
-    Ok(text + &problem)
+    text += &problem;
+    text += &match replay_start.filter(|(start, _)| *start < first.revision) {
+        Some((start, time)) => format!(
+            "The recovered server replays the log from revision {start}{}, so it needs a build that applies the \
+             commands since then as they were originally applied.\n\n",
+            time.map_or(String::new(), |time| format!(" ({time})"))
+        ),
+        None => "The recovered server does not need to replay any commands.\n\n".into(),
+    };
+    Ok(text)
 }
 
 fn time(record: &HistoryRecord) -> SystemTime {

@@ -28,6 +28,35 @@ impl Cluster {
 }
 
 #[test]
+fn a_recovery_reports_what_it_replays_and_a_corrupt_snapshot_that_it_skips() {
+    let mut cluster = Cluster::new();
+    cluster.commit(&"in the snapshot ".repeat(1000));
+    cluster.change(1, "snapshot");
+    let replayed = cluster.commit("replayed");
+    let mistake = cluster.commit("mistake");
+    cluster.change(1, "snapshot");
+    let directory = cluster.directory(1);
+    let is_retired_snapshot = |path: &String| path.contains("/history-") && path.contains("-snapshot-");
+    let (path, mut bytes) = retry(|| {
+        let mut paths = fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path().display().to_string());
+        let path = paths.find(is_retired_snapshot).ok_or("the first snapshot has not been retired yet")?;
+        Ok::<_, &str>((path.clone(), fs::read(path).unwrap()))
+    });
+    for id in 1..=3 {
+        cluster.stop(id);
+    }
+
+    let recover = format!("recover {directory} --before {mistake}");
+    run(&recover).says(1, &[&format!("replays the log from revision {replayed}")]);
+    run(&format!("recover {directory} --before {replayed}")).says(1, &["does not need to replay any commands"]);
+
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(&path, bytes).unwrap();
+    let file = path.rsplit('/').next().unwrap();
+    run(&format!("{recover} --i-accept-that-data-may-be-lost")).says(0, &[&format!("{file} is corrupt")]);
+}
+
+#[test]
 fn a_mistake_is_found_and_undone_even_after_more_snapshots() {
     let mut cluster = Cluster::new();
     cluster.change(1, "snapshot");

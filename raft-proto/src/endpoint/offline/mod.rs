@@ -120,6 +120,9 @@ pub struct Recovered {
     pub revision: Revision,
     /// The new lineage of the group.
     pub lineage: Lineage,
+    /// The snapshot files that a point-in-time recovery could not use. The server replays the log from an earlier
+    /// point instead, which may include commands of earlier builds.
+    pub corrupt_snapshots: Vec<String>,
 }
 
 /// Why a directory could not be inspected or a group could not be recovered. The directory was not modified, except
@@ -641,5 +644,5 @@ fn recover(
     let new = NewEntry::of_engine(EntryKind::Recovery, Bytes::from(codec::encode(&recovery)));
     let entry = Entry::numbered(position, last_log_time, revision, new);
     let lineage = lineage_of(&entry);
-    (entry, Recovered { position, recovery, revision, lineage })
+    (entry, Recovered { position, recovery, revision, lineage, corrupt_snapshots: Vec::new() })
 }

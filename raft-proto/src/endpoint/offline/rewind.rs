@@ -108,7 +108,8 @@ impl Rewind {
             return Err(RecoveryRefusal::NotInHistory { group, revision: before, earliest, last });
         };
 
-        let base = choose_base(files, &storage, &history, group, cut)?;
+        let mut corrupt_snapshots = Vec::new();
+        let base = choose_base(files, &storage, &history, group, cut, &mut corrupt_snapshots)?;
         let (kept, end) = replay(files, &mut history, group, base.as_ref().map(|(base, _)| base), cut)?;
 
         // The members are the current ones, but an upgrade that is discarded never reaches a state machine.
@@ -146,7 +147,7 @@ impl Rewind {
         let revision = first_revision(clock, options.revision_floor, Some(last_revision));
         let new = NewEntry::of_engine(EntryKind::Recovery, Bytes::from(codec::encode(&recovery)));
         let entry = Entry::numbered(position, last.log_time, revision, new);
-        let result = Recovered { position, recovery, revision, lineage: lineage_of(&entry) };
+        let result = Recovered { position, recovery, revision, lineage: lineage_of(&entry), corrupt_snapshots };
         Ok(Self { storage, history, base, entry, result, written: RecordNumber(0) })
     }
 
@@ -240,6 +241,7 @@ fn interrupted(cause: impl ToString) -> RecoveryRefusal {
 }
 
 /// Returns the latest intact snapshot before the entry at `cut`, or `None` if the log is replayed from its beginning.
+/// Adds the more recent snapshots that are corrupt to `corrupt`.
 ///
 /// A snapshot that the log has not recorded is skipped, because the storage removes its file as soon as it writes.
 fn choose_base(
@@ -248,6 +250,7 @@ fn choose_base(
     history: &GroupHistory,
     group: GroupId,
     cut: Index,
+    corrupt: &mut Vec<String>,
 ) -> Result<Option<(BaseSnapshot, SnapshotMeta)>, RecoveryRefusal> {
     let mut refusal = RecoveryRefusal::HistoryCorrupt { group };
     for base in history.bases().into_iter().rev() {
@@ -257,6 +260,7 @@ fn choose_base(
                 Ok(meta) => return Ok(meta.map(|meta| (snapshot, meta))),
                 Err(error) => refusal = RecoveryRefusal::Directory(error),
             }
+            corrupt.push(snapshot.file.0);
         }
     }
     Err(refusal)
