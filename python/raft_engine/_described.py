@@ -84,7 +84,8 @@ class EventKind(enum.Enum):
     """The type of an event.
 
     Attributes:
-        BOOTSTRAPPED: This server has joined the group, either when the group was bootstrapped or because it was added later.
+        BOOTSTRAPPED: This server has joined the group, either when the group was bootstrapped or because it was
+            added later.
         ROLE: This server's role in the group, the term or the leader changed.
         MEMBERS: The membership, the group's settings, or a member's role, priority, address or metadata changed.
             Use `members` to get the current members. Adding a voter produces two events, because it is a learner until
