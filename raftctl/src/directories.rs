@@ -411,9 +411,9 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
     };
     let corrupt = String::from_iter(recovered.corrupt_snapshots.iter().map(|file| {
         format!(
-            "\n  WARNING: the snapshot {file} is corrupt, so this server replays the log from an earlier point than \
-             the preview showed. If you have deployed a release since then, that can produce a different state. In \
-             that case, do not start this server, and recover the directory of another member instead."
+            "\n  WARNING: the snapshot {file} is corrupt, so this server replays the log from an earlier point. If \
+             you have deployed a release within the period that the history covers, that can produce a different \
+             state. In that case, do not start this server, and recover the directory of another member instead."
         )
     }));
     let warnings = [corrupt, original, other_groups(directory, group), ahead_of_clock(revision)].concat();

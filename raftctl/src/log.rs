@@ -68,7 +68,7 @@ pub(crate) fn preview(directory: &Path, group: GroupId, revision: u64, decode: D
 
     // Until the revision is reached, `listed` holds the earlier records of the current entry.
     let (mut listed, mut count, mut last, mut is_found) = (Vec::<HistoryRecord>::new(), 0, None, false);
-    // The reader starts at the snapshot that the recovery uses, so its first record is the first to be replayed.
+    // The reader starts at the snapshot that the recovery uses, so the replay starts with the same records.
     let (mut replay_start, mut problem) = (None, String::new());
     for record in log {
         let record = match record {
@@ -80,7 +80,9 @@ pub(crate) fn preview(directory: &Path, group: GroupId, revision: u64, decode: D
             Err(error) => return Err(error.into()),
         };
 
-        replay_start.get_or_insert_with(|| (record.revision, known_time(&record)));
+        if record.kind != HistoryRecordKind::Recovery {
+            replay_start.get_or_insert_with(|| (record.revision, known_time(&record)));
+        }
         if !is_found && listed.last().is_some_and(|earlier| earlier.position != record.position) {
             (listed, count) = (Vec::new(), 0);
         }

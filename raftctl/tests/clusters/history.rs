@@ -37,7 +37,7 @@ fn a_recovery_reports_what_it_replays_and_a_corrupt_snapshot_that_it_skips() {
     cluster.change(1, "snapshot");
     let directory = cluster.directory(1);
     let is_retired_snapshot = |path: &String| path.contains("/history-") && path.contains("-snapshot-");
-    let (path, mut bytes) = retry(|| {
+    let (path, bytes) = retry(|| {
         let mut paths = fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path().display().to_string());
         let path = paths.find(is_retired_snapshot).ok_or("the first snapshot has not been retired yet")?;
         Ok::<_, &str>((path.clone(), fs::read(path).unwrap()))
@@ -50,10 +50,20 @@ fn a_recovery_reports_what_it_replays_and_a_corrupt_snapshot_that_it_skips() {
     run(&recover).says(1, &[&format!("replays the log from revision {replayed}")]);
     run(&format!("recover {directory} --before {replayed}")).says(1, &["does not need to replay any commands"]);
 
-    *bytes.last_mut().unwrap() ^= 1;
-    fs::write(&path, bytes).unwrap();
+    // The header is verified while the history is read, and the rest only if the snapshot is chosen.
     let file = path.rsplit('/').next().unwrap();
-    run(&format!("{recover} --i-accept-that-data-may-be-lost")).says(0, &[&format!("{file} is corrupt")]);
+    for offset in [0, bytes.len() - 1] {
+        let copy = tempfile::tempdir().unwrap();
+        for (path, content) in contents(&directory) {
+            fs::write(copy.path().join(path.rsplit('/').next().unwrap()), content).unwrap();
+        }
+        let mut corrupt = bytes.clone();
+        corrupt[offset] ^= 1;
+        fs::write(copy.path().join(file), corrupt).unwrap();
+
+        run(&format!("recover {} --before {mistake} --i-accept-that-data-may-be-lost", copy.path().display()))
+            .says(0, &[&format!("{file} is corrupt")]);
+    }
 }
 
 #[test]

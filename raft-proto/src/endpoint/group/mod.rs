@@ -383,7 +383,7 @@ impl Group {
             Persist::Entries(entries) => Record::Entries { group, entries },
             Persist::Truncate { from } => Record::Truncate { group, from },
             Persist::Snapshot(meta) => {
-                cx.log.storage.restart_history(group, meta.position.index);
+                cx.log.storage.append(Record::RestartHistory { group, index: meta.position.index });
                 let (bootstrap_entry, lineage) = (bootstrapped.bootstrap_entry.clone(), bootstrapped.lineage);
                 Record::Snapshot { group, meta, bootstrap_entry, lineage }
             }

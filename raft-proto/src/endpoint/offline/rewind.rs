@@ -108,8 +108,11 @@ impl Rewind {
             return Err(RecoveryRefusal::NotInHistory { group, revision: before, earliest, last });
         };
 
-        let mut corrupt_snapshots = Vec::new();
-        let base = choose_base(files, &storage, &history, group, cut, &mut corrupt_snapshots)?;
+        let base = choose_base(files, &storage, &mut history, group, cut)?;
+        let replayed = base.as_ref().map_or(0, |(_, meta)| meta.position.index) + 1..cut;
+        let skipped = history.corrupt_snapshots.iter().filter(|(index, _)| replayed.contains(index));
+        let corrupt_snapshots = skipped.map(|(_, file)| file.0.clone()).collect();
+
         let (kept, end) = replay(files, &mut history, group, base.as_ref().map(|(base, _)| base), cut)?;
 
         // The members are the current ones, but an upgrade that is discarded never reaches a state machine.
@@ -241,16 +244,15 @@ fn interrupted(cause: impl ToString) -> RecoveryRefusal {
 }
 
 /// Returns the latest intact snapshot before the entry at `cut`, or `None` if the log is replayed from its beginning.
-/// Adds the more recent snapshots that are corrupt to `corrupt`.
+/// Records the corrupt snapshots that it finds in `history`.
 ///
 /// A snapshot that the log has not recorded is skipped, because the storage removes its file as soon as it writes.
 fn choose_base(
     files: &mut dyn ReadFiles,
     storage: &Storage,
-    history: &GroupHistory,
+    history: &mut GroupHistory,
     group: GroupId,
     cut: Index,
-    corrupt: &mut Vec<String>,
 ) -> Result<Option<(BaseSnapshot, SnapshotMeta)>, RecoveryRefusal> {
     let mut refusal = RecoveryRefusal::HistoryCorrupt { group };
     for base in history.bases().into_iter().rev() {
@@ -260,7 +262,7 @@ fn choose_base(
                 Ok(meta) => return Ok(meta.map(|meta| (snapshot, meta))),
                 Err(error) => refusal = RecoveryRefusal::Directory(error),
             }
-            corrupt.push(snapshot.file.0);
+            history.corrupt_snapshots.push((snapshot.head.position.index, snapshot.file));
         }
     }
     Err(refusal)

@@ -9,7 +9,9 @@ use super::disk::offline::{recover_on, request};
 use super::*;
 use crate::endpoint::{RecoveryRequest, inspect};
 use crate::storage::GroupHistory;
-use crate::types::{CheckResult, MemberChange, MemberRole, OnDivergence, Priority, RecoveryOptions, WallTime};
+use crate::types::{
+    CheckResult, DiskStep, MemberChange, MemberRole, OnDivergence, Priority, RecoveryOptions, WallTime,
+};
 
 const OLD: Option<u64> = Some(7);
 const EDITED: Option<u64> = Some(8);
@@ -337,6 +339,8 @@ fn resynchronizing_replaces_the_snapshots_in_the_history() {
         snapshot_and_command(&mut cluster);
     }
     let diverged = cluster.status(different).snapshot_index;
+    let file = cluster.disk(different).names().into_iter().find(|file| file.0.starts_with("snapshot-")).unwrap();
+    let data = Bytes::copy_from_slice(cluster.disk(different).content(&file).unwrap());
 
     cluster.allow_resync(different);
     cluster.deploy(different, EDITED);
@@ -347,8 +351,17 @@ fn resynchronizing_replaces_the_snapshots_in_the_history() {
     snapshot_and_command(&mut cluster);
     let latest = cluster.status(different).snapshot_index;
 
-    let bases = GroupHistory::read(cluster.disk(different), GROUP).unwrap().bases();
-    assert_eq!(Vec::from_iter(bases.iter().flatten().map(|base| base.head.position.index)), [received, latest]);
+    let disk = cluster.disk(different);
+    let bases = |disk: &mut Disk| {
+        let bases = GroupHistory::read(disk, GROUP).unwrap().bases();
+        Vec::from_iter(bases.iter().flatten().map(|base| base.head.position.index))
+    };
+    assert_eq!(bases(disk), [received, latest]);
+    assert_eq!(disk.names().iter().filter(|file| file.0.contains("snapshot-")).count(), 2);
+
+    // A crash can prevent the removal of the diverged snapshot.
+    disk.perform(DiskWork::Job(vec![DiskStep::Create { file, data }])).unwrap();
+    assert_eq!(bases(disk), [received, latest]);
 }
 
 #[test]

@@ -90,6 +90,13 @@ pub enum Record {
         /// The group.
         group: GroupId,
     },
+    /// Starts the group's history over. Append it just before the mark of a snapshot from another server.
+    RestartHistory {
+        /// The group.
+        group: GroupId,
+        /// The last index of that snapshot.
+        index: Index,
+    },
 }
 
 /// A record other than an entry, as stored in a batch's control area. The variant order is part of the disk format.
@@ -115,6 +122,8 @@ pub(crate) enum Control {
     Abandon { group: GroupId },
     /// The group's log is empty again.
     Rewind { group: GroupId },
+    /// The group's history starts over at the following snapshot mark, which has this index.
+    RestartHistory { group: GroupId, index: Index },
 }
 
 /// An entry as stored in a control record, checkpoint or snapshot header.

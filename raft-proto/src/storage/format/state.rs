@@ -117,6 +117,7 @@ impl State {
                 (state.snapshot, state.outline, state.commit, state.configurations) = Default::default();
                 return Ok(LogChange::Replaced { group: *group });
             }
+            Control::RestartHistory { .. } => {}
             Control::Snapshot { group, meta, bootstrap_entry, lineage } => {
                 let state = self.group(*group);
                 let keeps = state.outline.mark(meta.position)?;

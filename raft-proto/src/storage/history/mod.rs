@@ -259,7 +259,7 @@ impl Storage {
 
     /// Starts a group's history over, because another server's snapshot at `index` replaces its state. Earlier
     /// snapshots may have diverged or be followed by a gap in the log, and would keep later ones from being retained.
-    pub(crate) fn restart_history(&mut self, group: GroupId, index: Index) {
+    pub(super) fn restart_history(&mut self, group: GroupId, index: Index) {
         self.forget_history(group);
         self.history.starts.insert(group, index);
     }

@@ -36,6 +36,10 @@ pub(crate) struct GroupHistory {
     commit: Index,
     /// The snapshots that are followed by the rest of the log, oldest first.
     snapshots: Vec<BaseSnapshot>,
+    /// The snapshots that are known to be corrupt, each with its last index.
+    pub(crate) corrupt_snapshots: Vec<(Index, FileName)>,
+    /// The index at which the history starts over if the next snapshot mark has it, or 0.
+    restarts_at: Index,
     /// The last segment after whose readable batches a part of the log is missing.
     pub(crate) gap: Option<FileName>,
     /// The most recently read batch and its location.
@@ -68,9 +72,10 @@ impl GroupHistory {
         let listed: Vec<_> = files.list()?.into_iter().map(|(file, _)| file).filter(is_ours).collect();
         let original = |file: &FileName| retired(file).map_or_else(|| file.clone(), |(_, _, original)| original);
 
-        let (entries, outline, snapshots) = Default::default();
+        let (entries, outline, commit, snapshots, corrupt_snapshots, restarts_at, gap, cached) = Default::default();
         let segments = find_segments(files, listed.iter().filter(|file| is_segment(&original(file))), &manifest)?;
-        let mut history = Self { group, segments, entries, outline, commit: 0, snapshots, gap: None, cached: None };
+        let mut history =
+            Self { group, segments, entries, outline, commit, snapshots, corrupt_snapshots, restarts_at, gap, cached };
 
         let mut next_sequence = 0;
         for segment in 0..history.segments.len() {
@@ -79,11 +84,15 @@ impl GroupHistory {
         history.drop_entries_before_gap();
         let restored = history.restored_position(files);
 
-        for file in listed.iter().filter(|file| stored_snapshot(&original(file)).is_some_and(|(of, _)| of == group)) {
-            let is_base = |head: &SnapshotHead| Some(head.position) == restored || history.continues(head);
-            if let Some(head) = read_head(files, file, group)?.filter(is_base) {
-                let at = history.snapshots.partition_point(|other| other.head.position < head.position);
-                history.snapshots.insert(at, BaseSnapshot { head, file: file.clone() });
+        for file in listed {
+            let Some((_, index)) = stored_snapshot(&original(&file)).filter(|(of, _)| *of == group) else { continue };
+            match read_head(files, &file, group)? {
+                Some(head) if Some(head.position) == restored || history.continues(&head) => {
+                    let at = history.snapshots.partition_point(|other| other.head.position < head.position);
+                    history.snapshots.insert(at, BaseSnapshot { head, file });
+                }
+                Some(_) => {}
+                None => history.corrupt_snapshots.push((index, file)),
             }
         }
         Ok(history)
@@ -212,7 +221,12 @@ impl GroupHistory {
                 if !self.outline.mark(meta.position)? && lineage != Lineage::UNFINISHED {
                     self.entries.clear();
                 }
+                // Without these entries, an earlier snapshot is not a base even if a crash has prevented its removal.
+                if std::mem::take(&mut self.restarts_at) == meta.position.index {
+                    self.entries = self.entries.split_off(&(meta.position.index + 1));
+                }
             }
+            Control::RestartHistory { group, index } if group == self.group => self.restarts_at = index,
             // The old entries stay until the recovery entry replaces them, so that an interrupted rewind can be
             // repeated.
             Control::Rewind { group } if group == self.group => self.outline = LogOutline::default(),

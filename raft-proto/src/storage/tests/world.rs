@@ -177,7 +177,7 @@ impl World {
                 *log = GroupModel { hard_state: log.hard_state, ..GroupModel::default() };
             }
             Record::PeerIncarnation { .. } => {}
-            Record::Rewind { .. } => unreachable!("the tests of the history cover rewinds"),
+            Record::Rewind { .. } | Record::RestartHistory { .. } => unreachable!("the history tests cover these"),
         }
 
         self.history.push(model);

@@ -65,6 +65,10 @@ impl Storage {
             Record::Tombstone { group, lineage } => Control::Tombstone { group, lineage },
             Record::Abandon { group } => Control::Abandon { group },
             Record::Rewind { group } => Control::Rewind { group },
+            Record::RestartHistory { group, index } => {
+                self.restart_history(group, index);
+                Control::RestartHistory { group, index }
+            }
         };
         self.append_control(control)
     }
