@@ -20,6 +20,9 @@ pub(crate) struct Apply {
     /// The last index and the size in bytes of each batch that has been delivered but not yet applied.
     outstanding: VecDeque<(Index, usize)>,
     outstanding_bytes: usize,
+    /// The entries that have been fetched but not delivered, because an earlier one ended its batch. Fetching them
+    /// again for every batch would make the replay of a log with many consistency checks take quadratic time.
+    fetched: VecDeque<Entry>,
     /// Entries are being read from the disk.
     is_reading: bool,
     /// The last check result that may suspend the state machine. Later entries wait until it has been applied or a
@@ -53,14 +56,20 @@ impl Apply {
         if is_busy || is_at_barrier || self.is_at_deletion || cx.server.is_closed {
             return None;
         }
-        match cx.common.run(|raft| raft.deliverable(BATCH_BYTES))? {
-            Ok(entries) => self.cut_batch(cx, entries),
+
+        // Raft decides whether delivery can continue, even if the next entries have already been fetched.
+        let has_fetched = !self.fetched.is_empty();
+        match cx.common.run(|raft| raft.deliverable(if has_fetched { 0 } else { BATCH_BYTES }))? {
+            Ok(entries) if entries.is_empty() => return None,
+            _ if has_fetched => {}
+            Ok(entries) => self.fetched = entries.into(),
             Err(range) => {
                 self.is_reading = true;
                 cx.log.read_entries(ReadPurpose::Apply, cx.common.id, range, BATCH_BYTES);
-                None
+                return None;
             }
         }
+        self.cut_batch(cx)
     }
 
     /// Handles entries that were read from disk. They form the next batch, unless a snapshot replaced the log in the
@@ -70,18 +79,20 @@ impl Apply {
         let next = cx.common.raft().map(|raft| raft.delivered_index() + 1);
         let is_next = entries.first().map(|entry| entry.index) == next;
         if is_next && !cx.common.machine.is_restoring && !cx.server.is_closed {
-            self.cut_batch(cx, entries)
+            self.fetched = entries.into();
+            self.cut_batch(cx)
         } else {
             None
         }
     }
 
-    /// Truncates the batch after the first entry that must end a batch, and records the batch as delivered to the state
+    /// Takes the fetched entries up to the first one that must end a batch, and records them as delivered to the state
     /// machine.
-    fn cut_batch(&mut self, cx: &mut Context<'_>, mut entries: Vec<Entry>) -> Option<Vec<Entry>> {
-        if let Some(end) = entries.iter().position(|entry| entry.kind.ends_batch()) {
-            entries.truncate(end + 1);
-        }
+    fn cut_batch(&mut self, cx: &mut Context<'_>) -> Option<Vec<Entry>> {
+        let mut entries: Vec<Entry> = match self.fetched.iter().position(|entry| entry.kind.ends_batch()) {
+            Some(end) if end + 1 < self.fetched.len() => self.fetched.drain(..=end).collect(),
+            _ => std::mem::take(&mut self.fetched).into(),
+        };
         if let Some(end) = entries.iter().position(|entry| entry.kind == EntryKind::Deletion) {
             entries.truncate(end);
             self.is_at_deletion = true;
@@ -108,6 +119,7 @@ impl Apply {
     /// batches.
     pub(crate) fn restored(&mut self, cx: &mut Context<'_>, index: Index) {
         cx.common.machine.is_restoring = false;
+        self.fetched = VecDeque::new();
         self.outstanding.clear();
         self.outstanding_bytes = 0;
         if cx.common.run(|raft| raft.restored(index)).is_some() {

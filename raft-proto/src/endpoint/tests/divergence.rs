@@ -10,7 +10,7 @@ use super::*;
 use crate::endpoint::{RecoveryRequest, inspect};
 use crate::storage::GroupHistory;
 use crate::types::{
-    CheckResult, DiskStep, MemberChange, MemberRole, OnDivergence, Priority, RecoveryOptions, WallTime,
+    CheckResult, DiskStep, MemberChange, MemberRole, OnDivergence, Priority, ReadFiles, RecoveryOptions, WallTime,
 };
 
 const OLD: Option<u64> = Some(7);
@@ -102,6 +102,39 @@ fn commands_are_checked_once_and_an_idle_group_writes_nothing() {
     cluster.kill(leader);
     cluster.advance(5_000);
     assert_eq!(cluster.status(cluster.leader().unwrap()).last_index, last + 4, "a new leader adds only its no-op");
+}
+
+/// Every check ends two batches, so reading ahead again for each batch would take quadratic time.
+#[test]
+fn a_replay_reads_the_log_once_however_many_checks_it_contains() {
+    let mut cluster = Cluster::with_settings(1, |_, settings| {
+        check_every_second(settings);
+        (settings.cache_bytes, settings.log_target_bytes) = (0, 8 << 20);
+    });
+    cluster.digests = [(1, OLD)].into();
+    for _ in 0..20 {
+        cluster.command_and_check();
+    }
+    let last = cluster.status(1).last_index;
+    assert!(last > 60);
+    cluster.kill(1);
+    let log_bytes: u64 = cluster.disk(1).list().unwrap().iter().map(|(_, bytes)| bytes).sum();
+
+    cluster.slow_reads = Some(Vec::new());
+    cluster.start(1);
+    let mut read_bytes = 0;
+    for _ in 0..1_000 {
+        cluster.now = cluster.now + Duration::from_millis(1);
+        cluster.settle();
+        for (server, id, work) in cluster.slow_reads.replace(Vec::new()).expect("reads are slow") {
+            let DiskWork::Read { length, .. } = work else { unreachable!() };
+            read_bytes += length as u64;
+            let result = cluster.disk(server).perform(work);
+            cluster.handle(server, Event::Disk { id, result });
+        }
+    }
+    assert!(cluster.status(1).applied_index >= last);
+    assert!((1..=log_bytes).contains(&read_bytes), "read {read_bytes} bytes of {log_bytes}");
 }
 
 #[test]
