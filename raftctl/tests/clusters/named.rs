@@ -1,5 +1,7 @@
 //! Tests with named servers that the group rejects or has not yet promoted to voters.
 
+use raft_tests::wait::retry;
+
 use crate::advice::advised;
 use crate::cluster::{Cluster, RunResult, raftctl};
 
@@ -45,7 +47,13 @@ fn a_member_can_be_specified_by_its_name() {
 fn members_are_reported_with_their_names() {
     let mut cluster = Cluster::stopped();
     let [_, second, third] = start_all(&mut cluster, "first");
-    cluster.change(1, "transfer s2").says(0, &[&format!("server {second} (s2) is now the leader")]);
+    // A transfer to the current leader fails, so move the leadership away from s2 first.
+    let transfer = retry(|| {
+        cluster.ask(1, "transfer s1");
+        let transfer = cluster.ask(1, "transfer s2");
+        if transfer.code == 0 { Ok(transfer) } else { Err(transfer.text) }
+    });
+    transfer.says(0, &[&format!("server {second} (s2) is now the leader")]);
 
     cluster.stop(3);
     for command in ["status", "health"] {
