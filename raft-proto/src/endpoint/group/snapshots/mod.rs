@@ -230,9 +230,15 @@ impl Snapshots {
         self.taking.take_waiting()
     }
 
-    /// Aborts all transfers because the group stopped. Peers find out when the connections close.
+    /// Aborts all unfinished snapshots because the group stopped. Peers find out when the connections close.
     pub(crate) fn end(&mut self, cx: &mut Context<'_>) {
         self.sending.end(cx);
         self.receiving.end(cx);
+
+        // On a full disk, the log of the other groups would wait for these files forever.
+        if cx.server.stopped.is_none() {
+            self.taking.end(cx);
+            cx.log.storage.abort_snapshot(cx.common.id, SnapshotOrigin::Peer);
+        }
     }
 }

@@ -371,6 +371,14 @@ impl Taking {
         self.writing.take().is_some()
     }
 
+    /// Discards the current snapshot, unless the application has already produced all of it.
+    pub(super) fn end(&mut self, cx: &mut Context<'_>) {
+        if self.writing.take_if(|writing| !writing.is_complete).is_some() {
+            cx.execute(Work::ReleaseSnapshot);
+            cx.log.storage.abort_snapshot(cx.common.id, SnapshotOrigin::Host);
+        }
+    }
+
     pub(super) fn take_waiting(&mut self) -> Vec<RequestId> {
         std::mem::take(&mut self.waiting)
     }

@@ -295,6 +295,48 @@ fn snapshots_for_stopped_groups_leave_capacity_for_others() {
     assert!(has_caught_up(&cluster, healthy));
 }
 
+/// On a full disk, a snapshot takes precedence over the spare file that the log needs in order to grow.
+#[test]
+fn the_unfinished_snapshot_of_a_failed_group_does_not_keep_the_disk_full() {
+    let mut cluster = Cluster::with_groups(1, 2, |_, settings| settings.segment_bytes = 64 << 10);
+    let (failed, other) = (GROUP, GroupId(GROUP.0 + 1));
+    cluster.propose_in(failed, 1, &[b"command"]);
+    cluster.advance(100);
+    cluster.snapshot_not_ready = Some(0);
+    cluster.submit(1, Request::Snapshot);
+    cluster.advance(100);
+    assert!(cluster.disk(1).names().iter().any(|file| file.0.starts_with("snapshot-new")));
+    cluster.stop_group(1, failed);
+
+    cluster.disk(1).set_capacity(Some(0));
+    for _ in 0..50 {
+        cluster.propose_in(other, 1, &[&[b'x'; 10_000]]);
+        cluster.advance(5);
+    }
+    assert!(!cluster.endpoint(1).has_capacity_on_disk());
+
+    cluster.disk(1).set_capacity(None);
+    cluster.advance(5_000);
+    cluster.propose_in(other, 1, &[b"accepted again"]);
+    cluster.advance(100);
+    assert!(cluster.applied(1).contains(&&b"accepted again"[..]));
+}
+
+#[test]
+fn the_partly_received_snapshot_of_a_failed_group_is_removed() {
+    let mut cluster = with_many_groups_left_behind(20 << 10);
+    let is_receiving =
+        |cluster: &mut Cluster| cluster.disk(3).names().iter().any(|file| file.0.starts_with("incoming-"));
+    cluster.advance(1_000);
+    assert!(is_receiving(&mut cluster));
+
+    for group in cluster.group_ids() {
+        cluster.stop_group(3, group);
+    }
+    cluster.advance(100);
+    assert!(!is_receiving(&mut cluster));
+}
+
 #[test]
 fn snapshots_for_an_unreachable_server_do_not_bypass_the_dial_backoff() {
     let mut cluster = with_many_groups_left_behind(20 << 10);
