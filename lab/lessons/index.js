@@ -1,11 +1,12 @@
 // The steps of the tour. A lesson's script is loaded on demand, because the first page needs only one of them.
 
+const introduction = () => import('./introduction.js');
 const elections = () => import('./elections.js');
 const logs = () => import('./logs.js');
 
 /** The lessons in order. `load` imports the module that exports the lesson as `name`. */
 export const TOUR = [
-  { name: 'why', title: 'Why consensus', load: elections },
+  { name: 'why', title: 'Why consensus', load: introduction },
   { name: 'roles', title: 'Three roles', load: elections },
   { name: 'timers', title: 'An election with random timers', load: elections },
   { name: 'splitVote', title: 'One vote per term', load: elections },
