@@ -155,6 +155,9 @@ exemptions! {
     /// A quorum recovery loses committed entries or commits previously uncommitted ones.
     LostWithQuorum: "operating/disaster-recovery.md",
         "Entries that the lost majority committed, but that the chosen server does not have, are **lost**.";
+    /// A server that a quorum recovery has excluded is not replaced while it has the last directory of another group.
+    LastDirectoryKept: "operating/disaster-recovery.md",
+        "Do not replace a server that has the last remaining copy of another group.";
     /// No invariants are checked for the directories that a quorum recovery has excluded.
     OldGroup: "operating/disaster-recovery.md",
         "If the other servers are still running somewhere, they continue as the old group.";

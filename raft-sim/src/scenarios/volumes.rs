@@ -325,12 +325,23 @@ pub(crate) fn needs_operator(world: &World, group: usize, passed: Duration) -> b
     world.exemptions.grant(Exemption::MajorityOfVolumesLost, have_quorum(world, &volumes.holders, group) == Some(false))
 }
 
+/// Whether a recovery of this group left the server out, but it has the last directory of another group. The operator
+/// does not empty that directory, because the named servers could then bootstrap the other group a second time.
+fn is_kept_for_another_group(world: &World, holders: &[usize], server: usize, group: usize) -> bool {
+    let has_last_directory = world.invariants.iter().any(|other| {
+        other.is_bootstrapped() && holders.iter().all(|&holder| other.has_bootstrap_entry(holder) == (holder == server))
+    });
+    world.invariants[group].was_left_behind(server) && has_last_directory
+}
+
 /// Gives an empty directory to one server that a recovery of this group left out, as the operator would. It first waits
 /// until the other full servers are voters wherever they can be, because other groups may need them. Returns whether it
 /// replaced a directory.
 pub(crate) fn replace_left_out(world: &mut World, group: usize) -> bool {
     let Some(Volumes { holders, .. }) = world.extensions.get(VOLUMES) else { return false };
-    let left_out = holders.iter().filter(|&&server| world.invariants[group].was_left_behind(server));
+    let left_out = (holders.iter())
+        .filter(|&&server| world.invariants[group].was_left_behind(server))
+        .filter(|&&server| !is_kept_for_another_group(world, holders, server, group));
     let Some(&server) = left_out.min_by_key(|&&server| world.is_witness(server)) else { return false };
 
     let is_missing_in = |other: usize, &holder: &usize| {
@@ -358,7 +369,15 @@ pub(crate) fn are_all_placed(world: &World, group: usize, configuration: &Config
     if let Some(clone) = misuse::running_clone(world) {
         return Err(format!("server {clone} is a clone but is still running"));
     }
-    for &server in world.extensions.get(VOLUMES).iter().flat_map(|volumes| &volumes.holders) {
+    let holders = world.extensions.get(VOLUMES).map_or(&[][..], |volumes| &volumes.holders);
+    for &server in holders {
+        if world
+            .exemptions
+            .grant(Exemption::LastDirectoryKept, is_kept_for_another_group(world, holders, server, group))
+        {
+            continue;
+        }
+
         let id = world.id_of(server);
         let is_foreign = world.invariants[group].has_other_bootstrap_entry(server);
         if !configuration.is_voter(id) && !world.exemptions.grant(Exemption::OtherLineage, is_foreign) {
