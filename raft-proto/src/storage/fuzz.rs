@@ -244,8 +244,11 @@ pub(crate) mod tests {
             Control::Lineage { group: GROUP, lineage: LINEAGE },
             Control::Commit { group: GROUP, index: 3 },
             Control::Truncate { group: GROUP, from: 4 },
+            Control::RestartHistory { group: GROUP, index: meta.position.index },
             Control::Snapshot { group: GROUP, meta, bootstrap_entry, lineage: LINEAGE },
             Control::Tombstone { group: GroupId(GROUP.0 + 1), lineage: LINEAGE },
+            Control::Abandon { group: GroupId(GROUP.0 + 2) },
+            Control::Rewind { group: GroupId(GROUP.0 + 3) },
         ]
     }
 
