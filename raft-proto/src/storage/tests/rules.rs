@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::world::{Crash, World, entry, options};
 use crate::memory_disk::Disk;
-use crate::storage::{ReadError, ReadToken, Record, StorageError, StorageEvent, StorageOptions};
+use crate::storage::{HistoryLimits, ReadError, ReadToken, Record, StorageError, StorageEvent, StorageOptions};
 use crate::types::{DiskDone, DiskError, DiskWork, Entry, FileName, GroupId, HardState, Index, Time};
 
 pub(super) const GROUP: GroupId = GroupId(1);
@@ -345,6 +345,38 @@ fn a_segment_is_recycled_only_after_the_manifest_drops_it() {
     let world = world.recover_from(Crash::PowerCut, &mut random);
     assert_eq!(world.recovered.groups[0].bootstrap_entry.as_ref(), Some(&entry(1, 0, 1500)));
     assert_eq!(last_of(&world), last);
+}
+
+#[test]
+fn a_power_failure_never_leaves_a_recycled_file_with_two_names() {
+    let mut world = long_log(1);
+    // A retired segment exceeds this limit, so it is recycled immediately, which is its second rename.
+    world.storage.set_history_limits(HistoryLimits { period: Duration::from_secs(60), bytes: 4096 });
+    world.mark_snapshot(GROUP, 118, b"state");
+    world.storage.compact(GROUP, u64::MAX, &[]);
+
+    let first = world.disk.content(&file(FIRST)).unwrap().to_vec();
+    let names_of_first = |disk: &Disk| {
+        Vec::from_iter(disk.names().into_iter().filter(|name| disk.content(name) == Some(&first)).map(|name| name.0))
+    };
+
+    let mut random = fastrand::Rng::with_seed(4);
+    let (mut index, mut was_retired) = (121, false);
+    while !names_of_first(&world.disk)[0].starts_with("spare-") {
+        if !world.step(&mut random) {
+            append(&mut world, index, index, 1, 1500);
+            world.storage.write_next();
+            index += 1;
+        }
+        was_retired |= names_of_first(&world.disk)[0].starts_with("history-");
+
+        for _ in 0..32 {
+            let mut disk = world.disk.clone();
+            disk.power_cut(&mut random);
+            assert_eq!(names_of_first(&disk).len(), 1, "{:?}", names_of_first(&disk));
+        }
+    }
+    assert!(was_retired);
 }
 
 #[test]

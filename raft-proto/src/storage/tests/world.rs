@@ -189,7 +189,7 @@ impl World {
     pub(super) fn pump(&mut self) {
         for (id, work) in self.storage.take_work() {
             if let DiskWork::Job(steps) = &work
-                && let Some(DiskStep::Rename { from, .. }) = steps.first()
+                && let Some(DiskStep::Rename { from, .. }) = steps.iter().find(|step| **step != DiskStep::SyncDirectory)
                 && self.no_space_to_rename.as_ref() == Some(from)
             {
                 let error = DiskError { action: "rename", file: from.clone(), message: "no space".into() };

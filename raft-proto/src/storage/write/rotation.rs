@@ -495,6 +495,11 @@ impl Storage {
             }
         }
 
+        // A file that the history has evicted may not have its retired name durably yet. If a power failure lost that
+        // rename and kept this one, the file would have two names, and could later become two segments.
+        if !renamed.is_empty() {
+            steps.insert(0, DiskStep::SyncDirectory);
+        }
         if !steps.is_empty() {
             steps.push(DiskStep::SyncDirectory);
             let purpose = if renamed.is_empty() { Purpose::CleanUp } else { Purpose::Recycle(renamed) };
