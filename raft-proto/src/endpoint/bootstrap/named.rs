@@ -115,17 +115,14 @@ impl NamedBootstrap {
         };
 
         if let Some(own) = self.ballot(cx) {
+            // The higher ballot is sent with the next periodic report. If it were sent immediately, two coordinators
+            // would outbid each other at the speed of the network, and every bid costs each member a disk sync.
             if ballot > own {
                 self.number = ballot.number.saturating_add(u64::from(ballot.coordinator != own.coordinator));
                 self.empty.clear();
             }
             if Some(ballot) == self.ballot(cx) {
                 self.empty.insert(name, (connection, cx.now, offer));
-            }
-            if Some(own) != self.ballot(cx) {
-                for to in cx.peers.ids() {
-                    self.introduce(cx, to);
-                }
             }
         } else if name == self.coordinator() {
             // A former coordinator that no longer owns its address may still dial in. Without this check, the two

@@ -646,6 +646,34 @@ fn a_coordinator_that_lost_its_address_does_not_disrupt_initial_members() {
 }
 
 #[test]
+fn two_reachable_coordinators_outbid_each_other_at_most_once_per_election_timeout() {
+    let mut cluster = Cluster::with_slots(3);
+    for slot in 1..=2 {
+        cluster.start_at(slot, slot);
+    }
+    cluster.advance(SOON_MS);
+
+    // Server 2 keeps its connection to server 1, and also reaches the new coordinator at the same address.
+    cluster.start_at(1, 11);
+    let timeouts = 10;
+    let end = cluster.now + cluster.settings[&1].election_timeout * timeouts;
+    let mut coordinators = BTreeSet::new();
+    while cluster.now < end {
+        if !cluster.deliver_one() {
+            cluster.now = cluster.now + Duration::from_millis(5);
+        }
+        let promised = cluster.promised(2).unwrap();
+        assert!(promised.number <= 2 * u64::from(timeouts), "{promised:?}");
+        coordinators.extend((promised.number > 0).then_some(promised.coordinator));
+    }
+    assert_eq!(coordinators.len(), 2, "the coordinators did not compete");
+
+    cluster.start_at(3, 3);
+    cluster.advance(SOON_MS);
+    assert_eq!(cluster.voters_and_learners(3), [vec![2, 3, 11], vec![]]);
+}
+
+#[test]
 fn a_temporary_coordinator_does_not_prevent_a_new_group_from_bootstrapping() {
     let mut cluster = Cluster::with_named_servers(3);
     let group = GroupId(GROUP.0 + 1);
