@@ -208,6 +208,7 @@ impl Storage {
             Purpose::Retire { number, original } if result.is_err() => self.keep_original_name(number, original),
             Purpose::CleanUp | Purpose::Retire { .. } => {}
             Purpose::CheckFreeSpace => self.complete_space_check(result.is_ok()),
+            Purpose::CheckRoomForSnapshots => self.complete_room_check(result.map(drop)),
             Purpose::Scrub => self.complete_scrub(result),
             Purpose::CheckSnapshot(check) => self.complete_check(check, result),
             Purpose::ReadPiece { read, piece } => self.complete_read(read, piece, result),

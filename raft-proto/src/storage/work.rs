@@ -37,6 +37,8 @@ pub(super) enum Purpose {
     Retire { number: u64, original: FileName },
     /// Checks that the history leaves enough disk space.
     CheckFreeSpace,
+    /// Checks whether a disk that was full has room for the unfinished snapshots as well as the log.
+    CheckRoomForSnapshots,
     /// Reads one piece of a range of entries.
     ReadPiece { read: u64, piece: usize },
     /// Reads bytes of a stored snapshot.

@@ -13,10 +13,10 @@
 //! shrink if only one segment were freed per segment written.
 //!
 //! A full disk is treated like an oversized log. In that case only snapshots can free space, and only if they are
-//! smaller than the log and belong to groups in the oldest segment. They are taken in rounds, because storage can
-//! detect that space is available again only between snapshots. The only entries copied on a full disk are unapplied
-//! ones, provided that there are few of them: no snapshot can free them, and they cannot commit while a majority of the
-//! disks is full.
+//! smaller than the log and belong to groups in the oldest segment. They are taken in rounds, because on a nearly full
+//! disk, storage can detect that space is available again only between snapshots. The only entries copied on a full
+//! disk are unapplied ones, provided that there are few of them: no snapshot can free them, and they cannot commit
+//! while a majority of the disks is full.
 //!
 //! As a result, copying at most doubles the bytes written, and the log is at most twice the size of its live data or of
 //! `log_target_bytes`.

@@ -223,6 +223,16 @@ impl Storage {
         stored_bytes + checked_bytes.unwrap_or(0)
     }
 
+    /// Estimates how much more disk space the unfinished snapshots need, in bytes. The size of a local snapshot is not
+    /// known in advance, so its state is assumed to have grown by the size of the group's log.
+    pub(super) fn remaining_snapshot_bytes(&self) -> u64 {
+        let remaining = |(&(group, _), storing): (&(GroupId, _), &Storing)| match &storing.announced {
+            Some(announced) => announced.file_bytes.saturating_sub(storing.written_bytes),
+            None => self.snapshot(group).map_or(0, |last| last.file_bytes) + self.group_log_bytes(group),
+        };
+        self.snapshots.storing.iter().map(remaining).fold(0, u64::saturating_add)
+    }
+
     /// Discards the unfinished snapshot from this origin, if any, without reporting an event.
     pub fn abort_snapshot(&mut self, group: GroupId, origin: SnapshotOrigin) {
         let Some(storing) = self.snapshots.storing.remove(&(group, origin)) else { return };

@@ -96,6 +96,51 @@ fn spare_files_are_removed_to_make_room_for_a_snapshot() {
     }
 }
 
+/// Fills the disk while a snapshot is waiting for the application. Returns the last index.
+fn fill_disk_during_snapshot(world: &mut World) -> Index {
+    let last = write_into_third_segment(world, 100 << 10, 1_000);
+    world.open_snapshot(GROUP, last);
+    world.settle();
+    world.disk.set_capacity(Some(0));
+    let last = write_while(world, 1_000, |world| world.storage.has_capacity());
+    advance_time(world);
+    last
+}
+
+#[test]
+fn an_unfinished_snapshot_does_not_keep_the_log_from_using_freed_space() {
+    let mut world = ready_with(Disk::default(), 1, long_segments());
+    let last = fill_disk_during_snapshot(&mut world);
+
+    world.disk.set_capacity(Some(100 << 20));
+    world.storage.tick(Time(0) + Duration::from_secs(10));
+    world.settle_all();
+    assert!(world.storage.has_capacity());
+    write(&mut world, last + 1, last + 1_500, 1, 1_000);
+    assert_eq!(world.storage.durable_index(GROUP), last + 1_500);
+}
+
+#[test]
+fn the_log_does_not_take_the_space_that_an_unfinished_snapshot_may_need() {
+    let mut world = ready_with(Disk::default(), 1, long_segments());
+    fill_disk_during_snapshot(&mut world);
+
+    // This is enough for two spare files, but the snapshot may be as large as the log.
+    world.disk.set_capacity(Some(3 << 20));
+    world.storage.tick(Time(0) + Duration::from_secs(10));
+    world.settle_all();
+    assert!(!world.storage.has_capacity());
+
+    world.storage.release(GROUP);
+    world.settle_all();
+    assert!(world.storage.has_capacity());
+    for second in 11..20 {
+        world.storage.tick(Time(0) + Duration::from_secs(second));
+        world.settle_all();
+    }
+    assert_eq!(world.storage.deadline(), Time::NEVER, "the free space is no longer checked");
+}
+
 /// The disk can run out of space at any point, including exactly at the end of a segment.
 #[test]
 fn a_log_longer_than_planned_leaves_capacity_for_a_snapshot() {

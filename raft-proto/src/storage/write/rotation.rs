@@ -81,6 +81,7 @@ pub(crate) struct Rotation {
     /// set, a next segment is not guaranteed, so spare files yield their space to all other work, and the rest of the
     /// active segment is reserved for votes and for records that free space.
     pub(crate) lacks_capacity: bool,
+    room_for_snapshots: RoomForSnapshots,
     /// The actions to perform once the next manifest is durable.
     goals: Vec<Goal>,
     /// The actions to perform once the manifest currently being written is durable.
@@ -103,6 +104,17 @@ enum Stage {
     Segment { next: LiveSegment, offset: u64 },
     /// The manifest that lists the next segment is being written.
     Manifest,
+}
+
+/// Whether a disk that was full has room for the spare files as well as the unfinished snapshots. Until it does, the
+/// snapshots have priority, because they are what frees space.
+#[derive(Debug, Default, PartialEq, Eq)]
+enum RoomForSnapshots {
+    #[default]
+    Unknown,
+    /// The free space is being checked, or the check is waiting for a retry.
+    Checking,
+    Enough,
 }
 
 #[derive(Debug)]
@@ -268,6 +280,9 @@ impl Storage {
     /// snapshot frees more, and its mark would be queued after them.
     fn lack_capacity(&mut self) {
         self.rotation.lacks_capacity = true;
+        if self.rotation.room_for_snapshots == RoomForSnapshots::Enough {
+            self.rotation.room_for_snapshots = RoomForSnapshots::Unknown;
+        }
         self.cancel_moves();
     }
 
@@ -549,14 +564,44 @@ impl Storage {
 
     /// Writes the next piece of the spare file if the log has advanced far enough or is waiting for the file.
     pub(in crate::storage) fn continue_filling(&mut self) {
-        if self.rotation.lacks_capacity && self.snapshots.is_storing() {
+        if self.yields_to_snapshots() {
+            if self.rotation.room_for_snapshots == RoomForSnapshots::Unknown {
+                self.rotation.room_for_snapshots = RoomForSnapshots::Checking;
+                self.work.submit(self.room_check(), Purpose::CheckRoomForSnapshots);
+            }
             return;
         }
+
         let is_awaited = matches!(self.rotation.stage, Stage::Draining { .. }) || self.rotation.lacks_capacity;
         let Some(filling) = &mut self.rotation.filling else { return };
         if !filling.is_in_progress && (is_awaited || filling.filled < filling.goal(&self.active)) {
             filling.is_in_progress = true;
             self.work.submit(filling.next_piece(self.manifest.identity), Purpose::Fill);
+        }
+    }
+
+    /// Whether filling must wait because unfinished snapshots may need the space.
+    fn yields_to_snapshots(&self) -> bool {
+        let has_room = self.rotation.room_for_snapshots == RoomForSnapshots::Enough;
+        self.rotation.lacks_capacity && self.snapshots.is_storing() && !has_room
+    }
+
+    /// Returns work that fails unless the disk has room for two spare files and the rest of the unfinished snapshots.
+    fn room_check(&self) -> DiskWork {
+        let bytes = self.remaining_snapshot_bytes().saturating_add(2 * self.spare_bytes());
+        DiskWork::Job(vec![DiskStep::RequireFreeSpace { bytes }])
+    }
+
+    /// Handles the result of [`Storage::room_check`], which is repeated for as long as filling has to wait. A slow or
+    /// hung snapshot therefore does not keep the log from using space that the operator has freed.
+    pub(in crate::storage) fn complete_room_check(&mut self, result: Result<(), DiskError>) {
+        match result {
+            Ok(()) => self.rotation.room_for_snapshots = RoomForSnapshots::Enough,
+            Err(error) if self.yields_to_snapshots() => {
+                let lacking = Lacking { what: ResourceShortage::Space, error, rest: self.room_check() };
+                self.postpone(lacking, Purpose::CheckRoomForSnapshots);
+            }
+            Err(_) => self.rotation.room_for_snapshots = RoomForSnapshots::Unknown,
         }
     }
 
