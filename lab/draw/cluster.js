@@ -115,10 +115,12 @@ function makeServer({ id }, onServer) {
     });
     set(timer, { 'stroke-dasharray': `${(server.timer ?? 0).toFixed(3)} 1` });
 
-    // Put the labels outside the ring, where no link crosses them.
+    // Put the labels outside the ring, where no link crosses them. Those near the vertical axis move away from it,
+    // because neighbors there are side by side.
     const isAbove = place.y < -1;
-    set(role, { y: isAbove ? -46 : 54 });
-    set(note, { y: isAbove ? -61 : 68 });
+    const x = Math.abs(place.x) < RING / 2 ? 12 * Math.sign(Math.round(place.x)) : 0;
+    set(role, { x, y: isAbove ? -46 : 54 });
+    set(note, { x, y: isAbove ? -61 : 68 });
     set(term, { y: 15 });
 
     write(title, description);
