@@ -20,13 +20,23 @@ static void join(uint64_t id) {
                                       .contacts = contacts, .contact_count = 3});
 }
 
-/* Requests a membership change on the leader, retrying after retriable errors. */
+/*
+ * Requests a membership change on the leader, and returns an index at which it has taken effect. If leadership moves in
+ * the meantime, the outcome is unknown, and the new leader rejects the retry if the first attempt has succeeded.
+ */
 static uint64_t change(const raft_member_change *changes, size_t count) {
     uint64_t index = 0;
     raft_error *error = NULL;
+    bool may_be_applied = false;
     while (raft_group_change_members(groups[find_leader()], changes, count, sizeof(raft_member_change), 30000, &index,
                                      &error) != RAFT_OK) {
-        if (!raft_status_retriable(raft_error_code(error))) {
+        if (may_be_applied && raft_error_code(error) == RAFT_ERR_INVALID_STATE) {
+            raft_error_free(error);
+            return group_info(groups[find_leader()]).commit_index;
+        }
+        if (raft_error_outcome(error) == RAFT_OUTCOME_UNKNOWN) {
+            may_be_applied = true;
+        } else if (!raft_status_retriable(raft_error_code(error))) {
             fprintf(stderr, "change: %s\n", raft_error_message(error));
             abort();
         }
