@@ -72,7 +72,7 @@ typedef struct raft_snapshot_files raft_snapshot_files;
  * - `path`: the file's current location. Symbolic links are followed. Permissions, timestamps and empty directories
  *   are not preserved.
  *
- * After the callback returns, the library copies the files into its own snapshot on the "raft-pack" thread. The
+ * After the callback returns, the library copies the files into its own snapshot on a background thread. The
  * files must not change until the library calls `snapshot_release`, which may remove them. If the library detects a
  * change, it aborts the snapshot. A server that needs the snapshot receives only the blocks that are missing from its
  * own latest snapshot.

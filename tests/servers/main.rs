@@ -24,6 +24,7 @@ mod releases;
 mod results;
 mod security;
 mod sessions;
+mod snapshot_threads;
 mod stories;
 mod timers;
 mod unknown_peers;

@@ -40,7 +40,8 @@ use crate::runtime::ownership::Ownership;
 use crate::runtime::poll::{Polled, Poller};
 use crate::runtime::shared::{LoopWaker, Shared};
 use crate::runtime::signal::Signal;
-use crate::runtime::snapshots::{SendReport, SnapshotWriter, Sources as SnapshotSources};
+use crate::runtime::snapshot_threads::SnapshotThreads;
+use crate::runtime::snapshots::{SendReport, SnapshotWriter};
 use crate::runtime::submission::{Gate, Inbox};
 use crate::runtime::threads;
 use crate::runtime::work::ApplyBudget;
@@ -137,9 +138,9 @@ impl Server {
         let clock = Clock::new();
         let endpoint = open_log(&config, directory)?;
         let stored_groups = endpoint.groups_with_snapshots();
-        let (event_loop, threads) = assemble(&config, directory, clock, endpoint, (listener, for_clients))?;
+        let event_loop = assemble(&config, directory, clock, endpoint, (listener, for_clients))?;
         let (shared, queue) = (event_loop.shared.clone(), event_loop.queue.clone());
-        let lifecycle = Mutex::new(Lifecycle::Open { threads, directory_lock: directory_lock.clone() });
+        let lifecycle = Mutex::new(Lifecycle::Open { threads: Vec::new(), directory_lock: directory_lock.clone() });
 
         let watch = |(port, sources, loaded): (Port, &Sources, Option<Loaded>)| {
             let for_watch = shared.inbox.clone();
@@ -413,16 +414,11 @@ impl Open {
         let shared = &self.shared;
 
         // The event loop queues its final work before it exits, and the other threads exit when the loop or the queue
-        // closes. Only the snapshot thread keeps running until the dispatchers are dropped.
+        // closes. The snapshot threads are joined when the last dispatcher is dropped.
         let (mut dispatcher, mut left) = self.queue.take_last();
         self.poller.begin_close(shared);
-        let mut joined_later = Vec::new();
         for thread in threads {
-            if thread.thread().name() == Some("raft-snapshot") {
-                joined_later.push(thread);
-            } else {
-                let _ = thread.join();
-            }
+            let _ = thread.join();
         }
 
         left.extend(self.queue.take_left());
@@ -431,9 +427,6 @@ impl Open {
         }
         drop(dispatcher);
         self.poller.close(shared);
-        for thread in joined_later {
-            let _ = thread.join();
-        }
 
         shared.end();
         drop(directory_lock);
@@ -467,7 +460,7 @@ fn assemble(
     clock: Clock,
     endpoint: Endpoint,
     (listener, for_clients): (Listener, Option<Listener>),
-) -> Result<(EventLoop, Vec<JoinHandle<()>>), OpenError> {
+) -> Result<EventLoop, OpenError> {
     let poll = Poll::new().map_err(OpenError::system("creating a poller"))?;
     let waker = mio::Waker::new(poll.registry(), WAKER).map_err(OpenError::system("creating a waker"))?;
     let inbox = Arc::new(Inbox::new(LoopWaker(waker), config.settings.queue_bytes));
@@ -489,16 +482,14 @@ fn assemble(
         clients: for_clients.map(of_clients).transpose()?,
     };
 
-    let mut threads = Vec::new();
     let for_snapshots = inbox.clone();
     let report: SendReport = Arc::new(move |input| for_snapshots.report(input));
     let snapshots = match config.dispatch {
-        Dispatch::Host => [(); 2].map(|()| SnapshotWriter::Here(SnapshotSources::new(report.clone()))),
+        Dispatch::Host => [(); 2].map(|()| SnapshotWriter::here(report.clone())),
         Dispatch::Threaded => {
-            let (sender, thread) =
-                SnapshotWriter::start_thread(report).map_err(OpenError::system("starting the raft-snapshot thread"))?;
-            threads.push(thread);
-            [sender.clone(), sender].map(SnapshotWriter::Thread)
+            let started = SnapshotThreads::start(report);
+            let threads = Arc::new(started.map_err(OpenError::system("starting the raft-snapshot thread"))?);
+            [threads.clone(), threads].map(SnapshotWriter::Threads)
         }
     };
     let [called, polled] =
@@ -524,7 +515,7 @@ fn assemble(
     let queue = Arc::new(WorkQueue::new(Box::new(called), announcer));
     let poller = Arc::new(Poller::new(polled, signal.clone()));
     let shared = Arc::new(Shared::new(inbox, signal, config, status, clock));
-    Ok((EventLoop::new(endpoint, clock, poll, shared, (queue, poller), sockets, disk), threads))
+    Ok(EventLoop::new(endpoint, clock, poll, shared, (queue, poller), sockets, disk))
 }
 
 #[cfg(test)]

@@ -23,6 +23,7 @@ pub(crate) mod ownership;
 pub(crate) mod poll;
 pub(crate) mod shared;
 pub(crate) mod signal;
+pub(crate) mod snapshot_threads;
 pub(crate) mod snapshots;
 pub(crate) mod submission;
 pub(crate) mod threads;

@@ -1,6 +1,6 @@
-//! Writes snapshots one step at a time. The steps normally run on a dedicated thread so that entries can be applied
-//! concurrently. With [`crate::Dispatch::Host`], they run on the dispatching thread between batches. In both cases,
-//! files that the application adds to a snapshot, and backups, are read on a separate thread.
+//! Writes snapshots one step at a time. The steps normally run on [dedicated threads](SnapshotThreads) so that entries
+//! can be applied concurrently. With [`crate::Dispatch::Host`], they run on the dispatching thread between batches,
+//! except that backups and the files that the application adds to a snapshot are read on the `raft-pack` thread.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,6 +13,7 @@ use raft_proto::endpoint::{Event, Report};
 use raft_proto::types::{GroupId, SnapshotSection};
 
 use super::input::Input;
+use super::snapshot_threads::SnapshotThreads;
 use crate::callback::{call, caught};
 use crate::machine::backup_source::{Pass, VerifiedBackup};
 use crate::machine::snapshot_files::{Packing, SnapshotFile};
@@ -34,6 +35,15 @@ pub(crate) enum Task {
     End(GroupId),
 }
 
+impl Task {
+    pub(super) fn group(&self) -> GroupId {
+        match self {
+            Self::Begin(group, ..) | Self::BeginFromBackup(group, ..) => *group,
+            Self::Step(group) | Self::Release(group) | Self::End(group) => *group,
+        }
+    }
+}
+
 /// Reports to the loop, from any thread.
 pub(crate) type SendReport = Arc<dyn Fn(Input) + Send + Sync>;
 
@@ -45,39 +55,37 @@ fn input(group: GroupId, report: Report) -> Input {
 pub(crate) enum SnapshotWriter {
     /// Writes on the dispatching thread.
     Here(Sources),
-    /// Writes on the `raft-snapshot` thread.
-    Thread(mpsc::Sender<Task>),
+    /// Writes on the `raft-snapshot` threads, which a server's dispatchers share.
+    Threads(Arc<SnapshotThreads>),
 }
 
 impl SnapshotWriter {
-    /// Starts the thread, which exits when all senders are dropped.
-    pub(crate) fn start_thread(report: SendReport) -> io::Result<(mpsc::Sender<Task>, JoinHandle<()>)> {
-        let (sender, receiver) = mpsc::channel();
-        let mut sources = Sources::new(report);
-        let thread = sys::spawn("raft-snapshot", move || {
-            for task in &receiver {
-                sources.run(task);
-            }
-        })?;
-        Ok((sender, thread))
+    /// Creates a writer that runs the application's callbacks on the dispatching thread.
+    pub(crate) fn here(report: SendReport) -> Self {
+        Self::Here(Sources::new(report, FileReader::Packer(None)))
     }
 
     pub(crate) fn run(&mut self, task: Task) {
         match self {
             Self::Here(sources) => sources.run(task),
-            // The thread runs until the sender is dropped. If it has exited, the server is closing and does not need
-            // the snapshot.
-            Self::Thread(sender) => drop(sender.send(task)),
+            Self::Threads(threads) => threads.submit(task),
         }
     }
 }
 
-/// The snapshots that are being written, by group.
+/// The snapshots that one thread is writing, by group.
 pub(crate) struct Sources {
     report: SendReport,
     sources: BTreeMap<GroupId, Source>,
-    /// Started the first time a snapshot includes files.
-    packer: Option<PackerThread>,
+    file_reader: FileReader,
+}
+
+/// Where the [`Files`] of a snapshot are read.
+pub(super) enum FileReader {
+    /// On the thread that runs the snapshot's other steps.
+    Inline,
+    /// On a thread that is started the first time a snapshot includes files.
+    Packer(Option<PackerThread>),
 }
 
 /// One snapshot being written.
@@ -89,7 +97,7 @@ struct Source {
     files: Option<Arc<Files>>,
 }
 
-/// The part of a snapshot that `raft-pack` reads. Only that thread takes the locks.
+/// The part of a snapshot that is read from files. Only the thread that reads them takes the locks.
 enum Files {
     /// The application's files. The first step initializes the packing.
     Named(Vec<SnapshotFile>, Mutex<Option<Packing>>),
@@ -98,7 +106,7 @@ enum Files {
 
 /// The `raft-pack` thread. For each message, it reads the next piece of the given files; `None` represents
 /// [`Task::End`].
-struct PackerThread {
+pub(super) struct PackerThread {
     steps: mpsc::Sender<(GroupId, Option<Arc<Files>>)>,
     thread: JoinHandle<()>,
 }
@@ -159,11 +167,15 @@ fn report_of(step: Result<Result<(SnapshotSection, Bytes, bool), String>, String
 }
 
 impl Sources {
-    pub(crate) fn new(report: SendReport) -> Self {
-        Self { report, sources: BTreeMap::new(), packer: None }
+    pub(super) fn new(report: SendReport, file_reader: FileReader) -> Self {
+        Self { report, sources: BTreeMap::new(), file_reader }
     }
 
-    fn run(&mut self, task: Task) {
+    pub(super) fn has_snapshot(&self, group: GroupId) -> bool {
+        self.sources.contains_key(&group)
+    }
+
+    pub(super) fn run(&mut self, task: Task) {
         match task {
             Task::Begin(group, sessions, host) => {
                 let former = self.sources.insert(group, Source { sessions: Some(sessions), host, files: None });
@@ -182,9 +194,9 @@ impl Sources {
             }
             Task::End(group) => {
                 self.run(Task::Release(group));
-                match &self.packer {
-                    Some(packer) => drop(packer.steps.send((group, None))),
-                    None => (self.report)(Input::Released(group)),
+                match &self.file_reader {
+                    FileReader::Packer(Some(packer)) => drop(packer.steps.send((group, None))),
+                    FileReader::Packer(None) | FileReader::Inline => (self.report)(Input::Released(group)),
                 }
             }
         }
@@ -205,9 +217,13 @@ impl Sources {
             return (self.report)(input(group, report_of(call(|| source.write()))));
         };
 
-        match self.packer.take().map_or_else(|| PackerThread::start(self.report.clone()), Ok) {
+        let FileReader::Packer(packer) = &mut self.file_reader else {
+            return (self.report)(input(group, report_of(caught(|| files.read()))));
+        };
+
+        match packer.take().map_or_else(|| PackerThread::start(self.report.clone()), Ok) {
             // The thread exits only after the sender is dropped.
-            Ok(packer) => drop(self.packer.insert(packer).steps.send((group, Some(files)))),
+            Ok(started) => drop(packer.insert(started).steps.send((group, Some(files)))),
             Err(error) => (self.report)(input(
                 group,
                 Report::SnapshotFailed { message: format!("cannot start the raft-pack thread: {error}") },
@@ -218,7 +234,8 @@ impl Sources {
 
 impl Drop for Sources {
     fn drop(&mut self) {
-        if let Some(PackerThread { steps, thread }) = self.packer.take() {
+        let file_reader = std::mem::replace(&mut self.file_reader, FileReader::Inline);
+        if let FileReader::Packer(Some(PackerThread { steps, thread })) = file_reader {
             drop(steps);
             // The thread catches panics in its steps.
             let _ = thread.join();
