@@ -1,6 +1,6 @@
 //! Tests that the snapshots of a server's groups do not wait for each other.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeSet, HashSet};
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread::{self, ThreadId};
 
@@ -13,21 +13,21 @@ use crate::{BOUND, Cluster, until};
 /// The documented maximum number of `raft-snapshot` threads.
 const MAX_THREADS: usize = 8;
 
-/// The group whose snapshot callback blocks.
-const BLOCKED: GroupId = GroupId(1);
-
+/// Coordinates the snapshots of all groups. Once every group has started its snapshot, the last groups block in their
+/// callbacks. The other groups finish their snapshots only after that.
 #[derive(Default)]
 struct Observer {
+    groups: usize,
+    blocking_groups: usize,
     state: Mutex<State>,
     changed: Condvar,
 }
 
 #[derive(Default)]
 struct State {
-    /// The threads on which each group's snapshots were written.
-    threads: BTreeMap<GroupId, HashSet<ThreadId>>,
-    /// A snapshot does not finish until this many groups have started writing theirs.
-    required_groups: usize,
+    started: BTreeSet<GroupId>,
+    blocked: BTreeSet<GroupId>,
+    threads: HashSet<ThreadId>,
     is_unblocked: bool,
 }
 
@@ -52,15 +52,19 @@ impl SnapshotSource for Machine {
     fn write(&mut self, _: &mut [u8]) -> Result<SnapshotStep, String> {
         let Self(group, observer) = self;
         let mut state = observer.state.lock().unwrap();
-        state.threads.entry(*group).or_default().insert(thread::current().id());
+        state.started.insert(*group);
+        state.threads.insert(thread::current().id());
 
-        let is_blocked = |state: &mut State| *group == BLOCKED && !state.is_unblocked;
-        let state = observer.changed.wait_while(state, is_blocked).unwrap();
-        Ok(SnapshotStep::new(0, state.threads.len() >= state.required_groups))
+        let is_blocking = group.0 as usize > observer.groups - observer.blocking_groups;
+        if is_blocking && state.started.len() == observer.groups {
+            state.blocked.insert(*group);
+            state = observer.changed.wait_while(state, |state| !state.is_unblocked).unwrap();
+        }
+        Ok(SnapshotStep::new(0, state.blocked.len() == observer.blocking_groups))
     }
 }
 
-/// Unblocks the callback when dropped, so that the server can close even if the test fails.
+/// Unblocks the callbacks when dropped, so that the server can close even if the test fails.
 struct Unblock<'a>(&'a Observer);
 
 impl Drop for Unblock<'_> {
@@ -70,7 +74,7 @@ impl Drop for Unblock<'_> {
     }
 }
 
-fn start_groups(cluster: &mut Cluster, count: usize, observer: &Arc<Observer>) -> Vec<Group> {
+fn start_groups(cluster: &mut Cluster, observer: &Arc<Observer>) -> Vec<Group> {
     let server = cluster.open(0).server().clone();
     let start = |id| {
         let machine = Box::new(Machine(id, observer.clone()));
@@ -78,36 +82,29 @@ fn start_groups(cluster: &mut Cluster, count: usize, observer: &Arc<Observer>) -
         group.propose(b"a", BOUND).unwrap();
         group
     };
-    (1..=count as u64).map(GroupId).map(start).collect()
+    (1..=observer.groups as u64).map(GroupId).map(start).collect()
 }
 
 #[test]
 fn a_blocked_snapshot_callback_does_not_delay_other_groups() {
-    for count in [2, 3 * MAX_THREADS] {
-        let observer = Arc::new(Observer::default());
-        observer.state.lock().unwrap().required_groups = count;
+    for (groups, blocking_groups) in [(2, 1), (3 * MAX_THREADS, MAX_THREADS - 1)] {
+        let observer = Arc::new(Observer { groups, blocking_groups, ..Observer::default() });
         let mut cluster = Cluster::stopped(1, &[]);
-        let groups = start_groups(&mut cluster, count, &observer);
+        let groups = start_groups(&mut cluster, &observer);
+        let (others, blocking) = groups.split_at(groups.len() - blocking_groups);
+        let has_snapshot = |group: &Group| group.status().is_some_and(|status| status.snapshot_index > 0);
 
         let unblock = Unblock(&observer);
-        groups[0].snapshot_submit(0, BOUND).unwrap();
-        until("the callback to block", || observer.state.lock().unwrap().threads.contains_key(&BLOCKED));
+        for group in &groups {
+            group.snapshot_submit(0, BOUND).unwrap();
+        }
+        until("the snapshots of the other groups", || others.iter().all(has_snapshot));
 
-        thread::scope(|scope| {
-            for group in &groups[1..] {
-                scope.spawn(|| group.snapshot(BOUND).unwrap());
-            }
-        });
-
-        // Another group can also be stopped, which waits until its snapshot has been released.
-        groups[1].stop(BOUND).unwrap();
-
-        let threads = observer.state.lock().unwrap().threads.clone();
-        assert!(threads.values().all(|threads| threads.len() == 1), "a snapshot changed threads: {threads:?}");
-        let all_threads: HashSet<_> = threads.values().flatten().collect();
-        assert_eq!(all_threads.len(), count.min(MAX_THREADS));
+        // Stopping a group waits until its snapshot has been released.
+        others[0].stop(BOUND).unwrap();
 
         drop(unblock);
-        until("the blocked snapshot to finish", || groups[0].status().is_some_and(|status| status.snapshot_index > 0));
+        until("the blocked snapshots", || blocking.iter().all(has_snapshot));
+        assert_eq!(observer.state.lock().unwrap().threads.len(), blocking_groups + 1);
     }
 }

@@ -1,19 +1,18 @@
-//! The `raft-snapshot` threads. Each unfinished snapshot gets a dedicated thread, up to a limit, so that a slow or
-//! blocked callback in one group does not keep the other groups from taking snapshots and freeing their logs.
-//!
-//! A group stays on its thread until it has neither a snapshot nor a queued task. Its tasks therefore run in order, and
-//! the application sees a single thread from the first step of a snapshot to its release.
+//! The pool of `raft-snapshot` threads. Any idle thread runs the next task of any group, so a slow or blocked callback
+//! occupies only its own thread, and the other groups can still take snapshots and free their logs. The tasks of one
+//! group run in order, one at a time.
 
-use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
 use raft_proto::types::GroupId;
 
 use super::input::Input;
 use super::snapshots::{FileReader, SendReport, Sources, Task};
-use crate::os::sync::{Mutex, lock};
+use crate::os::sync::{Condvar, Mutex, lock, wait};
 use crate::os::sys;
 
 /// The maximum number of threads. It leaves room for requested and blocked snapshots beside the four automatic ones.
@@ -22,106 +21,152 @@ const MAX_THREADS: usize = 8;
 /// A server's snapshot threads. They are started as needed, and joined when this value is dropped.
 pub(crate) struct SnapshotThreads {
     report: SendReport,
-    state: Arc<Mutex<State>>,
+    pool: Arc<Pool>,
+}
+
+#[derive(Default)]
+struct Pool {
+    state: Mutex<State>,
+    /// Notified when a group becomes ready or the pool closes.
+    changed: Condvar,
 }
 
 #[derive(Default)]
 struct State {
-    threads: Vec<SnapshotThread>,
-    assignments: BTreeMap<GroupId, Assignment>,
-    /// The thread that was most recently idle or finished a task, and is therefore the least likely to be blocked.
-    responsive_thread: usize,
+    /// The groups that have a snapshot or an unfinished task.
+    groups: BTreeMap<GroupId, GroupQueue>,
+    /// The groups that have a task and are waiting for a thread, in the order of their turns.
+    ready: VecDeque<GroupId>,
+    threads: Vec<JoinHandle<()>>,
+    /// The number of threads that are running a task.
+    busy_threads: usize,
+    is_closing: bool,
 }
 
-struct SnapshotThread {
-    tasks: mpsc::Sender<Task>,
-    handle: JoinHandle<()>,
-}
-
-/// The thread that runs a group's tasks.
-struct Assignment {
-    thread: usize,
-    unfinished_tasks: usize,
+struct GroupQueue {
+    tasks: VecDeque<Task>,
+    /// Holds the group's snapshot. `None` while a thread has taken it to run a task.
+    sources: Option<Sources>,
 }
 
 impl SnapshotThreads {
-    /// Starts the first thread, so that a snapshot can be written even if the process cannot start another one later.
+    /// Starts the first thread, so that snapshots can be written even if the process cannot start another one later.
     pub(crate) fn start(report: SendReport) -> io::Result<Self> {
-        let threads = Self { report, state: Arc::default() };
-        threads.add_thread(&mut lock(&threads.state))?;
+        let threads = Self { report, pool: Arc::default() };
+        threads.add_thread(&mut lock(&threads.pool.state))?;
         Ok(threads)
     }
 
-    /// Queues a task on its group's thread.
+    /// Queues a task behind the other tasks of its group.
     pub(crate) fn submit(&self, task: Task) {
         let group = task.group();
-        let mut state = lock(&self.state);
+        let mut state = lock(&self.pool.state);
 
-        let thread = match (state.assignments.get(&group), &task) {
-            (Some(assignment), _) => assignment.thread,
-            (None, Task::Begin(..) | Task::BeginFromBackup(..)) => self.choose_thread(&mut state),
-            // The group does not have a snapshot, and all of its reports have been sent.
-            (None, Task::Step(_) | Task::Release(_)) => return,
-            (None, Task::End(_)) => return (self.report)(Input::Released(group)),
-        };
-
-        state.assignments.entry(group).or_insert(Assignment { thread, unfinished_tasks: 0 }).unfinished_tasks += 1;
-        // A thread runs until its sender is dropped.
-        let _ = state.threads[thread].tasks.send(task);
-    }
-
-    /// Returns an idle thread or a new one. If there is neither, the snapshot must share a thread.
-    fn choose_thread(&self, state: &mut State) -> usize {
-        let is_idle = |thread: &usize| state.assignments.values().all(|assignment| assignment.thread != *thread);
-        if let Some(idle) = (0..state.threads.len()).find(is_idle) {
-            state.responsive_thread = idle;
-        } else if state.threads.len() < MAX_THREADS && self.add_thread(state).is_ok() {
-            state.responsive_thread = state.threads.len() - 1;
+        if let Entry::Vacant(vacant) = state.groups.entry(group) {
+            match task {
+                Task::Begin(..) | Task::BeginFromBackup(..) => {
+                    let sources = Sources::new(self.report.clone(), FileReader::Inline);
+                    vacant.insert(GroupQueue { tasks: VecDeque::new(), sources: Some(sources) });
+                }
+                // The group does not have a snapshot, and all of its reports have been sent.
+                Task::Step(_) | Task::Release(_) => return,
+                Task::End(_) => return (self.report)(Input::Released(group)),
+            }
         }
-        state.responsive_thread
+        state.push(task);
+
+        let needed_threads = state.busy_threads + state.ready.len();
+        if state.threads.len() < needed_threads.min(MAX_THREADS) {
+            // If this fails, the task waits for one of the existing threads.
+            let _ = self.add_thread(&mut state);
+        }
+        self.pool.changed.notify_one();
     }
 
     fn add_thread(&self, state: &mut State) -> io::Result<()> {
-        let (tasks, receiver) = mpsc::channel::<Task>();
-        let (shared_state, report) = (self.state.clone(), self.report.clone());
-
-        let handle = sys::spawn("raft-snapshot", move || {
-            let mut sources = Sources::new(report, FileReader::Inline);
-            for task in &receiver {
-                let group = task.group();
-                sources.run(task);
-                lock(&shared_state).finish_task(group, sources.has_snapshot(group));
-            }
-        })?;
-
-        state.threads.push(SnapshotThread { tasks, handle });
+        let pool = self.pool.clone();
+        state.threads.push(sys::spawn("raft-snapshot", move || pool.run_tasks())?);
         Ok(())
-    }
-}
-
-impl State {
-    fn finish_task(&mut self, group: GroupId, has_snapshot: bool) {
-        let assignment = self.assignments.get_mut(&group).expect("a group with an unfinished task has a thread");
-        assignment.unfinished_tasks -= 1;
-        self.responsive_thread = assignment.thread;
-
-        if assignment.unfinished_tasks == 0 && !has_snapshot {
-            self.assignments.remove(&group);
-        }
     }
 }
 
 impl Drop for SnapshotThreads {
     fn drop(&mut self) {
-        // Drop every sender before the first join, so that the threads release their snapshots concurrently.
-        let threads = std::mem::take(&mut lock(&self.state).threads);
-        let handles: Vec<_> = threads.into_iter().map(|thread| thread.handle).collect();
+        let mut state = lock(&self.pool.state);
+        let unfinished: Vec<_> = state.groups.keys().copied().collect();
+        for group in unfinished {
+            state.push(Task::Release(group));
+        }
+        state.is_closing = true;
+        let threads = std::mem::take(&mut state.threads);
+        drop(state);
 
-        for handle in handles {
+        self.pool.changed.notify_all();
+        for handle in threads {
             // A snapshot callback can drop the last handle of a server, and a thread cannot join itself.
             if handle.thread().id() != thread::current().id() {
                 let _ = handle.join();
             }
+        }
+    }
+}
+
+impl Pool {
+    /// Runs tasks until the pool is closing and no group is ready.
+    fn run_tasks(&self) {
+        let mut state = lock(&self.state);
+        loop {
+            if let Some((task, mut sources)) = state.start_task() {
+                drop(state);
+                let group = task.group();
+                sources.run(task);
+
+                state = lock(&self.state);
+                state.finish_task(group, sources);
+            } else if state.is_closing {
+                return;
+            } else {
+                state = wait(&self.changed, state, None);
+            }
+        }
+    }
+}
+
+impl State {
+    fn queue(&mut self, group: GroupId) -> &mut GroupQueue {
+        self.groups.get_mut(&group).expect("a group with a task has a queue")
+    }
+
+    fn push(&mut self, task: Task) {
+        let group = task.group();
+        let queue = self.queue(group);
+        let was_idle = queue.tasks.is_empty() && queue.sources.is_some();
+        queue.tasks.push_back(task);
+        if was_idle {
+            self.ready.push_back(group);
+        }
+    }
+
+    fn start_task(&mut self) -> Option<(Task, Sources)> {
+        let group = self.ready.pop_front()?;
+        self.busy_threads += 1;
+
+        let queue = self.queue(group);
+        let task = queue.tasks.pop_front().expect("a ready group has a task");
+        let sources = queue.sources.take().expect("no thread is running a ready group");
+        Some((task, sources))
+    }
+
+    fn finish_task(&mut self, group: GroupId, sources: Sources) {
+        self.busy_threads -= 1;
+        let has_snapshot = sources.has_snapshot(group);
+        let queue = self.queue(group);
+        queue.sources = Some(sources);
+
+        if !queue.tasks.is_empty() {
+            self.ready.push_back(group);
+        } else if !has_snapshot {
+            self.groups.remove(&group);
         }
     }
 }

@@ -73,7 +73,7 @@ impl SnapshotWriter {
     }
 }
 
-/// The snapshots that one thread is writing, by group.
+/// Snapshots that are being written, by group.
 pub(crate) struct Sources {
     report: SendReport,
     sources: BTreeMap<GroupId, Source>,
@@ -82,7 +82,7 @@ pub(crate) struct Sources {
 
 /// Where the [`Files`] of a snapshot are read.
 pub(super) enum FileReader {
-    /// On the thread that runs the snapshot's other steps.
+    /// On the thread that runs the step.
     Inline,
     /// On a thread that is started the first time a snapshot includes files.
     Packer(Option<PackerThread>),
@@ -97,7 +97,7 @@ struct Source {
     files: Option<Arc<Files>>,
 }
 
-/// The part of a snapshot that is read from files. Only the thread that reads them takes the locks.
+/// The part of a snapshot that is read from files. Its steps never overlap, so the locks are uncontended.
 enum Files {
     /// The application's files. The first step initializes the packing.
     Named(Vec<SnapshotFile>, Mutex<Option<Packing>>),
