@@ -90,10 +90,11 @@ impl Leader {
         }
     }
 
-    /// Whether the last reading is no longer valid and the leader is waiting for the voters' reports to compute a new
-    /// one. The group must not quiesce in this state.
+    /// Whether the leader needs another heartbeat to replace its last reading, either to collect the voters' reports or
+    /// to append the reading that they yield. The group must not quiesce in this state.
     pub(super) fn awaits_reading(&self, replica: &Replica, now: Time) -> bool {
-        self.last_reading.0.latest == WallTime::LAST && replica.clocks.own_bounds(now) != Reading::ANY
+        let is_invalid = self.last_reading.0.latest == WallTime::LAST && replica.clocks.own_bounds(now) != Reading::ANY;
+        is_invalid || (!self.is_reading_due && self.new_reading(replica, now).is_some())
     }
 
     /// Invalidates the last reading if the next entry's `log_time` is a larger step than wall time is allowed to take.
@@ -103,15 +104,20 @@ impl Leader {
         }
     }
 
-    /// Appends a new reading if the group's wall time may be outside the current bounds.
+    /// Appends a new reading if one is needed.
     pub(super) fn refresh_reading(&mut self, replica: &mut Replica, now: Time) {
+        if let Some(reading) = self.new_reading(replica, now) {
+            self.append_or_hold(replica, now, reading);
+        }
+    }
+
+    /// Returns the current bounds if the group's wall time may be outside them.
+    fn new_reading(&self, replica: &Replica, now: Time) -> Option<Reading> {
         let (log_time, (last, read_at)) = (self.log_time(replica, now), self.last_reading);
         let (passed, present) = (log_time.since(read_at), replica.read_clocks(now));
         let may_be_behind = present.earliest > last.earliest + passed + TOLERANCE;
         let may_be_ahead = present.latest + TOLERANCE < last.latest + passed;
-        if may_be_behind || may_be_ahead {
-            self.append_or_hold(replica, now, present);
-        }
+        (may_be_behind || may_be_ahead).then_some(present)
     }
 
     /// Appends a reading or, if the log is not accepting commands, schedules one before the next command.

@@ -69,6 +69,28 @@ fn wall_time_follows_the_median_of_the_clocks() {
     assert_eq!(cluster.error_at(1), 9 * SECOND);
 }
 
+/// The clock reports answer one heartbeat, and the reading is appended at the next. If the group could quiesce in
+/// between, occasional commands would never correct its wall time.
+#[test]
+fn a_leader_is_not_idle_until_it_has_appended_a_new_reading() {
+    let mut cluster = Cluster::on_time(3);
+    let is_idle = |cluster: &mut Cluster| {
+        let now = cluster.now;
+        cluster.raft(1).idle_at(now).is_some()
+    };
+    cluster.pass(200);
+    assert!(is_idle(&mut cluster));
+
+    let last = cluster.raft(1).last();
+    cluster.set_all_clocks(SECOND);
+    cluster.pass(100);
+    assert_eq!((cluster.raft(1).last(), is_idle(&mut cluster)), (last, false));
+
+    cluster.pass(200);
+    assert!(is_idle(&mut cluster));
+    assert_eq!(cluster.error_at(1), SECOND);
+}
+
 #[test]
 fn wall_time_stays_within_a_quarter_of_a_second() {
     let mut cluster = Cluster::on_time(1);
