@@ -1,6 +1,6 @@
 //! Tests that the snapshots of a server's groups do not wait for each other.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread::{self, ThreadId};
 
@@ -27,7 +27,7 @@ struct Observer {
 struct State {
     started: BTreeSet<GroupId>,
     blocked: BTreeSet<GroupId>,
-    threads: HashSet<ThreadId>,
+    threads: Vec<ThreadId>,
     is_unblocked: bool,
 }
 
@@ -53,7 +53,9 @@ impl SnapshotSource for Machine {
         let Self(group, observer) = self;
         let mut state = observer.state.lock().unwrap();
         state.started.insert(*group);
-        state.threads.insert(thread::current().id());
+        if !state.threads.contains(&thread::current().id()) {
+            state.threads.push(thread::current().id());
+        }
 
         let is_blocking = group.0 as usize > observer.groups - observer.blocking_groups;
         if is_blocking && state.started.len() == observer.groups {

@@ -6,11 +6,12 @@ use bytes::Bytes;
 
 use super::damage::killed;
 use super::rules::{GROUP, append, file, last_of, ready, ready_with, write, write_while};
+use super::snapshots::snapshot_of_leader;
 use super::world::{Crash, World, options};
 use crate::memory_disk::Disk;
 use crate::storage::format::names::is_segment;
 use crate::storage::{Record, Storage, StorageOptions};
-use crate::types::{DiskStep, HardState, Index, ServerId, SnapshotSection, Time};
+use crate::types::{DiskStep, HardState, Index, ServerId, SnapshotMeta, SnapshotSection, Time};
 
 /// Uses segments that are filled in four pieces, so that the disk can run out of space partway through a spare file.
 fn long_segments() -> StorageOptions {
@@ -139,6 +140,25 @@ fn the_log_does_not_take_the_space_that_an_unfinished_snapshot_may_need() {
         world.settle_all();
     }
     assert_eq!(world.storage.deadline(), Time::NEVER, "the free space is no longer checked");
+}
+
+#[test]
+fn the_log_leaves_room_for_the_announced_size_of_an_incoming_snapshot() {
+    for (capacity, has_room) in [(30 << 20, false), (60 << 20, true)] {
+        let mut world = ready_with(Disk::default(), 1, long_segments());
+        write_into_third_segment(&mut world, 100 << 10, 1_000);
+        let (meta, _) = snapshot_of_leader(15, b"state");
+        world.storage.begin_receive(GROUP, SnapshotMeta { file_bytes: 40 << 20, ..meta });
+        world.settle();
+        world.disk.set_capacity(Some(0));
+        write_while(&mut world, 1_000, |world| world.storage.has_capacity());
+        advance_time(&mut world);
+
+        world.disk.set_capacity(Some(capacity));
+        world.storage.tick(Time(0) + Duration::from_secs(10));
+        world.settle_all();
+        assert_eq!(world.storage.has_capacity(), has_room);
+    }
 }
 
 /// The disk can run out of space at any point, including exactly at the end of a segment.

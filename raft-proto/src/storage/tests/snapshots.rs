@@ -24,7 +24,7 @@ fn read_snapshot(world: &mut World) -> Vec<u8> {
 }
 
 /// Takes a snapshot on another server at this index, with `data` as its state. Returns its metadata and file contents.
-fn snapshot_of_leader(index: u64, data: &[u8]) -> (SnapshotMeta, Vec<u8>) {
+pub(super) fn snapshot_of_leader(index: u64, data: &[u8]) -> (SnapshotMeta, Vec<u8>) {
     let mut leader = ready(Disk::default(), 1);
     write(&mut leader, 1, 20, 1, 100);
     leader.mark_snapshot(GROUP, index, data);

@@ -7,4 +7,5 @@ pub(super) mod batches;
 pub(super) mod closing;
 mod promise;
 pub(super) mod retries;
+mod room;
 pub(super) mod rotation;

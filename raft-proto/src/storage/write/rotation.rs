@@ -11,6 +11,7 @@ use std::collections::VecDeque;
 
 use super::batches::MARK_BYTES;
 use super::closing::Closing;
+use super::room::RoomForSnapshots;
 use crate::storage::format::batch::{self, BatchKind, Frame};
 use crate::storage::format::manifest::{LiveSegment, Refused};
 use crate::storage::format::names::{segment_name, spare_name};
@@ -81,7 +82,7 @@ pub(crate) struct Rotation {
     /// set, a next segment is not guaranteed, so spare files yield their space to all other work, and the rest of the
     /// active segment is reserved for votes and for records that free space.
     pub(crate) lacks_capacity: bool,
-    room_for_snapshots: RoomForSnapshots,
+    pub(super) room_for_snapshots: RoomForSnapshots,
     /// The actions to perform once the next manifest is durable.
     goals: Vec<Goal>,
     /// The actions to perform once the manifest currently being written is durable.
@@ -104,17 +105,6 @@ enum Stage {
     Segment { next: LiveSegment, offset: u64 },
     /// The manifest that lists the next segment is being written.
     Manifest,
-}
-
-/// Whether a disk that was full has room for the spare files as well as the unfinished snapshots. Until it does, the
-/// snapshots have priority, because they are what frees space.
-#[derive(Debug, Default, PartialEq, Eq)]
-enum RoomForSnapshots {
-    #[default]
-    Unknown,
-    /// The free space is being checked, or the check is waiting for a retry.
-    Checking,
-    Enough,
 }
 
 #[derive(Debug)]
@@ -565,11 +555,7 @@ impl Storage {
     /// Writes the next piece of the spare file if the log has advanced far enough or is waiting for the file.
     pub(in crate::storage) fn continue_filling(&mut self) {
         if self.yields_to_snapshots() {
-            if self.rotation.room_for_snapshots == RoomForSnapshots::Unknown {
-                self.rotation.room_for_snapshots = RoomForSnapshots::Checking;
-                self.work.submit(self.room_check(), Purpose::CheckRoomForSnapshots);
-            }
-            return;
+            return self.start_room_check();
         }
 
         let is_awaited = matches!(self.rotation.stage, Stage::Draining { .. }) || self.rotation.lacks_capacity;
@@ -577,31 +563,6 @@ impl Storage {
         if !filling.is_in_progress && (is_awaited || filling.filled < filling.goal(&self.active)) {
             filling.is_in_progress = true;
             self.work.submit(filling.next_piece(self.manifest.identity), Purpose::Fill);
-        }
-    }
-
-    /// Whether filling must wait because unfinished snapshots may need the space.
-    fn yields_to_snapshots(&self) -> bool {
-        let has_room = self.rotation.room_for_snapshots == RoomForSnapshots::Enough;
-        self.rotation.lacks_capacity && self.snapshots.is_storing() && !has_room
-    }
-
-    /// Returns work that fails unless the disk has room for two spare files and the rest of the unfinished snapshots.
-    fn room_check(&self) -> DiskWork {
-        let bytes = self.remaining_snapshot_bytes().saturating_add(2 * self.spare_bytes());
-        DiskWork::Job(vec![DiskStep::RequireFreeSpace { bytes }])
-    }
-
-    /// Handles the result of [`Storage::room_check`], which is repeated for as long as filling has to wait. A slow or
-    /// hung snapshot therefore does not keep the log from using space that the operator has freed.
-    pub(in crate::storage) fn complete_room_check(&mut self, result: Result<(), DiskError>) {
-        match result {
-            Ok(()) => self.rotation.room_for_snapshots = RoomForSnapshots::Enough,
-            Err(error) if self.yields_to_snapshots() => {
-                let lacking = Lacking { what: ResourceShortage::Space, error, rest: self.room_check() };
-                self.postpone(lacking, Purpose::CheckRoomForSnapshots);
-            }
-            Err(_) => self.rotation.room_for_snapshots = RoomForSnapshots::Unknown,
         }
     }
 
@@ -669,7 +630,7 @@ impl Storage {
         Filling { file, filled: 0, bytes, since, is_in_progress: false, is_abandoned: false }
     }
 
-    fn spare_bytes(&self) -> u64 {
+    pub(super) fn spare_bytes(&self) -> u64 {
         self.options.spare_bytes(self.rotation.largest_segment_bytes)
     }
 

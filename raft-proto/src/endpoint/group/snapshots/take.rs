@@ -17,7 +17,8 @@ use crate::raft::Raft;
 use crate::storage::{Record, SnapshotHead, SnapshotOrigin};
 use crate::types::{Entry, Index, Lineage, Position, Revision, SnapshotMeta, SnapshotSection, Time};
 
-/// The delay before the next attempt after a failed one.
+/// The delay before the next attempt after a failed one. It ends early once another segment's worth of entries has been
+/// appended, because fast writes could otherwise fill the disk in the meantime.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// A snapshot loses its permit if the application does not produce any data for this long.
@@ -49,6 +50,8 @@ pub(super) struct Taking {
     waiting: Vec<RequestId>,
     /// After a failure, the time of the next attempt.
     retry_at: Option<Time>,
+    /// The number of bytes that the server had appended to its log at the last failure.
+    appended_at_failure: u64,
     /// The position in the queue, while an automatic snapshot waits for a permit.
     ticket: Option<Ticket>,
     /// Whether a backup is waiting for this snapshot.
@@ -359,7 +362,8 @@ impl Taking {
 
     /// Requests the next chunk if it is due. Called at the end of an iteration.
     pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
-        self.retry_at.take_if(|at| *at <= cx.now);
+        let has_log_grown = cx.log.storage.appended_bytes() >= self.appended_at_failure + cx.settings.segment_bytes;
+        self.retry_at.take_if(|at| *at <= cx.now || has_log_grown);
         let wants_chunk = self.writing.as_mut().is_some_and(|writing| writing.wants_chunk(cx));
         if wants_chunk && !std::mem::replace(&mut self.is_asked, true) {
             cx.execute(Work::WriteSnapshot);
@@ -397,6 +401,7 @@ impl Taking {
             cx.execute(Work::ReleaseSnapshot);
         }
         self.retry_at = Some(cx.now + RETRY_AFTER);
+        self.appended_at_failure = cx.log.storage.appended_bytes();
         if std::mem::take(&mut self.is_for_backup) {
             self.backup_failure = Some(message.clone());
         }

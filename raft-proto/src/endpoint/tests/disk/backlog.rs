@@ -71,6 +71,27 @@ fn the_log_stays_bounded_while_a_snapshot_hangs() {
 }
 
 #[test]
+fn fast_writes_do_not_outrun_the_retry_of_a_failed_snapshot() {
+    let mut cluster = Cluster::with_settings(1, |_, settings| {
+        (settings.log_target_bytes, settings.max_entry_bytes) = (LOG_BYTES, 1 << 20);
+    });
+    write(&mut cluster, 1);
+    cluster.snapshot_not_ready = Some(0);
+    cluster.submit(1, Request::Snapshot);
+    cluster.advance(5);
+    cluster.handle(1, Event::Report { group: GROUP, report: Report::SnapshotFailed { message: "no space".into() } });
+    cluster.snapshot_not_ready = None;
+
+    // These commands take 0.9 s, which is less than the retry delay.
+    for _ in 0..180 {
+        cluster.propose_one(1, &[7; 64 << 10]);
+        cluster.advance(5);
+        let log_bytes = cluster.endpoint(1).server_status().log_bytes;
+        assert!(log_bytes <= 2 * LOG_BYTES, "{log_bytes}");
+    }
+}
+
+#[test]
 fn a_leader_with_a_stalled_state_machine_gives_up_leadership() {
     let mut cluster = cluster();
     let (leader, other, _) = cluster.roles();
