@@ -42,7 +42,8 @@ const MAX_FUTILE_SEGMENTS: u32 = 64;
 /// snapshotted in time.
 const MAX_FUTILE_COPY_RATIO: u64 = 4;
 
-/// The delay before retrying when no step could be started.
+/// The delay before retrying when no step could be started. It ends early once another segment's worth of entries has
+/// been appended, because fast writes could otherwise fill the disk in the meantime.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// One step in shrinking the log.
@@ -71,6 +72,8 @@ pub(crate) struct LogLength {
     /// Whether any step has started a copy or a snapshot.
     has_begun: bool,
     retry_at: Time,
+    /// The value of [`Storage::appended_bytes`] when `steps` were chosen.
+    planned_at_bytes: u64,
     /// The groups whose snapshots were started to shrink the log. Some may have finished already.
     taking: Vec<GroupId>,
 }
@@ -104,8 +107,11 @@ impl LogLength {
 
     fn shorten(&mut self, now: Time, groups: &mut Groups, shared: &mut Shared) {
         let Some(oldest) = shared.log.storage.oldest_segment_in_use() else { return };
-        if self.oldest != Some(oldest) || (self.is_over(groups, shared) && now >= self.retry_at) {
+        let appended_bytes = shared.log.storage.appended_bytes();
+        let is_due = now >= self.retry_at || appended_bytes >= self.planned_at_bytes + shared.settings.segment_bytes;
+        if self.oldest != Some(oldest) || (self.is_over(groups, shared) && is_due) {
             self.oldest = Some(oldest);
+            self.planned_at_bytes = appended_bytes;
             self.has_begun = false;
             limit_retained(now, groups, shared);
             let storage = &shared.log.storage;

@@ -91,6 +91,26 @@ fn fast_writes_do_not_outrun_the_retry_of_a_failed_snapshot() {
     }
 }
 
+/// While the snapshot is not ready, no step can shrink the log, so the next attempt is delayed. The second
+/// group is idle and stays in the oldest segment, so finishing the snapshot does not end that delay.
+#[test]
+fn fast_writes_do_not_outrun_the_next_attempt_to_shrink_the_log() {
+    let mut cluster = Cluster::with_groups(1, 2, |_, settings| {
+        (settings.log_target_bytes, settings.max_entry_bytes) = (LOG_BYTES, 1 << 20);
+    });
+    cluster.snapshot_not_ready = Some(0);
+    for _ in 0..60 {
+        cluster.propose_one(1, &vec![7; 256 << 10]);
+        cluster.advance(5);
+
+        let log_bytes = cluster.endpoint(1).server_status().log_bytes;
+        assert!(log_bytes <= 3 * LOG_BYTES, "{log_bytes}");
+        if log_bytes > 7 * LOG_BYTES / 4 {
+            cluster.snapshot_not_ready = None;
+        }
+    }
+}
+
 #[test]
 fn a_leader_with_a_stalled_state_machine_gives_up_leadership() {
     let mut cluster = cluster();
