@@ -193,6 +193,10 @@ exemptions! {
     WallTimeDrifts: "concepts/time.md",
         "While a group is quiescent, or while the reachable voters with correct clocks do not form a quorum, the wall \
          time advances with the leader's monotonic clock.";
+    /// A wall time that has drifted ahead may still be ahead if it has run at half speed since the previous command.
+    WallTimeCatchesUp: "concepts/time.md",
+        "If a command receives a wall time that has drifted ahead, the wall time runs at half speed until the clocks \
+         catch up";
     /// Forged messages only contradict what the receiver knows, or set a field to its maximum value. Only one member
     /// forges votes.
     MembersThatLie: "operating/security.md", "nothing in Raft protects a group from a member that lies.";

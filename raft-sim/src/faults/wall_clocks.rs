@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raft_proto::apply::Batch;
-use raft_proto::types::{Entry, EntryKind, Revision, Term, Time, WallTime};
+use raft_proto::types::{Entry, EntryKind, GroupTime, Revision, Term, Time, WallTime};
 
 use super::moments::Clocks;
 use crate::checkers::invariants::at as server_at;
 use crate::checkers::violation::Violation;
 use crate::cluster::extensions::{Extension, Notice, Output};
-use crate::cluster::{Checked, World, group_id};
+use crate::cluster::{Checked, World, group_at, group_id};
 use crate::exemptions::Exemption;
 use crate::network::Network;
 use crate::random::Rng;
@@ -119,12 +119,14 @@ impl WallClocks {
 /// Checks the wall times that state machines receive.
 #[derive(Default)]
 pub(crate) struct WallTimes {
-    /// The wall time of each command, by group, term and revision.
-    seen: BTreeMap<(usize, Term, Revision), WallTime>,
+    /// The timestamps of each command, by group, term and revision.
+    seen: BTreeMap<(usize, Term, Revision), GroupTime>,
     /// The proposal time of each command entry, by payload CRC. Kept until a server applies the entry.
     proposed: BTreeMap<u32, Proposed>,
-    /// When a proposal last found the leader of each group quiescent.
-    woken_at: BTreeMap<usize, Time>,
+    /// The groups whose leader was quiescent when it was last observed.
+    quiescent: BTreeSet<usize>,
+    /// The latest time until which each group may have been quiescent.
+    quiescent_until: BTreeMap<usize, Time>,
     /// For each group, the proposal time of the latest entry with an accurate wall time.
     accurate_at: BTreeMap<usize, Time>,
     /// The groups in which the server with the wrong clock was the only voter.
@@ -141,19 +143,32 @@ impl Extension for WallTimes {
     fn check(&mut self, world: &mut World, server: usize, output: &Output<'_>) -> Checked {
         match *output {
             Output::Batch { group, batch, before } => self.check_wall_times(world, server, group, before, batch),
+            Output::Iteration { groups } => {
+                groups.iter().for_each(|&id| self.note_quiescence(world, group_at(id)));
+                Ok(())
+            }
             _ => Ok(()),
         }
     }
 }
 
 impl WallTimes {
+    /// Tracks the quiescence of a group's leader, which a read or a timer can end as well as a proposal.
+    fn note_quiescence(&mut self, world: &World, group: usize) {
+        let leader = world.leaders[group].and_then(|leader| world.endpoint(leader));
+        if leader.is_some_and(|it| it.observe_quiescence(group_id(group))) {
+            self.quiescent.insert(group);
+        } else if !self.quiescent.remove(&group) {
+            return;
+        }
+        self.quiescent_until.insert(group, world.queue.now());
+    }
+
     /// Records that a command entry is being proposed now.
     fn note_proposal_time(&mut self, world: &World, group: usize, payload_crc: u32) {
-        let (at, leader) = (world.queue.now(), world.leaders[group].and_then(|leader| world.endpoint(leader)));
-        if leader.is_some_and(|it| it.observe_quiescence(group_id(group))) {
-            self.woken_at.insert(group, at);
-        }
-        let follows_quiescence = self.woken_at.get(&group).is_some_and(|&it| at <= it + REPORT_INTERVAL);
+        self.note_quiescence(world, group);
+        let at = world.queue.now();
+        let follows_quiescence = self.quiescent_until.get(&group).is_some_and(|&until| at <= until + REPORT_INTERVAL);
         self.proposed.insert(payload_crc, Proposed { at, follows_quiescence });
     }
 
@@ -185,7 +200,7 @@ impl WallTimes {
         let has_right_quorum = clocks.wrong != Wrong::All && !self.misled.contains(&group);
         for command in (0..batch.len()).map(|at| batch.command(at)) {
             let time = command.wall_time;
-            let first = *self.seen.entry((group, command.term, command.revision)).or_insert(time);
+            let first = self.seen.entry((group, command.term, command.revision)).or_insert(command.time()).wall_time;
             let rule = match () {
                 () if time != first => "a command has the same wall time on every server",
                 () if time < before => "the wall time never decreases",
@@ -241,9 +256,11 @@ impl WallTimes {
         }
 
         let has_not_caught_up = follows_quiescence && behind > 0 && clocks.was_one_behind(accurate_at, proposed_at);
+        let is_catching_up = ahead > 0 && self.ran_at_half_speed(group, entry, time);
         if world.exemptions.grant(Exemption::ClockBehind, behind > 0 && clocks.was_one_behind(proposed_at, now))
             || world.exemptions.grant(Exemption::ClockBehindBeforeQuiescence, has_not_caught_up)
             || world.exemptions.grant(Exemption::WallTimeDrifts, may_drift && is_unchecked)
+            || world.exemptions.grant(Exemption::WallTimeCatchesUp, may_drift && is_catching_up)
             || world.exemptions.grant(Exemption::SlowClockReport, world.network.slow_frames.iter().any(explains))
         {
             return Ok(());
@@ -252,5 +269,11 @@ impl WallTimes {
         let what =
             format!("entry {} is {behind} ns behind, {ahead} ns ahead; wrong clocks: {:?}", entry.index, clocks.wrong);
         Err(Violation::new("the wall time is within a quarter of a second of the clocks", what))
+    }
+
+    /// Whether the wall time advanced by at most half of the log time between the previous command and `entry`.
+    fn ran_at_half_speed(&self, group: usize, entry: &Entry, time: WallTime) -> bool {
+        let mut earlier = self.seen.range((group, 0, 0)..=(group, entry.term, entry.revision_before()));
+        earlier.next_back().is_some_and(|(_, it)| time <= it.wall_time + entry.log_time.since(it.log_time) / 2)
     }
 }
