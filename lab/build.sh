@@ -22,6 +22,9 @@ if ! has_target; then
     exit 0
 fi
 
+# The default SHA-256 implementation is unrolled, which adds 2 KB to the download.
+export RUSTFLAGS="${RUSTFLAGS:-} --cfg sha2_backend_soft=\"compact\""
+
 # Builds the copy in its current state. Arguments: output name, features.
 build() {
     (cd "$work/tree" && CARGO_TARGET_DIR=$work/target cargo rustc --quiet -p raft-lab --profile lab --target $target \

@@ -1,32 +1,15 @@
 // The guide panel for the tour and for "Break a rule". It shows the lesson text and a button that advances the lesson.
 
 import { html, write } from '../draw/dom.js';
-import { QUESTIONS, TOUR } from '../lessons/index.js';
+import { TOUR, addressOf } from '../lessons/index.js';
 import { Performance, rehearse } from '../lessons/script.js';
 import { Engine, Refusal } from './engine.js';
 import { functionLink } from './source.js';
 
 /** Renders text, marking the words between asterisks as newly defined terms. */
 const prose = (text) => text.split('*').map((part, place) => (place % 2 ? html('dfn', {}, part) : part));
-const addressOf = (name) => `?tour=${TOUR.findIndex((step) => step.name === name) + 1}`;
 
-function questions() {
-  const question = ([text, lesson, answer]) =>
-    html(
-      'details',
-      {},
-      html('summary', {}, text),
-      html('p', {}, answer, ' ', html('a', { href: addressOf(lesson) }, 'Review the lesson.')),
-    );
-  return html(
-    'div',
-    { class: 'questions' },
-    html('h2', {}, 'You have finished the tour. Can you answer these questions?'),
-    QUESTIONS.map(question),
-  );
-}
-
-function conclusion(lesson, { seen, why }, isLast) {
+function conclusion(lesson, { seen, why }, review) {
   const [tone, heading] = lesson.intact ? ['bad', 'Why the rule exists. '] : ['good', 'Why it is safe. '];
   return html(
     'div',
@@ -41,12 +24,12 @@ function conclusion(lesson, { seen, why }, isLast) {
       '. ',
       lesson.intact && html('a', { href: addressOf(lesson.intact) }, 'See the same scenario with the rule enforced.'),
     ),
-    isLast && questions(),
+    review,
   );
 }
 
 /** Rehearses a lesson and returns its guide and its `Show`. `next` holds the label and URL of the following page. */
-export async function perform({ player, go, query }, lesson, { mutant, head, next, isLast = false }) {
+export async function perform({ player, go, query }, lesson, { mutant, head, next, review }) {
   const engine = await Engine.load(mutant);
   const { seed, end } = await rehearse(engine, lesson, Number(query.get('from')) || 1);
   const performance = new Performance(engine, lesson, seed);
@@ -80,7 +63,7 @@ export async function perform({ player, go, query }, lesson, { mutant, head, nex
     button.classList.toggle('primary', Boolean(question ?? result));
     if (!(question ?? result) || displayed === (question ?? result)) return;
     displayed = question ?? result;
-    story.append(question ? html('p', {}, prose(question.text)) : conclusion(lesson, result, isLast));
+    story.append(question ? html('p', {}, prose(question.text)) : conclusion(lesson, result, review));
     story.scrollTop = story.lastChild.offsetTop - story.offsetTop;
   };
 
@@ -116,5 +99,6 @@ export async function tour(page) {
     chooser(page.go, 'Tour step', options, addressOf(step.name)),
   );
   const next = number < TOUR.length ? ['Next step', `?tour=${number + 1}`] : ['Now break a rule', '?break=votes-twice'];
-  return perform(page, (await step.load())[step.name], { head, next, isLast: number === TOUR.length });
+  const review = number === TOUR.length && (await import('../lessons/review.js')).review();
+  return perform(page, (await step.load())[step.name], { head, next, review });
 }
