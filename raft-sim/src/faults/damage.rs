@@ -58,9 +58,9 @@ fn may_be_refused(corruptions: &[Corruption], file: &str, offset: usize) -> bool
         return in_file().next().is_some();
     }
 
-    // These blocks were lost before the file became a segment, and the log now ends there.
-    let is_lost =
-        |at| corruptions.iter().any(|it| it.file.0.starts_with("spare-") && it.range == (at..at + BLOCK_BYTES));
+    // These blocks were lost while they were unused, in a spare file or in this segment, and the log now ends there.
+    let was_unused = |it: &Corruption| it.file.0.starts_with("spare-") || (it.file.0 == file && it.batch.is_none());
+    let is_lost = |at| corruptions.iter().any(|it| was_unused(it) && it.range == (at..at + BLOCK_BYTES));
     if is_lost(offset) && is_lost(offset + BLOCK_BYTES) {
         return true;
     }
