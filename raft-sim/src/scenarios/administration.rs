@@ -7,6 +7,7 @@
 //! - A server that has notified its application of the deletion never starts the group again.
 //! - After fault injection ends, every member learns of the deletion and has no snapshot of the group left.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use raft_proto::endpoint::{Event, Request as EndpointRequest, Settings};
@@ -26,21 +27,34 @@ const ADMINISTRATION: Key<Administration> = Key::new();
 /// The administrator.
 pub(crate) struct Administration {
     rng: Rng,
+    /// The `(server, group)` pairs that were asked to stop and have not been started again.
+    stopped: BTreeSet<(usize, usize)>,
 }
 
 impl Administration {
     pub(crate) fn new(rng: Rng) -> Self {
-        Self { rng }
+        Self { rng, stopped: BTreeSet::new() }
     }
 }
 
 impl Extension for Administration {
     fn notify(&mut self, world: &mut World, server: usize, notice: &Notice<'_>) {
-        if let Notice::GroupReleased { group } = *notice {
-            let millis = if self.rng.bool() { 0 } else { self.rng.u64(..1_000) };
-            world.schedule(server, Duration::from_millis(millis), Due::StartGroup { group });
+        match *notice {
+            Notice::GroupReleased { group } => {
+                let millis = if self.rng.bool() { 0 } else { self.rng.u64(..1_000) };
+                world.schedule(server, Duration::from_millis(millis), Due::StartGroup { group });
+            }
+            Notice::GroupStarting { group } => _ = self.stopped.remove(&(server, group)),
+            Notice::ProcessEnded { .. } => self.stopped.retain(|&(other, _)| other != server),
+            _ => {}
         }
     }
+}
+
+/// Whether the administrator has stopped a group on this server and has yet to start it again. This can take long,
+/// because a stop waits for the group's log writes, which a full disk delays.
+pub(crate) fn is_restarting(world: &World, server: usize, group: usize) -> bool {
+    world.extensions.get(ADMINISTRATION).is_some_and(|it| it.stopped.contains(&(server, group)))
 }
 
 /// Performs a random administrative action and schedules the next one.
@@ -62,6 +76,9 @@ fn stop_group(world: &mut World, server: usize, group: usize) -> Checked {
     // End the iteration first, because its commits can only be checked while the group is running.
     world.end_iteration(server)?;
     let Some((tag, request_id)) = world.begin_operation(server, group, Request::Stop) else { return Ok(()) };
+    if world.observed(server, group).is_some_and(|observed| !observed.is_stopped) {
+        world.extensions[ADMINISTRATION].stopped.insert((server, group));
+    }
     world.note(server, Kind::StopGroup, [tag, group as u64 + 1]);
     world.ask(server, group, request_id, EndpointRequest::Stop, None)
 }

@@ -21,7 +21,7 @@ use crate::exemptions::Exemption;
 use crate::faults::damage;
 use crate::network::MAX_SERVERS;
 use crate::run::trace::Kind;
-use crate::scenarios::{adoption, quorum};
+use crate::scenarios::{administration, adoption, quorum};
 
 /// How long the operator waits for a leader or a new server.
 pub(crate) const WAIT: Duration = Duration::from_secs(3);
@@ -113,6 +113,11 @@ fn add_server(world: &mut World, is_witness: bool) -> Option<usize> {
 /// operator intervened.
 pub(crate) fn recover_if_stuck(world: &mut World, group: usize) -> Checked<bool> {
     let left = Vec::from_iter((0..world.profile.servers).filter(|&server| active(world, server, group).is_some()));
+    let will_return = |server| !left.contains(&server) && administration::is_restarting(world, server, group);
+    if (0..world.profile.servers).any(will_return) {
+        return Ok(false);
+    }
+
     let lacks_a_copy = left.iter().any(|&server| lacks_a_copy(world, server, group));
     let exemption = if lacks_a_copy {
         Some(Exemption::NoIntactCopy)
