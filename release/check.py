@@ -19,7 +19,6 @@ import re
 import subprocess
 import sys
 import time
-import zlib
 from pathlib import Path
 from typing import NamedTuple
 
@@ -47,9 +46,10 @@ def git(root: Path, *words: str) -> str:
     return subprocess.run(["git", *words], cwd=root, check=True, capture_output=True, text=True).stdout
 
 
-# Every change to the protocol or the simulator selects new seeds, far from those that are used during development. A
-# fix is therefore never judged by the seeds that led to it.
-FIRST_SEED = zlib.crc32(git(ROOT, "rev-parse", "HEAD:raft-proto", "HEAD:raft-sim").encode()) * 1_000_000
+# The start of a range that has never been used during development. Choose a new one for each release and after each fix
+# to raft-proto, so that a fix to the engine is never judged by the seeds that led to it. After a fix to the simulator,
+# the same seeds run again.
+FIRST_SEED = 3_619_296_165_000_000
 
 
 class Check(NamedTuple):
