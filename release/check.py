@@ -19,6 +19,7 @@ import re
 import subprocess
 import sys
 import time
+import zlib
 from pathlib import Path
 from typing import NamedTuple
 
@@ -46,10 +47,11 @@ def git(root: Path, *words: str) -> str:
     return subprocess.run(["git", *words], cwd=root, check=True, capture_output=True, text=True).stdout
 
 
-# The start of a range that has never been used during development. Choose a new one for each release and after each fix
-# to raft-proto, so that a fix to the engine is never judged by the seeds that led to it. After a fix to the simulator,
-# the same seeds run again.
-FIRST_SEED = 3_619_296_165_000_000
+# Every change to the protocol selects new seeds, far from those that are used during development, so a fix to the
+# protocol is never judged by the seeds that led to it. After a fix to the simulator, the same seeds run again. Any
+# other 32-bit salt also selects new seeds.
+SEED_SALT = 0xEA69C8BA
+FIRST_SEED = (zlib.crc32(git(ROOT, "rev-parse", "HEAD:raft-proto").encode()) ^ SEED_SALT) * 1_000_000
 
 
 class Check(NamedTuple):
