@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import argparse
 import datetime
+import fcntl
 import json
 import os
 import re
@@ -92,7 +93,11 @@ class Record:
 
     def __init__(self, root: Path):
         self.root, self.file = root, root / RECORD
-        self.passed = json.loads(self.file.read_text()) if self.file.exists() else {}
+
+    @property
+    def passed(self) -> dict[str, dict]:
+        """The result of each check. The file is read every time, because another run may have updated it."""
+        return json.loads(self.file.read_text()) if self.file.exists() else {}
 
     def git(self, *words: str) -> str:
         return git(self.root, *words)
@@ -132,28 +137,35 @@ class Record:
             status = subprocess.run(check.command, shell=True, cwd=self.root, env=environment, **streams).returncode
 
         if status != 0:
-            self.passed.pop(check.name, None)
-            self.save()
+            self.save(check.name, None)
             return f"it exited with status {status}: see {log}"
         if skipped := re.search("^not run: (.*)", log.read_text(errors="replace"), re.M):
             return f"it skipped {skipped[1]}"
         if changes := self.changes(commit, check.inputs):
             return f"{changes[0]} changed while it was running"
 
-        self.passed[check.name] = {
+        result = {
             "command": check.command,
             "commit": commit,
             "date": str(datetime.date.today()),
             "seconds": round(time.monotonic() - began),
         }
-        self.save()
+        self.save(check.name, result)
         return None
 
-    def save(self) -> None:
-        """Replace the file atomically, so that an interruption cannot lose earlier results."""
-        temporary = self.file.with_suffix(".new")
-        temporary.write_text(json.dumps(self.passed, indent=2, sort_keys=True) + "\n")
-        temporary.replace(self.file)
+    def save(self, name: str, result: dict | None) -> None:
+        """Store or remove one result. Neither a concurrent run nor an interruption can lose the other results."""
+        with (self.root / "build/passed.lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            passed = self.passed
+            if result is None:
+                passed.pop(name, None)
+            else:
+                passed[name] = result
+
+            temporary = self.file.with_suffix(".new")
+            temporary.write_text(json.dumps(passed, indent=2, sort_keys=True) + "\n")
+            temporary.replace(self.file)
 
 
 def run_outdated(record: Record, checks: list[Check]) -> None:

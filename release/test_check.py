@@ -78,9 +78,15 @@ def test_uncommitted_changes_are_neither_checked_nor_reported_as_passed(root: Pa
 def test_a_result_from_an_unknown_commit_does_not_count(root: Path) -> None:
     resume(root, ENGINE)
     record = Record(root)
-    record.passed["engine"]["commit"] = "1" * 40
-    record.save()
+    record.save("engine", {**record.passed["engine"], "commit": "1" * 40})
     assert resume(root, ENGINE) == (["engine"], True)
+
+
+def test_concurrent_runs_keep_each_others_results(root: Path) -> None:
+    first, second = Record(root), Record(root)
+    assert first.run(ENGINE) is None
+    assert second.run(ALL) is None
+    assert resume(root, ENGINE, ALL) == ([], True)
 
 
 def test_every_input_exists() -> None:
