@@ -14,8 +14,13 @@ use crate::output::{Exit, Failure, Output, check_result_name, heading, list, tab
 use crate::survey::{Answer, QueriedServer, Scope, Survey};
 use crate::versions;
 
+/// The problems that a healthy group appears to have if its leader changes during a survey.
+const LEADER_CHANGE_SYMPTOMS: [&str; 3] = ["no-leader", "cut-off", "behind"];
+/// How long to wait for a leader change to complete. A transfer normally takes a few milliseconds.
+const LEADER_CHANGE_TIME: Duration = Duration::from_millis(250);
+
 pub(crate) fn status(target: &Target, output: Output) -> Result<Exit, Failure> {
-    let (json, text, health) = describe(&Survey::take(target, Scope::Members)?);
+    let (json, text, health) = describe(&confirmed(target, Scope::Members, diagnose)?);
     output.show(&json, &text)?;
     Ok(health.exit())
 }
@@ -23,24 +28,44 @@ pub(crate) fn status(target: &Target, output: Output) -> Result<Exit, Failure> {
 pub(crate) fn watch(target: &Target, interval: Duration, output: Output) -> Result<Exit, Failure> {
     let clear_screen = if std::io::stdout().is_terminal() { "\x1b[H\x1b[2J" } else { "" };
     loop {
-        let (json, text, _) = describe(&Survey::take(target, Scope::Members)?);
+        let (json, text, _) = describe(&confirmed(target, Scope::Members, diagnose)?);
         output.show(&json, &format!("{clear_screen}{text}"))?;
         std::thread::sleep(interval);
     }
 }
 
 pub(crate) fn health(target: &Target, is_local: bool, output: Output) -> Result<Exit, Failure> {
-    let survey = Survey::take(target, if is_local { Scope::Named } else { Scope::Members })?;
+    let survey = confirmed(target, if is_local { Scope::Named } else { Scope::Members }, diagnose)?;
     let mut findings = diagnose(&survey);
     let is_ready = |findings: &[Finding]| is_local && findings.iter().all(|finding| finding.is_ready);
     if is_ready(&findings) {
-        findings.extend(not_ready(&survey, &Survey::take(target, Scope::Members)?));
+        let members = confirmed(target, Scope::Members, |members| not_ready(&survey, members))?;
+        findings.extend(not_ready(&survey, &members));
     }
 
     let text =
         headline(&survey, &findings) + &other_addresses(&survey) + &inactive_groups(&survey) + &problems(&findings);
     output.show(&summary(&survey, &findings), &with_names(&text, survey.configuration.as_deref()))?;
     Ok(if is_ready(&findings) { Exit::Done } else { Health::of(&findings).exit() })
+}
+
+/// Takes a survey, and takes it again if a leader change could explain all the problems that `find_problems` returns.
+/// The servers do not respond at the same instant, so one may already know a leader that another has yet to hear from.
+///
+/// The second survey is final. With more attempts, a group that keeps losing its leader would usually look healthy.
+fn confirmed(
+    target: &Target,
+    scope: Scope,
+    find_problems: impl Fn(&Survey) -> Vec<Finding>,
+) -> Result<Survey, Failure> {
+    let survey = Survey::take(target, scope)?;
+    let findings = find_problems(&survey);
+    if findings.is_empty() || !findings.iter().all(|finding| LEADER_CHANGE_SYMPTOMS.contains(&finding.code)) {
+        return Ok(survey);
+    }
+
+    std::thread::sleep(LEADER_CHANGE_TIME);
+    Survey::take(target, scope)
 }
 
 /// Takes a survey. Fails with a diagnosis if no server responds.

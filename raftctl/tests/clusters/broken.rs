@@ -5,10 +5,12 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::os::unix::fs::FileExt;
 use std::process::Command;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use raft_engine::Config;
 use raft_tests::wait::{BOUND, retry};
+use serde_json::Value;
 
 use crate::advice::advised;
 use crate::cluster::{Cluster, PRIVATE, RunResult, raftctl};
@@ -530,6 +532,31 @@ fn unbootstrapped_group_reports_the_missing_server() {
     status.says(3, &[&cluster.address(3), "needs all its members running"]);
     cluster.start(3);
     cluster.until_healthy(1);
+}
+
+#[test]
+fn a_leadership_transfer_is_not_reported_as_a_problem() {
+    let cluster = Cluster::new();
+    let check_health = |id| {
+        let began = Instant::now();
+        let health = cluster.ask(id, "health --json");
+        let json = health.json();
+        let codes: Vec<_> = json["problems"].as_array().unwrap().iter().map(|problem| &problem["code"]).collect();
+        let is_transient = |code: &&Value| *code == "no-leader" || *code == "cut-off" || *code == "behind";
+        // On a busy machine, an election can take long enough to be a real problem.
+        let has_lasted = began.elapsed() >= Duration::from_millis(250);
+        assert!(codes.is_empty() || !codes.iter().all(is_transient) || has_lasted, "{}", health.text);
+    };
+
+    // A few percent of the transfers take effect during a check.
+    for to in [1, 2, 3].into_iter().cycle().take(100) {
+        thread::scope(|scope| {
+            let transfer = scope.spawn(|| cluster.ask(to, &format!("transfer {to}")));
+            while !transfer.is_finished() {
+                check_health(to);
+            }
+        });
+    }
 }
 
 #[test]
