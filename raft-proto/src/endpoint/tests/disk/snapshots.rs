@@ -305,8 +305,13 @@ fn the_unfinished_snapshot_of_a_failed_group_does_not_keep_the_disk_full() {
     cluster.snapshot_not_ready = Some(0);
     cluster.submit(1, Request::Snapshot);
     cluster.advance(100);
-    assert!(cluster.disk(1).names().iter().any(|file| file.0.starts_with("snapshot-new")));
+    let is_unfinished =
+        |cluster: &mut Cluster| cluster.disk(1).names().iter().any(|file| file.0.starts_with("snapshot-new"));
+    assert!(is_unfinished(&mut cluster));
+
     cluster.stop_group(1, failed);
+    cluster.advance(100);
+    assert!(!is_unfinished(&mut cluster), "the log would have to leave room for a snapshot that never finishes");
 
     cluster.disk(1).set_capacity(Some(0));
     for _ in 0..50 {
