@@ -34,6 +34,9 @@ MAKE_VARIABLES = ("ARGS", "MAKEFLAGS", "MAKEOVERRIDES")
 # The inputs of the checks, as git pathspecs. If in doubt, a check depends on more.
 BUILD = ["Cargo.toml", "Cargo.lock", "Makefile", "tests/*.mk", "tests/tools.sh"]
 PROTOCOL = [*BUILD, "raft-proto", "raft-sim"]
+# These modules are `#[cfg(test)]`, so they are not part of the simulator's executable.
+WITHOUT_UNIT_TESTS = [":!raft-proto/src/*/tests/*", ":!raft-proto/src/*/tests.rs"]
+SIMULATOR = [*PROTOCOL, *WITHOUT_UNIT_TESTS]
 ENGINE = [*PROTOCOL, "raft-engine", "raft-coordination"]
 MUTANTS = [*ENGINE, "tests/Cargo.toml", "tests/mutants", "tests/servers", "tests/src"]
 EVERYTHING = [".", f":!{RECORD}"]
@@ -51,8 +54,9 @@ def git(root: Path, *words: str) -> str:
 # Every change to the protocol selects new seeds, far from those that are used during development, so a fix to the
 # protocol is never judged by the seeds that led to it. After a fix to the simulator, the same seeds run again. Any
 # other 32-bit salt also selects new seeds.
-SEED_SALT = 0xEA69C8BA
-FIRST_SEED = (zlib.crc32(git(ROOT, "rev-parse", "HEAD:raft-proto").encode()) ^ SEED_SALT) * 1_000_000
+SEED_SALT = 0xF52D640A
+PROTOCOL_FILES = git(ROOT, "ls-files", "--stage", "raft-proto", *WITHOUT_UNIT_TESTS)
+FIRST_SEED = (zlib.crc32(PROTOCOL_FILES.encode()) ^ SEED_SALT) * 1_000_000
 
 
 class Check(NamedTuple):
@@ -62,7 +66,7 @@ class Check(NamedTuple):
 
 
 def simulator(name: str, first_seed: int, seeds: int, flags: str = "") -> Check:
-    return Check(name, f"make campaign-sim SEEDS={seeds} FLAGS='--from {first_seed}{flags}'", PROTOCOL)
+    return Check(name, f"make campaign-sim SEEDS={seeds} FLAGS='--from {first_seed}{flags}'", SIMULATOR)
 
 
 # The checks that are most likely to find a bug come first, because fixing it invalidates earlier results.
