@@ -20,7 +20,7 @@ const LEADER_CHANGE_SYMPTOMS: [&str; 3] = ["no-leader", "cut-off", "behind"];
 const LEADER_CHANGE_TIME: Duration = Duration::from_millis(250);
 
 pub(crate) fn status(target: &Target, output: Output) -> Result<Exit, Failure> {
-    let (json, text, health) = describe(&confirmed(target, Scope::Members, diagnose)?);
+    let (json, text, health) = describe(&confirmed(|| Survey::take(target, Scope::Members), diagnose)?);
     output.show(&json, &text)?;
     Ok(health.exit())
 }
@@ -28,18 +28,19 @@ pub(crate) fn status(target: &Target, output: Output) -> Result<Exit, Failure> {
 pub(crate) fn watch(target: &Target, interval: Duration, output: Output) -> Result<Exit, Failure> {
     let clear_screen = if std::io::stdout().is_terminal() { "\x1b[H\x1b[2J" } else { "" };
     loop {
-        let (json, text, _) = describe(&confirmed(target, Scope::Members, diagnose)?);
+        let (json, text, _) = describe(&confirmed(|| Survey::take(target, Scope::Members), diagnose)?);
         output.show(&json, &format!("{clear_screen}{text}"))?;
         std::thread::sleep(interval);
     }
 }
 
 pub(crate) fn health(target: &Target, is_local: bool, output: Output) -> Result<Exit, Failure> {
-    let survey = confirmed(target, if is_local { Scope::Named } else { Scope::Members }, diagnose)?;
+    let scope = if is_local { Scope::Named } else { Scope::Members };
+    let survey = confirmed(|| Survey::take(target, scope), diagnose)?;
     let mut findings = diagnose(&survey);
     let is_ready = |findings: &[Finding]| is_local && findings.iter().all(|finding| finding.is_ready);
     if is_ready(&findings) {
-        let members = confirmed(target, Scope::Members, |members| not_ready(&survey, members))?;
+        let members = confirmed(|| Survey::take(target, Scope::Members), |members| not_ready(&survey, members))?;
         findings.extend(not_ready(&survey, &members));
     }
 
@@ -49,23 +50,21 @@ pub(crate) fn health(target: &Target, is_local: bool, output: Output) -> Result<
     Ok(if is_ready(&findings) { Exit::Done } else { Health::of(&findings).exit() })
 }
 
-/// Takes a survey, and takes it again if a leader change could explain all the problems that `find_problems` returns.
-/// The servers do not respond at the same instant, so one may already know a leader that another has yet to hear from.
+/// Takes a survey, and takes it again if a leader change could explain one of the problems from `find_problems`. The
+/// servers do not respond at the same instant, so one may already know a leader that another has yet to hear from.
 ///
 /// The second survey is final. With more attempts, a group that keeps losing its leader would usually look healthy.
-fn confirmed(
-    target: &Target,
-    scope: Scope,
-    find_problems: impl Fn(&Survey) -> Vec<Finding>,
-) -> Result<Survey, Failure> {
-    let survey = Survey::take(target, scope)?;
-    let findings = find_problems(&survey);
-    if findings.is_empty() || !findings.iter().all(|finding| LEADER_CHANGE_SYMPTOMS.contains(&finding.code)) {
+fn confirmed<S>(
+    mut take_survey: impl FnMut() -> Result<S, Failure>,
+    find_problems: impl Fn(&S) -> Vec<Finding>,
+) -> Result<S, Failure> {
+    let survey = take_survey()?;
+    if !find_problems(&survey).iter().any(|finding| LEADER_CHANGE_SYMPTOMS.contains(&finding.code)) {
         return Ok(survey);
     }
 
     std::thread::sleep(LEADER_CHANGE_TIME);
-    Survey::take(target, scope)
+    take_survey()
 }
 
 /// Takes a survey. Fails with a diagnosis if no server responds.
@@ -315,4 +314,25 @@ fn unconfirmed(survey: &Survey) -> Option<String> {
     let is_unconfirmed = check.result() == CheckResult::Undecided && check.digests().next().is_some();
     is_unconfirmed
         .then(|| format!("\nThe state is unconfirmed, because too few replicas reported a digest: {check}.\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the index of the survey that is reported, given the problem codes that each survey would find.
+    fn reported(surveys: &[&[&'static str]]) -> Option<usize> {
+        let mut indexes = 0..;
+        let find_problems = |&index: &usize| surveys[index].iter().map(|code| Finding::degraded(code, "")).collect();
+        confirmed(|| Ok(indexes.next().unwrap()), find_problems).ok()
+    }
+
+    #[test]
+    fn a_survey_is_repeated_once_if_a_leader_change_could_explain_a_problem() {
+        assert_eq!(reported(&[&[]]), Some(0));
+        assert_eq!(reported(&[&["server-down"]]), Some(0));
+        assert_eq!(reported(&[&["behind"], &[]]), Some(1));
+        assert_eq!(reported(&[&["server-down", "cut-off"], &["server-down"]]), Some(1));
+        assert_eq!(reported(&[&["no-leader"], &["no-leader"], &[]]), Some(1));
+    }
 }

@@ -545,7 +545,7 @@ fn a_leadership_transfer_is_not_reported_as_a_problem() {
         let is_transient = |code: &&Value| *code == "no-leader" || *code == "cut-off" || *code == "behind";
         // On a busy machine, an election can take long enough to be a real problem.
         let has_lasted = began.elapsed() >= Duration::from_millis(250);
-        assert!(codes.is_empty() || !codes.iter().all(is_transient) || has_lasted, "{}", health.text);
+        assert!(!codes.iter().any(is_transient) || has_lasted, "{}", health.text);
     };
 
     // A few percent of the transfers take effect during a check.
