@@ -68,8 +68,7 @@ impl LogWrite {
         // so the remainder stays aligned. On copy-on-write storage, even a preallocated range can run out of space.
         let result = match file.write_all_at(bytes, offset) {
             Err(error) => Failure::writing(error).end("write", &name, rest),
-            Ok(()) if matches!(mode, WriteMode::Direct) => Ok(DiskDone::Done),
-            Ok(()) => match crate::os::sync_data(&file) {
+            Ok(()) => match make_durable(&file, mode) {
                 Ok(()) => Ok(DiskDone::Done),
                 Err(error) => Failure::syncing(error).end("sync", &name, rest),
             },
@@ -78,6 +77,22 @@ impl LogWrite {
         memory.shrink();
         Written { completed: (id, result), memory }
     }
+}
+
+/// Completes a write, and fails unless the data will survive a restart.
+fn make_durable(file: &File, mode: WriteMode) -> io::Result<()> {
+    if mode == WriteMode::Buffered {
+        crate::os::sync_data(file)?;
+    }
+
+    // Writes to a deleted file succeed while it is open. The server itself never removes a segment during a write.
+    if rustix::fs::fstat(file)?.st_nlink == 0 {
+        return Err(io::Error::other(
+            "the file was deleted while the server was running, so this server has lost its data. Replace the server, \
+             or restore a backup if no other member has the data",
+        ));
+    }
+    Ok(())
 }
 
 impl LogWriter {
