@@ -13,7 +13,7 @@ from __future__ import annotations
 import hashlib
 import logging
 import threading
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Optional, Protocol, Union
 
 from .._edge.bridge import describe
@@ -265,11 +265,12 @@ class Machine(StateMachine):
             self._transactions.settle()
             header = _snapshot.Header(*self._transactions.time, bytes(self._chain), self.timer_failures)
             fields = {name: field._capture() for name, field in self._core.state.items()}
-            return _snapshot.write(header, {**fields, **self._foreign})
+            return _snapshot.write(header, self._core.state, {**fields, **self._foreign})
 
     def restore(self, reader: SnapshotReader) -> None:
         core, transactions = self._core, self._transactions
-        header, parts = _snapshot.read(reader)
+        header, declared, parts = _snapshot.read(reader)
+        self._refuse_renamed_fields(declared, parts)
 
         with transactions.lock:
             transactions.settle()
@@ -287,6 +288,20 @@ class Machine(StateMachine):
             # This is the only way to acquire a timer that this code did not set itself, and so may be unable to run.
             core.timers.check(core.commands)
         core.learn_version(reader.version)
+
+    def _refuse_renamed_fields(self, declared: Collection[str], parts: Collection[str]) -> None:
+        """Raise if this class seems to have renamed a field that has data, because that data would be hidden.
+
+        Merely omitting a field is allowed, so that a release which added one can be rolled back.
+        """
+        added = [f"`{name}`" for name in self._core.state if name not in declared]
+        removed = [f"`{name}`" for name in declared if name in parts and name not in self._core.state]
+        if added and removed:
+            raise LookupError(
+                f"this application declares {', '.join(added)} instead of {', '.join(removed)}, for which the snapshot "
+                "has data. A field cannot be renamed, so declare the old fields again. To move their data to new "
+                "fields, use a @migration. To discard it, remove them in a release that does not add fields"
+            )
 
     # ---- Digests ----
 

@@ -9,6 +9,7 @@ import msgspec
 
 _FORMAT = b"raftobj2"
 _HEADER_NAME = ""
+_DECLARED_NAME = ".declared"
 
 _part = msgspec.msgpack.Decoder(tuple[str, msgspec.Raw])
 
@@ -28,15 +29,19 @@ class Header(NamedTuple):
     timer_failures: int
 
 
-def write(header: Header, fields: Mapping[str, Iterable[bytes]]) -> Iterator[bytes]:
-    """Yield the chunks of a snapshot. `fields` contains the encoded parts of each field."""
+def write(header: Header, declared: Iterable[str], fields: Mapping[str, Iterable[bytes]]) -> Iterator[bytes]:
+    """Yield the chunks of a snapshot.
+
+    `declared` names the fields that the class declares, and `fields` contains the encoded parts of each field.
+    """
     yield _FORMAT + _framed(_HEADER_NAME, msgspec.msgpack.encode(header))
+    yield _framed(_DECLARED_NAME, msgspec.msgpack.encode(sorted(declared)))
     for name in sorted(fields):
         for items in fields[name]:
             yield _framed(name, items)
 
 
-def read(reader: BinaryIO) -> tuple[Header, dict[str, list[bytes]]]:
+def read(reader: BinaryIO) -> tuple[Header, list[str], dict[str, list[bytes]]]:
     """Return the arguments from which `write` created a snapshot."""
     if reader.read(len(_FORMAT)) != _FORMAT:
         raise ValueError(
@@ -50,7 +55,9 @@ def read(reader: BinaryIO) -> tuple[Header, dict[str, list[bytes]]]:
         fields.setdefault(name, []).append(bytes(items))
 
     [header] = fields.pop(_HEADER_NAME)
-    return msgspec.msgpack.decode(header, type=Header), fields
+    parts = fields.pop(_DECLARED_NAME, ())
+    declared = [name for part in parts for name in msgspec.msgpack.decode(part, type=list[str])]
+    return msgspec.msgpack.decode(header, type=Header), declared, fields
 
 
 def _framed(name: str, items: bytes) -> bytes:

@@ -10,6 +10,7 @@ from cluster import SECONDS, Process
 from raft_engine import Config, Dict, Lock, Rejected, Replicated, command, field
 from raft_engine.replicated._command import command_bytes
 
+from .roundtrip import restored
 from .test_replicated import SETTINGS, close_without_snapshot, open_shop, open_shops
 
 
@@ -170,3 +171,40 @@ def test_an_unversioned_new_command_stops_an_old_application_until_it_is_upgrade
         open_shop(cluster, Old, 1, addresses)
     assert isinstance(caught.value.__cause__, LookupError)
     assert open_shop(cluster, Careless, 1, addresses).add(1, timeout=SECONDS) == 8
+
+
+class Parking(Replicated):
+    permits: Dict[str, int]
+    unused: int = 0
+
+    @command
+    def issue(self, plate: str) -> None:
+        self.permits[plate] = 1
+
+
+def parking_with(*names: str) -> type:
+    return type("Parking", (Replicated,), {"__annotations__": dict.fromkeys(names, Dict[str, int])})
+
+
+def test_a_renamed_field_is_an_error_instead_of_being_empty(cluster):
+    addresses = cluster.addresses(1)
+    with open_shop(cluster, Parking, 1, addresses) as parking:
+        parking.issue("a", timeout=SECONDS)
+
+    with pytest.raises(raft_engine.StoppedError, match="declares `passes` instead of `permits`"):
+        open_shop(cluster, parking_with("passes"), 1, addresses)
+    assert open_shop(cluster, Parking, 1, addresses).permits == {"a": 1}
+
+
+def test_fields_can_be_removed_and_added_in_separate_releases():
+    parking = Parking()
+    parking.issue("a")
+    removed = restored(parking, parking_with())
+    added = restored(removed, parking_with("passes"))
+    assert restored(added, Parking).permits == {"a": 1}
+
+
+def test_a_field_without_data_can_be_renamed():
+    parking = Parking()
+    parking.issue("a")
+    assert restored(parking, parking_with("permits", "renamed")).permits == {"a": 1}
