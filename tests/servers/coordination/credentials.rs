@@ -72,6 +72,20 @@ impl Secured {
 }
 
 #[test]
+fn a_client_is_told_what_is_wrong_with_its_credentials_file() {
+    let secured = Secured::start(1);
+    let error_of = |config| Kv::connect(config).err().expect("the configuration is wrong").to_string();
+
+    let error = error_of(secured.config(&secured.directory.path().join("secret")));
+    assert!(error.contains("Use a file that `raftctl credentials` created"), "{error}");
+
+    let mut config = secured.config(&secured.issue("web", &secured.secret, &Permissions::default()));
+    config.cluster = "tset".into();
+    let error = error_of(config);
+    assert!(error.contains("credentials are not valid for cluster \"tset\""), "{error}");
+}
+
+#[test]
 fn scoped_credentials_are_rejected_by_other_groups() {
     let secured = Secured::start(1);
     put(&secured.connect("web", &only(&[GroupId(9), GROUP])), "k", b"");

@@ -132,6 +132,10 @@ impl Credentials {
                     return Err(format!("tls_certificate belongs to {named}, not to {own}: replace the file"));
                 }
                 Err(error) if is_validity_period_error(&error) => (),
+                Err(error) if matches!(owner.subject, Subject::Client(_)) => {
+                    let (cluster, reason) = (&owner.cluster, explain(&error));
+                    return Err(format!("the client's credentials are not valid for cluster \"{cluster}\": {reason}"));
+                }
                 Err(error) => return Err(format!("peers would reject tls_certificate: {}", explain(&error))),
             }
         }
@@ -231,7 +235,8 @@ fn trust_issued(
     owner: &Owner,
     provider: &Arc<CryptoProvider>,
 ) -> Result<CertifiedChain, String> {
-    let mut own = certificates_in(contents)?;
+    let advised = |error| format!("{error}. Use a file that `raftctl credentials` created, rather than the secret");
+    let mut own = certificates_in(contents).map_err(advised)?;
     let key = PrivateKeyDer::from_pem_slice(contents)
         .map_err(|error| format!("the file contains no private key: {}", problem(&error)))?;
     trust_authorities(own.split_off(1), UriTemplate::default().of(&owner.cluster), trust, provider)?;

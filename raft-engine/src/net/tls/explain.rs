@@ -14,8 +14,8 @@ pub(super) fn explain(error: &Error) -> String {
         Error::NoCertificatesPresented => "the peer presented no certificate".into(),
         Error::InvalidCertificate(error) => match error {
             UnknownIssuer => {
-                "the certificate was issued from a different secret or by an untrusted authority, or the cluster \
-                 names differ"
+                "the certificate was issued from a different secret or by an untrusted authority. Compare the \
+                 credentials and the cluster names, and check that the peer and client ports were not mixed up"
                     .into()
             }
             Expired | ExpiredContext { .. } => "the certificate has expired, or a clock is wrong".into(),
