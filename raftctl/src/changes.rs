@@ -231,8 +231,12 @@ fn check_consistency(target: &Target, keep: Option<ServerId>, output: Output) ->
     let different = check.replicas.iter().map(|(id, _)| *id).filter(|id| check.differs_from_majority(*id));
     let different = list(different.map(|id| format!("server {id}")));
 
+    let is_complete = check.digests().count() == check.replicas.len();
     let meaning = match check.result() {
-        CheckResult::Agreed => "All replicas that reported a digest agree.".to_owned(),
+        CheckResult::Agreed if is_complete => "All replicas agree.".to_owned(),
+        CheckResult::Agreed => "The check is incomplete, because not every replica reported a digest. Run `raftctl \
+                                status` to find out why, and then check again."
+            .into(),
         CheckResult::Diverged if keep.is_some() => {
             format!("The state of {different} is being replaced. Run `raftctl status` to follow the progress.")
         }
@@ -249,7 +253,7 @@ fn check_consistency(target: &Target, keep: Option<ServerId>, output: Output) ->
         check.replicas.iter().map(|(id, reply)| json!({ "id": id.0, "digest": reply.given().map(|d| d.to_string()) }));
     let json = json!({ "result": result, "index": check.index, "replicas": replicas.collect::<Vec<_>>() });
     output.show(&json, &with_names(&format!("{result}: {check}\n{meaning}"), members.as_deref()))?;
-    Ok(if keep.is_some() || check.result() == CheckResult::Agreed { Exit::Done } else { Exit::Failed })
+    Ok(if keep.is_some() || (check.result() == CheckResult::Agreed && is_complete) { Exit::Done } else { Exit::Failed })
 }
 
 /// Connects to the leader, or to the server that is most likely to find it.

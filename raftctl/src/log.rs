@@ -109,8 +109,8 @@ pub(crate) fn preview(directory: &Path, group: GroupId, revision: u64, decode: D
         let _ = writeln!(text, "  {}", record_line(record, decode));
     }
     if count > listed.len() {
-        let _ =
-            writeln!(text, "  and {} more; `raftctl log --from {}` lists all", count - listed.len(), first.revision);
+        let command = format!("raftctl log {} --group {group} --from {}", quoted(directory.display()), first.revision);
+        let _ = writeln!(text, "  and {} more; `{command}` lists all", count - listed.len());
     }
 
     text += "\n";

@@ -137,6 +137,9 @@ fn headline(survey: &Survey, findings: &[Finding]) -> String {
     }
 
     let detail = match survey.leader() {
+        Some(id) if survey.has_rival_leader() => {
+            format!("SPLIT BRAIN: server {id} is the leader, but servers with a different history have elected another")
+        }
         Some(id) if findings.iter().any(|finding| finding.code == "other-lineage") => {
             format!("server {id} is the leader, but some servers have a different history")
         }

@@ -264,6 +264,12 @@ impl Survey {
         own.zip(self.lineage).is_some_and(|(own, shown)| own != shown)
     }
 
+    /// Returns whether a server with another lineage knows of a leader in that lineage.
+    pub(crate) fn has_rival_leader(&self) -> bool {
+        let has_leader = |answer: &Answer| answer.group.as_ref().is_some_and(|status| status.leader.is_some());
+        self.answers().any(|(asked, answer)| self.has_other_lineage(asked) && has_leader(answer))
+    }
+
     /// Returns whether any responding server has heard from server `id` recently.
     pub(crate) fn is_heard(&self, id: ServerId) -> bool {
         self.answers().any(|(_, answer)| answer.health.heard_peers.contains(&id))

@@ -6,8 +6,10 @@ use super::{Finding, OTHER_RELEASE, command, diverged, outsiders, refusals_of, r
 use crate::output::list;
 use crate::survey::{Absence, QueriedServer, Survey};
 
-const VERIFY: &str = "If it fails to start or exits again, read its output and run `raftctl verify DIRECTORY` on its \
-                      data directory to check whether the directory is corrupt or was rejected.";
+const READ_OUTPUT: &str = "If it exited unexpectedly, first read the end of its output, which gives the reason.";
+
+const VERIFY: &str = "If it fails to start or exits again, run `raftctl verify DIRECTORY` on its data directory to \
+                      check whether the directory is corrupt or was rejected.";
 
 const OTHER_PROGRAM: &str = "Check that no other program is using this port, and that it is not the client port.";
 
@@ -23,7 +25,7 @@ pub(super) fn finding(survey: &Survey, asked: &QueriedServer, absence: &Absence)
         ConnectFailure::NotListening if has_diverged(survey, asked) => diverged(asked),
         ConnectFailure::NotListening if own_name.is_some() => {
             Finding::degraded("server-down", format!("{place} is not running: {message}"))
-                .step(format!("Start {name} with its usual arguments."))
+                .step(format!("Start {name} with its usual arguments. {READ_OUTPUT}"))
                 .step(format!(
                     "If it has lost its data directory or reports that it was removed, {}.",
                     replacement(survey, asked.id())
@@ -56,7 +58,8 @@ pub(super) fn finding(survey: &Survey, asked: &QueriedServer, absence: &Absence)
         }
         ConnectFailure::NotListening => Finding::degraded("server-down", format!("{place} is not running: {message}"))
             .step(format!(
-                "Start {name} with its usual arguments and its own data directory. Never use an empty directory."
+                "Start {name} with its usual arguments and its own data directory. Never use an empty directory. \
+                 {READ_OUTPUT}"
             ))
             .step(VERIFY)
             .step(if_lost),

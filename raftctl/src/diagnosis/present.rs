@@ -219,7 +219,8 @@ impl RespondingServer<'_> {
                 None => Finding::degraded("resynchronizing", format!("{name} is replacing its diverged state"))
                     .step("Wait for it to receive a snapshot, which requires a leader that has not diverged."),
             };
-            return Some(finding.evidence([divergence.summary(), divergence.check.to_string()]));
+            let own = divergence.own.map(|own| format!("{name} computed {own}; ")).unwrap_or_default();
+            return Some(finding.evidence([divergence.summary(), format!("{own}{}", divergence.check)]));
         }
 
         if let Some(reason) = &status.stopped {

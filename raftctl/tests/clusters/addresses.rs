@@ -48,7 +48,8 @@ fn a_distant_group_with_the_same_ids_is_a_split_brain() {
     other = other.started();
 
     let words = format!("health --address {},{}", cluster.address(1), distant(&other.address(1)));
-    until_prints(&cluster, &words, 1, "two separate groups are accepting commands");
+    until_prints(&cluster, &words, 1, "is degraded: SPLIT BRAIN")
+        .says(1, &["two separate groups are accepting commands"]);
 }
 
 #[test]

@@ -445,7 +445,7 @@ fn diverged_replica_is_reported_even_after_it_exits() {
     cluster.seen(3).change(|state| state.skew = 100);
     cluster.until_says(1, "check-consistency", "will stop on server 3").says(1, &[]);
     let says = ["the state of server 3 has diverged", "Restart server 3", "on_divergence=resync"];
-    cluster.until_problems(1, &[("diverged", Some(3))]).says(1, &says);
+    cluster.until_problems(1, &[("diverged", Some(3))]).says(1, &says).says(1, &["server 3 computed"]);
     cluster.stop(3);
     cluster.until_problems(1, &[("diverged", Some(3))]).says(1, &says);
 
@@ -453,6 +453,17 @@ fn diverged_replica_is_reported_even_after_it_exits() {
     config.set("on_divergence", "resync").unwrap();
     cluster.start_with(config);
     cluster.until_healthy(3);
+}
+
+#[test]
+fn a_consistency_check_fails_if_a_replica_was_not_checked() {
+    let mut cluster = Cluster::new();
+    cluster.stop(3);
+    let checked = retry(|| match RunResult::of(&mut cluster.command(1, "check-consistency --timeout 1")) {
+        ran if ran.text.starts_with("agreed") => Ok(ran),
+        ran => Err(ran.text),
+    });
+    checked.says(1, &["The check is incomplete"]);
 }
 
 #[test]
