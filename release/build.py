@@ -253,7 +253,7 @@ def main(*chosen: str) -> None:
 
     os.environ.setdefault("SOURCE_DATE_EPOCH", run("git", "log", "-1", "--format=%ct").strip())
     os.umask(0o022)
-    print("--- building the libraries for four targets (about 20 minutes the first time)", flush=True)
+    print("--- building the libraries for four targets (about 45 minutes on two cores)", flush=True)
     toolchain.build(RELEASED)
 
     if not chosen:
