@@ -300,7 +300,8 @@ class Machine(StateMachine):
             raise LookupError(
                 f"this application declares {', '.join(added)} instead of {', '.join(removed)}, for which the snapshot "
                 "has data. A field cannot be renamed, so declare the old fields again. To move their data to new "
-                "fields, use a @migration. To discard it, remove them in a release that does not add fields"
+                "fields, use a @migration. To discard it, remove them in a release that does not add fields, and run "
+                "`raftctl snapshot` on every member before you deploy the next one"
             )
 
     # ---- Digests ----

@@ -84,8 +84,9 @@ impl RespondingServer<'_> {
                 .step(format!(
                     "Check and repair the disk that holds {directory}. If the error indicates a bug, report it."
                 ))
-                .step(format!("Restart {name} with the same arguments. All durable data is preserved."))
-                .step(format!("If its disk is lost, {}.", self.replacement())),
+                .step(format!("If its files still exist, restart {name} with the same arguments. It keeps their data."))
+                .step(format!("If its disk is lost or its files were deleted, {}.", self.replacement()))
+                .step("If no member has its files anymore, restore a backup as in docs/operating/backups.md."),
         )
     }
 
