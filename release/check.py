@@ -40,7 +40,9 @@ SIMULATOR = [*PROTOCOL, *WITHOUT_UNIT_TESTS]
 ENGINE = [*PROTOCOL, "raft-engine", "raft-coordination"]
 MUTANTS = [*ENGINE, "tests/Cargo.toml", "tests/mutants", "tests/servers", "tests/src"]
 EVERYTHING = [".", f":!{RECORD}"]
-CODE = [*EVERYTHING, ":!*.md", ":!docs", ":!bench", ":!findings", ":!release", ":!site", ":!.ci", ":!tests/run.py"]
+# None of the campaigns that depend on CODE uses these files.
+OTHER_TESTS = [":!tests/run.py", ":!tests/deployments"]
+CODE = [*EVERYTHING, ":!*.md", ":!docs", ":!bench", ":!findings", ":!release", ":!site", ":!.ci", *OTHER_TESTS]
 SANITIZERS = [*CODE, ":!tests/system", ":!raft-engine/tests/simulate.rs", ":!python", ":!raftctl"]
 # Servers never run the state machine simulator.
 SYSTEM = [*CODE, ":!tests/sanitizers", ":!raft-engine/src/check", ":!raft-engine/tests/simulate.rs"]

@@ -267,7 +267,7 @@ def test_a_failing_timer_is_logged_and_counted(production):
 def test_a_failing_migration_stops_the_group_until_it_is_corrected(production):
     production.roll_out(releases.HasAFailingMigration, (1, 2))
     production.restart(3, releases.HasAFailingMigration)
-    assert "correct the migration and restart this server" in production.report(production.any_error)
+    assert "Correct the migration and try again" in production.report(production.any_error)
 
     for id in IDS:
         production.members[id].end(signal.SIGTERM)
