@@ -100,11 +100,11 @@ STEPS = [
         ),
         ("build",),
     ),
-    # The `sim` and `more-seeds` steps cover the seeds in `seeds_pass`.
+    # The `sim`, `more-seeds` and `features` steps cover the tests whose names start with `seeds_`.
     Step(
         "simulator",
         "the simulator detects the problems that it should",
-        cargo("test", *CHECKED, *tests_in("raft-sim/tests"), "--", "--skip", "seeds_pass"),
+        cargo("test", *CHECKED, *tests_in("raft-sim/tests"), "--", "--skip", "seeds_"),
         ("build",),
         queue=BACK,
     ),
@@ -196,7 +196,15 @@ STEPS = [
         ("build",),
         queue=BACK,
     ),
-    # Starts after `wasm` to avoid slowing it down, because the front queue waits for that step.
+    # The long queue starts after `wasm` to avoid slowing it down, because the front queue waits for that step.
+    Step(
+        "features",
+        "simulator seeds with witnesses, upgrades, many groups or other features forced on",
+        cargo("test", *CHECKED, *tests_in("raft-sim/tests"), "--", "seeds_", "--skip", "seeds_pass"),
+        ("build", "wasm"),
+        queue=LONG,
+        extra=True,
+    ),
     Step(
         "more-seeds",
         f"simulator seeds up to {ALL_SEEDS}",
