@@ -39,6 +39,7 @@ from .replicated import Replicated
 from .replicated._command import Version
 from .replicated._core import Core
 from .replicated._exceptions import FAILED
+from .replicated._known_commands import KnownCommands, explain
 from .replicated._machine import Machine
 from .replicated._object import _Schema
 from .server import Node
@@ -293,7 +294,8 @@ def replay(directory: Union[str, os.PathLike[str]], create: Callable[[], _Instan
 
     Any exception that stops the state machine propagates to the caller, such as one for a missing command or a timer
     that the application cannot run. If the application does not reproduce a digest that a consistency check recorded
-    after the last snapshot, this function raises `StoppedError`.
+    after the last snapshot, this function raises `StoppedError`. It raises `TypeError` if the group has several voters
+    and a replicated object has gained a command without a new version.
     """
     refuse_in_callback("replay")
     subject = _Subject(create)
@@ -329,6 +331,9 @@ def _replay(directory: Union[str, os.PathLike[str]], machine: StateMachine, subj
         raise node.failure or StoppedError(status.stopped)
 
     if isinstance(subject.instance, Replicated):
+        unversioned = KnownCommands(directory).unversioned(subject.instance._core.commands, status.version)
+        if unversioned and len(group.voters) > 1:
+            raise TypeError(explain(unversioned, machine.version()))
         revision = subject.instance.revision  # Unlike the group's revision, this is not affected by the recovery.
     for step, to in enumerate(range(status.version + 1, machine.version() + 1), 1):
         machine.set_group_version(to)

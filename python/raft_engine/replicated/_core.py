@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Optional, Union
 import msgspec
 
 from .._edge.deadline import Deadline
+from .._log import logger
 from ..errors import (
     AbortedError,
     BootstrappingError,
@@ -31,6 +32,7 @@ from ..types import LINEARIZABLE, Freshness
 from ._command import FIRST_VERSION, BoundCommand, Command, Version, implementations
 from ._exceptions import FAILED, Exceptions, plain_rejection
 from ._field import Alarm, Field, Transactions, Waiting
+from ._known_commands import CommandId, KnownCommands, explain
 from ._locks import Election, Lock
 from ._machine import Machine
 from ._member import MemberNode
@@ -110,6 +112,7 @@ class Core:
 
         self.commands: dict[tuple[str, int], Version] = {}
         self.closed_to_clients: set[tuple[str, int]] = set()
+        self._unversioned: set[CommandId] = set()
         self.queries = {name: Version(name, 0, query, hints_of(query), owner) for name, query in queries.items()}
         self.queries[".version"] = Version(".version", 0, Core._answer_version, {"minimum": int, "return": int}, self)
         self.migrations = migrations_of(type(owner))
@@ -169,8 +172,14 @@ class Core:
         """Open a server, so that commands are replicated to its group, and wait for it to recover the state."""
         self.forget_version()
         self.transactions.version = FIRST_VERSION
+
+        # Clients can call as soon as the group starts, so assume the highest group version until it is known.
+        known = KnownCommands(config.data_dir)
+        self._unversioned = known.unversioned(self.commands, self.version)
+
         self.node = node = MemberNode(self.machine, self.transactions, config)
         try:
+            self._check_new_commands(known, node)
             self._connected.add(self)
             node._requester.bridge.at_end = self.end_watches
             self._session = node.session()
@@ -214,6 +223,20 @@ class Core:
     def forget_version(self) -> None:
         """Discard the cached group version."""
         self.known_version, self._next_version_poll = FIRST_VERSION, 0.0
+
+    def _check_new_commands(self, known: KnownCommands, node: Node) -> None:
+        """Find the commands that other members may lack although the group has their version, and record the rest."""
+        status = node.status()
+        group_version = status.version or FIRST_VERSION
+        self._unversioned = known.unversioned(self.commands, group_version) if len(status.members) > 1 else set()
+        known.record(self.commands.keys() - self._unversioned, group_version)
+        if self._unversioned:
+            logger.error("%s", explain(self._unversioned, self.version))
+
+    def refuse_unversioned(self, command: Version) -> None:
+        """Raise `Rejected` if proposing this command could stop the members that run the previous release."""
+        if self._unversioned and (command.name, command.number) in self._unversioned:
+            raise Rejected(explain([(command.name, command.number)], self.version))
 
     def _answer_version(self, minimum: int) -> int:
         self.learn_version(0 if self.node is None else self.node.status().version)
@@ -326,6 +349,7 @@ class Core:
 
     def submit(self, name: str, *args: Any) -> None:
         """Propose a built-in command without waiting for the result."""
+        self.refuse_unversioned(self.latest[name])
         data = self.latest[name].encode(args, {})
         if self._session is None:
             self.run_here(data)
@@ -344,6 +368,7 @@ class Core:
         """Run a command on all servers and block until its result is available."""
         deadline = Deadline(timeout)
         version, data = self._ask_and_choose(name, args, kwargs, deadline)
+        self.refuse_unversioned(version)
         if self._session is None:
             return self.result(version, self.run_here(data))
         return self.result(version, self._session.propose(data, deadline.left()).result)
@@ -356,6 +381,7 @@ class Core:
             with deadline.cancel_at_expiry(functools.partial(self._proposal_timeout_error, name)):
                 chosen = await self._choose_in_turn(name, args, kwargs)
         version, data = chosen
+        self.refuse_unversioned(version)
         if self._session is None:
             return self.result(version, self.run_here(data))
         return self.result(version, (await self._session.aio.propose(data, deadline.left())).result)

@@ -38,6 +38,8 @@ _DIGEST_BYTES = 32
 _DIGEST_BLOCK_BYTES = 4096
 # The kinds of transactions and outcomes in the digest.
 _RETURNED, _REJECTED, _FAILED, _TICK, _UPGRADE = range(5)
+# How many earlier sets of fields a snapshot remembers.
+_MAX_EARLIER_FIELDS = 16
 
 
 class Application(Protocol):
@@ -56,6 +58,8 @@ class Application(Protocol):
     exceptions: Exceptions
 
     def learn_version(self, version: int) -> None: ...
+
+    def refuse_unversioned(self, command: Version) -> None: ...
 
     def expire_locks(self) -> None: ...
 
@@ -78,6 +82,8 @@ class Machine(StateMachine):
         # Fields found in a snapshot that this version of the application does not declare. They are preserved
         # unchanged.
         self._foreign: dict[str, list[bytes]] = {}
+        # The sorted field names of each earlier release that had different fields, oldest first.
+        self._earlier_fields: list[list[str]] = []
 
     # ---- Versions ----
 
@@ -220,6 +226,7 @@ class Machine(StateMachine):
                 f"the members do not accept version {version} of command {name} from clients, because it has "
                 "allow_clients=False. If this client runs an old release, upgrade it"
             )
+        self._core.refuse_unversioned(command)
 
         try:
             command.arguments.decode(arguments)
@@ -261,16 +268,25 @@ class Machine(StateMachine):
     # ---- Snapshots ----
 
     def snapshot(self) -> Iterable[bytes]:
+        return self._write_snapshot(self._earlier_fields)
+
+    def _write_snapshot(self, earlier_fields: list[list[str]]) -> Iterable[bytes]:
         with self._transactions.lock:
             self._transactions.settle()
             header = _snapshot.Header(*self._transactions.time, bytes(self._chain), self.timer_failures)
             fields = {name: field._capture() for name, field in self._core.state.items()}
-            return _snapshot.write(header, self._core.state, {**fields, **self._foreign})
+            return _snapshot.write(header, self._core.state, earlier_fields, {**fields, **self._foreign})
 
     def restore(self, reader: SnapshotReader) -> None:
         core, transactions = self._core, self._transactions
-        header, declared, parts = _snapshot.read(reader)
-        self._refuse_renamed_fields(declared, parts)
+        header, declared, earlier, parts = _snapshot.read(reader)
+
+        releases, own_fields = [*earlier, declared], sorted(core.state)
+        if own_fields in releases:
+            # This is a restart or a rollback. Forget the later releases, so that they are checked if they return.
+            releases = releases[: releases.index(own_fields)]
+        else:
+            self._refuse_renamed_fields(declared, parts)
 
         with transactions.lock:
             transactions.settle()
@@ -284,6 +300,7 @@ class Machine(StateMachine):
                 except TypeError as error:
                     raise TypeError(f"the snapshot has a different type for {error}") from None
             self._foreign = parts
+            self._earlier_fields = releases[-_MAX_EARLIER_FIELDS:]
 
             # This is the only way to acquire a timer that this code did not set itself, and so may be unable to run.
             core.timers.check(core.commands)
@@ -317,7 +334,7 @@ class Machine(StateMachine):
     def state_digest(self) -> bytes:
         """Hash the entire state, which unlike `digest` also reveals a snapshot that was restored incorrectly."""
         total = hashlib.blake2b(digest_size=_DIGEST_BYTES)
-        for chunk in self.snapshot():
+        for chunk in self._write_snapshot(earlier_fields=[]):  # Replicas may have run different releases.
             total.update(chunk)
         return total.digest()
 

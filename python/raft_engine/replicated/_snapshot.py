@@ -10,6 +10,7 @@ import msgspec
 _FORMAT = b"raftobj2"
 _HEADER_NAME = ""
 _DECLARED_NAME = ".declared"
+_EARLIER_NAME = ".earlier"
 
 _part = msgspec.msgpack.Decoder(tuple[str, msgspec.Raw])
 
@@ -29,19 +30,24 @@ class Header(NamedTuple):
     timer_failures: int
 
 
-def write(header: Header, declared: Iterable[str], fields: Mapping[str, Iterable[bytes]]) -> Iterator[bytes]:
+def write(
+    header: Header, declared: Iterable[str], earlier: list[list[str]], fields: Mapping[str, Iterable[bytes]]
+) -> Iterator[bytes]:
     """Yield the chunks of a snapshot.
 
-    `declared` names the fields that the class declares, and `fields` contains the encoded parts of each field.
+    `declared` names the fields that the class declares, `earlier` has the same list for earlier releases, and `fields`
+    contains the encoded parts of each field.
     """
     yield _FORMAT + _framed(_HEADER_NAME, msgspec.msgpack.encode(header))
     yield _framed(_DECLARED_NAME, msgspec.msgpack.encode(sorted(declared)))
+    if earlier:
+        yield _framed(_EARLIER_NAME, msgspec.msgpack.encode(earlier))
     for name in sorted(fields):
         for items in fields[name]:
             yield _framed(name, items)
 
 
-def read(reader: BinaryIO) -> tuple[Header, list[str], dict[str, list[bytes]]]:
+def read(reader: BinaryIO) -> tuple[Header, list[str], list[list[str]], dict[str, list[bytes]]]:
     """Return the arguments from which `write` created a snapshot."""
     if reader.read(len(_FORMAT)) != _FORMAT:
         raise ValueError(
@@ -57,7 +63,9 @@ def read(reader: BinaryIO) -> tuple[Header, list[str], dict[str, list[bytes]]]:
     [header] = fields.pop(_HEADER_NAME)
     parts = fields.pop(_DECLARED_NAME, ())
     declared = [name for part in parts for name in msgspec.msgpack.decode(part, type=list[str])]
-    return msgspec.msgpack.decode(header, type=Header), declared, fields
+    parts = fields.pop(_EARLIER_NAME, ())
+    earlier = [names for part in parts for names in msgspec.msgpack.decode(part, type=list[list[str]])]
+    return msgspec.msgpack.decode(header, type=Header), declared, earlier, fields
 
 
 def _framed(name: str, items: bytes) -> bytes:

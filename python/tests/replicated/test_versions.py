@@ -208,3 +208,51 @@ def test_a_field_without_data_can_be_renamed():
     parking = Parking()
     parking.issue("a")
     assert restored(parking, parking_with("permits", "renamed")).permits == {"a": 1}
+
+
+class Replaced(Replicated):
+    """Replaces the fields of `Parking`."""
+
+    passes: Dict[str, int]
+
+    @command
+    def issue(self, plate: str) -> None:
+        self.passes[plate] = 1
+
+
+def test_a_release_that_replaced_an_empty_field_can_be_rolled_back(cluster):
+    addresses = cluster.addresses(1)
+    with open_shop(cluster, Parking, 1, addresses) as parking:
+        parking.read_barrier(SECONDS)
+    for plate in "ab":
+        with open_shop(cluster, Replaced, 1, addresses) as replaced:
+            replaced.issue(plate, timeout=SECONDS)
+
+    with open_shop(cluster, Parking, 1, addresses) as parking:
+        assert parking.permits == {}
+    assert open_shop(cluster, Replaced, 1, addresses).passes == {"a": 1, "b": 1}
+
+
+def test_a_rollback_can_skip_releases():
+    replaced = restored(restored(Parking(), parking_with("permits")), Replaced)
+    replaced.issue("a")
+    assert restored(restored(replaced, parking_with("passes", "fines")), Parking).permits == {}
+
+
+def test_a_release_that_was_rolled_back_is_a_rename_once_the_field_has_data():
+    parking = restored(restored(Parking(), Replaced), Parking)
+    parking.issue("a")
+    with pytest.raises(LookupError, match="declares `passes` instead of `permits`"):
+        restored(parking, Replaced)
+
+
+def test_reusing_the_name_of_an_earlier_field_is_still_a_rename():
+    replaced = restored(Parking(), Replaced)
+    replaced.issue("a")
+    with pytest.raises(LookupError, match="declares `permits` instead of `passes`"):
+        restored(replaced, parking_with("permits"))
+
+
+def test_earlier_fields_do_not_affect_the_digests():
+    upgraded, new = restored(Parking(), Replaced)._core.machine, restored(Replaced())._core.machine
+    assert (upgraded.digest(), upgraded.state_digest()) == (new.digest(), new.state_digest())
