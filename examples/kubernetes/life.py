@@ -99,6 +99,18 @@ class DiskProbe(threading.Thread):
         return sum(max(0, min(end, ended) - max(start, began)) for began, ended in self.stalls)
 
 
+def cpu_ticks():
+    """Return the CPU time that the hypervisor has given to other machines, and the total CPU time, in clock ticks."""
+    ticks = [int(field) for field in Path("/proc/stat").read_text().split(maxsplit=9)[1:9]]
+    return ticks[7], sum(ticks)
+
+
+def steal_since(before):
+    """Return the fraction of CPU time that was stolen since `cpu_ticks` returned `before`."""
+    stolen, total = (now - then for now, then in zip(cpu_ticks(), before))
+    return stolen / max(total, 1)
+
+
 class Life:
     def __init__(self, cluster, seed):
         self.cluster = cluster
@@ -108,7 +120,8 @@ class Life:
         self.disk = DiskProbe(cluster.directory)
         self.marks = []
         self.recoveries = []
-        self.pauses = []
+        self.pauses = []  # (length, disk stall) of the pauses in each rolling restart
+        self.steals = []  # The CPU steal in each rolling restart
 
     def bootstrap(self):
         """Create the pods one at a time, and publish their host names only afterward."""
@@ -151,14 +164,17 @@ class Life:
             time.sleep(self.random.uniform(0, 1))
             self.cluster.publish()
 
-        self.recoveries.append((self.writer.wait(), how, count, has_lost_volume))
+        began, ticks = time.monotonic(), cpu_ticks()
+        seconds = self.writer.wait()
+        conditions = (self.disk.stalled(began, began + seconds), steal_since(ticks))
+        self.recoveries.append((seconds, how, count, has_lost_volume, conditions))
         self.settle()
 
     def rolling_restart(self):
         """Simulate `kubectl rollout restart`."""
         self.writer.interval = 0.001
         self.writer.wait()
-        first = len(self.writer.acknowledged)
+        first, ticks = len(self.writer.acknowledged), cpu_ticks()
 
         for pod in reversed(self.pods):
             self.writer.endpoints = [other for other in self.pods if other is not pod]
@@ -173,6 +189,7 @@ class Life:
         self.pauses.append(
             [(later - earlier, self.disk.stalled(earlier, later)) for earlier, later in zip(ends, ends[1:])]
         )
+        self.steals.append(steal_since(ticks))
 
         self.writer.endpoints = list(self.pods)
         self.writer.interval = 0.02
@@ -235,6 +252,10 @@ def play(life, losses, restarts):
     life.lose_the_majority()
 
 
+def describe(stalled, steal):
+    return f"(disk stalled for {1000 * stalled:.0f} ms, CPU steal {steal:.0%})"
+
+
 def report(life):
     """Print the timings and return whether they are within the limits."""
     times = [recovery[0] for recovery in life.recoveries]
@@ -246,14 +267,16 @@ def report(life):
         print(f"recovery time after names resolve: median {statistics.median(times):.2f} s, maximum {max(times):.2f} s")
 
     late = [recovery for recovery in life.recoveries if recovery[0] > MAX_RECOVERY_SECONDS]
-    for seconds, how, count, volume in late:
-        print(f"  late: {seconds:.2f} s after {count} pods lost their {how}{', and one its volume' if volume else ''}")
+    for seconds, how, count, volume, conditions in late:
+        loss = f"{count} pods lost their {how}{', and one its volume' if volume else ''}"
+        print(f"  late: {seconds:.2f} s after {loss} {describe(*conditions)}")
 
     longest = [f"{1000 * max(pauses)[0]:.0f} ms" for pauses in life.pauses]
     print("longest write pause in each rolling restart:", ", ".join(longest) or "none")
-    long = [pause for pauses in life.pauses for pause in pauses if pause[0] >= MAX_PAUSE_SECONDS]
-    for pause, stalled in long:
-        print(f"  a pause of {1000 * pause:.0f} ms, in which the disk stalled for {1000 * stalled:.0f} ms")
+    every_pause = [(*pause, steal) for pauses, steal in zip(life.pauses, life.steals) for pause in pauses]
+    long = [pause for pause in every_pause if pause[0] >= MAX_PAUSE_SECONDS]
+    for pause, stalled, steal in long:
+        print(f"  a pause of {1000 * pause:.0f} ms {describe(stalled, steal)}")
     return not late and not long
 
 
