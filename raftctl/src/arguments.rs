@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use raft_engine::Position;
@@ -40,7 +40,13 @@ impl Arguments {
     /// Parses a command line, including the program name.
     pub(crate) fn read(words: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
         let mut command = Self::command();
-        let matches = command.try_get_matches_from_mut(words)?;
+        let matches = command.try_get_matches_from_mut(words).map_err(|mut error| {
+            // A command's usage line would list the options from the environment as if they were required.
+            if error.kind() != ErrorKind::InvalidSubcommand {
+                error.remove(ContextKind::Usage);
+            }
+            error
+        })?;
 
         // Ignoring this global option would produce credentials for every group.
         let has_group = matches.value_source("group") == Some(ValueSource::CommandLine);

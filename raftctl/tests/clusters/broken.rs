@@ -642,11 +642,16 @@ fn status_does_not_wait_for_unresponsive_members() {
     let cluster = Cluster::without(&[1, 2]);
     // The kernel accepts connections on these ports, as it does for a suspended process.
     let _silent = [1, 2].map(|id| retry(|| TcpListener::bind(cluster.address(id))));
-    // Load can only add time, so one fast attempt is enough. Waiting for these members would take 2 s on every attempt.
-    retry(|| {
+    let timed = |words| {
         let began = Instant::now();
-        let status = RunResult::of(&mut cluster.command(3, "status"));
-        if began.elapsed() < Duration::from_millis(100) { Ok(status) } else { Err(format!("{:?}", began.elapsed())) }
+        (RunResult::of(&mut cluster.command(3, words)), began.elapsed())
+    };
+    // Waiting for these members would take 2 s on every attempt. A command that asks only the running server shows how
+    // much of the time is due to the load on the machine.
+    retry(|| {
+        let ((_, baseline), (status, elapsed)) = (timed("metrics"), timed("status"));
+        let is_fast = elapsed < baseline + Duration::from_millis(80);
+        if is_fast { Ok(status) } else { Err(format!("{elapsed:?}, compared with {baseline:?}")) }
     })
     .says(
         3,

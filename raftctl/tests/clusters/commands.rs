@@ -244,3 +244,11 @@ fn an_operator_changes_settings() {
     assert_ne!(cluster.ask(9, &both).code, 0);
     cluster.ask(2, "settings").says(0, &["6543"]);
 }
+
+#[test]
+fn a_usage_error_does_not_present_environment_variables_as_required() {
+    for words in ["restore", "add", "restore --nonsense"] {
+        let text = RunResult::of(raftctl(words).env("RAFT_ADDRESS", "host:1")).text;
+        assert!(text.contains("--help") && !text.contains("--address"), "{text}");
+    }
+}

@@ -83,6 +83,7 @@ fn a_client_is_told_what_is_wrong_with_its_credentials_file() {
     config.cluster = "tset".into();
     let error = error_of(config);
     assert!(error.contains("credentials are not valid for cluster \"tset\""), "{error}");
+    assert!(!error.contains("server") && !error.contains("port"), "{error}");
 }
 
 #[test]

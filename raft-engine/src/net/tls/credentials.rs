@@ -17,7 +17,7 @@ use super::explain::explain;
 use super::identity::{Scope, UriTemplate, Uris};
 use super::secret::Secret;
 use super::sources::{Files, Source, Sources};
-use super::verify::{FAR_FUTURE, Side, Trust};
+use super::verify::{FAR_FUTURE, Side, Trust, foreign_names};
 
 /// The ALPN protocol ID that both sides send (RFC 7301). It prevents cross-protocol attacks when a certificate is
 /// shared with other services.
@@ -133,7 +133,11 @@ impl Credentials {
                 }
                 Err(error) if is_validity_period_error(&error) => (),
                 Err(error) if matches!(owner.subject, Subject::Client(_)) => {
-                    let (cluster, reason) = (&owner.cluster, explain(&error));
+                    let cluster = &owner.cluster;
+                    let reason = match foreign_names(&error) {
+                        Some(names) => format!("they were issued for {names}. Check the cluster name"),
+                        None => explain(&error),
+                    };
                     return Err(format!("the client's credentials are not valid for cluster \"{cluster}\": {reason}"));
                 }
                 Err(error) => return Err(format!("peers would reject tls_certificate: {}", explain(&error))),

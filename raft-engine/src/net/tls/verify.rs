@@ -60,6 +60,15 @@ enum Refusal {
     TooMany(usize),
 }
 
+/// Returns the names in a certificate that was rejected because none of them belongs to this cluster.
+pub(super) fn foreign_names(error: &Error) -> Option<&str> {
+    let Error::InvalidCertificate(CertificateError::Other(reason)) = error else { return None };
+    match reason.0.downcast_ref()? {
+        Refusal::OtherName { named, .. } => Some(named),
+        Refusal::TooMany(_) => None,
+    }
+}
+
 impl Trust {
     pub(super) fn new(provider: &CryptoProvider) -> Self {
         Self { anchors: Vec::new(), algorithms: provider.signature_verification_algorithms }
