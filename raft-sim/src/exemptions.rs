@@ -160,7 +160,7 @@ exemptions! {
         "Do not replace a server that has the last remaining copy of another group.";
     /// No invariants are checked for the directories that a quorum recovery has excluded.
     OldGroup: "operating/disaster-recovery.md",
-        "If the other servers are still running somewhere, they continue as the old group.";
+        "If the other servers are running somewhere and cannot reach the recovered server, they continue as the old group.";
     /// When a partition heals, a server with a higher term may depose the leader.
     LaterTermDeposes: "operating/high-availability.md",
         "A server that returns from a partition deposes the leader only if it has won a pre-vote in the meantime.";

@@ -25,8 +25,8 @@ const REWIND_WARNING: &str = "\
 Other members may have more recent commands, which are discarded as well. This server becomes the only member.
   - Clients were told that the discarded commands were applied. Their effects outside the state machine are NOT undone.
   - All client sessions, leases and watches are terminated.
-  - Stop all other servers of the group first. Otherwise they continue as the old group (split brain). They can rejoin \
-only with empty data directories.
+  - Stop all other servers of the group first. Until they reach this server, they would continue as the old group \
+(split brain). They can rejoin only with empty data directories.
   - If those directories also hold other groups, you must replace them one at a time, to preserve those groups.";
 
 /// A data directory and the result of inspecting it. Inspection verifies every checksum in the log and snapshots.
@@ -160,6 +160,11 @@ fn is_unfinished(group: &GroupReport) -> bool {
     group.lineage == Lineage::UNFINISHED
 }
 
+/// Whether the group has been recovered or restored on another server, and therefore does not start in this directory.
+fn is_superseded(group: &GroupReport) -> bool {
+    group.lineage == Lineage::SUPERSEDED
+}
+
 /// Returns the finding for a directory in which a point-in-time recovery was interrupted.
 fn unfinished(directory: &Path, report: &DirectoryReport) -> Finding {
     let path = quoted(directory.display());
@@ -235,6 +240,7 @@ fn group_json(group: &GroupReport) -> Value {
         "voters": voters(group),
         "lineage": group.lineage.to_string(),
         "recovered": group.is_recovered && !is_unfinished(group),
+        "superseded": is_superseded(group),
     })
 }
 
@@ -264,6 +270,14 @@ pub(crate) fn verify(paths: &[PathBuf], output: Output) -> Result<Exit, Failure>
                 list(stopped)
             );
         }
+        let superseded: Vec<_> = groups.iter().filter(|group| is_superseded(group)).map(|group| group.group).collect();
+        if !superseded.is_empty() {
+            text += &format!(
+                "These groups were recovered or restored without this server, so they cannot start on it: {}. Replace \
+                 the server in those groups.\n",
+                list(superseded)
+            );
+        }
     }
 
     if !text.is_empty() {
@@ -289,6 +303,8 @@ pub(crate) fn inspect(paths: &[PathBuf], output: Output) -> Result<Exit, Failure
         row.extend([group.commit_index, group.term, group.snapshot.index].map(|number| number.to_string()));
         let lineage = if is_unfinished(group) {
             "(recovery interrupted)".into()
+        } else if is_superseded(group) {
+            "(superseded)".into()
         } else {
             format!("{}{}", group.lineage, if group.is_recovered { " (recovered)" } else { "" })
         };
@@ -303,7 +319,10 @@ pub(crate) fn inspect(paths: &[PathBuf], output: Output) -> Result<Exit, Failure
     groups.retain(|(_, report, group)| group.configuration.member(report.server).is_some() && !report.is_witness);
     groups.dedup_by_key(|(_, report, group)| (report.cluster.clone(), group.group));
     groups.retain(|(_, report, group)| {
-        voters(group) != [report.server.0] || group.entries_after_corruption > 0 || group.needs_recovery
+        voters(group) != [report.server.0]
+            || group.entries_after_corruption > 0
+            || group.needs_recovery
+            || is_superseded(group)
     });
 
     let mut text = table(&rows);

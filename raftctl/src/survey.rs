@@ -206,7 +206,7 @@ impl Survey {
         let answers = || results.iter().filter_map(|(address, result)| Some((address, result.as_ref().ok()?)));
         let bootstrapped = answers().filter_map(|(_, answer)| Some((answer.group.as_ref()?, answer.configuration()?)));
         let latest = bootstrapped
-            .max_by_key(|(status, _)| (status.leader.is_some(), status.term, status.commit_index, status.last_index));
+            .max_by_key(|(status, _)| (has_leader(status), status.term, status.commit_index, status.last_index));
         let configuration = latest.map(|(_, configuration)| configuration.clone()).filter(|_| scope != Scope::Named);
         let lineage = latest.and_then(|(status, _)| status.lineage).filter(|_| scope != Scope::Named);
 
@@ -266,8 +266,8 @@ impl Survey {
 
     /// Returns whether a server with another lineage knows of a leader in that lineage.
     pub(crate) fn has_rival_leader(&self) -> bool {
-        let has_leader = |answer: &Answer| answer.group.as_ref().is_some_and(|status| status.leader.is_some());
-        self.answers().any(|(asked, answer)| self.has_other_lineage(asked) && has_leader(answer))
+        self.answers()
+            .any(|(asked, answer)| self.has_other_lineage(asked) && answer.group.as_ref().is_some_and(has_leader))
     }
 
     /// Returns whether any responding server has heard from server `id` recently.
@@ -455,4 +455,9 @@ fn absence(error: OperatorError) -> Result<Absence, Failure> {
         OperatorError::Unknown(_) => Absence { cause: ConnectFailure::Silent, message: "it stopped responding".into() },
         other => Absence { cause: ConnectFailure::Other, message: other.to_string() },
     })
+}
+
+/// Whether a server follows a leader. A group that has stopped still reports its last one.
+pub(crate) fn has_leader(status: &GroupStatus) -> bool {
+    status.leader.is_some() && status.stopped.is_none()
 }

@@ -142,6 +142,12 @@ impl Directory {
         Ok(fs::renameat(&*self.descriptor, checked(file)?, &*subdirectory.descriptor, checked(file)?)?)
     }
 
+    /// Returns whether the operating system reports that a file does not exist. Any other error is inconclusive.
+    pub(crate) fn is_missing(&self, file: &FileName) -> bool {
+        let status = |name| fs::statat(&*self.descriptor, name, AtFlags::SYMLINK_NOFOLLOW);
+        checked(file).is_ok_and(|name| matches!(status(name), Err(Errno::NOENT)))
+    }
+
     /// Removes a file if it exists.
     pub(crate) fn remove(&self, file: &FileName) -> io::Result<()> {
         match fs::unlinkat(&*self.descriptor, checked(file)?, AtFlags::empty()) {

@@ -102,6 +102,11 @@ impl Files {
             DiskStep::Rename { from, to } => ("rename", from, self.rename(from, to)),
             DiskStep::Remove { file } => ("remove", file, self.directory.remove(file).map_err(Failure::writing)),
             DiskStep::SyncDirectory => ("sync", &self.directory_name, self.directory.sync().map_err(Failure::syncing)),
+            DiskStep::RequireFile { file } => {
+                let is_missing = self.directory.is_missing(file);
+                let checked = if is_missing { Err(io::ErrorKind::NotFound.into()) } else { Ok(()) };
+                ("check", file, checked.map_err(Failure::syncing))
+            }
             DiskStep::RequireFreeSpace { bytes } => {
                 // A file system that does not report its free space is assumed to have enough.
                 let is_short = self.directory.free_bytes().is_some_and(|free_bytes| free_bytes < *bytes);

@@ -87,10 +87,7 @@ fn make_durable(file: &File, mode: WriteMode) -> io::Result<()> {
 
     // Writes to a deleted file succeed while it is open. The server itself never removes a segment during a write.
     if rustix::fs::fstat(file)?.st_nlink == 0 {
-        return Err(io::Error::other(
-            "the file was deleted while the server was running, so this server has lost its data. Replace the server, \
-             or restore a backup if no other member has the data",
-        ));
+        return Err(io::Error::other(DiskError::LOG_DELETED));
     }
     Ok(())
 }

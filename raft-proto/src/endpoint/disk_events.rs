@@ -55,13 +55,21 @@ impl Endpoint {
                 StorageEvent::Damage { group } => self.report_damage(now, group),
                 StorageEvent::SnapshotDamaged { group, file } => {
                     self.shared.warn(format!(
-                        "group {group}: snapshot file {} is corrupt. If the group is running, this server will obtain \
+                        "group {group}: snapshot file {} is corrupt or missing. If the group is running, this server will obtain \
                          a new snapshot; until then, the server cannot be restarted. Check the system log for disk \
                          errors",
                         file.0
                     ));
                     self.shared.counts.rare.snapshots_damaged += 1;
                     self.groups.touch(group);
+                }
+                StorageEvent::FileMissing { file } => self.shared.warn(format!(
+                    "{} was deleted from the data directory, so the server cannot be restarted yet. Keep it and all of \
+                     its groups running until it reports that it has repaired the directory",
+                    file.0
+                )),
+                StorageEvent::FilesReplaced => {
+                    self.shared.warn("the data directory has been repaired, so the server can be restarted");
                 }
                 StorageEvent::SnapshotExceedsHistory { group, bytes } => self.shared.warn(format!(
                     "group {group}: a snapshot of {bytes} bytes does not fit into `max_history_bytes`, so `raftctl \

@@ -17,6 +17,7 @@
 //! | `bootstrap/` | Creating or joining a group, and replacing a lost named server |
 //! | `stop`, `deletion` | Stopping a group on this server, and deleting it on all servers |
 //! | `omitted` | Keeping the groups that a restored backup omitted from starting empty |
+//! | `superseded` | Stopping a group that was recovered or restored without this server |
 //! | `multi/` | Group scheduling, the limits on concurrent campaigns and snapshots, and leader balancing |
 //! | `log` | Storage, and the actions that wait for a record to become durable |
 //! | `latencies` | The latest latencies of log writes and `apply` calls |
@@ -59,6 +60,7 @@ mod scrub;
 mod settings;
 mod status;
 mod stop;
+mod superseded;
 #[cfg(test)]
 mod tests;
 mod versions;
@@ -217,7 +219,8 @@ impl Endpoint {
             )
         });
 
-        let identities = Identities::new(recovered.history, recovered.key, recovered.is_copy, recovered.peers);
+        let mut identities = Identities::new(recovered.history, recovered.key, recovered.is_copy, recovered.peers);
+        identities.recovered_lineages = superseded::recovered_lineages(&storage, &recovered.groups);
         let server = ServerState {
             me,
             identity: recovered.identity,

@@ -179,6 +179,11 @@ impl Endpoint {
                         self.on_peer_refused(now, peer, &reason);
                     }
                 }
+                ConnectionEvent::Recoveries { authenticated, lineages } => {
+                    if let Some(dialed) = self.shared.peers.dialed_server(id) {
+                        self.on_recoveries(now, (dialed, authenticated), &lineages);
+                    }
+                }
                 ConnectionEvent::Newcomer(peer) => self.on_newcomer(now, &peer),
                 ConnectionEvent::CopyDetected { reported_by, incarnation } => {
                     let reason = format!(

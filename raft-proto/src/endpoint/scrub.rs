@@ -2,6 +2,8 @@
 //!
 //! A pass starts once per `scrub_interval`. The first pass also waits a full interval, because everything was verified
 //! when the directory was opened. A pass reads about 10 MB/s while the log is idle, and a tenth of that otherwise.
+//!
+//! Checking that the files still exist costs little, so that is done much more often (`storage/read/missing_files.rs`).
 
 use std::time::Duration;
 
@@ -11,6 +13,9 @@ use crate::types::Time;
 /// The pause between steps while the log is idle.
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// The interval between checks for deleted files.
+const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
 /// The scrub schedule.
 #[derive(Debug, Default)]
 pub(super) struct Scrub {
@@ -18,6 +23,8 @@ pub(super) struct Scrub {
     pass_at: Option<Time>,
     /// When the next step is due, if a pass is in progress.
     step_at: Option<Time>,
+    /// When to check for deleted files; `None` before the first iteration.
+    file_check_at: Option<Time>,
     /// The log's write count at the last step.
     log_writes: u64,
 }
@@ -25,14 +32,23 @@ pub(super) struct Scrub {
 impl Scrub {
     /// When [`Scrub::advance`] must be called next.
     pub(super) fn deadline(&self) -> Time {
+        self.next_step_at().min(self.file_check_at.unwrap_or(Time::NEVER))
+    }
+
+    fn next_step_at(&self) -> Time {
         self.step_at.or(self.pass_at).unwrap_or(Time::NEVER)
     }
 
     /// Runs the next step if it is due.
     pub(super) fn advance(&mut self, now: Time, shared: &mut Shared) {
         let Some(interval) = shared.settings.scrub_interval else { return };
+        if now >= *self.file_check_at.get_or_insert(now + FILE_CHECK_INTERVAL) {
+            self.file_check_at = Some(now + FILE_CHECK_INTERVAL);
+            shared.log.storage.check_files();
+        }
+
         self.pass_at.get_or_insert(now + interval);
-        if now < self.deadline() {
+        if now < self.next_step_at() {
             return;
         }
 

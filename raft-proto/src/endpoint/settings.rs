@@ -100,7 +100,8 @@ pub struct Settings {
     /// happens if its state machine makes no progress for about 30 times this long. Must be at least 1 ms.
     pub slow_threshold: Duration,
     /// How often the server rereads its log entries and snapshots to detect corruption. Scrubbing reads about 10 MB/s
-    /// while the log is idle, and about 1 MB/s otherwise. `None` disables scrubbing.
+    /// while the log is idle, and about 1 MB/s otherwise. `None` disables scrubbing, as well as the check for
+    /// deleted files.
     pub scrub_interval: Option<Duration>,
     /// How long after applying an unchecked command this server, as leader, starts a consistency check. A check writes
     /// two log entries and calls the state machine's `digest` on every replica, which must therefore be fast. An idle

@@ -139,6 +139,7 @@ impl Disk {
                     self.drop_unused();
                 }
             }
+            DiskStep::RequireFile { file } => _ = self.existing("check", file)?,
             DiskStep::RequireFreeSpace { bytes } => {
                 let reserved = self.reserve("check", &FileName(".".into()), *bytes, true);
                 reserved.map_err(|failure| Failure { lack: None, ..failure })?;
@@ -301,7 +302,7 @@ impl Disk {
             DiskStep::Remove { file } => self.names.remove(file),
             DiskStep::SyncDirectory if self.ignores_directory_syncs => (),
             DiskStep::SyncDirectory => self.names.sync_some(rng),
-            DiskStep::RequireFreeSpace { .. } => (),
+            DiskStep::RequireFile { .. } | DiskStep::RequireFreeSpace { .. } => (),
         }
     }
 

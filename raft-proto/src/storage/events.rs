@@ -245,6 +245,13 @@ pub enum StorageEvent {
         /// The snapshot file.
         file: FileName,
     },
+    /// The manifest, a snapshot or a segment other than the active one has been deleted.
+    FileMissing {
+        /// The file.
+        file: FileName,
+    },
+    /// All missing files have been replaced or are no longer needed.
+    FilesReplaced,
     /// A superseded snapshot is too large for the history. Reported only once.
     SnapshotExceedsHistory {
         /// The group.

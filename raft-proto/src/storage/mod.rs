@@ -64,6 +64,7 @@ use self::group::GroupLog;
 use self::history::History;
 use self::read::entries::Reads;
 use self::read::locations::LiveEntries;
+use self::read::missing_files::MissingFiles;
 use self::read::scrub::Scrub;
 use self::snapshots::Snapshots;
 use self::work::{Purpose, WorkQueue};
@@ -116,6 +117,7 @@ pub struct Storage {
     retries: Retries,
     reads: Reads,
     scrub: Scrub,
+    missing: MissingFiles,
     snapshots: Snapshots,
     history: History,
     has_capacity: bool,
@@ -156,6 +158,7 @@ impl Storage {
             retries: Retries::default(),
             reads: Reads::default(),
             scrub: Scrub::default(),
+            missing: MissingFiles::default(),
             snapshots: Snapshots::default(),
             history: History::default(),
             has_capacity: true,
@@ -209,6 +212,7 @@ impl Storage {
             Purpose::CleanUp | Purpose::Retire { .. } => {}
             Purpose::CheckFreeSpace => self.complete_space_check(result.is_ok()),
             Purpose::CheckRoomForSnapshots => self.complete_room_check(result.map(drop)),
+            Purpose::CheckFiles => self.complete_file_check(result.map(drop)),
             Purpose::Scrub => self.complete_scrub(result),
             Purpose::CheckSnapshot(check) => self.complete_check(check, result),
             Purpose::ReadPiece { read, piece } => self.complete_read(read, piece, result),

@@ -39,6 +39,8 @@ pub(super) enum Purpose {
     CheckFreeSpace,
     /// Checks whether a disk that was full has room for the unfinished snapshots as well as the log.
     CheckRoomForSnapshots,
+    /// Checks that no file has been deleted.
+    CheckFiles,
     /// Reads one piece of a range of entries.
     ReadPiece { read: u64, piece: usize },
     /// Reads bytes of a stored snapshot.

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use super::error::Violation;
 use super::fragment::Reassembly;
 use super::frame::{Frame, FrameDecoder, MAX_FRAME_BYTES, ReceivedFrame, check_length};
-use super::handshake::{Handshake, Local, Peer, Purpose, Registry};
+use super::handshake::{Handshake, Local, MAX_RECOVERIES_BYTES, Peer, Purpose, RecoveredLineage, Registry};
 use super::heartbeats::ALL_GROUPS;
 use super::kind::FrameKind;
 use super::message::PeerMessage;
@@ -23,7 +23,8 @@ use super::outbox::{HeartbeatBatch, Outbox};
 use super::refusal::{Refusal, RefusedBy, read_refusal, refused_frame};
 use crate::types::{Entry, GroupId, Identity, Incarnation, Lineage, ServerId, Subject, Time};
 
-/// Maximum frame size during the handshake, in bytes. This bounds the data that an unknown peer can make us buffer.
+/// Maximum frame size during the handshake on an accepted connection, in bytes. This bounds the data that an unknown
+/// peer can make us buffer.
 const HANDSHAKE_FRAME_BYTES: usize = 2 << 10;
 
 /// Maximum message size in bytes: the largest possible command, plus room for metadata such as configurations.
@@ -59,12 +60,20 @@ impl Default for ConnectionLimits {
 
 /// An event on a connection.
 ///
-/// The connection stays open after [`ConnectionEvent::Established`] and [`ConnectionEvent::Message`]. Any other event
-/// ends it: send the frames that [`Connection::next_frame`] still returns, then close the stream.
+/// The connection stays open after [`ConnectionEvent::Established`], [`ConnectionEvent::Recoveries`] and
+/// [`ConnectionEvent::Message`]. Any other event ends it: send the frames that [`Connection::next_frame`] still
+/// returns, then close the stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ConnectionEvent {
     /// The handshake has completed.
     Established(Peer),
+    /// The server at the dialed address has groups that were recovered or restored. It has not identified itself yet.
+    Recoveries {
+        /// The subject of its certificate. `None` if the stream is not encrypted.
+        authenticated: Option<Subject>,
+        /// The lineages of those groups.
+        lineages: Vec<RecoveredLineage>,
+    },
     /// The peer is a newer incarnation of a data directory whose earlier incarnation is still connected. It was
     /// rejected for now, and the connection is closed.
     Newcomer(Peer),
@@ -197,6 +206,7 @@ impl Connection {
         while !self.is_closed() {
             let limit = match self.state {
                 State::Open => MAX_FRAME_BYTES,
+                State::Handshake { .. } if self.is_dialed => MAX_RECOVERIES_BYTES,
                 State::Handshake { .. } | State::Closed => HANDSHAKE_FRAME_BYTES,
             };
             let taken = match self.decoder.next(&mut bytes, limit) {
@@ -372,19 +382,19 @@ impl Connection {
             State::Handshake { handshake, .. } => {
                 check_length(kind, 0, &frame.payload)?;
                 let step = handshake.receive(kind, &frame.metadata, registry)?;
-                if let Some(reply) = step.reply {
+                for reply in step.replies {
                     self.queue_handshake(reply);
                 }
 
-                match &step.end {
+                match &step.event {
                     Some(ConnectionEvent::Established(peer)) => {
                         self.state = State::Open;
                         self.peer = Some(peer.clone());
                     }
+                    Some(ConnectionEvent::Recoveries { .. }) | None => {}
                     Some(_) => self.close(),
-                    None => {}
                 }
-                events.extend(step.end);
+                events.extend(step.event);
                 Ok(())
             }
             // After the handshake, an acceptor sends only its reason for closing the connection and notices of groups

@@ -19,6 +19,9 @@
 //! unknown, a rejection does not reveal this server's cluster ID or the identity of any directory other than the
 //! peer's. It may reveal this server's ID and supported formats, even to a peer from another cluster.
 //!
+//! If the dialer belongs to the same cluster, an acceptor that has recovered or restored groups lists them in a
+//! Recoveries message before it responds to Hello (`endpoint/superseded.rs`).
+//!
 //! A *newcomer* is a newer incarnation of a data directory whose earlier incarnation is still connected. A newcomer is
 //! rejected regardless of which side dialed, and the endpoint queries the earlier incarnation
 //! (`endpoint/peers/newcomers.rs`). That incarnation may respond with a *disproof*: an incarnation that is not in any
@@ -34,16 +37,35 @@ use serde::{Deserialize, Serialize};
 
 use super::connection::ConnectionEvent;
 use super::error::Violation;
-use super::frame::{Frame, FrameDecoder, MAX_FRAME_BYTES, ReceivedFrame, handshake_frame, read_metadata};
+use super::frame::{Frame, FrameDecoder, HEADER_BYTES, MAX_FRAME_BYTES, ReceivedFrame, handshake_frame, read_metadata};
 use super::kind::FrameKind;
 use super::refusal::{Refusal, RefusalKind, RefusedBy, check_certificate, read_refusal, refused_frame, wrong_server};
-use crate::types::{ClusterId, Format, Identity, Incarnation, ServerId, ServerName, Subject, is_plain};
+use crate::types::{
+    ClusterId, Format, GroupId, Identity, Incarnation, Lineage, Revision, ServerId, ServerName, Subject, is_plain,
+};
 
 /// Wildcard destination in a Hello message, which matches any server at the dialed address.
 const ANY_SERVER: ServerId = ServerId(0);
 
 /// Maximum length of an address in a Hello message, in bytes.
 const MAX_ADDRESS_BYTES: usize = 512;
+
+/// Maximum number of lineages in a Recoveries message. A server that has more lists different ones in each handshake.
+const MAX_RECOVERIES: usize = 1 << 10;
+
+/// Maximum size of a Recoveries frame in bytes. It is the largest frame that a dialer receives during the handshake.
+pub(super) const MAX_RECOVERIES_BYTES: usize = HEADER_BYTES + 8 + 48 * MAX_RECOVERIES;
+
+/// A lineage that began with a recovery or a restore.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct RecoveredLineage {
+    /// The group.
+    pub group: GroupId,
+    /// Its lineage.
+    pub lineage: Lineage,
+    /// The last revision in its log when the server opened its data directory.
+    pub revision: Revision,
+}
 
 /// The kind of traffic that a connection carries.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -142,6 +164,11 @@ pub trait Registry {
     fn disproof(&self, _identity: Identity, _incarnation: Incarnation) -> Option<Incarnation> {
         None
     }
+
+    /// Returns this server's lineages that began with a recovery or a restore.
+    fn recovered_lineages(&self) -> &[RecoveredLineage] {
+        &[]
+    }
 }
 
 /// The server at the other end of a connection, known after the handshake.
@@ -226,8 +253,8 @@ pub(super) struct Handshake {
 }
 
 enum State {
-    /// The dialer has sent Hello.
-    SentHello { to: Option<ServerId>, purpose: Purpose },
+    /// The dialer has sent Hello, and may have received Recoveries.
+    SentHello { to: Option<ServerId>, purpose: Purpose, has_recoveries: bool },
     /// The dialer has sent this Confirm message.
     SentConfirm { peer: Peer, confirm: Confirm },
     /// The acceptor is waiting for Hello and will respond with this challenge.
@@ -238,10 +265,10 @@ enum State {
 
 /// The result of a received handshake message.
 pub(super) struct Step {
-    /// The frame to send, if any.
-    pub(super) reply: Option<Frame>,
-    /// The outcome of the handshake, if it has finished.
-    pub(super) end: Option<ConnectionEvent>,
+    /// The frames to send.
+    pub(super) replies: Vec<Frame>,
+    /// The outcome of the handshake if it has finished, or the peer's recoveries.
+    pub(super) event: Option<ConnectionEvent>,
 }
 
 impl Handshake {
@@ -271,7 +298,7 @@ impl Handshake {
             is_witness: local.is_witness,
         };
 
-        let state = State::SentHello { to, purpose };
+        let state = State::SentHello { to, purpose, has_recoveries: false };
         (Self { local, authenticated, state }, handshake_frame(FrameKind::Hello, &hello))
     }
 
@@ -299,12 +326,17 @@ impl Handshake {
             (State::SentHello { .. } | State::SentConfirm { .. } | State::SentWelcome { .. }, FrameKind::Refused) => {
                 let refusal = read_refusal(metadata)?;
                 let end = ConnectionEvent::Refused { by: RefusedBy::Peer, peer: self.peer(), refusal };
-                Ok(Step { reply: None, end: Some(end) })
+                Ok(Step { replies: Vec::new(), event: Some(end) })
             }
             (&State::Silent { challenge }, FrameKind::Hello) => {
                 self.on_hello(challenge, read_metadata(kind, metadata)?, registry)
             }
-            (&State::SentHello { to, purpose }, FrameKind::Welcome) => {
+            (&State::SentHello { to, purpose, has_recoveries: false }, FrameKind::Recoveries) => {
+                self.state = State::SentHello { to, purpose, has_recoveries: true };
+                let (authenticated, lineages) = (self.authenticated, read_metadata(kind, metadata)?);
+                Ok(Step { replies: Vec::new(), event: Some(ConnectionEvent::Recoveries { authenticated, lineages }) })
+            }
+            (&State::SentHello { to, purpose, .. }, FrameKind::Welcome) => {
                 self.on_welcome(to, purpose, read_metadata(kind, metadata)?, registry)
             }
             (State::SentWelcome { peer, challenge, remembered }, FrameKind::Confirm) => {
@@ -342,10 +374,29 @@ impl Handshake {
 
         let format = hello.newest_format.min(self.local.newest_format);
         let checked = check_certificate(self.authenticated, Subject::of_server(hello.from, hello.name))
-            .and_then(|()| self.check_hello(&hello, &cluster, format))
-            .and_then(|()| registry.check_peer(hello.from, hello.identity, hello.name));
+            .and_then(|()| self.check_cluster(&hello, &cluster, format));
         if let Err(refusal) = checked {
             return Ok(refuse(Some((hello.from, hello.identity)), refusal));
+        }
+
+        let mut step = self.welcome(hello, (purpose, format), challenge, registry);
+        if let Some(recoveries) = recoveries_frame(registry.recovered_lineages(), challenge) {
+            step.replies.insert(0, recoveries);
+        }
+        Ok(step)
+    }
+
+    /// Responds to a Hello message from this server's cluster.
+    fn welcome(
+        &mut self,
+        hello: Hello,
+        (purpose, format): (Purpose, Format),
+        challenge: u64,
+        registry: &dyn Registry,
+    ) -> Step {
+        let checked = self.check_ids(&hello).and_then(|()| registry.check_peer(hello.from, hello.identity, hello.name));
+        if let Err(refusal) = checked {
+            return refuse(Some((hello.from, hello.identity)), refusal);
         }
 
         let remembered = remembered(hello.identity, hello.incarnation, registry);
@@ -373,10 +424,10 @@ impl Handshake {
             may_remember: false,
         };
         self.state = State::SentWelcome { peer, challenge, remembered };
-        Ok(Step { reply: Some(handshake_frame(FrameKind::Welcome, &welcome)), end: None })
+        Step { replies: vec![handshake_frame(FrameKind::Welcome, &welcome)], event: None }
     }
 
-    fn check_hello(&self, hello: &Hello, cluster: &ClusterId, format: Format) -> Result<(), Refusal> {
+    fn check_cluster(&self, hello: &Hello, cluster: &ClusterId, format: Format) -> Result<(), Refusal> {
         let Local { cluster: ours, id, oldest_format, newest_format, .. } = &self.local;
         if format < *oldest_format || format < hello.oldest_format {
             let text = format!(
@@ -395,10 +446,13 @@ impl Handshake {
             );
             return Err(Refusal::new(RefusalKind::Cluster, text));
         }
+        Ok(())
+    }
 
+    fn check_ids(&self, hello: &Hello) -> Result<(), Refusal> {
         // A named server leaves this check to the dialer, because only the dialer knows whether it wanted the previous
         // holder of the name.
-        if hello.to != *id && hello.to != ANY_SERVER && self.local.name.is_none() {
+        if hello.to != self.local.id && hello.to != ANY_SERVER && self.local.name.is_none() {
             return Err(wrong_server(hello.to));
         }
         self.check_other(hello.from, hello.identity, hello.incarnation)
@@ -458,15 +512,22 @@ impl Handshake {
 
         let holds = holds(handed_back, registry);
         let confirm = Confirm { challenge, holds, remembered: remembered(identity, incarnation, registry) };
-        let reply = Some(handshake_frame(FrameKind::Confirm, &confirm));
+        let replies = vec![handshake_frame(FrameKind::Confirm, &confirm)];
         if let (Holds::No, Some(pair)) = (holds, handed_back) {
             let end = ConnectionEvent::CopyDetected { reported_by: id, incarnation: pair };
-            return Ok(Step { reply, end: Some(end) });
+            return Ok(Step { replies, event: Some(end) });
         }
 
         self.state = State::SentConfirm { peer, confirm };
-        Ok(Step { reply, end: None })
+        Ok(Step { replies, event: None })
     }
+}
+
+/// Encodes a Recoveries message, unless it would be empty. The challenge selects where the list starts.
+fn recoveries_frame(lineages: &[RecoveredLineage], challenge: u64) -> Option<Frame> {
+    let first = fastrand::Rng::with_seed(challenge).u64(..).checked_rem(lineages.len() as u64)? as usize;
+    let listed = Vec::from_iter(lineages[first..].iter().chain(&lineages[..first]).take(MAX_RECOVERIES));
+    Some(handshake_frame(FrameKind::Recoveries, &listed))
 }
 
 /// Checks that the responding server is the one that was dialed.
@@ -508,12 +569,12 @@ fn on_confirm(
     }
 
     let holds = holds(confirm.remembered, registry);
-    let reply = Some(handshake_frame(FrameKind::Ready, &Ready { holds }));
+    let replies = vec![handshake_frame(FrameKind::Ready, &Ready { holds })];
     let end = match (holds, confirm.remembered) {
         (Holds::No, Some(pair)) => ConnectionEvent::CopyDetected { reported_by: peer.id, incarnation: pair },
         _ => ConnectionEvent::Established(Peer { may_remember, ..peer }),
     };
-    Ok(Step { reply, end: Some(end) })
+    Ok(Step { replies, event: Some(end) })
 }
 
 fn on_ready(peer: Peer, confirm: &Confirm, ready: &Ready) -> Result<Step, Violation> {
@@ -521,7 +582,7 @@ fn on_ready(peer: Peer, confirm: &Confirm, ready: &Ready) -> Result<Step, Violat
         Ok(may_remember) => ConnectionEvent::Established(Peer { may_remember, ..peer }),
         Err(refusal) => ConnectionEvent::Refused { by: RefusedBy::Us, peer: Some((peer.id, peer.identity)), refusal },
     };
-    Ok(Step { reply: None, end: Some(end) })
+    Ok(Step { replies: Vec::new(), event: Some(end) })
 }
 
 /// Rejects the peer if it is a newcomer. This must happen before the server checks its own history, because a newcomer
@@ -530,8 +591,8 @@ fn refuse_newcomer(peer: &Peer, registry: &dyn Registry) -> Option<Step> {
     let connected = registry.connected(peer.identity)?;
     (connected != peer.incarnation && connected.number <= peer.incarnation.number).then(|| {
         let text = format!("an earlier incarnation of server {} is still connected", peer.id);
-        let reply = Some(refused_frame(&Refusal::new(RefusalKind::Contested, text)));
-        Step { reply, end: Some(ConnectionEvent::Newcomer(peer.clone())) }
+        let replies = vec![refused_frame(&Refusal::new(RefusalKind::Contested, text))];
+        Step { replies, event: Some(ConnectionEvent::Newcomer(peer.clone())) }
     })
 }
 
@@ -586,6 +647,6 @@ fn check_incarnation(
 }
 
 fn refuse(peer: Option<(ServerId, Identity)>, refusal: Refusal) -> Step {
-    let reply = Some(refused_frame(&refusal));
-    Step { reply, end: Some(ConnectionEvent::Refused { by: RefusedBy::Us, peer, refusal }) }
+    let replies = vec![refused_frame(&refusal)];
+    Step { replies, event: Some(ConnectionEvent::Refused { by: RefusedBy::Us, peer, refusal }) }
 }

@@ -12,6 +12,7 @@ pub enum FrameKind {
     Confirm = 0x03,
     Ready = 0x04,
     Refused = 0x05,
+    Recoveries = 0x06,
     Newcomer = 0x08,
     Disproof = 0x09,
     Lineage = 0x10,
@@ -61,12 +62,13 @@ pub enum FrameKind {
 
 impl FrameKind {
     /// All kinds, in numeric order.
-    pub const ALL: [Self; 50] = [
+    pub const ALL: [Self; 51] = [
         Self::Hello,
         Self::Welcome,
         Self::Confirm,
         Self::Ready,
         Self::Refused,
+        Self::Recoveries,
         Self::Newcomer,
         Self::Disproof,
         Self::Lineage,
@@ -137,6 +139,7 @@ impl FrameKind {
                 | Self::Confirm
                 | Self::Ready
                 | Self::Refused
+                | Self::Recoveries
                 | Self::Newcomer
                 | Self::Disproof
                 | Self::Lineage

@@ -646,6 +646,7 @@ impl PeerMessage {
             | FrameKind::Confirm
             | FrameKind::Ready
             | FrameKind::Refused
+            | FrameKind::Recoveries
             | FrameKind::Fragment => return Err(Violation::NotAllowed { kind }),
         })
     }

@@ -31,7 +31,7 @@ pub use error::Violation;
 pub use forward::{ForwardAnswer, ForwardId, ForwardRefusal};
 pub use frame::{Frame, HEADER_BYTES, MAX_FRAME_BYTES};
 pub(crate) use handshake::forge_confirm;
-pub use handshake::{Holds, Local, Peer, Purpose, Registry};
+pub use handshake::{Holds, Local, Peer, Purpose, RecoveredLineage, Registry};
 pub use heartbeats::{ALL_GROUPS, HeartbeatReplyRow, HeartbeatRow, Load, ServerHeartbeat};
 pub use kind::FrameKind;
 pub use message::{ENTRY_ROW_BYTES, NoCopy, PeerMessage, SnapshotRefusal, raft_messages};

@@ -117,6 +117,11 @@ pub enum DiskStep {
     },
     /// Makes the names of all files in the data directory durable.
     SyncDirectory,
+    /// Fails if the file does not exist, and for no other reason. Does not change anything.
+    RequireFile {
+        /// The file.
+        file: FileName,
+    },
     /// Fails unless the file system has this much free space. Does not change anything.
     RequireFreeSpace {
         /// The required space in bytes.
@@ -182,6 +187,13 @@ pub struct DiskError {
     pub file: FileName,
     /// The operating system's error message.
     pub message: String,
+}
+
+impl DiskError {
+    /// The message for an active segment that no longer exists.
+    #[doc(hidden)]
+    pub const LOG_DELETED: &str = "the file was deleted while the server was running, so this server has lost its \
+                                   data. Replace the server, or restore a backup if no other member has the data";
 }
 
 /// Reads files while a data directory is being opened. This is the only blocking disk access below the I/O layer.

@@ -14,6 +14,9 @@ pub const DUPLICATE_ADDRESS: &str = "two members have the address";
 /// The application has applied a command that a quorum recovery discarded.
 pub const DROPPED_BY_RECOVERY: &str = "was dropped by the recovery";
 
+/// A group stopped or cannot start because a later lineage has replaced it.
+pub const SUPERSEDED: &str = "has been recovered or restored without this server";
+
 /// A server stopped because its data directory is a copy of another.
 pub const DIRECTORY_IS_COPY: &str = "the directory is a copy";
 

@@ -23,6 +23,13 @@ pub(crate) struct ExpectedStop {
 pub(crate) fn stopped(world: &mut World, server: usize, group: Option<usize>, reason: &str) -> Checked {
     let this = &world.servers[server];
     let Some(process) = &this.process else { return Ok(()) };
+    if group.is_some_and(|group| world.invariants[group].was_left_behind(server))
+        && reason.contains(phrases::SUPERSEDED)
+    {
+        world.coverage.old_groups_stopped += 1;
+        return Ok(());
+    }
+
     let explains = |stop: &ExpectedStop| stop.group.is_none_or(|it| Some(it) == group) && reason.contains(&stop.reason);
     if !process.expected_stops.iter().any(explains) {
         let what = format!("server {server} stopped: {reason}");
@@ -39,7 +46,7 @@ pub(crate) fn stopped(world: &mut World, server: usize, group: Option<usize>, re
 }
 
 /// Checks the result of starting a group. The start may be rejected only if the server has stopped or was given
-/// different arguments, or if a recovery discarded commands that the application had applied.
+/// different arguments, or if a recovery left the server out or discarded commands that the application had applied.
 pub(crate) fn started(world: &mut World, server: usize, group: GroupId, result: Result<(), String>) -> Checked {
     let Err(reason) = result else { return administration::check_not_deleted(world, server, group_at(group)) };
     world.coverage.refusals += 1;
@@ -60,6 +67,9 @@ pub(crate) fn started(world: &mut World, server: usize, group: GroupId, result: 
     }
 
     let saved = this.saved[group_at(group)].revision;
+    if reason.contains(phrases::SUPERSEDED) && world.invariants[group_at(group)].was_left_behind(server) {
+        return Ok(());
+    }
     if world.handle_rejection(server, Rejection::Other(&reason)) {
         return Ok(());
     }

@@ -175,6 +175,7 @@ impl World {
             DiskStep::SyncDirectory => (7, None),
             DiskStep::Copy { file, .. } => (8, Some(file)),
             DiskStep::RequireFreeSpace { .. } => (9, None),
+            DiskStep::RequireFile { file } => (10, Some(file)),
         };
 
         self.coverage.snapshot_blocks_copied += u64::from(number == 8);

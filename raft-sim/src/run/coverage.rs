@@ -225,6 +225,7 @@ counters! {
     entries_committed_by_a_recovery = "entries committed only by the recovery",
     crashes_in_quorum_recoveries = "crashes during such a recovery",
     servers_of_old_groups = "servers left behind by such a recovery",
+    old_groups_stopped = "such servers that stopped because they reached the recovered group",
     refusals_of_old_groups = "rejections sent to these servers",
     backups_restored = "backups taken and restored",
     backups_with_omissions = "of these, with omitted groups",

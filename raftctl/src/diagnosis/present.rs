@@ -7,7 +7,7 @@ use raft_engine::{Certificates, GroupStatus, ServerId};
 use super::{Finding, command, diverged, joining, latest_event, member, refusals_of, replacement};
 use crate::abandon;
 use crate::output::list;
-use crate::survey::{Answer, QueriedServer, Survey};
+use crate::survey::{Answer, QueriedServer, Survey, has_leader};
 
 /// A server is lagging if it is missing an entry older than this. An entry count would be misleading, because in a
 /// quiet group a few entries can represent hours of work.
@@ -224,6 +224,10 @@ impl RespondingServer<'_> {
             return Some(finding.evidence([divergence.summary(), format!("{own}{}", divergence.check)]));
         }
 
+        if self.survey.has_other_lineage(self.asked) {
+            return Some(self.other_lineage(status));
+        }
+
         if let Some(reason) = &status.stopped {
             let finding = Finding::degraded("group-stopped", format!("group {group} has stopped on {name}: {reason}"))
                 .step("If the state machine failed, fix the application. If reading the log failed, check the disk.")
@@ -243,10 +247,6 @@ impl RespondingServer<'_> {
                     self.run("bundle")
                 )),
             );
-        }
-
-        if self.survey.has_other_lineage(self.asked) {
-            return Some(self.other_lineage(status));
         }
 
         if let Some(reason) = status.not_bootstrapped.as_ref().filter(|_| self.asked.awaits_first_snapshot()) {
@@ -349,9 +349,10 @@ impl RespondingServer<'_> {
                 ));
         }
 
-        let effect = match status.leader {
-            Some(_) => "It has its own leader, so two separate groups are accepting commands (split brain)".into(),
-            None => format!("Its directory {directory} is unchanged and may hold the last copy of your data"),
+        let effect = if has_leader(status) {
+            "It has its own leader, so two separate groups are accepting commands (split brain)".into()
+        } else {
+            format!("Its directory {directory} is unchanged and may hold the last copy of your data")
         };
         let cause = format!(
             "{name} has a different lineage of group {group}: the group was bootstrapped again, recovered or restored \

@@ -53,18 +53,25 @@ fn a_distant_group_with_the_same_ids_is_a_split_brain() {
 }
 
 #[test]
-fn a_split_brain_is_found_from_the_recovered_side() {
+fn old_servers_stop_when_they_reach_the_recovered_one() {
     let mut cluster = Cluster::without(&[1, 2, 3]);
-    let directory = cluster.directory(1);
-    let inspected = RunResult::of(&mut raftctl(&format!("inspect {directory} --json"))).json();
-    let last = inspected["directories"][0]["groups"][0]["last"].as_str().unwrap();
-    let recovery = format!("recover {directory} --cluster test --group 1 --id 1 --last {last}");
-    RunResult::of(raftctl(&recovery).arg("--i-accept-that-data-may-be-lost")).says(0, &[]);
-
-    for id in 1..=3 {
+    cluster.recover(1);
+    for id in [2, 3] {
         cluster.start(id);
     }
-    cluster.until_problems(1, &[("other-lineage", None), ("missing-voters", None)]).says(1, &["may be a split brain"]);
+    cluster.propose(2, 1);
+
+    cluster.start(1);
+    for id in [2, 3] {
+        cluster.until_says(id, "health --local", "recovered or restored without this server");
+    }
+    let status = cluster.until_says(2, "status", "may hold the last copy");
+    assert!(!status.text.contains("SPLIT BRAIN"), "{}", status.text);
+
+    cluster.stop(2);
+    let directory = cluster.directory(2);
+    RunResult::of(&mut raftctl(&format!("inspect {directory}"))).says(0, &["(superseded)", "raftctl recover"]);
+    assert!(RunResult::of(&mut raftctl(&format!("verify {directory}"))).text.contains("cannot start on it: 1"));
 }
 
 #[test]

@@ -186,6 +186,15 @@ impl Cluster {
         self.0.nodes[id as usize - 1].stop();
     }
 
+    /// Makes a stopped server the only member of the group.
+    pub(crate) fn recover(&self, id: u64) {
+        let directory = self.directory(id);
+        let inspected = RunResult::of(&mut raftctl(&format!("inspect {directory} --json"))).json();
+        let last = inspected["directories"][0]["groups"][0]["last"].as_str().unwrap();
+        let recovery = format!("recover {directory} --cluster test --group 1 --id {id} --last {last}");
+        RunResult::of(raftctl(&recovery).arg("--i-accept-that-data-may-be-lost")).says(0, &[]);
+    }
+
     /// Proposes a command of at least `bytes` bytes, retrying until it is applied on this server.
     pub(crate) fn propose(&self, id: u64, bytes: usize) {
         let command = PRIVATE.repeat(bytes.div_ceil(PRIVATE.len()));

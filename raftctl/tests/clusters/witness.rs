@@ -182,3 +182,17 @@ fn a_witness_without_its_directory_exits() {
     fs::remove_dir_all(cluster.path("witness")).unwrap();
     cluster.assert_witness_fails(&mut processes, "belongs to another data directory");
 }
+
+/// The witness may be serving an old member that cannot reach the recovered server.
+#[test]
+fn a_possible_split_brain_is_found_from_the_recovered_side() {
+    let (mut cluster, mut processes) = Cluster::with_witness();
+    for id in 1..=2 {
+        cluster.stop(id);
+    }
+    cluster.recover(1);
+
+    cluster.start(1);
+    processes.spawn(3, raftctl("witness").arg(cluster.witness_file("witness")));
+    cluster.until_problems(1, &[("other-lineage", None), ("missing-voters", None)]).says(1, &["may be a split brain"]);
+}

@@ -17,14 +17,6 @@ fn start_other(node: &Node, mode: StartMode) -> (Group, Arc<Seen>) {
     (node.server().start_group(OTHER, List::new(&seen), mode).unwrap(), seen)
 }
 
-/// Waits for an event reporting that peer `by` rejected the server or was rejected by it, for a reason that contains
-/// `text`.
-fn wait_for_refusal(node: &Node, by: u64, text: &str) {
-    node.seen.wait_event(text, |event| {
-        matches!(event, Event::Refused { peer, reason, .. } if *peer == Some(ServerId(by)) && reason.contains(text))
-    });
-}
-
 fn report(node: &Node, group: GroupId) -> GroupReport {
     let report = inspect(&node.directory).unwrap();
     assert_eq!(report.server, ServerId(node.id));
@@ -100,14 +92,15 @@ fn the_surviving_server_continues_alone_and_adds_new_members() {
     let term = cluster.nodes[2].status().term;
     assert_eq!(term, done.position.term + 1);
 
-    // The recovered group rejects the old servers when they return, but they still participate in the other group.
+    // The old servers stop the recovered group when they return, but they still participate in the other group.
     for slot in 0..2 {
         cluster.restart(slot);
         others.push(start_other(&cluster.nodes[slot], StartMode::Restart));
     }
     for old in &cluster.nodes[..2] {
-        wait_for_refusal(old, 3, &done.lineage.to_string());
-        wait_for_refusal(&cluster.nodes[2], old.id, &before.lineage.to_string());
+        old.seen.wait_event("the group to stop", |event| {
+            matches!(event, Event::GroupStopped { reason, .. } if reason.contains("recovered or restored without"))
+        });
     }
     propose_in_other(&others, 2);
     for node in &mut cluster.nodes[..2] {

@@ -12,11 +12,12 @@ use crate::endpoint::event::StartMode;
 use crate::endpoint::event_throttle::Topic;
 use crate::endpoint::group::Group;
 use crate::endpoint::settings::{MemberSpec, Settings};
+use crate::endpoint::superseded;
 use crate::raft::{Raft, Restored, configuration_in};
 use crate::storage::RecoveredGroup;
 use crate::types::phrases::{DIFFERENT_ARGUMENTS, DROPPED_BY_RECOVERY, SERVER_NOT_RUNNING};
 use crate::types::{
-    Configuration, Entry, EntryKind, FIRST_INDEX, FileName, FirstState, GroupId, GroupSettings, Index, Member,
+    Configuration, Entry, EntryKind, FIRST_INDEX, FileName, FirstState, GroupId, GroupSettings, Index, Lineage, Member,
     MemberRole, Position, QuorumRecovery, Reached, Revision, SnapshotMeta, SupportedVersions, Time, Version,
     VersionRange,
 };
@@ -95,6 +96,9 @@ impl Endpoint {
             ));
         }
 
+        if self.recovered.get(&id).is_some_and(|group| group.lineage == Some(Lineage::SUPERSEDED)) {
+            return Err(superseded::reason(id));
+        }
         self.check_omitted(id, &mode)?;
 
         let me = &server.me;

@@ -18,6 +18,9 @@
 //! disk are unapplied ones, provided that there are few of them: no snapshot can free them, and they cannot commit
 //! while a majority of the disks is full.
 //!
+//! If a segment's file has been deleted, the oldest segments are freed until the log no longer includes it. That is
+//! also done only with snapshots.
+//!
 //! As a result, copying at most doubles the bytes written, and the log is at most twice the size of its live data or of
 //! `log_target_bytes`.
 
@@ -27,6 +30,7 @@ use std::time::Duration;
 use crate::endpoint::context::Shared;
 use crate::endpoint::multi::groups::{Groups, Slot};
 use crate::endpoint::multi::snapshot_permits::{MAX_CONCURRENT_SNAPSHOTS, Urgency};
+use crate::endpoint::settings::Settings;
 use crate::storage::{Pinned, Storage};
 use crate::types::{GroupId, Time};
 
@@ -98,7 +102,7 @@ impl LogLength {
         } else {
             storage.freed_bytes() == 0
         };
-        if is_too_long {
+        if is_too_long || lacks_entries(storage) {
             self.shorten(now, groups, shared);
         } else {
             self.too_long_since = None;
@@ -118,8 +122,11 @@ impl LogLength {
             let is_half_dead = 2 * storage.live_bytes() <= bytes_in_use(storage) && storage.has_capacity();
             let may_copy = oldest.saturating_sub(*self.too_long_since.get_or_insert(oldest)) < MAX_FUTILE_SEGMENTS;
             self.is_copying_futile = !may_copy;
-            self.steps =
-                if is_half_dead { free_oldest(groups, shared, may_copy) } else { snapshot_largest(groups, shared) };
+            self.steps = if is_half_dead || lacks_entries(storage) {
+                free_oldest(groups, shared, may_copy)
+            } else {
+                snapshot_largest(groups, shared)
+            };
             if self.steps.is_empty() && !storage.has_capacity() {
                 self.steps = move_unapplied(groups, storage);
                 // The entry sizes are estimates. Storage abandons the copies if it reads more data than fits.
@@ -141,7 +148,7 @@ impl LogLength {
 
     /// Returns whether all steps have been executed and the work that they started has finished.
     fn is_over(&self, groups: &Groups, shared: &Shared) -> bool {
-        let waits_for_snapshots = self.is_taking(groups) && !is_overdue(shared);
+        let waits_for_snapshots = self.is_taking(groups) && !is_overdue(&shared.log.storage, &shared.settings);
         self.steps.is_empty() && !waits_for_snapshots && shared.log.storage.moving_groups() == 0
     }
 
@@ -174,7 +181,7 @@ impl LogLength {
             Step::Snapshot { group, or_move } => {
                 let is_snapshotting = is_snapshotting(groups, group);
                 let must_wait = is_snapshotting || !self.may_snapshot(groups, shared);
-                if must_wait && !is_overdue(shared) {
+                if must_wait && !is_overdue(&shared.log.storage, &shared.settings) {
                     return is_snapshotting;
                 }
 
@@ -218,6 +225,11 @@ fn bytes_in_use(storage: &Storage) -> u64 {
     storage.log_bytes() - storage.freed_bytes()
 }
 
+/// Returns whether live entries may be in a segment whose file has been deleted.
+fn lacks_entries(storage: &Storage) -> bool {
+    storage.lacks_segment() && storage.freed_bytes() == 0
+}
+
 fn take_snapshot(now: Time, groups: &mut Groups, shared: &mut Shared, id: GroupId, urgency: Urgency) -> bool {
     groups.enter(shared, now, id).is_some_and(|(group, mut cx)| group.snapshots.take(&mut cx, urgency))
 }
@@ -228,14 +240,14 @@ fn is_snapshotting(groups: &Groups, id: GroupId) -> bool {
 
 /// Returns whether the log is halfway between `log_target_bytes` and twice that size, which is the space that operators
 /// reserve. From then on, compaction does not wait for snapshots, because a stalled application would never finish one.
-fn is_overdue(shared: &Shared) -> bool {
-    let storage = &shared.log.storage;
-    storage.has_capacity() && bytes_in_use(storage) / 3 > shared.settings.log_target_bytes / 2
+pub(crate) fn is_overdue(storage: &Storage, settings: &Settings) -> bool {
+    storage.has_capacity() && bytes_in_use(storage) / 3 > settings.log_target_bytes / 2
 }
 
 /// Plans the steps that free the oldest segment.
 fn free_oldest(groups: &Groups, shared: &Shared, may_copy: bool) -> VecDeque<Step> {
-    let is_small = |bytes: u64| may_copy && bytes <= shared.settings.segment_bytes / 8;
+    let is_readable = !shared.log.storage.lacks_segment();
+    let is_small = |bytes: u64| may_copy && is_readable && bytes <= shared.settings.segment_bytes / 8;
     let recorded = |id: GroupId| groups.get(id).map_or(0, |slot| slot.group.snapshots.recorded());
     let step = |pinned: Pinned| {
         if is_small(pinned.bytes) {
@@ -243,7 +255,7 @@ fn free_oldest(groups: &Groups, shared: &Shared, may_copy: bool) -> VecDeque<Ste
         } else if pinned.last <= recorded(pinned.group) {
             Step::Cut(pinned.group)
         } else {
-            Step::Snapshot { group: pinned.group, or_move: true }
+            Step::Snapshot { group: pinned.group, or_move: is_readable }
         }
     };
     shared.log.storage.groups_in_oldest_segment().into_iter().map(step).collect()

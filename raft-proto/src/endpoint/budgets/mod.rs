@@ -6,5 +6,5 @@ mod log_length;
 mod memory;
 
 pub(super) use self::backlog::Backlog;
-pub(super) use self::log_length::LogLength;
+pub(super) use self::log_length::{LogLength, is_overdue};
 pub(super) use self::memory::Memory;

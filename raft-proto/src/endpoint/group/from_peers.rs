@@ -6,6 +6,7 @@ use super::{Group, forwarding, snapshots};
 use crate::endpoint::bootstrap::fixed::Introduction;
 use crate::endpoint::bootstrap::stages::Bootstrap;
 use crate::endpoint::bootstrap::{adoption, replacement};
+use crate::endpoint::budgets::is_overdue;
 use crate::endpoint::context::Context;
 use crate::endpoint::event::{ConnectionId, HostEvent};
 use crate::endpoint::event_throttle::Topic;
@@ -129,6 +130,7 @@ impl Group {
                     self.snapshots.free_part(cx);
                 }
 
+                let has_capacity = has_capacity && !self.outruns_snapshot(cx, &message);
                 cx.common.run(|raft| {
                     raft.note_capacity(has_capacity);
                     raft.receive(now, from, message);
@@ -176,6 +178,14 @@ impl Group {
             PeerMessage::DigestReport { index, digest } => self.digests.on_report(from, index, digest),
             _ => {}
         }
+    }
+
+    /// Whether this server should postpone catching up until its snapshot has freed part of the log. Committed entries
+    /// arrive as fast as the network allows, and would otherwise fill the disk that the snapshot needs.
+    fn outruns_snapshot(&self, cx: &Context<'_>, message: &Message) -> bool {
+        let Message::Append { entries, commit, .. } = message else { return false };
+        let is_catching_up = entries.first().is_some_and(|first| first.index <= *commit);
+        is_catching_up && self.snapshots.is_in_progress() && is_overdue(&cx.log.storage, cx.settings)
     }
 
     /// Handles the leader's confirmation that it appended this server's proposals.

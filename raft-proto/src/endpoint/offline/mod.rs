@@ -402,7 +402,7 @@ fn report(storage: &Storage, recovered: &RecoveredGroup) -> Result<GroupReport, 
         configuration_index,
         configuration,
         lineage,
-        is_recovered: lineage != original,
+        is_recovered: lineage != original && lineage != Lineage::SUPERSEDED,
     })
 }
 
@@ -488,6 +488,7 @@ impl Recovery {
             && !report.configuration.outgoing_voters.iter().any(is_other)
             && report.entries_after_corruption == 0
             && !report.needs_recovery
+            && report.lineage != Lineage::SUPERSEDED
             // An operator may repeat a recovery to supply options that were forgotten.
             && (request.options == RecoveryOptions::default() || report.last != last)
         {

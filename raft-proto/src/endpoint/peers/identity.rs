@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::storage::DirectoryKey;
-use crate::transport::{Holds, Peer, Refusal, RefusalKind, Registry};
+use crate::transport::{Holds, Peer, RecoveredLineage, Refusal, RefusalKind, Registry};
 use crate::types::{Identity, Incarnation, Member, ServerId, ServerName};
 
 /// The maximum number of directories remembered. Once a server's groups have had this many members, it does not
@@ -31,6 +31,8 @@ pub(crate) struct Identities {
     names: BTreeMap<ServerId, Option<ServerName>>,
     /// The most recently disproved newcomer for each member's directory, with its disproof (`peers/newcomers.rs`).
     disproved: BTreeMap<Identity, (Incarnation, Incarnation)>,
+    /// The lineages that began with a recovery or restore, as of when the directory was opened (`../superseded.rs`).
+    pub(crate) recovered_lineages: Vec<RecoveredLineage>,
 }
 
 impl Identities {
@@ -48,6 +50,7 @@ impl Identities {
             bound: BTreeMap::new(),
             names: BTreeMap::new(),
             disproved: BTreeMap::new(),
+            recovered_lineages: Vec::new(),
         }
     }
 
@@ -183,5 +186,9 @@ impl Registry for Known<'_> {
     fn disproof(&self, identity: Identity, incarnation: Incarnation) -> Option<Incarnation> {
         let &(newcomer, disproof) = self.identities.disproved.get(&identity)?;
         (newcomer == incarnation).then_some(disproof)
+    }
+
+    fn recovered_lineages(&self) -> &[RecoveredLineage] {
+        &self.identities.recovered_lineages
     }
 }

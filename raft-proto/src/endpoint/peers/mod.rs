@@ -268,6 +268,11 @@ impl Peers {
         self.streams.get(&connection)?.peer()
     }
 
+    /// Returns the server whose address this connection was dialed to, even if another server has responded.
+    pub(super) fn dialed_server(&self, connection: ConnectionId) -> Option<ServerId> {
+        self.streams.get(&connection)?.dialed?.0
+    }
+
     /// Returns whether a connection is open or being opened.
     pub(super) fn is_open(&self, connection: ConnectionId) -> bool {
         self.streams.contains_key(&connection)

@@ -153,14 +153,14 @@ impl Cluster {
     }
 
     /// Restarts a server without starting any group.
-    fn reopen(&mut self, id: u64, start_empty_groups: Vec<GroupId>) {
+    pub(super) fn reopen(&mut self, id: u64, start_empty_groups: Vec<GroupId>) {
         self.kill(id);
         let seed = [100 + self.next_tag() as u8; 32];
         self.run(id, id, Settings { start_empty_groups, ..default_settings() }, seed);
     }
 
     /// Starts a group, and returns the error if there is one.
-    fn try_start(&mut self, id: u64, group: GroupId, mode: StartMode) -> Option<String> {
+    pub(super) fn try_start(&mut self, id: u64, group: GroupId, mode: StartMode) -> Option<String> {
         self.server(id).refusals = Some(Vec::new());
         self.start_group(id, group, mode);
         self.advance(1_500);
@@ -425,6 +425,8 @@ fn a_backup_warns_about_servers_that_still_run_the_group_from_before_a_recovery(
 
     cluster.kill(1);
     cluster.recover(1);
+    // The others would stop if they could reach the recovered server.
+    cluster.names.insert("host:1".into(), 99);
     cluster.start(1);
     cluster.advance(2_000);
     let taken = cluster.back_up(plan(&[1, 2, 3]));

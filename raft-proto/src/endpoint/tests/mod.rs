@@ -20,6 +20,7 @@ mod quiescence;
 mod rejected_witness;
 mod requests;
 mod snapshot_permits;
+mod superseded;
 mod ticks;
 mod upgrades;
 mod wall_time;

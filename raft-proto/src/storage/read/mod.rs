@@ -5,4 +5,5 @@ mod damage;
 mod damaged_entries;
 pub(super) mod entries;
 pub(super) mod locations;
+pub(super) mod missing_files;
 pub(super) mod scrub;

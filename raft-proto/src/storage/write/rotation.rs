@@ -191,6 +191,11 @@ impl Rotation {
         self.goals.iter().chain(self.goals_in_progress.iter().flatten())
     }
 
+    /// Whether the manifest on disk is up to date.
+    pub(crate) fn is_manifest_durable(&self) -> bool {
+        self.open_goals().next().is_none()
+    }
+
     /// Whether dead segments are being turned into spare files.
     fn is_recycling(&self) -> bool {
         !self.recycling.is_empty() || self.open_goals().any(|goal| matches!(goal, Goal::Released { .. }))
@@ -399,7 +404,8 @@ impl Storage {
 
     /// Releases dead segments immediately if the disk has no room for a spare file or the next segment. Otherwise they
     /// would wait for the next rotation, which itself is waiting for that space. A witness always releases them
-    /// immediately, because it may not write again for months after an outage.
+    /// immediately, because it may not write again for months after an outage. So does a log that lacks a segment,
+    /// because it cannot be reopened until then.
     pub(in crate::storage) fn release_dead_segments(&mut self) {
         let has_no_capacity = match self.rotation.stage {
             Stage::Idle | Stage::Draining { .. } => {
@@ -408,7 +414,7 @@ impl Storage {
             Stage::Segment { .. } => self.retries.waits_for_capacity(&Purpose::Segment),
             Stage::Opening | Stage::Manifest => false,
         };
-        let is_due = has_no_capacity || self.options.is_witness && self.is_open();
+        let is_due = has_no_capacity || (self.options.is_witness || self.lacks_segment()) && self.is_open();
         if !is_due || self.closing != Closing::No || !self.in_flight.is_empty() {
             return;
         }
@@ -645,6 +651,10 @@ impl Storage {
     pub fn refuse_directory(&mut self, reason: String, incarnation: u64) {
         self.manifest.refused = Some(Refused { reason, incarnation });
         self.write_manifest(Goal::Refused);
+    }
+
+    pub(in crate::storage) fn rewrite_manifest(&mut self) {
+        self.write_manifest(Goal::Released { dead: Vec::new() });
     }
 
     pub(in crate::storage) fn record_promise(&mut self) {

@@ -14,7 +14,7 @@ use super::super::{
 };
 use super::samples::{from_hex, hex};
 use super::{GROUP, NOW, Side, TestRegistry, append, entry, exchange, limits, snapshot_meta};
-use crate::transport::{Load, NoCopy, ServerHeartbeat};
+use crate::transport::{Load, NoCopy, RecoveredLineage, ServerHeartbeat};
 use crate::types::{
     AppendOutcome, Ballot, Entry, EntryKind, FirstState, Fitness, Format, GroupId, HealthReport, HostDigest,
     Incarnation, Lineage, LogTime, Message, NewEntry, Position, ServerId, SnapshotMeta, StateDigest, VersionRange,
@@ -50,6 +50,12 @@ const FRAMES: &[(&str, &str)] = &[
         "Refused",
         "726674 01 05 000000 0000000000000000 19000000 00000000 297c552a 0200 0f00000000000000 \
          616e6f7468657220636c7573746572",
+    ),
+    (
+        "Recoveries",
+        "726674 01 06 000000 0000000000000000 38000000 00000000 06201df6 \
+         0100000000000000 0700000000000000 aaaaaaaaaaaaaaaa aaaaaaaaaaaaaaaa aaaaaaaaaaaaaaaa aaaaaaaaaaaaaaaa \
+         3d00000000000000",
     ),
     (
         "Newcomer",
@@ -525,6 +531,15 @@ fn the_frames_of_the_handshake_are_pinned() {
     connection.next_frame(NOW).unwrap();
     connection.refuse(&Refusal::new(RefusalKind::Cluster, "another cluster"));
     assert_eq!(hex(&connection.next_frame(NOW).unwrap().to_bytes()), pinned("Refused"));
+}
+
+#[test]
+fn the_list_of_recoveries_is_pinned() {
+    let mut to = TestRegistry::new(1, 9);
+    to.recovered = vec![RecoveredLineage { group: GROUP, lineage: Lineage([0xaa; 32]), revision: 61 }];
+    let mut acceptor = Side::accept(to, limits());
+    acceptor.receive(Side::dial(TestRegistry::new(2, 6), 1, Purpose::Messages, limits()).take_bytes());
+    assert_eq!(hex(&acceptor.take_frames()[0].to_bytes()), pinned("Recoveries"));
 }
 
 #[test]

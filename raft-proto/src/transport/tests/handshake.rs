@@ -1,13 +1,15 @@
 //! Tests for peer admission and for the detection of copied data directories.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
-use super::super::{Connection, FrameKind, RefusedBy, forge_confirm};
+use super::super::{Connection, FrameKind, RecoveredLineage, RefusedBy, forge_confirm};
 use super::{
-    CHALLENGE, ConnectionEvent, NOW, Purpose, Refusal, RefusalKind, Side, TestRegistry, Violation, exchange, heartbeat,
-    limits, pair,
+    CHALLENGE, ConnectionEvent, LINEAGE, NOW, Purpose, Refusal, RefusalKind, Side, TestRegistry, Violation, exchange,
+    heartbeat, limits, pair,
 };
-use crate::types::{ClientName, ClusterId, Identity, Incarnation, ServerId, Subject, Time};
+use crate::types::{ClientName, ClusterId, GroupId, Identity, Incarnation, ServerId, Subject, Time};
 
 fn run_handshake(from: TestRegistry, to: TestRegistry) -> (Side, Side) {
     let mut dialer = Side::dial(from, 1, Purpose::Messages, limits());
@@ -401,4 +403,56 @@ fn only_server_certificates_authenticate_peers() {
         let is_refused = matches!(acceptor.events[..], [ConnectionEvent::Refused { .. }]);
         assert_eq!(is_refused, subject != Subject::Server(ServerId(2)), "{subject}");
     }
+}
+
+/// Returns server 1 with this many recovered groups.
+fn with_recoveries(groups: u64) -> TestRegistry {
+    let recovered = |group| RecoveredLineage { group: GroupId(group), lineage: LINEAGE, revision: 5 };
+    TestRegistry { recovered: (1..=groups).map(recovered).collect(), ..TestRegistry::new(1, 1) }
+}
+
+fn listed_groups(dialer: &Side) -> Vec<GroupId> {
+    let Some(ConnectionEvent::Recoveries { lineages, .. }) = dialer.events.first() else { return Vec::new() };
+    lineages.iter().map(|recovered| recovered.group).collect()
+}
+
+#[test]
+fn recoveries_are_listed_to_a_rejected_server_but_not_to_another_cluster() {
+    let mut acceptor = with_recoveries(1);
+    acceptor.bound.insert(ServerId(2), Identity([9; 16]));
+    let (dialer, acceptor) = run_handshake(TestRegistry::new(2, 1), acceptor);
+    both_report(&dialer, &acceptor, RefusalKind::IdentityBound, false);
+    assert_eq!(listed_groups(&dialer), [GroupId(1)]);
+
+    let mut stranger = TestRegistry::new(2, 1);
+    stranger.local.cluster = ClusterId::new("other").unwrap();
+    assert_eq!(listed_groups(&run_handshake(stranger, with_recoveries(1)).0), []);
+}
+
+#[test]
+fn repeated_handshakes_list_more_recoveries_than_fit_in_one() {
+    let mut listed = BTreeSet::new();
+    for challenge in 0..50 {
+        let registry = with_recoveries(4_096);
+        let connection = Connection::accept(registry.local.clone(), None, challenge, limits(), NOW);
+        let mut acceptor = Side { registry, connection, events: Vec::new() };
+        let mut dialer = Side::dial(TestRegistry::new(2, 1), 1, Purpose::Messages, limits());
+        exchange(&mut dialer, &mut acceptor);
+
+        assert!(acceptor.established().is_some());
+        listed.extend(listed_groups(&dialer));
+    }
+    assert_eq!(listed.len(), 4_096);
+}
+
+#[test]
+fn recoveries_are_listed_only_once() {
+    let mut dialer = Side::dial(TestRegistry::new(2, 1), 1, Purpose::Messages, limits());
+    let mut acceptor = Side::accept(with_recoveries(1), limits());
+    acceptor.receive(dialer.take_bytes());
+    let recoveries = acceptor.take_frames()[0].to_bytes();
+
+    dialer.receive(recoveries.clone());
+    dialer.receive(recoveries);
+    assert_eq!(dialer.events[1..], [ConnectionEvent::Violation(Violation::NotAllowed { kind: FrameKind::Recoveries })]);
 }

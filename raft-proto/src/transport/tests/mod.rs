@@ -16,7 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use self::samples::snapshot_meta;
-use super::handshake::{Holds, Local, Peer, Purpose, Registry};
+use super::handshake::{Holds, Local, Peer, Purpose, RecoveredLineage, Registry};
 use super::refusal::{Refusal, RefusalKind};
 use super::{Connection, ConnectionEvent, ConnectionLimits, Frame, HeartbeatRow, PeerMessage, Violation};
 use crate::types::{
@@ -35,6 +35,7 @@ pub(super) struct TestRegistry {
     pub(super) history: Vec<Incarnation>,
     pub(super) remembered: BTreeMap<Identity, Incarnation>,
     pub(super) bound: BTreeMap<ServerId, Identity>,
+    pub(super) recovered: Vec<RecoveredLineage>,
 }
 
 impl TestRegistry {
@@ -47,6 +48,7 @@ impl TestRegistry {
             history: (1..number).map(|earlier| pair(id, earlier)).collect(),
             remembered: BTreeMap::new(),
             bound: BTreeMap::new(),
+            recovered: Vec::new(),
         }
     }
 
@@ -86,6 +88,10 @@ impl Registry for TestRegistry {
         } else {
             Holds::No
         }
+    }
+
+    fn recovered_lineages(&self) -> &[RecoveredLineage] {
+        &self.recovered
     }
 }
 

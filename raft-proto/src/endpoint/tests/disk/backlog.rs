@@ -208,3 +208,28 @@ fn futile_relocation_stops_if_no_snapshot_is_possible() {
     assert_eq!(cluster.endpoint(leader).observe_rare().relocations, copied);
     assert!(copied > 0);
 }
+
+#[test]
+fn a_follower_does_not_catch_up_faster_than_it_can_snapshot() {
+    let mut cluster = Cluster::with_settings(3, |id, settings| {
+        settings.max_entry_bytes = 1 << 20;
+        if id == 3 {
+            (settings.log_target_bytes, settings.snapshot_log_bytes) = (LOG_BYTES, 1 << 20);
+        }
+    });
+    cluster.kill(3);
+    write(&mut cluster, 300);
+
+    cluster.snapshot_not_ready = Some(0);
+    cluster.start(3);
+    for _ in 0..200 {
+        cluster.advance(10);
+        let log_bytes = cluster.endpoint(3).server_status().log_bytes;
+        assert!(log_bytes <= 2 * LOG_BYTES, "{log_bytes}");
+    }
+
+    cluster.snapshot_not_ready = None;
+    cluster.advance(5_000);
+    let leader = cluster.wait_for_leader();
+    assert_eq!(cluster.status(3).applied_index, cluster.status(leader).applied_index);
+}

@@ -4,6 +4,7 @@ mod backlog;
 mod files;
 mod full_disk;
 mod history;
+mod missing_files;
 pub(super) mod offline;
 mod opening;
 mod repair;

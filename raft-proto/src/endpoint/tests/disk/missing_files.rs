@@ -1,0 +1,85 @@
+//! Tests a server whose files are deleted while it is running.
+
+use crate::endpoint::tests::*;
+use crate::types::FileName;
+
+/// Long enough for several checks, each of which may find one file.
+const CHECKS_MS: u64 = 40_000;
+
+/// Returns an idle cluster whose logs consist of several segments and a snapshot.
+fn with_segments(servers: u64, groups: u64) -> Cluster {
+    let mut cluster = Cluster::with_groups(servers, groups, |_, settings| settings.segment_bytes = 1 << 20);
+    let leader = cluster.wait_for_leader();
+    cluster.take_snapshot(leader);
+    for _ in 0..40 {
+        cluster.assert_applies(leader, &[7; 100 << 10], 100);
+    }
+    cluster.advance(1_000);
+    cluster
+}
+
+fn files(cluster: &mut Cluster, id: u64, prefix: &str) -> Vec<FileName> {
+    let mut names = cluster.disk(id).names();
+    names.retain(|name| name.0.starts_with(prefix));
+    names.sort();
+    assert!(!names.is_empty(), "{prefix}");
+    names
+}
+
+fn has_warned(cluster: &mut Cluster, id: u64, text: &str) -> bool {
+    cluster.server(id).host_events.iter().any(|event| format!("{event:?}").contains(text))
+}
+
+/// Kills and restarts a server at the moment when it reports that this is safe.
+fn restart_once_repaired(cluster: &mut Cluster, id: u64, deleted: &FileName) {
+    let deadline = cluster.now + Duration::from_millis(CHECKS_MS);
+    while !has_warned(cluster, id, "has been repaired") {
+        assert!(cluster.now < deadline, "the directory is repaired");
+        cluster.advance(5);
+    }
+    assert!(has_warned(cluster, id, &deleted.0));
+
+    cluster.kill(id);
+    cluster.start(id);
+}
+
+#[test]
+fn a_server_can_restart_after_its_older_segments_were_deleted() {
+    for (servers, groups) in [(1, 1), (1, 3), (3, 1)] {
+        let mut cluster = with_segments(servers, groups);
+        let mut deleted = Vec::new();
+        for id in 1..=servers {
+            deleted = files(&mut cluster, id, "segment-");
+            deleted.pop();
+            deleted.iter().for_each(|file| cluster.disk(id).remove(file));
+        }
+
+        for id in 1..=servers {
+            restart_once_repaired(&mut cluster, id, deleted.last().expect("an older segment"));
+        }
+        let leader = cluster.wait_for_leader();
+        cluster.assert_applies(leader, b"after", 100);
+    }
+}
+
+#[test]
+fn a_deleted_manifest_or_snapshot_is_written_again() {
+    for prefix in ["manifest", "snapshot-"] {
+        let mut cluster = with_segments(1, 1);
+        let file = files(&mut cluster, 1, prefix).remove(0);
+        cluster.disk(1).remove(&file);
+
+        restart_once_repaired(&mut cluster, 1, &file);
+        cluster.wait_for_leader();
+        cluster.assert_applies(1, b"after", 100);
+    }
+}
+
+#[test]
+fn an_idle_server_stops_if_its_current_segment_is_deleted() {
+    let mut cluster = with_segments(1, 1);
+    let current = files(&mut cluster, 1, "segment-").pop().unwrap();
+    cluster.disk(1).remove(&current);
+    cluster.advance(CHECKS_MS);
+    assert!(cluster.endpoint(1).server_status().stopped.expect("a reason").contains("was deleted"));
+}
