@@ -167,6 +167,8 @@ pub(super) struct GroupState {
     pub(super) stopped: Option<String>,
     /// Whether the group stopped because it was deleted.
     pub(super) is_deleted: bool,
+    /// Whether the group has been recovered or restored without this server (`superseded.rs`).
+    pub(super) is_superseded: bool,
     pub(super) deletion_reports: DeletionReports,
     /// Pending requests to delete the group. They all succeed, regardless of which request caused the deletion.
     pub(super) deletions: Vec<RequestId>,
@@ -192,6 +194,7 @@ impl GroupState {
             bootstrapped: bootstrapped.map(Box::new),
             stopped: None,
             is_deleted: false,
+            is_superseded: false,
             deletion_reports: DeletionReports::default(),
             deletions: Vec::new(),
             commit_queries: Vec::new(),

@@ -64,8 +64,9 @@ impl Endpoint {
                     self.groups.touch(group);
                 }
                 StorageEvent::FileMissing { file } => self.shared.warn(format!(
-                    "{} was deleted from the data directory, so the server cannot be restarted yet. Keep it and all of \
-                     its groups running until it reports that it has repaired the directory",
+                    "{} and possibly other files were deleted from the data directory, so the server cannot be \
+                     restarted yet. Keep it and all of its groups running until it reports that it has repaired the \
+                     directory",
                     file.0
                 )),
                 StorageEvent::FilesReplaced => {

@@ -179,9 +179,9 @@ impl Endpoint {
                         self.on_peer_refused(now, peer, &reason);
                     }
                 }
-                ConnectionEvent::Recoveries { authenticated, lineages } => {
+                ConnectionEvent::Recoveries { sender, lineages } => {
                     if let Some(dialed) = self.shared.peers.dialed_server(id) {
-                        self.on_recoveries(now, (dialed, authenticated), &lineages);
+                        self.on_recoveries(now, (dialed, sender), &lineages);
                     }
                 }
                 ConnectionEvent::Newcomer(peer) => self.on_newcomer(now, &peer),

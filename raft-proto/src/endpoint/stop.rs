@@ -11,7 +11,7 @@ use super::event::{Effect, HostEvent};
 use super::group::Group;
 use super::requests::outcome::Outcome;
 use crate::storage::RecoveredGroup;
-use crate::types::{GroupId, Time};
+use crate::types::{GroupId, Lineage, Time};
 
 impl Endpoint {
     /// Unloads the stopped groups that have no outstanding disk work.
@@ -39,6 +39,7 @@ impl Endpoint {
         self.backlog.count(&mut self.groups, &self.shared, id);
         self.shared.peers.choose_again();
 
+        let is_superseded = self.groups.get(id).is_some_and(|slot| slot.common.is_superseded);
         let bootstrapped = self.groups.remove(id).and_then(|common| common.bootstrapped);
         let Some(mut stored) = self.shared.log.storage.stored_group(id).filter(|_| !is_deleted) else { return };
         if stored.bootstrap_entry.is_none() {
@@ -47,6 +48,11 @@ impl Endpoint {
                 self.shared.peers.identities.unbind(member.id);
             }
             return self.for_each_group(now, Group::bind_members_again);
+        }
+
+        // The record that says so may still be waiting for a write.
+        if is_superseded {
+            stored.lineage = Some(Lineage::SUPERSEDED);
         }
 
         // Storage does not keep payloads in memory, so it does not know the log time and revision of the last entry.

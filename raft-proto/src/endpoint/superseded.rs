@@ -7,12 +7,14 @@
 //! while the recovered server is unreachable. Its entries and snapshots are kept, and recovering the group there starts
 //! a still later lineage.
 //!
-//! Only the server at a member's address is believed, so a recovery or restore that is tried out elsewhere cannot stop
-//! the group. A bootstrap never supersedes anything, because empty servers can bootstrap by accident.
+//! Only a server with a member's address and its name or ID is believed, so a recovery or restore that is tried out
+//! elsewhere cannot stop the group. A bootstrap never supersedes anything, because empty servers can bootstrap by
+//! accident.
 
 use super::Endpoint;
-use super::bootstrap::bootstrap_entry::lineage_of;
-use super::bootstrap::start::members_of;
+use super::bootstrap::bootstrap_entry::{BootstrapEntry, lineage_of};
+use super::bootstrap::start::configurations_of;
+use super::multi::groups::Slot;
 use crate::storage::{Record, RecoveredGroup, Storage};
 use crate::transport::RecoveredLineage;
 use crate::types::phrases::SUPERSEDED;
@@ -41,16 +43,16 @@ pub(super) fn reason(group: GroupId) -> String {
 struct LocalCopy {
     lineage: Lineage,
     last_revision: Revision,
-    /// The members of the configurations in the log.
+    /// The members of the latest configuration.
     members: Vec<Member>,
 }
 
 impl Endpoint {
-    /// Handles the lineages that were listed at the address of server `dialed`, by the holder of this certificate.
+    /// Handles the lineages that `sender` has listed at the address of server `dialed`.
     pub(super) fn on_recoveries(
         &mut self,
         now: Time,
-        (dialed, authenticated): (ServerId, Option<Subject>),
+        (dialed, sender): (ServerId, Subject),
         lineages: &[RecoveredLineage],
     ) {
         // A witness does not serve requests, and has no application that could report the problem.
@@ -60,10 +62,7 @@ impl Endpoint {
 
         let (own_id, own_identity) = (self.shared.server.me.id, self.shared.server.identity);
         let is_own = |member: &Member| (member.id, member.identity) == (own_id, own_identity);
-        let is_sender = |member: &Member| {
-            member.id == dialed
-                && authenticated.is_none_or(|subject| subject == Subject::of_server(dialed, member.name))
-        };
+        let is_sender = |member: &Member| member.id == dialed && Subject::of_server(member.id, member.name) == sender;
 
         for theirs in lineages {
             let Some(own) = self.local_copy(theirs.group) else { continue };
@@ -76,23 +75,30 @@ impl Endpoint {
         }
     }
 
-    /// Describes a group that is running or could be started.
+    /// Describes a group that could still serve requests, now or after it is started.
     fn local_copy(&self, id: GroupId) -> Option<LocalCopy> {
-        if let Some(group) = self.groups.active(id) {
+        if let Some(Slot { common, .. }) = self.groups.get(id) {
+            let is_ending = common.is_deleted || !common.stops.is_empty();
+            let group = common.bootstrapped.as_ref().filter(|_| !is_ending && !common.is_superseded)?;
             let members = group.raft.configuration().members.clone();
             return Some(LocalCopy { lineage: group.lineage, last_revision: group.raft.last_revision(), members });
         }
 
         let group = self.recovered.get(&id).filter(|_| !self.unreliable.contains(&id))?;
         let lineage = group.lineage.filter(|lineage| *lineage != Lineage::SUPERSEDED)?;
-        Some(LocalCopy { lineage, last_revision: group.last_revision, members: members_of(group).collect() })
+        let payload = BootstrapEntry::read(group.bootstrap_entry.as_ref()?).ok()?;
+        let (_, latest) = configurations_of(group.snapshot.as_ref(), &payload, &group.configurations).ok()?.pop()?;
+        Some(LocalCopy { lineage, last_revision: group.last_revision, members: latest.members })
     }
 
     fn supersede(&mut self, now: Time, id: GroupId) {
         if let Some(stored) = self.recovered.get_mut(&id) {
             stored.lineage = Some(Lineage::SUPERSEDED);
         }
-        self.with_group(now, id, |group, cx| group.stop(cx, reason(id)));
+        self.with_group(now, id, |group, cx| {
+            cx.common.is_superseded = true;
+            group.stop(cx, reason(id));
+        });
         self.shared.log.storage.append(Record::Lineage { group: id, lineage: Lineage::SUPERSEDED });
     }
 }

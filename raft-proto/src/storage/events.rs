@@ -245,7 +245,8 @@ pub enum StorageEvent {
         /// The snapshot file.
         file: FileName,
     },
-    /// The manifest, a snapshot or a segment other than the active one has been deleted.
+    /// The manifest, a snapshot or a segment other than the active one has been deleted. Further files are not
+    /// reported until [`StorageEvent::FilesReplaced`].
     FileMissing {
         /// The file.
         file: FileName,

@@ -67,10 +67,10 @@ impl Default for ConnectionLimits {
 pub enum ConnectionEvent {
     /// The handshake has completed.
     Established(Peer),
-    /// The server at the dialed address has groups that were recovered or restored. It has not identified itself yet.
+    /// The server at the dialed address has groups that were recovered or restored.
     Recoveries {
-        /// The subject of its certificate. `None` if the stream is not encrypted.
-        authenticated: Option<Subject>,
+        /// Its name or ID, which matches its certificate if the stream is encrypted.
+        sender: Subject,
         /// The lineages of those groups.
         lineages: Vec<RecoveredLineage>,
     },

@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 
 use super::fragment::FragmentHead;
 use super::frame::{CRC_OFFSET, FrameDecoder, HEADER_BYTES, MAX_FRAME_BYTES, ReceivedFrame, header_crc};
-use super::handshake::{Confirm, Hello, Ready, RecoveredLineage, Welcome};
+use super::handshake::{Confirm, Hello, Ready, Recoveries, Welcome};
 use super::refusal::read_refusal;
 use super::{
     Connection, ConnectionEvent, ConnectionLimits, FrameKind, Holds, Local, PeerMessage, Purpose, Refusal, Registry,
@@ -42,7 +42,7 @@ pub fn message(input: &[u8]) -> bool {
         FrameKind::Welcome => check_metadata::<Welcome>(&metadata),
         FrameKind::Confirm => check_metadata::<Confirm>(&metadata),
         FrameKind::Ready => check_metadata::<Ready>(&metadata),
-        FrameKind::Recoveries => check_metadata::<Vec<RecoveredLineage>>(&metadata),
+        FrameKind::Recoveries => check_metadata::<Recoveries>(&metadata),
         FrameKind::Fragment => check_metadata::<FragmentHead>(&metadata),
         // Human-readable text is sanitized during decoding so that it cannot inject terminal control characters.
         FrameKind::Refused => {

@@ -37,7 +37,7 @@ use serde::{Deserialize, Serialize};
 
 use super::connection::ConnectionEvent;
 use super::error::Violation;
-use super::frame::{Frame, FrameDecoder, HEADER_BYTES, MAX_FRAME_BYTES, ReceivedFrame, handshake_frame, read_metadata};
+use super::frame::{Frame, FrameDecoder, MAX_FRAME_BYTES, ReceivedFrame, handshake_frame, read_metadata};
 use super::kind::FrameKind;
 use super::refusal::{Refusal, RefusalKind, RefusedBy, check_certificate, read_refusal, refused_frame, wrong_server};
 use crate::types::{
@@ -53,8 +53,8 @@ const MAX_ADDRESS_BYTES: usize = 512;
 /// Maximum number of lineages in a Recoveries message. A server that has more lists different ones in each handshake.
 const MAX_RECOVERIES: usize = 1 << 10;
 
-/// Maximum size of a Recoveries frame in bytes. It is the largest frame that a dialer receives during the handshake.
-pub(super) const MAX_RECOVERIES_BYTES: usize = HEADER_BYTES + 8 + 48 * MAX_RECOVERIES;
+/// An upper bound on the size of a Recoveries frame in bytes. It is the largest frame in the handshake.
+pub(super) const MAX_RECOVERIES_BYTES: usize = 50 * MAX_RECOVERIES;
 
 /// A lineage that began with a recovery or a restore.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -229,6 +229,13 @@ pub(super) struct Welcome {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Recoveries {
+    id: ServerId,
+    name: Option<ServerName>,
+    lineages: Vec<RecoveredLineage>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Confirm {
     /// The challenge echoed from the Welcome message.
     challenge: u64,
@@ -333,8 +340,13 @@ impl Handshake {
             }
             (&State::SentHello { to, purpose, has_recoveries: false }, FrameKind::Recoveries) => {
                 self.state = State::SentHello { to, purpose, has_recoveries: true };
-                let (authenticated, lineages) = (self.authenticated, read_metadata(kind, metadata)?);
-                Ok(Step { replies: Vec::new(), event: Some(ConnectionEvent::Recoveries { authenticated, lineages }) })
+                let Recoveries { id, name, lineages } = read_metadata(kind, metadata)?;
+                let sender = Subject::of_server(id, name);
+                let event = Some(ConnectionEvent::Recoveries { sender, lineages });
+                Ok(match check_certificate(self.authenticated, sender) {
+                    Ok(()) => Step { replies: Vec::new(), event },
+                    Err(refusal) => refuse(None, refusal),
+                })
             }
             (&State::SentHello { to, purpose, .. }, FrameKind::Welcome) => {
                 self.on_welcome(to, purpose, read_metadata(kind, metadata)?, registry)
@@ -380,7 +392,7 @@ impl Handshake {
         }
 
         let mut step = self.welcome(hello, (purpose, format), challenge, registry);
-        if let Some(recoveries) = recoveries_frame(registry.recovered_lineages(), challenge) {
+        if let Some(recoveries) = recoveries_frame(&self.local, registry.recovered_lineages(), challenge) {
             step.replies.insert(0, recoveries);
         }
         Ok(step)
@@ -524,10 +536,10 @@ impl Handshake {
 }
 
 /// Encodes a Recoveries message, unless it would be empty. The challenge selects where the list starts.
-fn recoveries_frame(lineages: &[RecoveredLineage], challenge: u64) -> Option<Frame> {
+fn recoveries_frame(local: &Local, lineages: &[RecoveredLineage], challenge: u64) -> Option<Frame> {
     let first = fastrand::Rng::with_seed(challenge).u64(..).checked_rem(lineages.len() as u64)? as usize;
-    let listed = Vec::from_iter(lineages[first..].iter().chain(&lineages[..first]).take(MAX_RECOVERIES));
-    Some(handshake_frame(FrameKind::Recoveries, &listed))
+    let lineages = lineages[first..].iter().chain(&lineages[..first]).take(MAX_RECOVERIES).copied().collect();
+    Some(handshake_frame(FrameKind::Recoveries, &Recoveries { id: local.id, name: local.name, lineages }))
 }
 
 /// Checks that the responding server is the one that was dialed.

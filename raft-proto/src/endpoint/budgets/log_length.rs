@@ -18,8 +18,8 @@
 //! disk are unapplied ones, provided that there are few of them: no snapshot can free them, and they cannot commit
 //! while a majority of the disks is full.
 //!
-//! If a segment's file has been deleted, the oldest segments are freed until the log no longer includes it. That is
-//! also done only with snapshots.
+//! If a segment's file has been deleted, the oldest segments are freed until the log no longer includes it.
+//! Only snapshots can free the deleted segment itself.
 //!
 //! As a result, copying at most doubles the bytes written, and the log is at most twice the size of its live data or of
 //! `log_target_bytes`.
@@ -246,7 +246,7 @@ pub(crate) fn is_overdue(storage: &Storage, settings: &Settings) -> bool {
 
 /// Plans the steps that free the oldest segment.
 fn free_oldest(groups: &Groups, shared: &Shared, may_copy: bool) -> VecDeque<Step> {
-    let is_readable = !shared.log.storage.lacks_segment();
+    let is_readable = !shared.log.storage.lacks_oldest_segment();
     let is_small = |bytes: u64| may_copy && is_readable && bytes <= shared.settings.segment_bytes / 8;
     let recorded = |id: GroupId| groups.get(id).map_or(0, |slot| slot.group.snapshots.recorded());
     let step = |pinned: Pinned| {

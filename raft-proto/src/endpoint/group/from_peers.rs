@@ -181,11 +181,12 @@ impl Group {
     }
 
     /// Whether this server should postpone catching up until its snapshot has freed part of the log. Committed entries
-    /// arrive as fast as the network allows, and would otherwise fill the disk that the snapshot needs.
+    /// arrive as fast as the network allows, and would otherwise fill the disk that the snapshot needs. A hung snapshot
+    /// is not waited for.
     fn outruns_snapshot(&self, cx: &Context<'_>, message: &Message) -> bool {
         let Message::Append { entries, commit, .. } = message else { return false };
         let is_catching_up = entries.first().is_some_and(|first| first.index <= *commit);
-        is_catching_up && self.snapshots.is_in_progress() && is_overdue(&cx.log.storage, cx.settings)
+        is_catching_up && self.snapshots.uses_permit(cx.now) && is_overdue(&cx.log.storage, cx.settings)
     }
 
     /// Handles the leader's confirmation that it appended this server's proposals.

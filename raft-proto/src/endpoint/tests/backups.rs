@@ -112,7 +112,7 @@ impl Cluster {
         self.run_backup(Taken::new(plan(servers)), 5_000)
     }
 
-    fn request_in(&mut self, group: GroupId, id: u64, request: Request) {
+    pub(super) fn request_in(&mut self, group: GroupId, id: u64, request: Request) {
         let (request_id, deadline) = (RequestId(self.next_tag()), Some(self.now + TIMEOUT));
         self.handle(id, Event::Request { group, request_id, request, deadline });
         self.advance(500);

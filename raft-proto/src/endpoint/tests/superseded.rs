@@ -200,19 +200,19 @@ fn a_recovered_copy_at_another_address_does_not_affect_the_group() {
     assert!(!cluster.is_superseded(2) && !cluster.is_superseded(3));
 }
 
-/// Reports a far later lineage to a server, as if it came from the address of server 1.
-fn report_later_lineage(cluster: &mut Cluster, id: u64, authenticated: Option<Subject>) {
+/// Reports a far later lineage to a server, as if `sender` had listed it at the address of server 1.
+fn report_later_lineage(cluster: &mut Cluster, id: u64, sender: u64) {
     let (now, later) = (cluster.now, RecoveredLineage { group: GROUP, lineage: Lineage([7; 32]), revision: 1 << 52 });
-    cluster.endpoint(id).on_recoveries(now, (ServerId(1), authenticated), &[later]);
+    cluster.endpoint(id).on_recoveries(now, (ServerId(1), Subject::Server(ServerId(sender))), &[later]);
     cluster.advance(100);
 }
 
 #[test]
-fn only_the_certificate_of_the_dialed_member_is_believed() {
+fn only_the_dialed_member_is_believed() {
     let mut cluster = Cluster::new(3);
-    for subject in [Subject::Operator, Subject::Server(ServerId(3)), Subject::Server(ServerId(1))] {
+    for sender in [9, 3, 1] {
         assert!(!cluster.is_superseded(2));
-        report_later_lineage(&mut cluster, 2, Some(subject));
+        report_later_lineage(&mut cluster, 2, sender);
     }
     assert!(cluster.is_superseded(2));
 }
@@ -231,6 +231,22 @@ fn a_server_that_its_log_does_not_list_yet_is_not_superseded() {
     }
     assert!(cluster.bootstrapped(2).raft.configuration().member(ServerId(2)).is_none());
 
-    report_later_lineage(&mut cluster, 2, None);
+    report_later_lineage(&mut cluster, 2, 1);
     assert!(!cluster.is_superseded(2));
+}
+
+#[test]
+fn a_superseded_group_cannot_be_restarted_before_that_is_written_to_the_log() {
+    let mut cluster = Cluster::with_groups(3, 2, |_, _| {});
+    let other = cluster.group_ids()[1];
+    cluster.advance(SETTLE_MS);
+    cluster.slow_log = Some((2, Vec::new()));
+    cluster.propose_in(other, 2, &[b"keeps the log busy"]);
+    cluster.advance(5);
+
+    report_later_lineage(&mut cluster, 2, 1);
+    cluster.submit(2, Request::Stop);
+    cluster.settle();
+    let error = cluster.try_start(2, GROUP, StartMode::Restart).expect("an error");
+    assert!(error.contains(SUPERSEDED), "{error}");
 }

@@ -362,7 +362,7 @@ impl Storage {
     /// [`Storage::can_spare`] allows their size. Corrupt entries are copied unchanged.
     pub fn relocate(&mut self, group: GroupId) {
         let Some(oldest) = self.oldest_segment_in_use() else { return };
-        if self.reads.is_moving(group) || self.deleting.contains_key(&group) {
+        if self.reads.is_moving(group) || self.deleting.contains_key(&group) || self.lacks_oldest_segment() {
             return;
         }
         let Some(log) = self.groups.get(&group).filter(|log| !log.locations.damaged.lacks_a_row()) else { return };

@@ -4,87 +4,116 @@
 //! safer to keep running and make the directory complete again: the manifest is rewritten, a snapshot is replaced like
 //! a corrupt one, and an older segment is freed as soon as snapshots cover it (`endpoint/budgets/log_length.rs`).
 
-use crate::storage::format::names::manifest_name;
+use std::collections::{BTreeSet, VecDeque};
+
+use crate::storage::format::names::{SnapshotKey, manifest_name, stored_snapshot};
 use crate::storage::work::Purpose;
+use crate::storage::write::closing::Closing;
 use crate::storage::{Storage, StorageEvent};
 use crate::types::{DiskError, DiskStep, DiskWork, FileName, GroupId};
+
+/// The number of files checked by one job. A job ends at the first missing file, and the rest is submitted again.
+const FILES_PER_JOB: usize = 64;
 
 /// The state of the search for deleted files.
 #[derive(Debug, Default)]
 pub(crate) struct MissingFiles {
-    is_checking: bool,
-    /// The newest segment that was found to be missing.
-    segment: Option<u32>,
-    /// Whether a missing file has been reported, but the end of its repair has not.
+    /// The files that the current check has not finished with. Empty between checks.
+    unchecked: VecDeque<FileName>,
+    /// Whether the current check has found a missing file.
+    has_found_any: bool,
+    /// The segments that were found to be missing.
+    segments: BTreeSet<u32>,
+    /// Whether a missing file has been reported, but the end of the repair has not.
     is_repairing: bool,
 }
 
 impl Storage {
-    /// Checks that the files needed to reopen the directory exist, unless a check is in progress. Each check finds at
-    /// most one file, which is reported as [`StorageEvent::FileMissing`].
+    /// Checks that the files needed to reopen the directory exist, unless a check is in progress. Reports
+    /// [`StorageEvent::FileMissing`] when a repair begins, and [`StorageEvent::FilesReplaced`] when it is complete.
     pub fn check_files(&mut self) {
-        if !self.is_open() || std::mem::replace(&mut self.missing.is_checking, true) {
+        if !self.may_check_files() || !self.missing.unchecked.is_empty() {
             return;
         }
 
-        // Start with the newest segment, because freeing a segment also frees all older ones.
-        let segments = self.manifest.segments.iter().rev();
-        let segments = segments.take_while(|segment| Some(segment.number) > self.missing.segment);
-        let snapshots = self.intact_snapshots().filter_map(|group| self.snapshot_file(group));
-        let files = segments.map(|segment| segment.file()).chain([manifest_name()]).chain(snapshots);
-        self.work
-            .submit(DiskWork::Job(files.map(|file| DiskStep::RequireFile { file }).collect()), Purpose::CheckFiles);
+        // The active segment comes first, because nothing can be repaired without it.
+        let segments = self.manifest.segments.iter().rev().map(|segment| segment.file());
+        let snapshots = self.state.groups.keys().filter_map(|&group| self.snapshot_file(group));
+        self.missing.unchecked = segments.chain([manifest_name()]).chain(snapshots).collect();
+        self.missing.has_found_any = false;
+        self.submit_file_check();
     }
 
-    /// The groups whose snapshot, if any, is not known to be corrupt.
-    fn intact_snapshots(&self) -> impl Iterator<Item = GroupId> {
-        self.state.groups.keys().copied().filter(|&group| self.damaged_snapshot(group).is_none())
+    fn may_check_files(&self) -> bool {
+        self.failure.is_none() && self.closing == Closing::No && !self.rotation.is_opening()
     }
 
-    /// Handles the result of a check. A file that is no longer needed is ignored.
+    fn submit_file_check(&mut self) {
+        let files = self.missing.unchecked.iter().take(FILES_PER_JOB).cloned();
+        let steps = files.map(|file| DiskStep::RequireFile { file }).collect();
+        self.work.submit(DiskWork::Job(steps), Purpose::CheckFiles);
+    }
+
     pub(in crate::storage) fn complete_file_check(&mut self, result: Result<(), DiskError>) {
-        self.missing.is_checking = false;
-        if !self.is_open() {
-            return;
+        if !self.may_check_files() {
+            return self.missing.unchecked.clear();
         }
-        let Err(error) = result else {
-            if self.is_complete() && std::mem::take(&mut self.missing.is_repairing) {
-                self.events.push(StorageEvent::FilesReplaced);
-            }
-            return;
-        };
 
+        let unchecked = &mut self.missing.unchecked;
+        let failed_at = result.as_ref().err().and_then(|error| unchecked.iter().position(|file| *file == error.file));
+        unchecked.drain(..failed_at.map_or(FILES_PER_JOB.min(unchecked.len()), |at| at + 1));
+        if let Err(error) = result {
+            self.missing.has_found_any = true;
+            self.repair_missing_file(error);
+        }
+
+        if !self.missing.unchecked.is_empty() {
+            self.submit_file_check();
+        } else if self.missing.is_repairing && !self.missing.has_found_any && self.is_repair_durable() {
+            self.missing = MissingFiles::default();
+            self.events.push(StorageEvent::FilesReplaced);
+        }
+    }
+
+    /// Starts replacing a file, unless it is no longer needed and the server itself has removed it.
+    fn repair_missing_file(&mut self, error: DiskError) {
         let file = error.file.clone();
-        let segment = self.manifest.segments.iter().find(|segment| segment.file() == file).map(|it| it.number);
-        let owner = self.intact_snapshots().find(|&group| self.snapshot_file(group).as_ref() == Some(&file));
-        if segment == Some(self.active.id.number) {
-            self.fail(DiskError { message: DiskError::LOG_DELETED.into(), ..error }.into());
-        } else if segment.is_some() {
-            self.missing.segment = segment;
-            self.report_missing(file);
-        } else if file == manifest_name() {
-            self.rewrite_manifest();
-            self.report_missing(file);
-        } else if let Some(group) = owner {
-            self.check_snapshot(group);
-            self.report_missing(file);
+        let segment = self.manifest.segments.iter().find(|segment| segment.file() == file);
+        let is_latest = |(group, _): &(GroupId, _)| self.snapshot_file(*group).as_ref() == Some(&file);
+
+        match (segment.map(|segment| segment.number), stored_snapshot(&file).filter(is_latest)) {
+            (Some(number), _) if number == self.active.id.number => {
+                return self.fail(DiskError { message: DiskError::LOG_DELETED.into(), ..error }.into());
+            }
+            (Some(number), _) => _ = self.missing.segments.insert(number),
+            (None, Some((group, _))) => self.check_snapshot(group),
+            (None, None) if file == manifest_name() => self.rewrite_manifest(),
+            (None, None) => return,
+        }
+
+        if !std::mem::replace(&mut self.missing.is_repairing, true) {
+            self.events.push(StorageEvent::FileMissing { file });
         }
     }
 
-    fn report_missing(&mut self, file: FileName) {
-        self.missing.is_repairing = true;
-        self.events.push(StorageEvent::FileMissing { file });
-    }
-
-    /// Whether no file is known to be missing from the directory that the manifest on disk describes.
-    fn is_complete(&self) -> bool {
-        !self.lacks_segment()
-            && self.rotation.is_manifest_durable()
-            && self.intact_snapshots().count() == self.state.groups.len()
+    /// Whether the manifest and the snapshot marks on disk refer to the same files as those in memory.
+    fn is_repair_durable(&self) -> bool {
+        let is_marked = |group: &GroupId| {
+            self.groups.get(group).and_then(|log| log.marked) == self.snapshot(*group).map(SnapshotKey::from)
+        };
+        self.rotation.is_manifest_durable() && self.state.groups.keys().all(is_marked)
     }
 
     /// Whether the manifest lists a segment whose file has been deleted.
     pub fn lacks_segment(&self) -> bool {
-        self.manifest.segments.first().is_some_and(|oldest| Some(oldest.number) <= self.missing.segment)
+        let oldest = self.manifest.segments.first().map(|segment| segment.number);
+        oldest.zip(self.missing.segments.last()).is_some_and(|(oldest, &missing)| oldest <= missing)
+    }
+
+    /// Whether the file of the oldest segment with live entries has been deleted, so that they cannot be copied. This is
+    /// assumed until a check that has found a missing file is complete.
+    pub fn lacks_oldest_segment(&self) -> bool {
+        let is_unknown = self.missing.has_found_any && !self.missing.unchecked.is_empty();
+        is_unknown || self.oldest_segment_in_use().is_some_and(|oldest| self.missing.segments.contains(&oldest))
     }
 }

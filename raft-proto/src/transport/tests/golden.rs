@@ -53,7 +53,7 @@ const FRAMES: &[(&str, &str)] = &[
     ),
     (
         "Recoveries",
-        "726674 01 06 000000 0000000000000000 38000000 00000000 06201df6 \
+        "726674 01 06 000000 0000000000000000 41000000 00000000 602b5691 0100000000000000 00 \
          0100000000000000 0700000000000000 aaaaaaaaaaaaaaaa aaaaaaaaaaaaaaaa aaaaaaaaaaaaaaaa aaaaaaaaaaaaaaaa \
          3d00000000000000",
     ),

@@ -456,3 +456,16 @@ fn recoveries_are_listed_only_once() {
     dialer.receive(recoveries);
     assert_eq!(dialer.events[1..], [ConnectionEvent::Violation(Violation::NotAllowed { kind: FrameKind::Recoveries })]);
 }
+
+#[test]
+fn recoveries_are_not_accepted_with_the_certificate_of_another_server() {
+    let (registry, certificate) = (TestRegistry::new(2, 1), Some(Subject::Server(ServerId(3))));
+    let connection =
+        Connection::dial(registry.local.clone(), Some(ServerId(1)), certificate, Purpose::Messages, limits(), NOW);
+    let mut dialer = Side { registry, connection, events: Vec::new() };
+    let mut acceptor = Side::accept(with_recoveries(1), limits());
+    exchange(&mut dialer, &mut acceptor);
+
+    both_report(&dialer, &acceptor, RefusalKind::Certificate, true);
+    assert_eq!(listed_groups(&dialer), []);
+}

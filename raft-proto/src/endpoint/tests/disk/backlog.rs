@@ -209,8 +209,8 @@ fn futile_relocation_stops_if_no_snapshot_is_possible() {
     assert!(copied > 0);
 }
 
-#[test]
-fn a_follower_does_not_catch_up_faster_than_it_can_snapshot() {
+/// Starts server 3 when it has missed several times its `log_target_bytes`, and cannot finish a snapshot.
+fn with_follower_far_behind() -> Cluster {
     let mut cluster = Cluster::with_settings(3, |id, settings| {
         settings.max_entry_bytes = 1 << 20;
         if id == 3 {
@@ -222,7 +222,13 @@ fn a_follower_does_not_catch_up_faster_than_it_can_snapshot() {
 
     cluster.snapshot_not_ready = Some(0);
     cluster.start(3);
-    for _ in 0..200 {
+    cluster
+}
+
+#[test]
+fn a_follower_does_not_catch_up_faster_than_it_can_snapshot() {
+    let mut cluster = with_follower_far_behind();
+    for _ in 0..50 {
         cluster.advance(10);
         let log_bytes = cluster.endpoint(3).server_status().log_bytes;
         assert!(log_bytes <= 2 * LOG_BYTES, "{log_bytes}");
@@ -232,4 +238,12 @@ fn a_follower_does_not_catch_up_faster_than_it_can_snapshot() {
     cluster.advance(5_000);
     let leader = cluster.wait_for_leader();
     assert_eq!(cluster.status(3).applied_index, cluster.status(leader).applied_index);
+}
+
+#[test]
+fn a_hung_snapshot_does_not_keep_a_follower_from_catching_up() {
+    let mut cluster = with_follower_far_behind();
+    cluster.advance(15_000);
+    let leader = cluster.wait_for_leader();
+    assert_eq!(cluster.status(3).last_index, cluster.status(leader).last_index);
 }

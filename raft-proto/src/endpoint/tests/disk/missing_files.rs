@@ -3,7 +3,7 @@
 use crate::endpoint::tests::*;
 use crate::types::FileName;
 
-/// Long enough for several checks, each of which may find one file.
+/// Long enough for the checks that begin and end a repair.
 const CHECKS_MS: u64 = 40_000;
 
 /// Returns an idle cluster whose logs consist of several segments and a snapshot.
@@ -82,4 +82,27 @@ fn an_idle_server_stops_if_its_current_segment_is_deleted() {
     cluster.disk(1).remove(&current);
     cluster.advance(CHECKS_MS);
     assert!(cluster.endpoint(1).server_status().stopped.expect("a reason").contains("was deleted"));
+}
+
+#[test]
+fn a_stopped_group_in_an_intact_segment_does_not_block_the_repair() {
+    let mut cluster = with_segments(1, 2);
+    cluster.stop_group(1, cluster.group_ids()[1]);
+    let file = files(&mut cluster, 1, "segment-").remove(1);
+    cluster.disk(1).remove(&file);
+    restart_once_repaired(&mut cluster, 1, &file);
+}
+
+#[test]
+fn the_snapshots_of_many_groups_are_replaced_together() {
+    let mut cluster = Cluster::with_groups(1, 100, |_, _| {});
+    for group in cluster.group_ids() {
+        cluster.request_in(group, 1, Request::Snapshot);
+    }
+    cluster.advance(1_000);
+
+    let deleted = files(&mut cluster, 1, "snapshot-");
+    assert_eq!(deleted.len(), 100);
+    deleted.iter().for_each(|file| cluster.disk(1).remove(file));
+    restart_once_repaired(&mut cluster, 1, &FileName("snapshot-".into()));
 }
