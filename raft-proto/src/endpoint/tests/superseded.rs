@@ -179,10 +179,11 @@ fn an_earlier_recovery_does_not_supersede_a_later_one() {
     assert_eq!(cluster.restart_error(2), None);
     cluster.add_learner(2, 4);
 
-    // The directory of the earlier recovery appears at the address of the new member.
-    cluster.kill(4);
-    cluster.names.insert("host:4".into(), 1);
+    // Server 4 is replaced by a directory of the earlier recovery that has the same ID.
+    cluster.kill_all();
     assert_eq!(cluster.restart_error(1), None);
+    cluster.add_learner(1, 4);
+    assert_eq!([4, 2].map(|id| cluster.restart_error(id)), [None, None]);
     cluster.advance(SETTLE_MS);
     assert!(!cluster.is_superseded(2));
 }
