@@ -331,7 +331,7 @@ def _replay(directory: Union[str, os.PathLike[str]], machine: StateMachine, subj
         raise node.failure or StoppedError(status.stopped)
 
     if isinstance(subject.instance, Replicated):
-        unversioned = KnownCommands(directory).unversioned(subject.instance._core.commands, status.version)
+        unversioned = KnownCommands(directory).unversioned(subject.instance._core.commands.values(), status.version)
         if unversioned and len(group.voters) > 1:
             raise TypeError(explain(unversioned, machine.version()))
         revision = subject.instance.revision  # Unlike the group's revision, this is not affected by the recovery.

@@ -326,6 +326,10 @@ pub(crate) fn inspect(paths: &[PathBuf], output: Output) -> Result<Exit, Failure
     });
 
     let mut text = table(&rows);
+    if groups.iter().any(|(_, _, group)| is_superseded(group)) {
+        text += "\nA superseded group has already been recovered or restored on another server. Recover it here only \
+                 to discard that server's data. See \"If old servers return\" in docs/operating/disaster-recovery.md.\n";
+    }
     if !groups.is_empty() {
         text += "\nOnly if a group has permanently lost its majority or every copy of an entry: compare LAST \
                  (TERM:INDEX, term first) across all remaining full servers, and recover the group on the server with \

@@ -32,7 +32,7 @@ from ..types import LINEARIZABLE, Freshness
 from ._command import FIRST_VERSION, BoundCommand, Command, Version, implementations
 from ._exceptions import FAILED, Exceptions, plain_rejection
 from ._field import Alarm, Field, Transactions, Waiting
-from ._known_commands import CommandId, KnownCommands, explain
+from ._known_commands import CommandId, KnownCommands, explain, id_of
 from ._locks import Election, Lock
 from ._machine import Machine
 from ._member import MemberNode
@@ -175,7 +175,7 @@ class Core:
 
         # Clients can call as soon as the group starts, so assume the highest group version until it is known.
         known = KnownCommands(config.data_dir)
-        self._unversioned = known.unversioned(self.commands, self.version)
+        self._unversioned = known.unversioned(self.commands.values(), self.version)
 
         self.node = node = MemberNode(self.machine, self.transactions, config)
         try:
@@ -228,15 +228,16 @@ class Core:
         """Find the commands that other members may lack although the group has their version, and record the rest."""
         status = node.status()
         group_version = status.version or FIRST_VERSION
-        self._unversioned = known.unversioned(self.commands, group_version) if len(status.members) > 1 else set()
-        known.record(self.commands.keys() - self._unversioned, group_version)
+        commands = self.commands.values()
+        self._unversioned = known.unversioned(commands, group_version) if len(status.members) > 1 else set()
+        known.record(set(map(id_of, commands)) - self._unversioned, group_version)
         if self._unversioned:
             logger.error("%s", explain(self._unversioned, self.version))
 
     def refuse_unversioned(self, command: Version) -> None:
         """Raise `Rejected` if proposing this command could stop the members that run the previous release."""
-        if self._unversioned and (command.name, command.number) in self._unversioned:
-            raise Rejected(explain([(command.name, command.number)], self.version))
+        if self._unversioned and id_of(command) in self._unversioned:
+            raise Rejected(explain([id_of(command)], self.version))
 
     def _answer_version(self, minimum: int) -> int:
         self.learn_version(0 if self.node is None else self.node.status().version)

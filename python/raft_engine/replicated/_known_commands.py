@@ -15,13 +15,18 @@ from typing import Union
 import msgspec
 
 from .._log import logger
+from ._command import Version
 
 _FILE_NAME = "python-commands.json"
 # Like the engine, do not follow a link or wait for a pipe in the data directory.
 _READ_FLAGS = os.O_NOFOLLOW | os.O_NONBLOCK
 
-CommandId = tuple[str, int]
-"""The name and version of a command."""
+CommandId = tuple[str, int, int]
+"""The name, the version and the number of parameters of a command. Other members cannot decode extra arguments."""
+
+
+def id_of(command: Version) -> CommandId:
+    return command.name, command.number, command.arguments.count
 
 
 class KnownCommands:
@@ -38,16 +43,16 @@ class KnownCommands:
         except (OSError, ValueError, msgspec.MsgspecError) as error:
             logger.warning("cannot read %s, so new commands are not checked for a version: %s", self._path, error)
 
-    def unversioned(self, commands: Iterable[CommandId], group_version: int) -> set[CommandId]:
+    def unversioned(self, commands: Iterable[Version], group_version: int) -> set[CommandId]:
         """Return the commands that are new, although their version does not make them wait for an upgrade."""
         if self._recorded is None:
             return set()
-        return {(name, version) for name, version in commands if version <= group_version} - self._recorded
+        return {id_of(command) for command in commands if command.number <= group_version} - self._recorded
 
     def record(self, commands: Iterable[CommandId], group_version: int) -> None:
         """Add the commands of the running release. The server must be open, so that the directory is locked."""
         # Keep removed commands for a rollback, except those of a version that the group never reached.
-        kept = {(name, version) for name, version in self._recorded or () if version <= group_version}
+        kept = {(name, version, count) for name, version, count in self._recorded or () if version <= group_version}
         known = kept.union(commands)
         if known == self._recorded:
             return
@@ -66,11 +71,11 @@ class KnownCommands:
 def explain(unversioned: Iterable[CommandId], class_version: int) -> str:
     """Return the error message for commands that were added without a new version."""
     fixes = set()
-    for name, _ in unversioned:
+    for name, _, _ in unversioned:
         declaration, is_built_in, _ = name.partition(".")
         fixes.add(f"`{declaration}` with {'field' if is_built_in else '@command'}(version={class_version + 1})")
     return (
-        "cannot propose a command that was added without a new version, because it would stop every member that runs "
-        f"the previous release. Declare {', '.join(sorted(fixes))}. Alternatively, once all members run this release, "
-        f"delete {_FILE_NAME} from each data directory and restart the members"
+        "cannot propose a command that was added or has different parameters without a new version, because it would "
+        f"stop every member that runs the previous release. Declare {', '.join(sorted(fixes))}. Alternatively, once "
+        f"all members run this release, delete {_FILE_NAME} from each data directory and restart the members"
     )

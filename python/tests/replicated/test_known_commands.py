@@ -145,3 +145,18 @@ def test_a_problem_with_the_file_does_not_prevent_the_start(cluster, caplog, pro
 
     open_shop(cluster, Careless, 1, addresses).clear(timeout=SECONDS)
     assert file.name in caplog.text
+
+
+def test_a_parameter_that_was_added_without_a_version_is_rejected(cluster):
+    class Extended(Old):
+        @command
+        def add(self, amount: int, bonus: int = 0) -> int:
+            self.total += amount + bonus
+            return self.total
+
+    group = Group(cluster, Old)
+    with pytest.raises(Rejected, match=r"`add`.*@command\(version=2\)"):
+        group.deploy(Extended, 1).add(1, timeout=SECONDS)
+
+    group.deploy(Old, 1)
+    group.check_all_are_running()

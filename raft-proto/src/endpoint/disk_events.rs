@@ -63,14 +63,19 @@ impl Endpoint {
                     self.shared.counts.rare.snapshots_damaged += 1;
                     self.groups.touch(group);
                 }
-                StorageEvent::FileMissing { file } => self.shared.warn(format!(
-                    "{} and possibly other files were deleted from the data directory, so the server cannot be \
-                     restarted yet. Keep it and all of its groups running until it reports that it has repaired the \
-                     directory",
-                    file.0
-                )),
+                StorageEvent::FileMissing { file } => {
+                    self.shared.warn(format!(
+                        "{} and possibly other files were deleted from the data directory, so the server cannot be \
+                         restarted yet. Keep it and its groups running until it reports that it has repaired the \
+                         directory",
+                        file.0
+                    ));
+                    // The status of every group reports this.
+                    self.for_each_group(now, |_, _| ());
+                }
                 StorageEvent::FilesReplaced => {
                     self.shared.warn("the data directory has been repaired, so the server can be restarted");
+                    self.for_each_group(now, |_, _| ());
                 }
                 StorageEvent::SnapshotExceedsHistory { group, bytes } => self.shared.warn(format!(
                     "group {group}: a snapshot of {bytes} bytes does not fit into `max_history_bytes`, so `raftctl \

@@ -2,7 +2,10 @@
 
 use super::Endpoint;
 use super::context::Shared;
-use crate::types::{Certificates, GroupId, GroupStatus, RELEASE, Role, ServerHealth, ServerId, ServerStatus, Time};
+use crate::raft::Raft;
+use crate::types::{
+    Certificates, GroupId, GroupStatus, Lineage, RELEASE, Role, ServerHealth, ServerId, ServerStatus, Time,
+};
 
 impl Endpoint {
     /// Whether a group has been started and has not shut down yet.
@@ -68,24 +71,31 @@ impl Endpoint {
             consistency_check: group.digests.status(),
             divergence: group.digests.divergence.clone(),
             leader_silence_ms,
-            damage: group.repair.describe(raft).or_else(|| {
-                let file = self.shared.log.storage.damaged_snapshot(id)?;
-                let remedy = if raft.is_witness() { "is waiting for" } else { "is taking" };
-                Some(format!("{} is corrupt, and server {} {remedy} a new snapshot", file.0, raft.id()))
-            }),
+            damage: group.repair.describe(raft).or_else(|| self.describe_damaged_files(id, raft)),
             wall_time_fault: group.wall_time.fault(),
             versions: raft.versions(),
             supported_versions,
             outdated: common.outdated.as_ref().map(|outdated| outdated.reason.clone()),
             contact: contact.clone(),
             log_clock: raft.log_clock(),
-            lineage: Some(bootstrapped.lineage),
+            lineage: Some(if common.is_superseded { Lineage::SUPERSEDED } else { bootstrapped.lineage }),
             may_have_old_holders: Some(bootstrapped.may_have_old_holders),
         };
         if let Some(reason) = &common.stopped {
             status.stop(reason);
         }
         true
+    }
+
+    fn describe_damaged_files(&self, id: GroupId, raft: &Raft) -> Option<String> {
+        let (storage, server) = (&self.shared.log.storage, raft.id());
+        if storage.is_replacing_files() {
+            return Some(format!("files were deleted: do not stop server {server} until it has replaced them"));
+        }
+
+        let file = storage.damaged_snapshot(id)?;
+        let remedy = if raft.is_witness() { "is waiting for" } else { "is taking" };
+        Some(format!("{} is corrupt, and server {server} {remedy} a new snapshot", file.0))
     }
 
     /// The size of the retained history in bytes, and the age of its oldest file.

@@ -73,7 +73,7 @@ fn every_target_has_an_example() {
 /// bytes.
 #[test]
 fn the_bytes_of_a_format_do_not_change() {
-    const DIGESTS: [(Format, &str); 1] = [(Format::FIRST, "53dfd806f02b06e4")];
+    const DIGESTS: [(Format, &str); 1] = [(Format::FIRST, "485090ca4c7d496f")];
     let mut examples = examples();
     examples.sort();
     let digest = Sha256::digest(examples.into_iter().flat_map(|(.., bytes)| bytes).collect::<Vec<_>>());

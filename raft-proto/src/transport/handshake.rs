@@ -41,7 +41,7 @@ use super::frame::{Frame, FrameDecoder, MAX_FRAME_BYTES, ReceivedFrame, handshak
 use super::kind::FrameKind;
 use super::refusal::{Refusal, RefusalKind, RefusedBy, check_certificate, read_refusal, refused_frame, wrong_server};
 use crate::types::{
-    ClusterId, Format, GroupId, Identity, Incarnation, Lineage, Revision, ServerId, ServerName, Subject, is_plain,
+    ClusterId, Format, GroupId, Identity, Incarnation, Lineage, Revision, ServerId, ServerName, Subject, Term, is_plain,
 };
 
 /// Wildcard destination in a Hello message, which matches any server at the dialed address.
@@ -54,7 +54,7 @@ const MAX_ADDRESS_BYTES: usize = 512;
 const MAX_RECOVERIES: usize = 1 << 10;
 
 /// An upper bound on the size of a Recoveries frame in bytes. It is the largest frame in the handshake.
-pub(super) const MAX_RECOVERIES_BYTES: usize = 50 * MAX_RECOVERIES;
+pub(super) const MAX_RECOVERIES_BYTES: usize = 57 * MAX_RECOVERIES;
 
 /// A lineage that began with a recovery or a restore.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -63,7 +63,9 @@ pub struct RecoveredLineage {
     pub group: GroupId,
     /// Its lineage.
     pub lineage: Lineage,
-    /// The last revision in its log when the server opened its data directory.
+    /// The last term in its log when the server opened its data directory.
+    pub term: Term,
+    /// The last revision in its log at that time.
     pub revision: Revision,
 }
 

@@ -91,7 +91,7 @@ pub struct GroupStatus {
     /// Milliseconds since this server last heard from a leader, or since it was opened if it has never heard from one.
     /// Always 0 on the leader.
     pub leader_silence_ms: u64,
-    /// Set if the snapshot or log entries are corrupted on disk. Describes either the affected file, or the entry that
+    /// Set if the snapshot or log entries are corrupt or missing. Describes either the affected file, or the entry that
     /// this server is waiting for and the other members' responses.
     pub damage: Option<String>,
     /// Set if the wall time of commands is far from the voters' clocks. Describes the offset and how the wall time is
@@ -113,7 +113,7 @@ pub struct GroupStatus {
     #[serde(skip)]
     #[doc(hidden)]
     pub log_clock: Option<LogClock>,
-    /// The group's lineage, once it is bootstrapped. It does not change while the server runs.
+    /// The group's lineage, once it is bootstrapped. It does not change while the group runs.
     pub lineage: Option<Lineage>,
     /// Whether applications may still rely on leases from an earlier lineage, or `None` before the group is
     /// bootstrapped. This is true after a recovery, unless the operator declared the holders gone and this server found

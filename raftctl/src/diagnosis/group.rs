@@ -8,7 +8,7 @@ use raft_engine::{CheckResult, Configuration, GroupId, GroupStatus, MemberHealth
 use super::{Finding, NOT_DETERMINISTIC, command, latest_event};
 use crate::abandon;
 use crate::output::list;
-use crate::survey::{Answer, QueriedServer, Survey};
+use crate::survey::{Answer, QueriedServer, Survey, is_superseded};
 
 pub(super) fn findings(survey: &Survey) -> Vec<Finding> {
     if survey.answers().next().is_none() {
@@ -138,6 +138,12 @@ fn no_quorum(survey: &Survey, configuration: &Configuration) -> Option<Finding> 
         voters.len(),
         working.len()
     );
+    if survey.answers().any(|(_, answer)| answer.group.as_ref().is_some_and(is_superseded)) {
+        return Some(Finding::unavailable("no-quorum", cause).step(
+            "These are the old members of a group that has been recovered or restored. Start the recovered server, or \
+             see \"If old servers return\" in docs/operating/disaster-recovery.md to keep their data instead.",
+        ));
+    }
     let finding = Finding::unavailable("no-quorum", cause).step(format!(
         "Bring back at least {} of these servers, each with its own data directory: {missing}. See the problems below \
          for instructions. The group then resumes automatically, with no data loss.",

@@ -7,7 +7,7 @@ use raft_engine::{Certificates, GroupStatus, ServerId};
 use super::{Finding, command, diverged, joining, latest_event, member, refusals_of, replacement};
 use crate::abandon;
 use crate::output::list;
-use crate::survey::{Answer, QueriedServer, Survey, has_leader};
+use crate::survey::{Answer, QueriedServer, Survey, has_leader, is_superseded};
 
 /// A server is lagging if it is missing an entry older than this. An entry count would be misleading, because in a
 /// quiet group a few entries can represent hours of work.
@@ -209,7 +209,7 @@ impl RespondingServer<'_> {
             "Otherwise, check the application's output and restart it with its usual arguments, unless the group has \
              been recovered without this server.",
         )
-        .step("If it reports that its data directory is a copy, replace the server in this group.")
+        .step("If it reports that the group was recovered without it or that its directory is a copy, replace the server in this group.")
     }
 
     fn check_membership(&self, status: &GroupStatus) -> Option<Finding> {
@@ -224,8 +224,8 @@ impl RespondingServer<'_> {
             return Some(finding.evidence([divergence.summary(), format!("{own}{}", divergence.check)]));
         }
 
-        if self.survey.has_other_lineage(self.asked) {
-            return Some(self.other_lineage(status));
+        if self.survey.has_other_lineage(self.asked) || is_superseded(status) {
+            return Some(self.other_lineage(status).evidence(status.stopped.clone()));
         }
 
         if let Some(reason) = &status.stopped {

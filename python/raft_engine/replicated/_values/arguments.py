@@ -18,6 +18,7 @@ class Arguments:
     """Validates and encodes the arguments of a method.
 
     Attributes:
+        count: The number of parameters.
         keywords: The names of the keyword-only parameters, which come last.
         versions: The versions that added attributes to the classes in the annotations.
     """
@@ -34,6 +35,7 @@ class Arguments:
             self._add(parameter, hints)
 
         self._parameters = parameters
+        self.count = len(parameters)
         # If every parameter has a simple type, comparing the classes of the values is all the validation they need.
         classes = [hints[parameter.name] for parameter in parameters]
         self._simple_classes = classes if all(kind in _SIMPLE for kind in classes) else None

@@ -130,6 +130,7 @@ impl Endpoint {
                     .recovered
                     .remove(&id)
                     .ok_or("internal error: the group's state was loaded from disk but is no longer available")?;
+                self.announce_recovery(&recovered);
                 self.continue_group(now, recovered, applied, (versions, offer))
             }
             (None, _, _) if applied > 0 => {

@@ -180,13 +180,14 @@ impl Group {
         }
     }
 
-    /// Whether this server should postpone catching up until its snapshot has freed part of the log. Committed entries
-    /// arrive as fast as the network allows, and would otherwise fill the disk that the snapshot needs. A hung snapshot
+    /// Whether this server should postpone catching up until its snapshots have freed part of the log. Committed entries
+    /// arrive as fast as the network allows, and would otherwise fill the disk that the snapshots need. A hung snapshot
     /// is not waited for.
     fn outruns_snapshot(&self, cx: &Context<'_>, message: &Message) -> bool {
         let Message::Append { entries, commit, .. } = message else { return false };
         let is_catching_up = entries.first().is_some_and(|first| first.index <= *commit);
-        is_catching_up && self.snapshots.uses_permit(cx.now) && is_overdue(&cx.log.storage, cx.settings)
+        let is_snapshotting = self.snapshots.uses_permit(cx.now) || cx.snapshot_permits.is_another_running(cx.id());
+        is_catching_up && is_snapshotting && is_overdue(&cx.log.storage, cx.settings)
     }
 
     /// Handles the leader's confirmation that it appended this server's proposals.

@@ -4,7 +4,7 @@
 use super::{Link, Peers, Stream};
 use crate::endpoint::event::{ConnectionId, Effect, HostEvent};
 use crate::endpoint::event_throttle::Topic;
-use crate::transport::{Peer, Purpose, Refusal, RefusalKind, RefusedBy};
+use crate::transport::{Peer, Purpose, RecoveredLineage, Refusal, RefusalKind, RefusedBy};
 use crate::types::{Identity, Incarnation, Member, ServerId, Time};
 
 /// How a connection can be used once its handshake has completed.
@@ -154,6 +154,12 @@ impl Peers {
             }
         }
         remembered
+    }
+
+    /// Adds a lineage to those that handshakes list, and makes the peers that have already dialed do so again.
+    pub(crate) fn add_recovered_lineage(&mut self, lineage: RecoveredLineage, effects: &mut Vec<Effect>) {
+        self.identities.recovered_lineages.push(lineage);
+        self.close_where(|stream| stream.dialed.is_none() && stream.silent.is_none(), effects);
     }
 
     /// Handles the discovery that another server now has the address of `gone`. If a contact led to `gone`, the contact

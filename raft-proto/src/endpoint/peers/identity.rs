@@ -31,7 +31,7 @@ pub(crate) struct Identities {
     names: BTreeMap<ServerId, Option<ServerName>>,
     /// The most recently disproved newcomer for each member's directory, with its disproof (`peers/newcomers.rs`).
     disproved: BTreeMap<Identity, (Incarnation, Incarnation)>,
-    /// The lineages that began with a recovery or restore, as of when the directory was opened (`../superseded.rs`).
+    /// The lineages that began with a recovery or restore (`../superseded.rs`).
     pub(crate) recovered_lineages: Vec<RecoveredLineage>,
 }
 

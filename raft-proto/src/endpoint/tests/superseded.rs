@@ -5,10 +5,13 @@ use super::*;
 use crate::endpoint::{RecoveryRequest, inspect};
 use crate::transport::RecoveredLineage;
 use crate::types::phrases::SUPERSEDED;
-use crate::types::{Lineage, MemberRole, Priority, RecoveryOptions, Subject};
+use crate::types::{Lineage, MemberRole, Priority, RecoveryOptions, Subject, TERMS_PER_AGE};
 
 /// Long enough for several elections and for dialing every member again.
 const SETTLE_MS: u64 = 10_000;
+
+const LATER: RecoveredLineage =
+    RecoveredLineage { group: GROUP, lineage: Lineage([7; 32]), term: TERMS_PER_AGE, revision: 1 << 52 };
 
 impl Cluster {
     fn kill_all(&mut self) {
@@ -203,9 +206,41 @@ fn a_recovered_copy_at_another_address_does_not_affect_the_group() {
 
 /// Reports a far later lineage to a server, as if `sender` had listed it at the address of server 1.
 fn report_later_lineage(cluster: &mut Cluster, id: u64, sender: u64) {
-    let (now, later) = (cluster.now, RecoveredLineage { group: GROUP, lineage: Lineage([7; 32]), revision: 1 << 52 });
-    cluster.endpoint(id).on_recoveries(now, (ServerId(1), Subject::Server(ServerId(sender))), &[later]);
+    report(cluster, id, sender, LATER);
+}
+
+fn report(cluster: &mut Cluster, id: u64, sender: u64, lineage: RecoveredLineage) {
+    let now = cluster.now;
+    cluster.endpoint(id).on_recoveries(now, (ServerId(1), Subject::Server(ServerId(sender))), &[lineage]);
     cluster.advance(100);
+}
+
+#[test]
+fn only_another_lineage_with_a_later_age_and_higher_revisions_supersedes_a_group() {
+    let mut cluster = Cluster::new(3);
+    let lineage = cluster.bootstrapped(2).lineage;
+    let doubtful = [
+        RecoveredLineage { lineage, ..LATER },
+        RecoveredLineage { term: TERMS_PER_AGE - 1, ..LATER },
+        RecoveredLineage { revision: 0, ..LATER },
+    ];
+    for lineage in doubtful {
+        report(&mut cluster, 2, 1, lineage);
+        assert!(!cluster.is_superseded(2), "{lineage:?}");
+    }
+}
+
+#[test]
+fn a_recovery_does_not_count_until_it_is_started() {
+    let mut cluster = recovered(2);
+    cluster.reopen(1, Vec::new());
+    cluster.start_group(1, cluster.group_ids()[1], StartMode::Restart);
+    (2..=3).for_each(|id| cluster.start(id));
+    cluster.advance(SETTLE_MS);
+    assert!(!cluster.is_superseded(2) && !cluster.is_superseded(3));
+
+    assert_eq!(cluster.try_start(1, GROUP, StartMode::Restart), None);
+    assert!(cluster.is_superseded(2) && cluster.is_superseded(3));
 }
 
 #[test]

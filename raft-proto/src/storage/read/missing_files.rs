@@ -104,6 +104,11 @@ impl Storage {
         self.rotation.is_manifest_durable() && self.state.groups.keys().all(is_marked)
     }
 
+    /// Whether files are known to be missing, or were until a moment ago.
+    pub fn is_replacing_files(&self) -> bool {
+        self.missing.is_repairing
+    }
+
     /// Whether the manifest lists a segment whose file has been deleted.
     pub fn lacks_segment(&self) -> bool {
         let oldest = self.manifest.segments.first().map(|segment| segment.number);

@@ -14,7 +14,7 @@ use super::closing::Closing;
 use super::room::RoomForSnapshots;
 use crate::storage::format::batch::{self, BatchKind, Frame};
 use crate::storage::format::manifest::{LiveSegment, Refused};
-use crate::storage::format::names::{segment_name, spare_name};
+use crate::storage::format::names::{is_spare, segment_name, spare_name};
 use crate::storage::format::segment::{BLOCK_BYTES, SegmentId, encode_header};
 use crate::storage::work::Purpose;
 use crate::storage::{Storage, StorageEvent};
@@ -76,6 +76,8 @@ pub(crate) struct Rotation {
     /// Dead segments that are being renamed to spare files.
     recycling: Vec<(FileName, u64)>,
     next_spare: u64,
+    /// Whether the last rotation was abandoned because of its spare file. A second failure is fatal.
+    has_lost_spare: bool,
     /// The size of the largest segment since the log was opened, or since segments last outgrew the disk.
     pub(crate) largest_segment_bytes: u64,
     /// Set when an operation runs out of disk space, and cleared once there are enough spare files again. While it is
@@ -374,8 +376,13 @@ impl Storage {
 
     pub(in crate::storage) fn complete_segment(&mut self, result: Result<(), DiskError>) {
         let Stage::Segment { next, offset } = std::mem::take(&mut self.rotation.stage) else { return };
-        if let Err(error) = result {
-            return self.fail(error.into());
+        let is_retry = std::mem::take(&mut self.rotation.has_lost_spare);
+        match result {
+            Ok(()) => {}
+            Err(error) if !is_retry && self.is_ready && error.action == "write" && is_spare(&error.file) => {
+                return self.replace_spares(error.file);
+            }
+            Err(error) => return self.fail(error.into()),
         }
 
         if let Some(closed) = self.manifest.segments.last_mut() {
@@ -390,6 +397,15 @@ impl Storage {
         self.rotation.is_recovered = true;
         self.rotation.stage = Stage::Manifest;
         self.write_manifest(Goal::Rotated { dead });
+    }
+
+    /// Abandons a rotation whose spare file is unusable, typically because someone has deleted it. The file did not hold
+    /// any data, so the next write can start another rotation with a new one.
+    fn replace_spares(&mut self, unusable: FileName) {
+        self.rotation.has_lost_spare = true;
+        let others = self.rotation.ready.drain(..).map(|(file, _)| file);
+        self.work.remove(others.chain([unusable]));
+        self.resume();
     }
 
     /// Removes the leading segments without live entries from the manifest. There must be no writes in flight, because

@@ -53,9 +53,9 @@ const FRAMES: &[(&str, &str)] = &[
     ),
     (
         "Recoveries",
-        "726674 01 06 000000 0000000000000000 41000000 00000000 602b5691 0100000000000000 00 \
+        "726674 01 06 000000 0000000000000000 49000000 00000000 65bcd3ad 0100000000000000 00 \
          0100000000000000 0700000000000000 aaaaaaaaaaaaaaaa aaaaaaaaaaaaaaaa aaaaaaaaaaaaaaaa aaaaaaaaaaaaaaaa \
-         3d00000000000000",
+         0400000000000000 3d00000000000000",
     ),
     (
         "Newcomer",
@@ -536,7 +536,7 @@ fn the_frames_of_the_handshake_are_pinned() {
 #[test]
 fn the_list_of_recoveries_is_pinned() {
     let mut to = TestRegistry::new(1, 9);
-    to.recovered = vec![RecoveredLineage { group: GROUP, lineage: Lineage([0xaa; 32]), revision: 61 }];
+    to.recovered = vec![RecoveredLineage { group: GROUP, lineage: Lineage([0xaa; 32]), term: 4, revision: 61 }];
     let mut acceptor = Side::accept(to, limits());
     acceptor.receive(Side::dial(TestRegistry::new(2, 6), 1, Purpose::Messages, limits()).take_bytes());
     assert_eq!(hex(&acceptor.take_frames()[0].to_bytes()), pinned("Recoveries"));

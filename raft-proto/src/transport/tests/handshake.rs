@@ -407,7 +407,7 @@ fn only_server_certificates_authenticate_peers() {
 
 /// Returns server 1 with this many recovered groups.
 fn with_recoveries(groups: u64) -> TestRegistry {
-    let recovered = |group| RecoveredLineage { group: GroupId(group), lineage: LINEAGE, revision: 5 };
+    let recovered = |group| RecoveredLineage { group: GroupId(group), lineage: LINEAGE, term: 4, revision: 5 };
     TestRegistry { recovered: (1..=groups).map(recovered).collect(), ..TestRegistry::new(1, 1) }
 }
 

@@ -210,15 +210,20 @@ fn futile_relocation_stops_if_no_snapshot_is_possible() {
 }
 
 /// Starts server 3 when it has missed several times its `log_target_bytes`, and cannot finish a snapshot.
-fn with_follower_far_behind() -> Cluster {
-    let mut cluster = Cluster::with_settings(3, |id, settings| {
+fn with_follower_far_behind(groups: u64) -> Cluster {
+    let mut cluster = Cluster::with_groups(3, groups, |id, settings| {
         settings.max_entry_bytes = 1 << 20;
         if id == 3 {
             (settings.log_target_bytes, settings.snapshot_log_bytes) = (LOG_BYTES, 1 << 20);
         }
     });
     cluster.kill(3);
-    write(&mut cluster, 300);
+    cluster.advance(2_000);
+    for group in cluster.group_ids().into_iter().cycle().take(320) {
+        let leader = cluster.leader_of(group).expect("a leader");
+        cluster.propose_in(group, leader, &[&[7; 64 << 10]]);
+        cluster.advance(5);
+    }
 
     cluster.snapshot_not_ready = Some(0);
     cluster.start(3);
@@ -227,7 +232,12 @@ fn with_follower_far_behind() -> Cluster {
 
 #[test]
 fn a_follower_does_not_catch_up_faster_than_it_can_snapshot() {
-    let mut cluster = with_follower_far_behind();
+    for groups in [1, 16] {
+        assert_catches_up_within_the_log_limit(with_follower_far_behind(groups));
+    }
+}
+
+fn assert_catches_up_within_the_log_limit(mut cluster: Cluster) {
     for _ in 0..50 {
         cluster.advance(10);
         let log_bytes = cluster.endpoint(3).server_status().log_bytes;
@@ -242,7 +252,7 @@ fn a_follower_does_not_catch_up_faster_than_it_can_snapshot() {
 
 #[test]
 fn a_hung_snapshot_does_not_keep_a_follower_from_catching_up() {
-    let mut cluster = with_follower_far_behind();
+    let mut cluster = with_follower_far_behind(1);
     cluster.advance(15_000);
     let leader = cluster.wait_for_leader();
     assert_eq!(cluster.status(3).last_index, cluster.status(leader).last_index);

@@ -35,9 +35,10 @@ fn restart_once_repaired(cluster: &mut Cluster, id: u64, deleted: &FileName) {
     let deadline = cluster.now + Duration::from_millis(CHECKS_MS);
     while !has_warned(cluster, id, "has been repaired") {
         assert!(cluster.now < deadline, "the directory is repaired");
+        assert_eq!(cluster.status(id).damage.is_some(), has_warned(cluster, id, "were deleted"));
         cluster.advance(5);
     }
-    assert!(has_warned(cluster, id, &deleted.0));
+    assert!(has_warned(cluster, id, &deleted.0) && cluster.status(id).damage.is_none());
 
     cluster.kill(id);
     cluster.start(id);
@@ -105,4 +106,18 @@ fn the_snapshots_of_many_groups_are_replaced_together() {
     assert_eq!(deleted.len(), 100);
     deleted.iter().for_each(|file| cluster.disk(1).remove(file));
     restart_once_repaired(&mut cluster, 1, &FileName("snapshot-".into()));
+}
+
+#[test]
+fn a_deleted_spare_file_does_not_stop_the_log() {
+    for commands in 1..=10 {
+        let mut cluster = with_segments(1, 1);
+        for count in 0..30 {
+            if count == commands {
+                let spares = cluster.disk(1).names().into_iter().filter(|name| name.0.starts_with("spare-"));
+                spares.for_each(|file| cluster.disk(1).remove(&file));
+            }
+            cluster.assert_applies(1, &[7; 100 << 10], 2_000);
+        }
+    }
 }
