@@ -179,8 +179,8 @@ class GroupState:
         removed: The index of the entry that removed this server from the group, if the server knows of one.
         leader_silence_ms: Milliseconds since this server last heard from a leader, or since it was opened if it has
             never heard from one. Always 0 on the leader.
-        damage: Set if the snapshot or log entries are corrupted on disk. Describes either the affected file, or the
-            entry that this server is waiting for and the other members' responses.
+        damage: Set if the snapshot or log entries are corrupt or missing. Describes either the affected file, or
+            the entry that this server is waiting for and the other members' responses.
         wall_time_fault: Set if the wall time of commands is far from the voters' clocks. Describes the offset and
             how the wall time is adjusting.
         outdated: Set if this server does not support the group's format or version, in which case it does not serve

@@ -273,8 +273,8 @@ pub(crate) fn verify(paths: &[PathBuf], output: Output) -> Result<Exit, Failure>
         let superseded: Vec<_> = groups.iter().filter(|group| is_superseded(group)).map(|group| group.group).collect();
         if !superseded.is_empty() {
             text += &format!(
-                "These groups were recovered or restored without this server, so they cannot start on it: {}. Replace \
-                 the server in those groups.\n",
+                "These groups were recovered or restored without this server, so they cannot start on it: {}. See \
+                 \"If old servers return\" in docs/operating/disaster-recovery.md.\n",
                 list(superseded)
             );
         }

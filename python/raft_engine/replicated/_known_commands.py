@@ -76,6 +76,7 @@ def explain(unversioned: Iterable[CommandId], class_version: int) -> str:
         fixes.add(f"`{declaration}` with {'field' if is_built_in else '@command'}(version={class_version + 1})")
     return (
         "cannot propose a command that was added or has different parameters without a new version, because it would "
-        f"stop every member that runs the previous release. Declare {', '.join(sorted(fixes))}. Alternatively, once "
-        f"all members run this release, delete {_FILE_NAME} from each data directory and restart the members"
+        f"stop every member that runs the previous release. Declare {', '.join(sorted(fixes))}, and keep the previous "
+        "implementation of a changed command with its `earlier` decorator. Alternatively, once all members run this "
+        f"release, delete {_FILE_NAME} from each data directory and restart the members"
     )

@@ -74,7 +74,9 @@ impl RespondingServer<'_> {
                 "{name} is using a different data directory than the group expects, so its peers reject it: \
                  {directory} was emptied or swapped"
             );
-            let finding = Finding::degraded("directory-exchanged", cause).step(put_back);
+            let finding = Finding::degraded("directory-exchanged", cause)
+                .step("If you have restored a backup there to replace the group, stop the old servers instead.")
+                .step(put_back);
             return Some(finding.step(format!("Otherwise, stop it and {}.", self.replacement())));
         }
 
@@ -209,7 +211,11 @@ impl RespondingServer<'_> {
             "Otherwise, check the application's output and restart it with its usual arguments, unless the group has \
              been recovered without this server.",
         )
-        .step("If it reports that the group was recovered without it or that its directory is a copy, replace the server in this group.")
+        .step("If it reports that its data directory is a copy, replace the server in this group.")
+        .step(
+            "If it reports that the group was recovered or restored without it, see \"If old servers return\" in \
+             docs/operating/disaster-recovery.md.",
+        )
     }
 
     fn check_membership(&self, status: &GroupStatus) -> Option<Finding> {
@@ -383,9 +389,9 @@ impl RespondingServer<'_> {
                 self.run("status")
             ))
             .step(format!(
-                "To revert to the data on {name} instead: stop all servers and move the other servers' data \
-                 directories to a safe place. Then run `raftctl inspect {directory}`, which prints the \
-                 `raftctl recover` command to use."
+                "To revert to the data on {name} instead: stop all servers and move the data directories of the other \
+                 lineage to a safe place. Then run `raftctl inspect {directory}`, and do the same for every other \
+                 server of its lineage. Use the `raftctl recover` command of the one with the highest LAST."
             ))
     }
 

@@ -241,7 +241,8 @@ fn is_snapshotting(groups: &Groups, id: GroupId) -> bool {
 /// Returns whether the log is halfway between `log_target_bytes` and twice that size, which is the space that operators
 /// reserve. From then on, compaction does not wait for snapshots, because a stalled application would never finish one.
 pub(crate) fn is_overdue(storage: &Storage, settings: &Settings) -> bool {
-    storage.has_capacity() && bytes_in_use(storage) / 3 > settings.log_target_bytes / 2
+    storage.has_capacity()
+        && (bytes_in_use(storage) + storage.pending_bytes() as u64) / 3 > settings.log_target_bytes / 2
 }
 
 /// Plans the steps that free the oldest segment.

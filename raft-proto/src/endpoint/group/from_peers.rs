@@ -12,6 +12,7 @@ use crate::endpoint::event::{ConnectionId, HostEvent};
 use crate::endpoint::event_throttle::Topic;
 use crate::endpoint::peers::validation::Follows;
 use crate::endpoint::requests::outcome::{Outcome, Unknown};
+use crate::raft::Raft;
 use crate::transport::PeerMessage;
 use crate::types::phrases::GROUP_NEEDS;
 use crate::types::{Message, ServerId, Term};
@@ -180,14 +181,18 @@ impl Group {
         }
     }
 
-    /// Whether this server should postpone catching up until its snapshots have freed part of the log. Committed entries
-    /// arrive as fast as the network allows, and would otherwise fill the disk that the snapshots need. A hung snapshot
-    /// is not waited for.
+    /// Whether this server should postpone catching up until its snapshots have freed part of the log. Committed
+    /// entries arrive as fast as the network allows, and would otherwise fill the disk that the snapshots need. A hung
+    /// snapshot is not waited for.
     fn outruns_snapshot(&self, cx: &Context<'_>, message: &Message) -> bool {
         let Message::Append { entries, commit, .. } = message else { return false };
         let is_catching_up = entries.first().is_some_and(|first| first.index <= *commit);
         let is_snapshotting = self.snapshots.uses_permit(cx.now) || cx.snapshot_permits.is_another_running(cx.id());
-        is_catching_up && is_snapshotting && is_overdue(&cx.log.storage, cx.settings)
+        // Entries that are still being written or applied will allow another snapshot.
+        let is_busy = |raft: &Raft| cx.common.machine.applied.index < raft.last().index.min(*commit);
+        let will_shrink =
+            is_snapshotting || cx.log.storage.moving_groups() > 0 || cx.common.raft().is_some_and(is_busy);
+        is_catching_up && will_shrink && is_overdue(&cx.log.storage, cx.settings)
     }
 
     /// Handles the leader's confirmation that it appended this server's proposals.

@@ -115,8 +115,8 @@ impl Storage {
         oldest.zip(self.missing.segments.last()).is_some_and(|(oldest, &missing)| oldest <= missing)
     }
 
-    /// Whether the file of the oldest segment with live entries has been deleted, so that they cannot be copied. This is
-    /// assumed until a check that has found a missing file is complete.
+    /// Whether the file of the oldest segment with live entries has been deleted, so that they cannot be copied. This
+    /// is assumed until a check that has found a missing file is complete.
     pub fn lacks_oldest_segment(&self) -> bool {
         let is_unknown = self.missing.has_found_any && !self.missing.unchecked.is_empty();
         is_unknown || self.oldest_segment_in_use().is_some_and(|oldest| self.missing.segments.contains(&oldest))

@@ -399,8 +399,8 @@ impl Storage {
         self.write_manifest(Goal::Rotated { dead });
     }
 
-    /// Abandons a rotation whose spare file is unusable, typically because someone has deleted it. The file did not hold
-    /// any data, so the next write can start another rotation with a new one.
+    /// Abandons a rotation whose spare file is unusable, typically because someone has deleted it. The file did not
+    /// hold any data, so the next write can start another rotation with a new one.
     fn replace_spares(&mut self, unusable: FileName) {
         self.rotation.has_lost_spare = true;
         let others = self.rotation.ready.drain(..).map(|(file, _)| file);
