@@ -66,6 +66,8 @@ impl Expected {
             None if is_deleted => "only a committed entry deletes a group",
             None if report.omitted.contains(&id) && self.except.contains(&group) => return Ok(()),
             None if *acknowledged == 0 || is_hidden => return Ok(()),
+            // Every directory that had the group was lost before the backup began.
+            None if holders.is_empty() => return Ok(()),
             None => "a backup does not leave out a group that has data",
         };
         Err(Violation::new(rule, format!("group {group} had acknowledged {acknowledged}: {report:?}")))

@@ -15,8 +15,8 @@
 //! A full disk is treated like an oversized log. In that case only snapshots can free space, and only if they are
 //! smaller than the log and belong to groups in the oldest segment. They are taken in rounds, because on a nearly full
 //! disk, storage can detect that space is available again only between snapshots. The only entries copied on a full
-//! disk are unapplied ones, provided that there are few of them: no snapshot can free them, and they cannot commit
-//! while a majority of the disks is full.
+//! disk are those that no snapshot can free, provided that there are few of them: the entries of a group that is not
+//! running, and unapplied ones, which cannot commit while a majority of the disks is full.
 //!
 //! If a segment's file has been deleted, the oldest segments are freed until the log no longer includes it.
 //! Only snapshots can free the deleted segment itself.
@@ -241,8 +241,7 @@ fn is_snapshotting(groups: &Groups, id: GroupId) -> bool {
 /// Returns whether the log is halfway between `log_target_bytes` and twice that size, which is the space that operators
 /// reserve. From then on, compaction does not wait for snapshots, because a stalled application would never finish one.
 pub(crate) fn is_overdue(storage: &Storage, settings: &Settings) -> bool {
-    storage.has_capacity()
-        && (bytes_in_use(storage) + storage.pending_bytes() as u64) / 3 > settings.log_target_bytes / 2
+    storage.has_capacity() && bytes_in_use(storage) / 3 > settings.log_target_bytes / 2
 }
 
 /// Plans the steps that free the oldest segment.
@@ -294,11 +293,12 @@ fn snapshot_largest(groups: &Groups, shared: &Shared) -> VecDeque<Step> {
     long.map(|(group, _)| Step::Snapshot { group, or_move: false }).collect()
 }
 
-/// Plans the steps that free the oldest segment on a full disk if it is pinned only by a few unapplied entries.
+/// Plans the steps that free the oldest segment on a full disk if it is pinned only by a few entries that are unapplied
+/// or belong to a group that is not running.
 fn move_unapplied(groups: &Groups, storage: &Storage) -> VecDeque<Step> {
     let delivered = |id: GroupId| groups.raft(id).map(|raft| raft.delivered_index());
     let mut pinned = storage.groups_in_oldest_segment();
-    let are_unapplied = pinned.iter().all(|it| delivered(it.group).is_some_and(|index| index < it.last));
+    let are_unapplied = pinned.iter().all(|it| delivered(it.group).is_none_or(|index| index < it.last));
     if !are_unapplied || !storage.can_spare(pinned.iter().map(|it| it.bytes).sum(), pinned.len()) {
         pinned.clear();
     }

@@ -190,8 +190,7 @@ impl Group {
         let is_snapshotting = self.snapshots.uses_permit(cx.now) || cx.snapshot_permits.is_another_running(cx.id());
         // Entries that are still being written or applied will allow another snapshot.
         let is_busy = |raft: &Raft| cx.common.machine.applied.index < raft.last().index.min(*commit);
-        let will_shrink =
-            is_snapshotting || cx.log.storage.moving_groups() > 0 || cx.common.raft().is_some_and(is_busy);
+        let will_shrink = is_snapshotting || cx.common.raft().is_some_and(is_busy);
         is_catching_up && will_shrink && is_overdue(&cx.log.storage, cx.settings)
     }
 

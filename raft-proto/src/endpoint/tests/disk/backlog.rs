@@ -137,6 +137,14 @@ fn a_log_that_fills_its_disk_is_compacted() {
     assert!(applied[0] > 400 && applied.iter().all(|index| *index == applied[0]), "{applied:?}");
 }
 
+#[test]
+fn a_stopped_group_with_a_short_log_does_not_keep_a_disk_full() {
+    let mut cluster = Cluster::with_groups(1, 2, |_, _| {});
+    cluster.stop_group(1, cluster.group_ids()[1]);
+    cluster.disk(1).set_capacity(Some(6 << 20));
+    write(&mut cluster, 400);
+}
+
 /// A snapshot cannot free uncommitted entries, and they cannot be committed while a majority of the disks are full.
 #[test]
 fn uncommitted_entries_do_not_keep_a_disk_full() {
