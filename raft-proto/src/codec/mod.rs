@@ -104,10 +104,18 @@ pub fn decode_own<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
             0 => Ok(value),
             bytes => Err(CodecError::TrailingBytes { bytes }),
         },
-        Err(error) => Err(match (input.refused.take(), *error) {
-            (Some((count, remaining)), _) => CodecError::CountBeyondBytes { count, remaining },
-            (None, bincode::ErrorKind::Io(_)) => CodecError::Truncated,
-            (None, other) => CodecError::Invalid(other.to_string()),
-        }),
+        Err(error) => Err(decoding_error(&input, error)),
+    }
+}
+
+/// Translates a bincode error. This function is not generic, so that every decoded type shares one copy of it.
+#[cold]
+#[inline(never)]
+#[allow(clippy::boxed_local, reason = "unboxing the error in the caller would duplicate that code")]
+fn decoding_error(input: &counted::Input<'_>, error: bincode::Error) -> CodecError {
+    match (input.refused.take(), *error) {
+        (Some((count, remaining)), _) => CodecError::CountBeyondBytes { count, remaining },
+        (None, bincode::ErrorKind::Io(_)) => CodecError::Truncated,
+        (None, other) => CodecError::Invalid(other.to_string()),
     }
 }

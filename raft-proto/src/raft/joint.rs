@@ -40,7 +40,7 @@ pub(super) fn target_of(
     changes: &[MemberChange],
     directories: &Directories,
 ) -> Result<(Vec<Member>, GroupSettings), String> {
-    let mut members: BTreeMap<_, _> = configuration.members.iter().map(|member| (member.id, member.clone())).collect();
+    let mut members = members_by_id(&configuration.members);
     let mut settings = configuration.settings.clone();
     for change in changes {
         let unknown = |id: ServerId| format!("server {id} is not a member of the group");
@@ -124,7 +124,7 @@ impl Configuration {
     /// The first configuration of a voter change. New voters start as learners, and no member is demoted or removed
     /// yet. All other changes take effect immediately.
     pub(super) fn learning(&self, target: Vec<Member>, deadline: LogTime, settings: GroupSettings) -> Self {
-        let mut members: BTreeMap<_, _> = self.members.iter().map(|member| (member.id, member.clone())).collect();
+        let mut members = members_by_id(&self.members);
         let mut added = Vec::new();
         for member in &target {
             let role = self.member(member.id).map(|present| present.role);
@@ -149,7 +149,7 @@ impl Configuration {
     /// The joint configuration (§6), in which decisions require separate majorities of the old and the new voters. A
     /// member that is being removed or demoted is listed as a learner, but still counts toward the old majority.
     pub(super) fn joint(&self, change: &Change) -> Self {
-        let mut members: BTreeMap<_, _> = self.members.iter().map(|member| (member.id, member.clone())).collect();
+        let mut members = members_by_id(&self.members);
         for member in members.values_mut() {
             member.role = MemberRole::Learner;
         }
@@ -181,6 +181,14 @@ impl Configuration {
 /// The voters among `members`.
 pub(super) fn voters_among(members: &[Member]) -> impl Iterator<Item = ServerId> + '_ {
     members.iter().filter(|member| member.role == MemberRole::Voter).map(|member| member.id)
+}
+
+fn members_by_id(members: &[Member]) -> BTreeMap<ServerId, Member> {
+    let mut by_id = BTreeMap::new();
+    for member in members {
+        by_id.insert(member.id, member.clone());
+    }
+    by_id
 }
 
 #[cfg(test)]

@@ -75,8 +75,8 @@ impl RespondingServer<'_> {
                  {directory} was emptied or swapped"
             );
             let finding = Finding::degraded("directory-exchanged", cause)
-                .step("If you have restored a backup there to replace the group, stop the old servers instead.")
-                .step(put_back);
+                .step(put_back)
+                .step("If you have restored a backup there to replace the group, stop the old servers instead.");
             return Some(finding.step(format!("Otherwise, stop it and {}.", self.replacement())));
         }
 

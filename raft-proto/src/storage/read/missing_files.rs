@@ -4,8 +4,6 @@
 //! safer to keep running and make the directory complete again: the manifest is rewritten, a snapshot is replaced like
 //! a corrupt one, and an older segment is freed as soon as snapshots cover it (`endpoint/budgets/log_length.rs`).
 
-use std::collections::{BTreeSet, VecDeque};
-
 use crate::storage::format::names::{SnapshotKey, manifest_name, stored_snapshot};
 use crate::storage::work::Purpose;
 use crate::storage::write::closing::Closing;
@@ -18,12 +16,12 @@ const FILES_PER_JOB: usize = 64;
 /// The state of the search for deleted files.
 #[derive(Debug, Default)]
 pub(crate) struct MissingFiles {
-    /// The files that the current check has not finished with. Empty between checks.
-    unchecked: VecDeque<FileName>,
+    /// The files that the current check has not finished with, starting from the end. Empty between checks.
+    unchecked: Vec<FileName>,
     /// Whether the current check has found a missing file.
     has_found_any: bool,
     /// The segments that were found to be missing.
-    segments: BTreeSet<u32>,
+    segments: Vec<u32>,
     /// Whether a missing file has been reported, but the end of the repair has not.
     is_repairing: bool,
 }
@@ -36,10 +34,15 @@ impl Storage {
             return;
         }
 
-        // The active segment comes first, because nothing can be repaired without it.
-        let segments = self.manifest.segments.iter().rev().map(|segment| segment.file());
-        let snapshots = self.state.groups.keys().filter_map(|&group| self.snapshot_file(group));
-        self.missing.unchecked = segments.chain([manifest_name()]).chain(snapshots).collect();
+        // The active segment is checked first, because nothing can be repaired without it.
+        for &group in self.state.groups.keys() {
+            let snapshot = self.snapshot_file(group);
+            self.missing.unchecked.extend(snapshot);
+        }
+        self.missing.unchecked.push(manifest_name());
+        for segment in &self.manifest.segments {
+            self.missing.unchecked.push(segment.file());
+        }
         self.missing.has_found_any = false;
         self.submit_file_check();
     }
@@ -49,7 +52,7 @@ impl Storage {
     }
 
     fn submit_file_check(&mut self) {
-        let files = self.missing.unchecked.iter().take(FILES_PER_JOB).cloned();
+        let files = self.missing.unchecked.iter().rev().take(FILES_PER_JOB).cloned();
         let steps = files.map(|file| DiskStep::RequireFile { file }).collect();
         self.work.submit(DiskWork::Job(steps), Purpose::CheckFiles);
     }
@@ -60,8 +63,8 @@ impl Storage {
         }
 
         let unchecked = &mut self.missing.unchecked;
-        let failed_at = result.as_ref().err().and_then(|error| unchecked.iter().position(|file| *file == error.file));
-        unchecked.drain(..failed_at.map_or(FILES_PER_JOB.min(unchecked.len()), |at| at + 1));
+        let failed_at = result.as_ref().err().and_then(|error| unchecked.iter().rposition(|file| *file == error.file));
+        unchecked.truncate(failed_at.unwrap_or(unchecked.len().saturating_sub(FILES_PER_JOB)));
         if let Err(error) = result {
             self.missing.has_found_any = true;
             self.repair_missing_file(error);
@@ -85,7 +88,8 @@ impl Storage {
             (Some(number), _) if number == self.active.id.number => {
                 return self.fail(DiskError { message: DiskError::LOG_DELETED.into(), ..error }.into());
             }
-            (Some(number), _) => _ = self.missing.segments.insert(number),
+            (Some(number), _) if self.missing.segments.contains(&number) => {}
+            (Some(number), _) => self.missing.segments.push(number),
             (None, Some((group, _))) => self.check_snapshot(group),
             (None, None) if file == manifest_name() => self.rewrite_manifest(),
             (None, None) => return,
@@ -111,8 +115,8 @@ impl Storage {
 
     /// Whether the manifest lists a segment whose file has been deleted.
     pub fn lacks_segment(&self) -> bool {
-        let oldest = self.manifest.segments.first().map(|segment| segment.number);
-        oldest.zip(self.missing.segments.last()).is_some_and(|(oldest, &missing)| oldest <= missing)
+        let Some(oldest) = self.manifest.segments.first() else { return false };
+        self.missing.segments.iter().any(|&missing| missing >= oldest.number)
     }
 
     /// Whether the file of the oldest segment with live entries has been deleted, so that they cannot be copied. This

@@ -264,7 +264,8 @@ fn classify_unused_files(
     listed: &[(FileName, u64)],
     options: &StorageOptions,
 ) -> (Vec<(FileName, u64)>, Vec<FileName>) {
-    let mut named: BTreeSet<FileName> = manifest.segments.iter().map(|live| segment_name(live.number)).collect();
+    let mut named = BTreeSet::new();
+    named.extend(manifest.segments.iter().map(|live| segment_name(live.number)));
     named.extend(
         state.groups.iter().filter_map(|(&group, state)| Some(snapshot_name(group, state.snapshot.as_ref()?.into()))),
     );

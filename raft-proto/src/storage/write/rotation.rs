@@ -403,8 +403,9 @@ impl Storage {
     /// hold any data, so the next write can start another rotation with a new one.
     fn replace_spares(&mut self, unusable: FileName) {
         self.rotation.has_lost_spare = true;
-        let others = self.rotation.ready.drain(..).map(|(file, _)| file);
-        self.work.remove(others.chain([unusable]));
+        let mut files: Vec<FileName> = self.rotation.ready.drain(..).map(|(file, _)| file).collect();
+        files.push(unusable);
+        self.work.remove(files);
         self.resume();
     }
 
