@@ -107,6 +107,9 @@ exemptions! {
     /// No full member of a group has a data directory left. The group is no longer checked.
     NoDirectoryLeft: "operating/disaster-recovery.md",
         "If no member other than a witness still has its data directory, you must [restore a backup]";
+    /// A backup need not mention a group if no member had a data directory with the group when the backup began.
+    LostGroupNotListed: "operating/backups.md",
+        "A group that every member has lost is neither included nor listed as omitted";
     /// No member has an intact copy of an entry. The operator recovers the group, which discards the log from that
     /// entry onward.
     NoIntactCopy: "operating/troubleshooting.md",

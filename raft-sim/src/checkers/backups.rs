@@ -15,6 +15,7 @@ use raft_proto::types::{FileName, Format, GroupId, Identity, Revision, SnapshotS
 use crate::checkers::violation::Violation;
 use crate::cluster::host::State;
 use crate::cluster::{Checked, World, group_at, group_id};
+use crate::exemptions::Exemption;
 
 /// The server onto which every backup is restored, and its address. It is not part of the simulated cluster.
 const SPARE_SERVER: usize = crate::network::MAX_SERVERS;
@@ -66,8 +67,7 @@ impl Expected {
             None if is_deleted => "only a committed entry deletes a group",
             None if report.omitted.contains(&id) && self.except.contains(&group) => return Ok(()),
             None if *acknowledged == 0 || is_hidden => return Ok(()),
-            // Every directory that had the group was lost before the backup began.
-            None if holders.is_empty() => return Ok(()),
+            None if world.exemptions.grant(Exemption::LostGroupNotListed, holders.is_empty()) => return Ok(()),
             None => "a backup does not leave out a group that has data",
         };
         Err(Violation::new(rule, format!("group {group} had acknowledged {acknowledged}: {report:?}")))
