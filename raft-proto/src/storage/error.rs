@@ -8,6 +8,11 @@ const REMEDY: &str = "the disk returned different data than was written, and not
      a second read may succeed; if the error persists, replace this server with a new one that has an empty directory \
      and, unless it is a named server, a new ID";
 
+/// The advice for a file that the server needs but that no longer exists.
+const DELETED: &str = "nothing was changed. If the server is still running, do not restart it, because it may be repairing the \
+     directory. Otherwise, replace this server with a new one that has an empty directory and, unless it is a named \
+     server, a new ID";
+
 /// The advice for corruption in a retired file.
 const OTHER_HISTORY: &str = "this file belongs to the history, which the server does not need in order to run. Start from a \
                              later revision, or use the directory of another member";
@@ -116,7 +121,7 @@ impl StorageError {
 
     /// Returns the location and description of the corruption if the only remedy is to replace the server.
     pub(crate) fn beyond_repair(&self) -> Option<String> {
-        let Self::Damaged { file, offset, what, remedy: REMEDY } = self else { return None };
+        let Self::Damaged { file, offset, what, remedy: REMEDY | DELETED } = self else { return None };
         Some(format!("{} at offset {offset}: {what}", file.0))
     }
 }
@@ -125,6 +130,11 @@ impl StorageError {
 pub(super) fn corrupt(file: &FileName, offset: u64, what: impl ToString) -> StorageError {
     let remedy = if names::retired(file).is_some() { OTHER_HISTORY } else { REMEDY };
     StorageError::Damaged { file: file.clone(), offset, what: what.to_string(), remedy }
+}
+
+/// Creates the error for a file that the server needs but that no longer exists.
+pub(super) fn missing(file: &FileName, what: &str) -> StorageError {
+    StorageError::Damaged { file: file.clone(), offset: 0, what: what.into(), remedy: DELETED }
 }
 
 /// Creates the error for data that has a valid checksum but cannot be decoded.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::codec;
-use crate::storage::error::{corrupt, undecodable};
+use crate::storage::error::{corrupt, missing, undecodable};
 use crate::storage::format::batch::{self, Batch, Row};
 use crate::storage::format::manifest::Manifest;
 use crate::storage::format::names::{is_ours, is_segment, manifest_name, retired, snapshot_name, stored_snapshot};
@@ -68,7 +68,7 @@ impl GroupHistory {
     /// # Errors
     /// Fails if a file cannot be read, or was written by a newer release.
     pub(crate) fn read(files: &mut dyn ReadFiles, group: GroupId) -> Result<Self, StorageError> {
-        let manifest = Storage::manifest(files)?.ok_or_else(|| corrupt(&manifest_name(), 0, "it is missing"))?;
+        let manifest = Storage::manifest(files)?.ok_or_else(|| missing(&manifest_name(), "it is missing"))?;
         let listed: Vec<_> = files.list()?.into_iter().map(|(file, _)| file).filter(is_ours).collect();
         let original = |file: &FileName| retired(file).map_or_else(|| file.clone(), |(_, _, original)| original);
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::lost_names::{check_unlisted_segments, next_segment};
 use super::replay::{ReplayedLog, SegmentEnd, SegmentReader};
 use super::salvage::patched;
-use crate::storage::error::{corrupt, undecodable};
+use crate::storage::error::{corrupt, missing, undecodable};
 use crate::storage::format::manifest::Manifest;
 use crate::storage::format::names::{
     incoming, is_ours, is_segment, is_snapshot, is_spare, manifest_name, new_manifest_name, retired, segment_name,
@@ -81,8 +81,9 @@ pub(crate) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Re
     let mut at = 0;
     while let Some(segment) = manifest.segments.get(at).cloned() {
         let file = segment_name(segment.number);
-        if listed.get(&file).is_none_or(|&length| length < segment.bytes) {
-            return Err(corrupt(&file, 0, "this log segment is missing or too short"));
+        let &length = listed.get(&file).ok_or_else(|| missing(&file, "this log segment is missing"))?;
+        if length < segment.bytes {
+            return Err(corrupt(&file, 0, "this log segment is too short"));
         }
 
         let is_last = at + 1 == manifest.segments.len();
@@ -160,16 +161,16 @@ fn check_owner(manifest: &Manifest, options: &StorageOptions) -> Result<(), Stor
 /// the manifest is durable before the first record is written, finding a record, a second segment or a snapshot proves
 /// that the manifest was lost.
 fn new_directory(files: &mut dyn ReadFiles, listed: &BTreeMap<FileName, u64>) -> Result<Vec<FileName>, StorageError> {
-    let missing =
-        |file: &FileName| corrupt(&manifest_name(), 0, format!("the manifest is missing although {} exists", file.0));
+    let lost =
+        |file: &FileName| missing(&manifest_name(), &format!("the manifest is missing although {} exists", file.0));
     let mut leftovers = Vec::new();
     for (file, &length) in listed {
         if is_snapshot(file) || incoming(file).is_some() || retired(file).is_some() {
-            return Err(missing(file));
+            return Err(lost(file));
         }
         if is_segment(file) {
             if *file != segment_name(1) || has_records(files, file, length)? {
-                return Err(missing(file));
+                return Err(lost(file));
             }
             leftovers.push(file.clone());
         } else if is_spare(file) || *file == new_manifest_name() {
@@ -222,12 +223,9 @@ fn check_snapshots(
     for (&group, state) in &state.groups {
         let Some(meta) = state.snapshot.as_ref().filter(|meta| meta.has_file()) else { continue };
         let file = snapshot_name(group, meta.into());
-        if listed.get(&file) != Some(&meta.file_bytes) {
-            return Err(corrupt(
-                &file,
-                0,
-                "the log references this snapshot, but it is missing or has the wrong length",
-            ));
+        let &length = listed.get(&file).ok_or_else(|| missing(&file, "this snapshot is missing"))?;
+        if length != meta.file_bytes {
+            return Err(corrupt(&file, 0, "this snapshot has the wrong length"));
         }
 
         let mut reader = SnapshotReader::new(group);

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use super::salvage::find_copy;
 use crate::storage::StorageError;
-use crate::storage::error::{corrupt, misnamed};
+use crate::storage::error::{corrupt, misnamed, missing};
 use crate::storage::format::batch::{self, BatchHead, BatchKind};
 use crate::storage::format::manifest::{LiveSegment, Manifest};
 use crate::storage::format::names::{is_segment, is_spare, new_manifest_name, retired, segment_name};
@@ -145,7 +145,7 @@ pub(crate) fn check_unlisted_segments(
 
     match last_in_new_manifest(files, listed, manifest.identity)?.filter(|segment| segment.number > last.number) {
         Some(segment) => {
-            Err(corrupt(&segment_name(segment.number), 0, "the log continued in this file, but it is missing"))
+            Err(missing(&segment_name(segment.number), "the log continued in this file, but it is missing"))
         }
         None => Ok(()),
     }

@@ -530,3 +530,16 @@ fn a_tombstone_outlives_its_segment() {
         assert_eq!(world.recover_from(Crash::PowerCut, &mut random).storage.tombstone(group), Some(lineage));
     }
 }
+
+/// A running server repairs a directory with missing files, but cannot be restarted until it has done so.
+#[test]
+fn error_for_a_missing_file_does_not_advise_a_restart() {
+    let world = long_log(1);
+    for name in [FIRST, "segment-0000000002", "segment-0000000003", "manifest"] {
+        let mut disk = world.disk.clone();
+        disk.remove(&file(name));
+        let error = World::open(disk, 2).err().expect("the directory is rejected");
+        assert!(error.to_string().contains("If the server is still running, do not restart it"), "{error}");
+        assert!(error.beyond_repair().is_some(), "{error}");
+    }
+}
