@@ -136,6 +136,9 @@ exemptions! {
     DeletedUnawares: "operating/membership.md",
         "A new member that has not received anything yet knows only its join contacts. If none of them is still a \
          member, it waits until you stop it.";
+    /// A witness keeps the newest entries for as long as a full voter with a slow disk does not have them.
+    WitnessOfSlowVoter: "operating/high-availability.md",
+        "If one of them stays too slow to catch up, the witness is never empty.";
     /// A replica that has diverged from the majority stays stopped.
     DivergedReplica: "operating/monitoring.md",
         "The group has stopped on that server, and tolerates one fewer failure until you repair it.";

@@ -243,14 +243,21 @@ impl Convergence {
         }
 
         let (last, digest) = world.state(leader, group);
+        // Until it has restored the first snapshot, a leader that offered existing data differs from the other servers.
+        if world.invariants[group].view(leader).is_some_and(|view| last < view.base.index) {
+            return Ok(Err(format!("group {group}: the leader has not restored its snapshot")));
+        }
+
         let goal = *self.goals.entry(group).or_insert(last);
         for &server in &takes_part {
             if world.is_witness(server) {
                 let may_keep = !witnesses::need_no_witness(world, group, &configuration);
-                match witnesses::witness_converged(world, server, group, last, may_keep) {
-                    Ok(()) => continue,
-                    Err(why) => return Ok(Err(why)),
+                let Err(why) = witnesses::witness_converged(world, server, group, last, may_keep) else { continue };
+                let follows = passed > CONVERGED_WITHIN && witnesses::follows_slow_voter(world, server, group, goal);
+                if world.exemptions.grant(Exemption::WitnessOfSlowVoter, follows) {
+                    continue;
                 }
+                return Ok(Err(why));
             }
 
             let (applied, other) = world.state(server, group);

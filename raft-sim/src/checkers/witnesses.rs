@@ -43,3 +43,14 @@ pub(crate) fn witness_converged(
     }
     Err(format!("group {group} ends at {last}, but witness {server} has {view:?}; has snapshot: {has_file}"))
 }
+
+/// Whether a witness has discarded its log through `goal`, and keeps later entries for a full voter whose disk stays
+/// slow. Periodic entries can keep that voter from ever reaching the end of the log.
+pub(crate) fn follows_slow_voter(world: &World, witness: usize, group: usize, goal: Index) -> bool {
+    let Some(view) = world.invariants[group].view(witness) else { return false };
+    let is_trailing = |server: usize| {
+        let lacks_entries = world.invariants[group].view(server).is_some_and(|other| other.durable < view.last.index);
+        lacks_entries && !world.is_witness(server) && !world.servers[server].extra_disk_latency.is_zero()
+    };
+    view.base.index >= goal && (0..world.profile.servers).any(is_trailing)
+}
