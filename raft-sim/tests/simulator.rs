@@ -226,6 +226,34 @@ fn a_commit_without_a_majority_of_disks_is_caught() {
     broken(group.show(0), "majority has it on disk");
 }
 
+/// The leader commits entry 2 after a change has made server 1 the only voter. Before it is observed again, a successor
+/// truncates that configuration.
+#[test]
+fn a_commit_is_checked_against_a_configuration_that_was_truncated_in_the_same_step() {
+    for has_entry in [true, false] {
+        let mut group = Group::bootstrapped();
+        group.elect(0, 1).unwrap();
+        if has_entry {
+            group.append(1, 1);
+            group.views[1].term = 1;
+            group.show(1).unwrap();
+        }
+        group.logs[0].extend([(1, 0); 3]);
+        group.configurations.push((3, configuration(&[2], &[1, 2, 3])));
+        group.configurations.push((4, configuration(&[2], &[])));
+        group.show(0).unwrap();
+
+        group.logs[0].pop();
+        group.configurations.pop();
+        group.views[0] = Observed { role: Role::Follower, term: 2, commit: 2, truncations: 1, ..group.views[0] };
+        if has_entry {
+            group.show(0).unwrap();
+        } else {
+            broken(group.show(0), "majority has it on disk");
+        }
+    }
+}
+
 #[test]
 fn a_commit_by_counting_an_old_entry_is_caught() {
     let mut group = Group::bootstrapped();

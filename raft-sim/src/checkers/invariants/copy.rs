@@ -1,7 +1,9 @@
 //! A copy of one server's log, updated from the server's observed state after each step.
 
+use std::sync::Arc;
+
 use raft_proto::endpoint::Observed;
-use raft_proto::types::{FIRST_INDEX, Index, Term};
+use raft_proto::types::{Configuration, FIRST_INDEX, Index, Term};
 
 use super::super::violation::Checked;
 use super::record::Record;
@@ -49,6 +51,8 @@ pub(super) struct Copy {
     pub(super) configuration_index: Index,
     /// Whether the active configuration is joint.
     pub(super) is_joint: bool,
+    /// If the server was the leader when it was last observed, its term and its active configuration.
+    pub(super) leadership: Option<(Term, Arc<Configuration>)>,
     /// The last entry delivered to the application in the current process.
     pub(super) handed: Index,
     /// The last entry that the application's durable state included at startup.
@@ -78,6 +82,7 @@ impl Copy {
         self.view = None;
         self.configuration_index = 0;
         self.is_joint = false;
+        self.leadership = None;
         self.handed = 0;
         self.held = 0;
         self.is_ready = false;

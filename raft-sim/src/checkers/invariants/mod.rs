@@ -378,6 +378,9 @@ impl Invariants {
             let from = before.map_or(0, |before| before.commit);
             changed.committed = self.advance(server, from, view, configurations, history)?;
         }
+
+        let led = configurations.last().filter(|_| view.role == Role::Leader);
+        self.copies[server].leadership = led.map(|(_, configuration)| (view.term, configuration.clone()));
         Ok(changed)
     }
 
@@ -482,8 +485,10 @@ impl Invariants {
                 }
 
                 // Accept any configuration known to the server, because it may have passed through several in one step.
+                // A leader may also commit its entries and then, in the same step, have its configuration truncated.
                 let holds = |other: ServerId| self.copy_of(other).holds(index, id);
-                if !configurations.iter().any(|(_, configuration)| is_quorum(configuration, holds)) {
+                let led = self.copies[server].leadership.iter().filter(|(term, _)| *term == id.term);
+                if !configurations.iter().chain(led).any(|(_, configuration)| is_quorum(configuration, holds)) {
                     let holders: Vec<_> =
                         (0..self.copies.len()).filter(|&other| self.copies[other].holds(index, id)).collect();
                     return broken(
