@@ -20,6 +20,10 @@ use crate::output::{Exit, Failure, Output, heading, list, plain, quoted, table};
 const REPLACE: &str = "replace the server with one that has a new ID and an empty directory. Run `raftctl status` \
                        against another member to get the command";
 
+const KEEP_RUNNING: &str = "If files were deleted and the server is still running, do NOT stop it, because it could not \
+                            start again. Wait until it logs that it has repaired the directory, which it begins within \
+                            ten seconds (see docs/operating/troubleshooting.md).";
+
 /// What an operator must know before a point-in-time recovery, in addition to the commands that it discards.
 const REWIND_WARNING: &str = "\
 Other members may have more recent commands, which are discarded as well. This server becomes the only member.
@@ -53,7 +57,8 @@ impl<'a> Inspection<'a> {
 
         let finding = match error {
             OfflineError::Refused { refusal: RecoveryRefusal::Directory(error), .. } if error.is_damage() => {
-                Finding::degraded("directory-damaged", format!("{path} is corrupt, and its server cannot repair it"))
+                Finding::degraded("directory-damaged", format!("{path} is corrupt, and a server cannot start from it"))
+                    .step(KEEP_RUNNING)
                     .step("Check the system log for disk errors. Do not change or delete files.")
                     .step("Run this command again. If the second read succeeds, the server can start.")
                     .step(
@@ -89,7 +94,8 @@ impl<'a> Inspection<'a> {
                 format!("{holder} has {path} open, so no other process can use it"),
             )
             .step("If that process is the server, it is already running. Query it with `raftctl status`.")
-            .step("To check the directory or restart the server, stop that process first."),
+            .step(KEEP_RUNNING)
+            .step("Otherwise, to check the directory or restart the server, stop that process first."),
             _ => Finding::degraded("directory-unusable", format!("{path} cannot be used"))
                 .step("Check that the path is correct, its disk is mounted, and you are running as the server's user.")
                 .step(format!("If the directory or its disk is lost, {REPLACE}."))

@@ -389,9 +389,11 @@ impl RespondingServer<'_> {
                 self.run("status")
             ))
             .step(format!(
-                "To revert to the data on {name} instead: stop all servers and move the data directories of the other \
-                 lineage to a safe place. Then run `raftctl inspect {directory}`, and do the same for every other \
-                 server of its lineage. Use the `raftctl recover` command of the one with the highest LAST."
+                "To revert to the data on {name} instead: first replace the servers of the other lineage in any other \
+                 groups that they have, which would otherwise lose their data. Stop all servers and move the data \
+                 directories of the other lineage to a safe place. Then run `raftctl inspect {directory}`, and do the \
+                 same for every other server of its lineage. Use the `raftctl recover` command of the one with the \
+                 highest LAST."
             ))
     }
 

@@ -167,7 +167,9 @@ fn a_lost_quorum_comes_back_or_is_recovered() {
         .until_problems(1, &[("other-lineage", Some(1))])
         .says(1, &["may hold the last copy", "stop server 1", "a new ID"]);
     cluster.start_group(1, 2);
-    cluster.ask(1, "status").says(1, &["first replace server 1 in its other groups (2)"]);
+    cluster
+        .ask(1, "status")
+        .says(1, &["first replace server 1 in its other groups (2)", "first replace the servers of the other lineage"]);
 }
 
 #[test]
@@ -372,6 +374,7 @@ fn corruption_is_reported_with_file_and_offset() {
 
     cluster.start(3);
     cluster.propose(3, 1);
+    offline(&verify).says(1, &["If files were deleted and the server is still running, do NOT stop it"]);
     cluster.stop(3);
     offline(&verify).says(0, &["is intact"]);
 
@@ -383,7 +386,7 @@ fn corruption_is_reported_with_file_and_offset() {
 
     // Overwrite both copies of the terms and votes in the checkpoint.
     fs::OpenOptions::new().write(true).open(&file).unwrap().write_all_at(&[0; 8192], 4096).unwrap();
-    offline(&verify).says(1, &["is corrupt, and its server cannot repair it", &place, "replace the server"]);
+    offline(&verify).says(1, &["is corrupt, and a server cannot start from it", &place, "replace the server"]);
     assert_eq!(offline(&format!("{verify} --json")).json()["directories"][0]["problem"]["code"], "directory-damaged");
 }
 

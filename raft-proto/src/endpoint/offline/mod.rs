@@ -345,7 +345,11 @@ pub fn check_directory(files: &mut dyn ReadFiles) -> Result<(), RecoveryRefusal>
 }
 
 fn owner(files: &mut dyn ReadFiles) -> Result<Owner, RecoveryRefusal> {
-    Storage::owner(files).map_err(RecoveryRefusal::Directory)?.ok_or(RecoveryRefusal::NoServer)
+    if let Some(owner) = Storage::owner(files).map_err(RecoveryRefusal::Directory)? {
+        return Ok(owner);
+    }
+    Storage::check_unused(files).map_err(RecoveryRefusal::Directory)?;
+    Err(RecoveryRefusal::NoServer)
 }
 
 fn open(

@@ -58,7 +58,7 @@ pub(crate) struct Found {
 /// # Errors
 /// Fails if the directory is corrupt, is marked as rejected or belongs to another server, or if a file cannot be read.
 pub(crate) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Result<Directory, StorageError> {
-    let listed: BTreeMap<FileName, u64> = files.list()?.into_iter().filter(|(file, _)| is_ours(file)).collect();
+    let listed = list_ours(files)?;
     let Some(&length) = listed.get(&manifest_name()) else {
         return new_directory(files, &listed).map(|leftovers| Directory::New { leftovers });
     };
@@ -157,10 +157,18 @@ fn check_owner(manifest: &Manifest, options: &StorageOptions) -> Result<(), Stor
     Ok(())
 }
 
+/// Lists the files that belong to the log, with their lengths.
+pub(super) fn list_ours(files: &mut dyn ReadFiles) -> Result<BTreeMap<FileName, u64>, StorageError> {
+    Ok(files.list()?.into_iter().filter(|(file, _)| is_ours(file)).collect())
+}
+
 /// Checks that a directory without a manifest is new, and returns any files left by an interrupted creation. Because
 /// the manifest is durable before the first record is written, finding a record, a second segment or a snapshot proves
 /// that the manifest was lost.
-fn new_directory(files: &mut dyn ReadFiles, listed: &BTreeMap<FileName, u64>) -> Result<Vec<FileName>, StorageError> {
+pub(super) fn new_directory(
+    files: &mut dyn ReadFiles,
+    listed: &BTreeMap<FileName, u64>,
+) -> Result<Vec<FileName>, StorageError> {
     let lost =
         |file: &FileName| missing(&manifest_name(), &format!("the manifest is missing although {} exists", file.0));
     let mut leftovers = Vec::new();

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::directory::{Directory, Found, recover};
+use super::directory::{Directory, Found, list_ours, new_directory, recover};
 use super::salvage::{Patch, patched};
 use crate::storage::error::corrupt;
 use crate::storage::format::key::{DirectoryKey, derive_bytes};
@@ -65,6 +65,15 @@ impl Storage {
         let refused = manifest.refused.map(|refused| refused.reason);
         let Manifest { cluster, server, is_witness, .. } = manifest;
         Ok(Some(Owner { cluster, server, is_witness, refused, segment_bytes }))
+    }
+
+    /// Checks that a directory without a manifest has never been used.
+    ///
+    /// # Errors
+    /// Fails if other files show that the manifest was lost, or if they cannot be read.
+    pub(crate) fn check_unused(files: &mut dyn ReadFiles) -> Result<(), StorageError> {
+        let listed = list_ours(files)?;
+        new_directory(files, &listed).map(drop)
     }
 
     /// Call this after recovering a group. If the directory is a copy, returns the work that allows a server to open it

@@ -463,3 +463,11 @@ fn a_recovery_never_exhausts_the_terms() {
     let refusal = Recovery::open(&mut forged, &RecoveryRequest { last, ..request() }, [1; 32]).unwrap_err();
     assert_eq!(refusal, RecoveryRefusal::NoTerm { group: LOST, last });
 }
+
+#[test]
+fn a_directory_that_has_lost_its_manifest_is_not_mistaken_for_an_unused_one() {
+    let mut disk = directory(10);
+    disk.remove(&crate::types::FileName("manifest".into()));
+    let refusal = inspect(&mut disk).unwrap_err();
+    assert!(refusal.to_string().contains("If the server is still running, do not restart it"), "{refusal}");
+}
