@@ -98,7 +98,7 @@ impl LogLength {
         let storage = &shared.log.storage;
         // On a full disk, freed segments are removed immediately, which may already be enough.
         let is_too_long = if storage.has_capacity() {
-            bytes_in_use(storage) > shared.settings.long_log_bytes()
+            disk_bytes(storage) > shared.settings.long_log_bytes()
         } else {
             storage.freed_bytes() == 0
         };
@@ -225,6 +225,11 @@ fn bytes_in_use(storage: &Storage) -> u64 {
     storage.log_bytes() - storage.freed_bytes()
 }
 
+/// Like [`bytes_in_use`], but includes the unused ends of the segments, which can double the size if batches are large.
+fn disk_bytes(storage: &Storage) -> u64 {
+    bytes_in_use(storage) + storage.unused_bytes()
+}
+
 /// Returns whether live entries may be in a segment whose file has been deleted.
 fn lacks_entries(storage: &Storage) -> bool {
     storage.lacks_segment() && storage.freed_bytes() == 0
@@ -241,7 +246,7 @@ fn is_snapshotting(groups: &Groups, id: GroupId) -> bool {
 /// Returns whether the log is halfway between `log_target_bytes` and twice that size, which is the space that operators
 /// reserve. From then on, compaction does not wait for snapshots, because a stalled application would never finish one.
 pub(crate) fn is_overdue(storage: &Storage, settings: &Settings) -> bool {
-    storage.has_capacity() && bytes_in_use(storage) / 3 > settings.log_target_bytes / 2
+    storage.has_capacity() && disk_bytes(storage) / 3 > settings.log_target_bytes / 2
 }
 
 /// Plans the steps that free the oldest segment.

@@ -334,6 +334,13 @@ impl Storage {
         freed.filter_map(|segment| segment.end).sum()
     }
 
+    /// The space in bytes that remained unused at the ends of the segments that are still needed, because the next
+    /// batch did not fit. It is not included in [`Storage::log_bytes`].
+    pub fn unused_bytes(&self) -> u64 {
+        let needed = self.manifest.segments.iter().skip_while(|segment| self.live.is_dead(segment.number));
+        needed.map(|segment| segment.end.map_or(0, |end| segment.bytes.saturating_sub(end))).sum()
+    }
+
     /// The groups with live entries in the oldest segment in use, except those whose entries are being moved. To free
     /// the segment, either snapshot and [`Storage::compact`] each group or [`Storage::relocate`] its entries. This call
     /// scans the entry locations of all groups.

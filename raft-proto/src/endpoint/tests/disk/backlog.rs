@@ -1,6 +1,7 @@
 //! Tests that neither a stalled state machine nor the log itself can fill the disk permanently.
 
 use crate::endpoint::tests::*;
+use crate::types::ReadFiles;
 
 const LOG_BYTES: u64 = 4 << 20;
 
@@ -264,4 +265,23 @@ fn a_hung_snapshot_does_not_keep_a_follower_from_catching_up() {
     cluster.advance(15_000);
     let leader = cluster.wait_for_leader();
     assert_eq!(cluster.status(3).last_index, cluster.status(leader).last_index);
+}
+
+/// Each command needs a little more than half of a segment, so the files are almost twice as large as their entries.
+#[test]
+fn the_unused_ends_of_segments_count_toward_the_log_limit() {
+    const TARGET_BYTES: u64 = 16 << 20;
+    let mut cluster = Cluster::with_settings(1, |_, settings| {
+        (settings.log_target_bytes, settings.max_entry_bytes) = (TARGET_BYTES, 1 << 20);
+        settings.history_retention = None;
+    });
+    let leader = cluster.wait_for_leader();
+    for _ in 0..40 {
+        cluster.propose_one(leader, &vec![7; 520 << 10]);
+        cluster.advance(20);
+
+        // The other half of the space that operators reserve is for the time that a snapshot takes.
+        let file_bytes: u64 = cluster.disk(leader).list().unwrap().iter().map(|(_, bytes)| bytes).sum();
+        assert!(file_bytes <= TARGET_BYTES * 3 / 2, "{file_bytes}");
+    }
 }
