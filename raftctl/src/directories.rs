@@ -20,9 +20,9 @@ use crate::output::{Exit, Failure, Output, heading, list, plain, quoted, table};
 const REPLACE: &str = "replace the server with one that has a new ID and an empty directory. Run `raftctl status` \
                        against another member to get the command";
 
-const KEEP_RUNNING: &str = "If files were deleted and the server is still running, do NOT stop it, because it could not \
-                            start again. Wait until it logs that it has repaired the directory, which it begins within \
-                            ten seconds (see docs/operating/troubleshooting.md).";
+const KEEP_RUNNING: &str = "\
+If files were deleted and the server is still running, do NOT stop it, because it could not start again. It notices \
+within ten seconds. Wait until it logs that it has repaired the directory (see docs/operating/troubleshooting.md).";
 
 /// What an operator must know before a point-in-time recovery, in addition to the commands that it discards.
 const REWIND_WARNING: &str = "\
