@@ -44,8 +44,8 @@ EVERYTHING = [".", f":!{RECORD}"]
 OTHER_TESTS = [":!tests/run.py", ":!tests/deployments"]
 CODE = [*EVERYTHING, ":!*.md", ":!docs", ":!bench", ":!findings", ":!release", ":!site", ":!.ci", *OTHER_TESTS]
 SANITIZERS = [*CODE, ":!tests/system", ":!raft-engine/tests/simulate.rs", ":!python", ":!raftctl"]
-# Servers never run the state machine simulator.
-SYSTEM = [*CODE, ":!tests/sanitizers", ":!raft-engine/src/check", ":!raft-engine/tests/simulate.rs"]
+# Servers never run the simulator, or the state machine checks that are built on it.
+SYSTEM = [*CODE, ":!tests/sanitizers", ":!raft-sim", ":!raft-engine/src/check", ":!raft-engine/tests/simulate.rs"]
 PROCESSES = [*SYSTEM, ":!tests/system"]
 
 
