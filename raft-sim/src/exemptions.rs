@@ -88,6 +88,10 @@ exemptions! {
     OtherLineage: "operating/membership.md",
         "Its server is not admitted to the group, and the directory is left unchanged because it may hold the last \
          copy of your data.";
+    /// A successor remains a learner if, because of [`OtherLineage`](Self::OtherLineage), the full servers cannot form
+    /// a majority of the voters.
+    TooFewFullServers: "operating/high-availability.md",
+        "a named replacement remains a learner until enough full servers are running or have replacements";
 
     // ---- corruption ----
 

@@ -370,6 +370,11 @@ pub(crate) fn are_all_placed(world: &World, group: usize, configuration: &Config
         return Err(format!("server {clone} is a clone but is still running"));
     }
     let holders = world.extensions.get(VOLUMES).map_or(&[][..], |volumes| &volumes.holders);
+    let is_foreign = |server: usize| world.invariants[group].has_other_bootstrap_entry(server);
+    // A holder with another lineage cannot replace its predecessor, which may leave too few full voters for any change.
+    let full_holders = holders.iter().filter(|&&server| !world.is_witness(server) && !is_foreign(server)).count();
+    let is_blocked = holders.iter().any(|&it| is_foreign(it)) && 2 * full_holders <= configuration.voters().count();
+
     for &server in holders {
         if world
             .exemptions
@@ -379,8 +384,10 @@ pub(crate) fn are_all_placed(world: &World, group: usize, configuration: &Config
         }
 
         let id = world.id_of(server);
-        let is_foreign = world.invariants[group].has_other_bootstrap_entry(server);
-        if !configuration.is_voter(id) && !world.exemptions.grant(Exemption::OtherLineage, is_foreign) {
+        if !configuration.is_voter(id)
+            && !world.exemptions.grant(Exemption::OtherLineage, is_foreign(server))
+            && !world.exemptions.grant(Exemption::TooFewFullServers, is_blocked && configuration.member(id).is_some())
+        {
             let why = world.status_of(server, group).and_then(|status| status.not_bootstrapped);
             return Err(format!(
                 "group {group}: server {server} with ID {id} is not a voter: {why:?}, {configuration:?}"
