@@ -204,6 +204,7 @@ impl Group {
         }
 
         self.proposals.resolve(cx);
+        Reads::end_without_leader(cx);
         self.membership.resolve(cx);
         self.upgrade.resolve(cx);
         if !self.forwarding.is_idle() {

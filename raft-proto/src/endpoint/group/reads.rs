@@ -92,6 +92,17 @@ impl Reads {
         None
     }
 
+    /// If there is no leader, fails the reads that are waiting for an entry that this server does not know to be
+    /// committed. Only a leader could deliver it, and there may never be another.
+    pub(crate) fn end_without_leader(cx: &mut Context<'_>) {
+        let Some(raft) = cx.common.raft().filter(|raft| raft.leader().is_none()) else { return };
+        let first = ReadPoint::Index(raft.commit_index().saturating_add(1));
+        let lost = cx.common.requests.take_reads(first, ReadPoint::Index(Index::MAX));
+        if !lost.is_empty() {
+            cx.refuse(lost, NotApplied::NotLeader { leader: None });
+        }
+    }
+
     /// The number of pending reads.
     #[cfg(test)]
     pub(crate) fn open(&self) -> usize {

@@ -12,6 +12,7 @@
 //! in flight when an attempt fails, they fail with it (`group/forwarding.rs`).
 
 use std::collections::{BTreeMap, BTreeSet, btree_map};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::outcome::{NotApplied, Outcome, RequestId, Unknown};
@@ -19,7 +20,9 @@ use super::session::{InSession, Sessions};
 use crate::apply::Proposed;
 use crate::endpoint::event::Consistency;
 use crate::endpoint::settings::Settings;
-use crate::types::{Admission, Commands, EntryKind, Index, NewEntry, Reached, ReadPoint, ServerId, Term, Time};
+use crate::types::{
+    Admission, Commands, EntryKind, Index, NewEntry, Reached, ReadPoint, Revision, ServerId, Term, Time,
+};
 
 /// The initial backoff between attempts. It doubles with each retry, up to [`MAX_BACKOFF`].
 const INITIAL_BACKOFF: Duration = Duration::from_millis(1);
@@ -311,7 +314,6 @@ impl Requests {
 
     /// Removes and returns the reads whose read point is covered by `given`.
     pub(crate) fn take_due_reads(&mut self, given: Reached) -> Vec<(ReadPoint, RequestId)> {
-        let through = |first, last| (first, RequestId(0))..=(last, RequestId(u64::MAX));
         let by_index = self.reads.range(through(ReadPoint::Index(0), ReadPoint::Index(given.index)));
         let by_revision = self.reads.range(through(ReadPoint::Revision(0), ReadPoint::Revision(given.revision)));
         let due: Vec<_> = by_index.chain(by_revision).copied().collect();
@@ -325,11 +327,18 @@ impl Requests {
     /// Returns the reads that are waiting for entries, for use when no more entries will arrive for now. They become
     /// in-flight attempts that the caller must complete.
     pub(crate) fn take_waiting_reads(&mut self) -> Vec<RequestId> {
-        let waiting: Vec<_> = std::mem::take(&mut self.reads).into_iter().map(|(_, request_id)| request_id).collect();
-        for request_id in &waiting {
-            self.open.entry(*request_id).and_modify(|request| request.stage = Stage::Attempt);
+        self.take_reads(ReadPoint::Index(0), ReadPoint::Revision(Revision::MAX))
+    }
+
+    /// Like [`Self::take_waiting_reads`], but returns only the reads with a read point from `first` through `last`.
+    pub(crate) fn take_reads(&mut self, first: ReadPoint, last: ReadPoint) -> Vec<RequestId> {
+        let mut taken = Vec::new();
+        while let Some(&read) = self.reads.range(through(first, last)).next() {
+            self.reads.remove(&read);
+            self.open.entry(read.1).and_modify(|request| request.stage = Stage::Attempt);
+            taken.push(read.1);
         }
-        waiting
+        taken
     }
 
     /// Handles failed attempts and other completed requests. Returns the requests that complete now, grouped by
@@ -475,4 +484,9 @@ impl Requests {
         let waiting: Vec<_> = self.refused.values().chain(without_keys.map(|(id, _)| id)).copied().collect();
         waiting.into_iter().partition(|&id| self.remove(id, None).is_some_and(|request| request.may_be_applied))
     }
+}
+
+/// The range of [`Requests::reads`] with the read points from `first` through `last`.
+fn through(first: ReadPoint, last: ReadPoint) -> RangeInclusive<(ReadPoint, RequestId)> {
+    (first, RequestId(0))..=(last, RequestId(u64::MAX))
 }

@@ -448,6 +448,30 @@ fn reads_of_an_iteration_share_a_request_and_see_earlier_writes() {
 }
 
 #[test]
+fn a_confirmed_read_fails_if_the_leader_is_lost_before_its_entries_arrive() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, other) = cluster.roles();
+    cluster.held.insert((leader, follower));
+    cluster.propose_and_settle(leader, b"x");
+    cluster.wire.clear();
+    cluster.held.clear();
+
+    // The follower receives the read index, but not the entry.
+    let revision = cluster.status(leader).applied_revision;
+    let at_least = cluster.submit(follower, Request::Read { consistency: Consistency::AtLeast(revision) });
+    let read = cluster.read(follower);
+    cluster.settle();
+    assert_eq!(cluster.result_of(follower, read), None);
+    assert_eq!(cluster.endpoint(follower).shared.counts.forwards.reads, 1);
+
+    cluster.kill(leader);
+    cluster.kill(other);
+    cluster.advance(2_000);
+    assert_eq!(cluster.result_of(follower, read), Some(&refused(NotApplied::NotLeader { leader: None })));
+    assert_eq!(cluster.result_of(follower, at_least), None, "this read does not depend on a leader");
+}
+
+#[test]
 fn a_follower_of_a_deposed_leader_does_not_serve_stale_reads() {
     let mut cluster = Cluster::new(5);
     let (leader, follower, _) = cluster.roles();
