@@ -475,6 +475,39 @@ fn no_snapshot_is_taken_while_a_check_result_may_still_be_replayed() {
     }
 }
 
+/// A witness with a full log accepts no more entries until it gets the leader's snapshot, so a leader that waited for
+/// new entries to commit would never be able to continue.
+#[test]
+fn a_snapshot_does_not_wait_for_entries_that_have_replaced_the_replayed_log() {
+    let mut cluster = Cluster::checked_group(3);
+    let (old, second, third) = cluster.roles();
+    cluster.kill(second);
+    cluster.kill(third);
+    for _ in 0..20 {
+        cluster.propose_and_settle(old, b"will be truncated");
+    }
+    let replay_end = cluster.status(old).last_index;
+
+    cluster.kill(old);
+    cluster.start(second);
+    cluster.start(third);
+    let new = cluster.wait_for_leader();
+    cluster.start(old);
+    cluster.advance(500);
+    cluster.submit(new, Request::TransferLeadership { to: Some(ServerId(old)) });
+    cluster.advance(500);
+    assert_eq!(cluster.leader(), Some(old));
+
+    cluster.kill(second);
+    cluster.kill(third);
+    cluster.propose_and_settle(old, b"cannot commit");
+    cluster.submit(old, Request::Snapshot);
+    cluster.advance(100);
+    let status = cluster.status(old);
+    assert!(status.commit_index < status.last_index && status.last_index < replay_end, "{status:?}");
+    assert_eq!(status.snapshot_index, status.commit_index);
+}
+
 #[test]
 fn a_quiet_group_takes_one_snapshot_after_the_interval() {
     let mut cluster = Cluster::with_settings(1, |_, settings| {

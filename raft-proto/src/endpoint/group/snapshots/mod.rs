@@ -51,7 +51,7 @@ pub(crate) struct Snapshots {
     to_cover: Option<Index>,
     /// The index of the last state machine upgrade. Cleared once a snapshot has been attempted after it.
     upgraded_at: Option<Index>,
-    /// The last index that the log had when the group started.
+    /// The last index that the log had when the group started, or a lower one if the log has been truncated since.
     replay_end: Index,
     /// The last command that was delivered, and when `snapshot_interval` next calls for a snapshot.
     periodic: Option<(Index, Time)>,
@@ -87,6 +87,11 @@ impl Snapshots {
 
     /// Runs any snapshot work that is due.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
+        // Truncated entries will never be replayed, and their replacements may need a snapshot in order to commit.
+        if let Some(raft) = cx.common.raft() {
+            self.replay_end = self.replay_end.min(raft.last().index);
+        }
+
         if self.to_cover.take_if(|index| *index <= self.recorded).is_some() {
             self.compact_all(cx);
         } else if self.to_cover.is_some() || is_damaged(cx) {
