@@ -149,7 +149,8 @@ exemptions! {
     /// A group cannot commit after consistency checks have stopped half of its replicas.
     DivergedMajority: "operating/monitoring.md",
         "If the majority is wrong, the correct replicas stop.";
-    /// A replica cannot resynchronize if every other full voter has diverged too, or has lost its directory.
+    /// A replica cannot resynchronize if every other full voter has diverged too, has lost its directory, or has
+    /// corrupt data that it cannot repair.
     NoStateToCopy: "operating/monitoring.md",
         "If no full voter has a correct state, a server that is waiting for a snapshot waits until you repair one.";
 

@@ -338,7 +338,9 @@ pub(crate) fn lacks_state_to_copy(world: &World, group: usize) -> bool {
 
     let has_source = statuses().any(|(server, status)| {
         let is_full_voter = configuration.is_voter(world.id_of(server)) && !world.is_witness(server);
-        is_full_voter && world.invariants[group].takes_part(server) && status.divergence.is_none()
+        // A diverged replica does not send snapshots, so it cannot repair the log of the voter that it depends on.
+        let has_state = status.divergence.is_none() && status.damage.is_none();
+        is_full_voter && world.invariants[group].takes_part(server) && has_state
     });
     world.exemptions.grant(Exemption::NoStateToCopy, !has_source)
 }
