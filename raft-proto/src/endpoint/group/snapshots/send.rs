@@ -97,8 +97,9 @@ impl Snapshots {
         }
         let term = cx.common.raft().map(|raft| raft.hard_state().term);
         // Only the connection for messages has a backoff. Without it, each group would keep dialing a peer that is
-        // down.
-        let address = cx.peers.peer(to).and(cx.peers.address_of(to));
+        // down. That connection can appear to be open for some time after the peer's machine has failed.
+        let is_heard = cx.peers.heard_within(cx.now, cx.settings.election_timeout).contains(&to);
+        let address = cx.peers.peer(to).filter(|_| is_heard).and(cx.peers.address_of(to));
         let (Some(meta), Some(address), Some(term)) = (meta, address, term) else {
             return self.sending.failed(cx, to);
         };

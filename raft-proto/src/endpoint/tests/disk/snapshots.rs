@@ -357,6 +357,28 @@ fn snapshots_for_an_unreachable_server_do_not_bypass_the_dial_backoff() {
 }
 
 #[test]
+fn snapshots_for_a_silent_server_do_not_bypass_the_dial_backoff() {
+    let mut cluster = with_many_groups_left_behind(20 << 10);
+    cluster.advance(100);
+
+    // The server refuses new connections and the transfers fail, but the connections for messages appear to be open.
+    cluster.servers.remove(&3);
+    for id in [1, 2] {
+        let to_third = cluster.streams.iter().filter(|stream| stream.ends.map(|(server, _)| server) == [id, 3]);
+        for connection in Vec::from_iter(to_third.map(|stream| stream.ends[0].1).skip(1)) {
+            cluster.handle(id, Event::Closed { connection, refused: false });
+        }
+    }
+    cluster.advance(500);
+
+    let dials = |cluster: &Cluster| cluster.servers[&1].dialed.len() + cluster.servers[&2].dialed.len();
+    let before = dials(&cluster);
+    cluster.advance(1_000);
+    let added = dials(&cluster) - before;
+    assert!(added <= 2 * 4, "{added} dials");
+}
+
+#[test]
 fn snapshot_transfers_of_many_groups_do_not_abort_each_other() {
     let mut cluster = with_many_groups_left_behind(400 << 10);
     cluster.advance(10_000);
