@@ -191,7 +191,9 @@ impl Raft {
     /// Makes a witness campaign immediately if it has no leader and receives a pre-vote from a server whose log, ending
     /// at `last`, is older than its own. The witness may be that server's only source for the missing entries.
     pub(super) fn campaign_for_newer_log(&mut self, now: Time, last: Position) {
-        if self.is_witness() && last < self.replica.log.last() && !matches!(self.role, RoleState::Candidate { .. }) {
+        // A witness that cannot campaign may ask whether it was removed instead, which would trigger another witness.
+        let is_able = self.is_witness() && self.may_campaign();
+        if is_able && last < self.replica.log.last() && !matches!(self.role, RoleState::Candidate { .. }) {
             self.election_at = self.election_at.min(now);
         }
     }

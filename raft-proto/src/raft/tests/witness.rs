@@ -131,6 +131,23 @@ fn a_witness_with_the_only_copy_leads_until_a_full_voter_has_it() {
     );
 }
 
+/// A server that cannot campaign may instead ask whether it was removed, using a pre-vote for an empty log. Two such
+/// witnesses must not keep triggering each other's questions.
+#[test]
+fn a_witness_that_cannot_campaign_is_not_hurried_by_an_older_log() {
+    for may_campaign in [true, false] {
+        let mut cluster = with_witness(3);
+        cluster.isolate(3);
+        cluster.pass(2_000);
+
+        let now = cluster.now;
+        let witness = &mut cluster.node(3).raft;
+        witness.replica.is_upgrade_blocked = !may_campaign;
+        witness.receive(now, ServerId(2), Message::PreVote { campaign_term: 1, last: Position::default() });
+        assert_eq!(witness.election_at <= now, may_campaign);
+    }
+}
+
 #[test]
 fn a_leading_witness_rejects_requests() {
     let (mut cluster, _) = in_an_outage();
