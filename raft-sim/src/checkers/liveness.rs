@@ -11,7 +11,7 @@ use crate::cluster::{Checked, Phase, World, remote, session_objects};
 use crate::exemptions::Exemption;
 use crate::faults::damage;
 use crate::run::trace::Kind;
-use crate::scenarios::{Progress, Scenario, administration};
+use crate::scenarios::{Progress, Scenario, administration, digests};
 
 /// The time between two checks for convergence.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -55,6 +55,10 @@ impl Liveness {
             return Ok(());
         }
 
+        // The scenarios assume that a group with a leader can serve requests.
+        if (0..world.profile.groups).any(|group| digests::lacks_state_to_copy(world, group)) {
+            self.current = self.scenarios.len();
+        }
         for at in self.current..self.scenarios.len() {
             let progress = self.scenarios[at].begin(world)?;
             if progress != Progress::Skipped {

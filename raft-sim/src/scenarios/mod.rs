@@ -75,7 +75,7 @@ pub(crate) fn leader_and_voters(world: &World) -> Option<(usize, Vec<usize>)> {
         let server = server_at(member.id);
         member.priority > Priority::LAST
             && world.invariants[group].takes_part(server)
-            && world.status_of(server, group).is_none_or(|status| status.divergence.is_none())
+            && !world.has_diverged(server, group)
     };
     let is_fit = world.profile.groups == 1 && configuration.members.iter().all(can_lead);
     is_fit.then(|| (leader, configuration.voters().map(server_at).collect()))
