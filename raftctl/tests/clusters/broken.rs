@@ -181,6 +181,7 @@ fn two_wiped_servers_are_offered_different_ids() {
         cluster.start_with(config);
     }
 
+    cluster.until_says(3, "status", "server 1 is using a different data directory");
     let status = cluster.until_says(3, "status", "server 2 is using a different data directory").text;
     assert!(status.contains("with ID 4") && status.contains("with ID 5"), "{status}");
 }
