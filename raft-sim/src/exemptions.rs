@@ -63,6 +63,9 @@ exemptions! {
     /// group.
     InitialMembersAfterRecovery: "operating/disaster-recovery.md",
         "must start in join mode, because with the original bootstrap arguments they could bootstrap a second group.";
+    /// The operator restarts a client with current addresses if all of its contacts have been replaced.
+    ContactsReplaced: "developing/clients.md",
+        "If every address that a client knows is retired while it is disconnected, it cannot find the group";
 
     // ---- named servers ----
 

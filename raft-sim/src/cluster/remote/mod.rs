@@ -30,6 +30,7 @@ use crate::checkers::exactly_once::Label;
 use crate::checkers::history::{Ended, Request};
 use crate::checkers::violation::Violation;
 use crate::cluster::extensions::{Arguments, Extension, Key, Notice, Output};
+use crate::exemptions::Exemption;
 use crate::network::Place;
 use crate::random::Rng;
 
@@ -71,6 +72,8 @@ struct Remote {
     group: usize,
     /// The server whose machine the client runs on.
     machine: usize,
+    /// The number of servers that existed when the client started, all of which are its contacts.
+    contact_count: usize,
     /// The server from which the client last received data.
     answering: usize,
     wake_at: Time,
@@ -261,6 +264,7 @@ fn start_client(world: &mut World) -> Checked {
         client,
         group,
         machine,
+        contact_count: world.servers.len(),
         answering,
         wake_at,
         calls,
@@ -452,10 +456,17 @@ pub(crate) fn finish_clients(world: &mut World, working: &[usize]) -> Checked<bo
         };
     };
 
+    let has_client_port = |server: usize| world.servers[server].process.is_some() && !world.is_witness(server);
+    let has_contact = (0..world.extensions[REMOTE].clients[client].contact_count).any(has_client_port);
+
     let remote = &mut world.extensions[REMOTE].clients[client];
     match remote.last_calls {
         _ if !remote.calls.is_empty() => {}
         (_, is_served) if is_served || !working.contains(&remote.group) => close_client(world, client)?,
+        (1.., _) if world.exemptions.grant(Exemption::ContactsReplaced, !has_contact) => {
+            close_client(world, client)?;
+            start_client(world)?;
+        }
         // Allow several attempts, because the session may have expired and validation may reject a command.
         (0..4, _) => {
             remote.last_calls.0 += 1;
