@@ -11,7 +11,7 @@ const REMEDY: &str = "the disk returned different data than was written, and not
 /// The advice for a file that the server needs but that no longer exists.
 const DELETED: &str = "nothing was changed. If the server is still running, do not restart it, because it may be repairing the \
      directory. Otherwise, replace this server with a new one that has an empty directory and, unless it is a named \
-     server, a new ID";
+     server, a new ID. If no other member has the data, restore a backup";
 
 /// The advice for corruption in a retired file.
 const OTHER_HISTORY: &str = "this file belongs to the history, which the server does not need in order to run. Start from a \
