@@ -86,11 +86,7 @@ impl LogLength {
     /// Snapshots each touched group whose log has grown large, and shrinks the whole log if it is too large.
     pub(crate) fn limit(&mut self, now: Time, groups: &mut Groups, shared: &mut Shared, touched: &[GroupId]) {
         for &id in touched {
-            let last_bytes = groups.get(id).map_or(0, |slot| slot.group.snapshots.last_bytes());
-            let max_bytes = shared.settings.snapshot_log_bytes.max(4 * last_bytes);
-            // These snapshots speed up the next start, which is unnecessary on a witness because it has no state to
-            // rebuild.
-            if shared.log.storage.group_log_bytes(id) > max_bytes && !shared.settings.is_witness {
+            if groups.get(id).is_some_and(|slot| needs_snapshot(slot, shared)) {
                 take_snapshot(now, groups, shared, id, Urgency::Routine);
             }
         }
@@ -220,6 +216,19 @@ impl LogLength {
     }
 }
 
+/// Returns whether a group needs a snapshot for its own sake, even if that would not free a segment.
+///
+/// On a full server, the snapshot speeds up the next start. A witness has no state to rebuild, but once it has stopped
+/// accepting a group's entries, it needs a snapshot to resume.
+fn needs_snapshot(slot: &Slot, shared: &Shared) -> bool {
+    let (storage, settings) = (&shared.log.storage, &shared.settings);
+    if settings.is_witness {
+        slot.common.machine.is_far_behind && storage.has_capacity()
+    } else {
+        storage.group_log_bytes(slot.common.id) > settings.snapshot_log_bytes.max(4 * slot.group.snapshots.last_bytes())
+    }
+}
+
 /// Returns the log size, excluding the segments that the next rotation will remove.
 fn bytes_in_use(storage: &Storage) -> u64 {
     storage.log_bytes() - storage.freed_bytes()
@@ -282,12 +291,11 @@ fn snapshot_largest(groups: &Groups, shared: &Shared) -> VecDeque<Step> {
     let pinned: BTreeSet<_> = pinned.into_iter().map(|pinned| pinned.group).collect();
     let is_worth = |slot: &Slot, bytes: u64| {
         let state_bytes = slot.group.snapshots.last_bytes();
-        match storage.has_capacity() {
-            // Without a snapshot, the witness would stop accepting entries for this group.
-            true if shared.settings.is_witness && slot.common.machine.is_far_behind => true,
-            true => bytes >= state_bytes.min(shared.settings.log_target_bytes / 8),
+        if storage.has_capacity() {
+            bytes >= state_bytes.min(shared.settings.log_target_bytes / 8)
+        } else {
             // Snapshotting a group that is not in the oldest segment frees nothing and consumes scarce disk space.
-            false => storage.log_bytes() >= state_bytes && pinned.contains(&slot.common.id),
+            storage.log_bytes() >= state_bytes && pinned.contains(&slot.common.id)
         }
     };
     let worth = lengths.filter(|(slot, bytes)| is_worth(slot, *bytes));

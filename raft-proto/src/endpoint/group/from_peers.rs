@@ -188,8 +188,11 @@ impl Group {
         let Message::Append { entries, commit, .. } = message else { return false };
         let is_catching_up = entries.first().is_some_and(|first| first.index <= *commit);
         let is_snapshotting = self.snapshots.uses_permit(cx.now) || cx.snapshot_permits.is_another_running(cx.id());
-        // Entries that are still being written or applied will allow another snapshot.
-        let is_busy = |raft: &Raft| cx.common.machine.applied.index < raft.last().index.min(*commit);
+        // Entries that are still being written or applied will allow another snapshot. A witness never applies them.
+        let is_busy = |raft: &Raft| match raft.is_witness() {
+            true => self.snapshots.is_in_progress(),
+            false => cx.common.machine.applied.index < raft.last().index.min(*commit),
+        };
         let will_shrink = is_snapshotting || cx.common.raft().is_some_and(is_busy);
         is_catching_up && will_shrink && is_overdue(&cx.log.storage, cx.settings)
     }

@@ -162,6 +162,45 @@ fn a_witness_stops_accepting_entries_while_its_snapshot_is_delayed() {
 }
 
 #[test]
+fn a_witness_requests_a_snapshot_if_its_whole_backlog_is_in_the_active_segment() {
+    let mut cluster = Cluster::with_witness(1, |settings| {
+        (settings.segment_bytes, settings.first_segment_bytes) = (4 << 20, 4 << 20);
+    });
+    cluster.kill(2);
+    cluster.write_commands(40);
+
+    cluster.kill(WITNESS);
+    let settings = cluster.settings.get_mut(&WITNESS).unwrap();
+    (settings.segment_bytes, settings.log_target_bytes) = (1 << 20, 2 << 20);
+    cluster.start(WITNESS);
+    cluster.advance(3_000);
+    cluster.assert_applies(1, b"next", 1_000);
+    assert_eq!((cluster.files_of(WITNESS, "snapshot-"), cluster.files_of(WITNESS, "segment-")), (1, 1));
+}
+
+#[test]
+fn a_witness_with_an_oversized_segment_catches_up() {
+    let mut cluster = Cluster::with_witness(1, |settings| {
+        (settings.segment_bytes, settings.first_segment_bytes) = (8 << 20, 8 << 20);
+    });
+    cluster.kill(2);
+    cluster.write_commands(80);
+
+    // Neither a snapshot nor a log start can shrink the witness's log, because it is a single segment.
+    cluster.kill(WITNESS);
+    let settings = cluster.settings.get_mut(&WITNESS).unwrap();
+    (settings.segment_bytes, settings.log_target_bytes) = (1 << 20, 2 << 20);
+    cluster.start(2);
+    cluster.advance(3_000);
+
+    // The last log start is older than this command, so the witness has to catch up.
+    cluster.assert_applies(1, b"missed", 5);
+    cluster.kill(2);
+    cluster.start(WITNESS);
+    cluster.assert_applies(1, b"next", 3_000);
+}
+
+#[test]
 fn a_witness_receives_a_snapshot_for_compacted_entries() {
     let mut cluster = Cluster::with_witness(1, |settings| settings.cache_bytes = 0);
     cluster.kill(2);

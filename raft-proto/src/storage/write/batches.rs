@@ -117,13 +117,15 @@ impl Storage {
     ///
     /// The reservation is lifted if such a record is already pending, because the records before it must be written
     /// first. It is also lifted if a spare file occupies space, because removing the file makes room for a small
-    /// segment. Until the first piece of a spare file has been written, the disk may already be full.
+    /// segment. Until the first piece of a spare file has been written, the disk may already be full. An offline
+    /// recovery does not keep the reservation, because it never takes a snapshot.
     pub(in crate::storage) fn keeps_capacity_for_mark(&self) -> bool {
         let is_mark = |record: &Pending| match record {
             Pending::Control(control) => matches!(**control, Control::Snapshot { .. } | Control::Tombstone { .. }),
             Pending::Entry { .. } | Pending::Moved { .. } => false,
         };
-        self.is_ready && !self.rotation.has_spare_bytes() && !self.pending.iter().any(is_mark)
+        let is_server = self.is_ready && !self.writes_all_pending;
+        is_server && !self.rotation.has_spare_bytes() && !self.pending.iter().any(is_mark)
     }
 
     /// The number of writes submitted but not yet reported as [`StorageEvent::Written`].

@@ -379,6 +379,24 @@ fn a_recovery_completes_if_a_spare_file_leaves_no_room_to_copy_on_write() {
     recover_with_little_space(disk);
 }
 
+/// A running server keeps the end of its last segment for a snapshot mark, but a recovery never takes a snapshot.
+#[test]
+fn a_recovery_does_not_wait_for_a_snapshot_mark() {
+    for filler in (0..40_000).step_by(4_000) {
+        let mut disk = directory(filler);
+        for spare in disk.names().into_iter().filter(|name| name.0.starts_with("spare-")) {
+            disk.perform(DiskWork::Job(vec![DiskStep::Remove { file: spare }, DiskStep::SyncDirectory])).unwrap();
+        }
+
+        // There is room for a short segment, but not for a spare file.
+        disk.set_capacity(Some(options().segment_bytes - 4096));
+        for seed in 0..8 {
+            let (_, outcome) = recover(&disk, usize::MAX, &mut fastrand::Rng::with_seed(seed));
+            assert!(matches!(outcome, Some(Ok(_))), "filler {filler}, seed {seed}: {outcome:?}");
+        }
+    }
+}
+
 #[test]
 fn a_large_recovery_entry_is_not_split_to_fit_the_end_of_a_segment() {
     let with_metadata = |identity| {
