@@ -13,6 +13,9 @@ use crate::types::{MAX_TERM, Message, Position, Priority, ServerId, Term, Time, 
 /// The number of election timeouts that a server waits before campaigning again after it was told of its removal.
 const TIMEOUTS_AFTER_REMOVAL: u32 = 20;
 
+/// The maximum [`Raft::campaign_delay`], in election timeouts.
+const MAX_DELAY_TIMEOUTS: u32 = 4;
+
 // ---- when to campaign ----
 
 impl Raft {
@@ -32,14 +35,20 @@ impl Raft {
         self.election_at = now + (timeout + self.random_wait(timeout) + self.campaign_delay());
     }
 
+    /// Postpones the election timer until every other voter's has expired. A server whose round trip exceeds the
+    /// election timeout can win an election but cannot lead, and each attempt resets the other voters' timers.
+    pub(super) fn yield_next_election(&mut self) {
+        self.election_at = self.election_at + self.replica.options.election_timeout * (MAX_DELAY_TIMEOUTS + 2);
+    }
+
     /// The extra delay before this server campaigns, relative to the highest-priority voters: one election timeout for
     /// each priority level above its own, up to three. The delay is four election timeouts for a witness, a server
     /// whose disk is full or stuck, and an outranked server with [`Priority::LAST`].
     fn campaign_delay(&self) -> Duration {
         let timeouts = match self.levels_above() {
-            _ if !self.replica.can_write() || self.is_witness() => 4,
+            _ if !self.replica.can_write() || self.is_witness() => MAX_DELAY_TIMEOUTS,
             0 => 0,
-            _ if self.replica.priority_of(self.replica.id) == Priority::LAST => 4,
+            _ if self.replica.priority_of(self.replica.id) == Priority::LAST => MAX_DELAY_TIMEOUTS,
             levels => levels,
         };
         self.replica.options.election_timeout * timeouts

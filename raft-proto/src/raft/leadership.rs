@@ -132,9 +132,18 @@ impl Leader {
             return Ok(());
         }
         self.check_quorum_at = now + replica.options.election_timeout;
+        if self.hears_quorum(replica, now) { Ok(()) } else { Err(StepDown) }
+    }
+
+    /// Whether a quorum has responded within the last election timeout.
+    fn hears_quorum(&self, replica: &Replica, now: Time) -> bool {
         let is_responsive = |peer: &Progress| now.since(peer.heard_at) < replica.options.election_timeout;
-        let is_answered = self.agreed(replica, 1, |peer| is_responsive(peer).into()) == 1;
-        if is_answered { Ok(()) } else { Err(StepDown) }
+        self.agreed(replica, 1, |peer| is_responsive(peer).into()) == 1
+    }
+
+    /// Whether this leader has lost contact with a quorum before committing anything in its term.
+    pub(super) fn has_failed_to_start(&self, replica: &Replica, now: Time) -> bool {
+        replica.commit < self.first_of_term && !self.hears_quorum(replica, now)
     }
 
     /// The highest value that a quorum has reached. `own` is the leader's value, and `of` returns a peer's value.

@@ -396,7 +396,11 @@ impl Raft {
     pub fn tick(&mut self, now: Time) {
         if let Some((leader, replica)) = self.leading() {
             let outcome = leader.tick(replica, now);
+            let must_yield = outcome.is_err() && leader.has_failed_to_start(replica, now);
             self.step_down_on_error(now, outcome);
+            if must_yield {
+                self.yield_next_election();
+            }
         } else if now >= self.election_at {
             self.campaign(now);
         }

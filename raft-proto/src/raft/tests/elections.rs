@@ -171,6 +171,33 @@ fn a_leader_without_a_quorum_steps_down() {
     assert!(cluster.leader().is_some_and(|leader| leader != 1));
 }
 
+/// Over a slow link, a server can win every election and then step down before the first response arrives. If it
+/// campaigned again immediately, its requests would keep resetting the timers of voters with a lower priority.
+#[test]
+fn a_leader_that_never_reached_a_quorum_lets_the_other_voters_campaign_first() {
+    for has_committed in [false, true] {
+        let mut cluster = Cluster::new(3);
+        cluster.campaign(1);
+        cluster.execute_effects(1);
+        while !cluster.raft(1).is_leader() {
+            cluster.deliver_next();
+        }
+        if has_committed {
+            cluster.settle();
+        }
+
+        cluster.isolate(1);
+        while cluster.raft(1).is_leader() {
+            cluster.pass(5);
+        }
+
+        // A voter with the lowest priority waits for up to six election timeouts.
+        let (now, timeout) = (cluster.now, Options::default().election_timeout);
+        let wait = cluster.raft(1).deadline().since(now);
+        assert!(if has_committed { wait < 2 * timeout } else { wait > 6 * timeout }, "{wait:?}");
+    }
+}
+
 /// The leader's heartbeats are queued after a large message whose fragments keep arriving. The followers' messages are
 /// delivered normally.
 #[test]
