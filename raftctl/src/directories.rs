@@ -22,7 +22,8 @@ const REPLACE: &str = "replace the server with one that has a new ID and an empt
 
 const KEEP_RUNNING: &str = "\
 If files were deleted and the server is still running, do NOT stop it, because it could not start again. It notices \
-within ten seconds. Wait until it logs that it has repaired the directory (see docs/operating/troubleshooting.md).";
+within ten seconds, unless scrub_interval_ms is off. Wait until it logs that it has repaired the directory or that its \
+log has stopped (see docs/operating/troubleshooting.md).";
 
 /// What an operator must know before a point-in-time recovery, in addition to the commands that it discards.
 const REWIND_WARNING: &str = "\

@@ -27,7 +27,7 @@ const NEWER: &str = "its checksum is valid, so it was probably written by a newe
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum StorageError {
     /// Reading or writing failed.
-    #[error("{0}; this server's log has stopped: repair the disk and restart the server")]
+    #[error("{0}; this server's log has stopped: if its files still exist, repair the disk and restart the server")]
     Disk(#[from] DiskError),
     /// Durable data no longer matches what was written. An open that fails with this error leaves the directory
     /// unmodified.

@@ -279,6 +279,7 @@ impl RespondingServer<'_> {
             )
             .evidence([damage.clone()])
             .step("Start any members that did not respond. The server then repairs the corruption automatically.")
+            .step("If files were deleted, keep the server running until it logs that it has repaired the directory.")
             .step(format!(
                 "If a snapshot is corrupt, the state machine must write a new one; {} shows whether that is failing. \
                  The server cannot send snapshots until then, so if it is the leader, run {}.",

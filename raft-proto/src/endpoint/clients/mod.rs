@@ -231,6 +231,11 @@ impl Endpoint {
                 self.clients.change(id, |connection| write_frame(&greeting, &mut connection.output));
             }
             self.clients.close(now, id, &mut self.shared.effects);
+
+            // An inactive server treats every connection on its peer port as an operator's, including those of peers.
+            if !id.is_from_client() && !self.shared.server.takes_part() {
+                return;
+            }
             let party = if id.is_from_client() { "a client" } else { "an operator" };
             let text = &format!("closed the connection from {party} because it violated the protocol: {violation}");
             self.shared.warn_about(now, About::UnknownPeer, Topic::Violation, text);

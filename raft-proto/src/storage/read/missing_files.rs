@@ -102,10 +102,11 @@ impl Storage {
 
     /// Whether the manifest and the snapshot marks on disk refer to the same files as those in memory.
     fn is_repair_durable(&self) -> bool {
-        let is_marked = |group: &GroupId| {
-            self.groups.get(group).and_then(|log| log.marked) == self.snapshot(*group).map(SnapshotKey::from)
-        };
-        self.rotation.is_manifest_durable() && self.state.groups.keys().all(is_marked)
+        // A witness's log start counts as a mark, although it does not have a file.
+        let are_marks_durable = self.state.groups.iter().all(|(group, state)| {
+            self.groups.get(group).and_then(|log| log.marked) == state.snapshot.as_ref().map(SnapshotKey::from)
+        });
+        self.rotation.is_manifest_durable() && are_marks_durable
     }
 
     /// Whether files are known to be missing, or were until a moment ago.

@@ -77,6 +77,24 @@ fn a_deleted_manifest_or_snapshot_is_written_again() {
 }
 
 #[test]
+fn a_witness_reports_that_it_has_replaced_its_manifest() {
+    let mut cluster = Cluster::with_witness(1, |_| {});
+    let file = files(&mut cluster, 3, "manifest").remove(0);
+    cluster.disk(3).remove(&file);
+    restart_once_repaired(&mut cluster, 3, &file);
+}
+
+#[test]
+fn a_stopped_server_does_not_mistake_its_peers_for_faulty_operators() {
+    let mut cluster = with_segments(3, 1);
+    let current = files(&mut cluster, 1, "segment-").pop().unwrap();
+    cluster.disk(1).remove(&current);
+    cluster.advance(CHECKS_MS);
+    assert!(cluster.endpoint(1).server_status().stopped.is_some());
+    assert!(!has_warned(&mut cluster, 1, "violated the protocol"));
+}
+
+#[test]
 fn an_idle_server_stops_if_its_current_segment_is_deleted() {
     let mut cluster = with_segments(1, 1);
     let current = files(&mut cluster, 1, "segment-").pop().unwrap();
