@@ -77,9 +77,6 @@ fn callback_after_slow_query(dispatch: Dispatch, is_polled: bool, writer: usize)
         true => server.start_polled_group(GroupId(id), InitialState::default(), cluster.bootstrap()).unwrap(),
         false => server.start_group(GroupId(id), Box::new(Machine(gate.clone())), cluster.bootstrap()).unwrap(),
     });
-    let is_idle =
-        |group: &Group| group.status().is_some_and(|it| it.delivered_index > 1 && it.delivered_index == it.last_index);
-    until("the first entries", || groups.iter().all(is_idle));
 
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -93,6 +90,11 @@ fn callback_after_slow_query(dispatch: Dispatch, is_polled: bool, writer: usize)
                 }
             }
         });
+
+        // On a busy machine, a group could otherwise spend its turn on the events of its startup.
+        let is_idle =
+            |group: &Group| group.status().is_some_and(|it| it.applied_index > 1 && it.applied_index == it.last_index);
+        until("the first entries", || groups.iter().all(is_idle));
 
         let queries = (0..50).map(|tag| QueryRequest::new(tag, Bytes::new(), Consistency::Stale));
         groups[0].query_submit(queries, BOUND).unwrap();
