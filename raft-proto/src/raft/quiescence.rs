@@ -49,12 +49,18 @@ impl Raft {
     pub fn wake(&mut self, now: Time, heard: impl IntoIterator<Item = (ServerId, Time)>) {
         if let Some((leader, replica)) = self.leading() {
             leader.heartbeat_at = now.next_multiple(replica.options.heartbeat_interval);
-            leader.check_quorum_at = now + replica.options.election_timeout;
+            let mut silent_since = now;
             for (id, at) in heard {
                 if let Some(peer) = leader.peers.get_mut(&id) {
                     peer.heard_at = peer.heard_at.max(at);
+                    silent_since = silent_since.min(at);
                 }
             }
+
+            // The first heartbeat may be queued after a large message, whose parts a quiescent follower ignores. The
+            // followers therefore get the longest silence that a leader would tolerate if it had stayed awake.
+            let timeout = replica.options.election_timeout;
+            leader.check_quorum_at = (silent_since + 2 * timeout).max(now + timeout);
             leader.doubt_reading(replica, now);
         } else if let Some((_, at)) = heard.into_iter().find(|&(id, _)| self.leader() == Some(id)) {
             self.contact_at = self.contact_at.max(at);

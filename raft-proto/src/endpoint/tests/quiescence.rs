@@ -84,6 +84,25 @@ fn a_quiescent_leader_steps_down_without_a_quorum() {
     assert!(cluster.leader().is_some(), "the followers still hear from its server, which reports that it stepped down");
 }
 
+/// On a slow link, the first heartbeat is queued after the large command that woke the group. Followers that are still
+/// quiescent do not respond to the parts of that command.
+#[test]
+fn a_leader_that_wakes_allows_extra_time_for_the_first_responses() {
+    for phase_ms in [0, 30, 60, 90] {
+        let mut cluster = quiescent();
+        let (leader, follower, other) = cluster.roles();
+        let term = cluster.status(leader).term;
+        cluster.advance(phase_ms);
+
+        cluster.held.extend([(follower, leader), (other, leader)]);
+        cluster.propose_one(leader, b"x");
+        cluster.advance(400);
+        cluster.held.clear();
+        cluster.advance(1_000);
+        assert_eq!((cluster.leader(), cluster.status(leader).term), (Some(leader), term), "{phase_ms}");
+    }
+}
+
 #[test]
 fn a_group_that_stops_on_its_leader_elects_a_new_one() {
     let mut cluster = quiescent();
