@@ -207,17 +207,22 @@ fn latest_configuration(world: &World, server: usize, group: usize) -> Option<&C
     Some(&active(world, server, group)?.observe_configurations(group_id(group)).last()?.1)
 }
 
-/// Whether a server is waiting for an entry that none of its known members can provide.
+/// Whether a server needs an entry that none of its known members can provide.
 fn lacks_a_copy(world: &World, server: usize, group: usize) -> bool {
     let id = group_id(group);
     let Some(endpoint) = active(world, server, group) else { return false };
     if has_lost_its_snapshot(world, server, group) {
         return true;
     }
-    let Some(index) = endpoint.observe_damage(id).and_then(|(_, blocked)| blocked) else { return false };
-    let position = Position { term: endpoint.observe_entry(id, index).map_or(0, |(term, _)| term), index };
+    let Some((damaged, Some(blocked))) = endpoint.observe_damage(id) else { return false };
     let members = &endpoint.observe_configurations(id).last().expect("the group is bootstrapped").1.members;
-    !members.iter().any(|member| can_give(world, server_at(member.id), server, group, position))
+
+    // After the entry that blocks it now, the server needs every later committed entry.
+    let commit = endpoint.observe(id).map_or(0, |observed| observed.commit);
+    damaged.range(blocked..=commit.max(blocked)).any(|&index| {
+        let position = Position { term: endpoint.observe_entry(id, index).map_or(0, |(term, _)| term), index };
+        !members.iter().any(|member| can_give(world, server_at(member.id), server, group, position))
+    })
 }
 
 /// Whether a member has an intact copy of an entry, or a snapshot that includes it, and would send it to `server`.
