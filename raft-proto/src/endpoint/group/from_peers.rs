@@ -15,7 +15,11 @@ use crate::endpoint::requests::outcome::{Outcome, Unknown};
 use crate::raft::Raft;
 use crate::transport::PeerMessage;
 use crate::types::phrases::GROUP_NEEDS;
-use crate::types::{Message, ServerId, Term};
+use crate::types::{Entry, Message, ServerId, Term};
+
+/// A group that has missed at most this many bytes never pauses its catch-up. With hundreds of groups, a pause can last
+/// for many seconds, during which this server would not count toward the group's quorum.
+const SMALL_GAP_BYTES: usize = 32 << 10;
 
 impl Group {
     /// Called when messages can be sent to `peer`.
@@ -186,7 +190,9 @@ impl Group {
     /// snapshot is not waited for.
     fn outruns_snapshot(&self, cx: &Context<'_>, message: &Message) -> bool {
         let Message::Append { entries, commit, .. } = message else { return false };
-        let is_catching_up = entries.first().is_some_and(|first| first.index <= *commit);
+        let closes_gap = entries.last().is_some_and(|last| last.index >= *commit);
+        let is_small_gap = || closes_gap && entries.iter().map(Entry::cost_bytes).sum::<usize>() <= SMALL_GAP_BYTES;
+        let is_catching_up = entries.first().is_some_and(|first| first.index <= *commit) && !is_small_gap();
         let is_snapshotting = self.snapshots.uses_permit(cx.now) || cx.snapshot_permits.is_another_running(cx.id());
         // Entries that are still being written or applied will allow another snapshot. A witness never applies them.
         let is_busy = |raft: &Raft| match raft.is_witness() {

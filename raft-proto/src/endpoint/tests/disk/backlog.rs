@@ -260,6 +260,37 @@ fn assert_catches_up_within_the_log_limit(mut cluster: Cluster) {
 }
 
 #[test]
+fn a_group_that_missed_little_does_not_wait_for_the_snapshots_of_another() {
+    let mut cluster = Cluster::with_groups(3, 2, |id, settings| {
+        if id == 3 {
+            (settings.log_target_bytes, settings.snapshot_log_bytes) = (LOG_BYTES, 1 << 20);
+        }
+    });
+    let (busy, quiet) = (cluster.group_ids()[0], cluster.group_ids()[1]);
+    let propose_without_third = |cluster: &mut Cluster, group, count, command: &[u8]| {
+        cluster.kill(3);
+        cluster.advance(2_000);
+        for _ in 0..count {
+            let leader = cluster.leader_of(group).expect("a leader");
+            cluster.propose_in(group, leader, &[command]);
+            cluster.advance(5);
+        }
+        cluster.snapshot_not_ready = Some(0);
+        cluster.start(3);
+        cluster.advance(500);
+    };
+    propose_without_third(&mut cluster, busy, 320, &[7; 64 << 10]);
+    propose_without_third(&mut cluster, quiet, 3, b"short");
+
+    let has_caught_up = |cluster: &mut Cluster, group| {
+        let leader = cluster.leader_of(group).expect("a leader");
+        let [own, goal] = [3, leader].map(|id| cluster.endpoint(id).group_status(group).unwrap().last_index);
+        own == goal
+    };
+    assert_eq!((has_caught_up(&mut cluster, busy), has_caught_up(&mut cluster, quiet)), (false, true));
+}
+
+#[test]
 fn a_hung_snapshot_does_not_keep_a_follower_from_catching_up() {
     let mut cluster = with_follower_far_behind(1);
     cluster.advance(15_000);
