@@ -193,8 +193,8 @@ fn a_witness_with_an_oversized_segment_catches_up() {
     cluster.start(2);
     cluster.advance(3_000);
 
-    // The last log start is older than this command, so the witness has to catch up.
-    cluster.assert_applies(1, b"missed", 5);
+    // The last log start is older than this command, which is large enough for catching up to be paused.
+    cluster.assert_applies(1, &[8; 50_000], 5);
     cluster.kill(2);
     cluster.start(WITNESS);
     cluster.assert_applies(1, b"next", 3_000);
