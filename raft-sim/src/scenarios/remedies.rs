@@ -140,7 +140,10 @@ pub(crate) fn recover_if_stuck(world: &mut World, group: usize) -> Checked<bool>
 /// Stops all servers, and recovers the group on one of those that are `left`.
 fn recover(world: &mut World, group: usize, left: &[usize], exemption: Exemption) -> Checked {
     liveness::check_operations(world, group)?;
-    world.invariants[group].old_group_elects |= left.iter().any(|&server| could_be_elected(world, server, group));
+    // After a restart, a diverged replica can campaign until its replay reaches the divergence again.
+    let has_diverged = (0..world.profile.servers).any(|server| world.has_diverged(server, group));
+    let could_elect = has_diverged || left.iter().any(|&server| could_be_elected(world, server, group));
+    world.invariants[group].old_group_elects |= world.exemptions.grant(Exemption::OldGroup, could_elect);
     for server in 0..world.profile.servers {
         world.kill(server);
     }

@@ -93,7 +93,8 @@ pub struct Invariants {
     /// Tolerates a second vote in a term, and committing an earlier term's entry by counting replicas, so that the run
     /// continues until these cause a safety violation.
     pub(crate) waits_for_harm: bool,
-    /// The group was recovered, and the excluded servers can elect a witness, which has no member to hand its log to.
+    /// The group was recovered, and the excluded servers can elect a witness, which has no member to hand its log to,
+    /// or a diverged replica that has restarted.
     pub(crate) old_group_elects: bool,
     /// The group starts from existing data.
     pub(crate) has_origin: bool,
