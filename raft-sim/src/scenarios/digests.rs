@@ -22,7 +22,7 @@ use crate::checkers::witnesses;
 use crate::cluster::extensions::{Extension, Key, Notice, Output};
 use crate::cluster::request_ids::request_id;
 use crate::cluster::scheduled::Scheduled;
-use crate::cluster::{Checked, World, group_at};
+use crate::cluster::{Checked, World, group_at, group_id};
 use crate::exemptions::Exemption;
 use crate::network::MAX_SERVERS;
 use crate::run::trace::Kind;
@@ -339,7 +339,8 @@ pub(crate) fn lacks_state_to_copy(world: &World, group: usize) -> bool {
     let has_source = statuses().any(|(server, status)| {
         let is_full_voter = configuration.is_voter(world.id_of(server)) && !world.is_witness(server);
         // A diverged replica does not send snapshots, so it cannot repair the log of the voter that it depends on.
-        let has_state = status.divergence.is_none() && status.damage.is_none();
+        let blocked_at = world.endpoint(server).and_then(|endpoint| endpoint.observe_damage(group_id(group))?.1);
+        let has_state = status.divergence.is_none() && blocked_at.is_none();
         is_full_voter && world.invariants[group].takes_part(server) && has_state
     });
     world.exemptions.grant(Exemption::NoStateToCopy, !has_source)

@@ -140,9 +140,9 @@ pub(crate) fn recover_if_stuck(world: &mut World, group: usize) -> Checked<bool>
 /// Stops all servers, and recovers the group on one of those that are `left`.
 fn recover(world: &mut World, group: usize, left: &[usize], exemption: Exemption) -> Checked {
     liveness::check_operations(world, group)?;
-    // After a restart, a diverged replica can campaign until its replay reaches the divergence again.
-    let has_diverged = (0..world.profile.servers).any(|server| world.has_diverged(server, group));
-    let could_elect = has_diverged || left.iter().any(|&server| could_be_elected(world, server, group));
+    // After a restart, a diverged replica can vote and campaign until its replay reaches the divergence again.
+    let will_run = |server| left.contains(&server) || world.has_diverged(server, group);
+    let could_elect = (0..world.profile.servers).any(|server| would_win(world, server, group, &will_run));
     world.invariants[group].old_group_elects |= world.exemptions.grant(Exemption::OldGroup, could_elect);
     for server in 0..world.profile.servers {
         world.kill(server);
@@ -177,7 +177,12 @@ fn active(world: &World, server: usize, group: usize) -> Option<&Endpoint> {
 
 /// Whether a quorum would vote for this server, and the server can repair its log.
 fn could_be_elected(world: &World, server: usize, group: usize) -> bool {
-    let last = |server| Some(active(world, server, group)?.observe(group_id(group))?.last);
+    would_win(world, server, group, &|server| active(world, server, group).is_some())
+}
+
+/// Like [`could_be_elected`], but only the servers that `runs` selects take part in the election.
+fn would_win(world: &World, server: usize, group: usize, runs: &dyn Fn(usize) -> bool) -> bool {
+    let last = |server| Some(world.endpoint(server).filter(|_| runs(server))?.observe(group_id(group))?.last);
     let Some(members) = latest_configuration(world, server, group) else { return false };
     let votes = |id| last(server_at(id)).is_some_and(|own| Some(own) <= last(server));
     members.is_voter(world.id_of(server)) && is_quorum(members, votes) && !lacks_a_copy(world, server, group)
@@ -207,7 +212,7 @@ fn can_continue_log(world: &World, witness: usize, server: usize, group: usize) 
 }
 
 fn latest_configuration(world: &World, server: usize, group: usize) -> Option<&Configuration> {
-    Some(&active(world, server, group)?.observe_configurations(group_id(group)).last()?.1)
+    Some(&world.endpoint(server)?.observe_configurations(group_id(group)).last()?.1)
 }
 
 /// Whether a server needs an entry that none of its known members can provide.

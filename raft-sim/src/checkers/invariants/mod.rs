@@ -94,7 +94,7 @@ pub struct Invariants {
     /// continues until these cause a safety violation.
     pub(crate) waits_for_harm: bool,
     /// The group was recovered, and the excluded servers can elect a witness, which has no member to hand its log to,
-    /// or a diverged replica that has restarted.
+    /// or can hold an election once a diverged replica has restarted.
     pub(crate) old_group_elects: bool,
     /// The group starts from existing data.
     pub(crate) has_origin: bool,
