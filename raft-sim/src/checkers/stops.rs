@@ -23,9 +23,7 @@ pub(crate) struct ExpectedStop {
 pub(crate) fn stopped(world: &mut World, server: usize, group: Option<usize>, reason: &str) -> Checked {
     let this = &world.servers[server];
     let Some(process) = &this.process else { return Ok(()) };
-    if group.is_some_and(|group| world.invariants[group].was_left_behind(server))
-        && reason.contains(phrases::SUPERSEDED)
-    {
+    if group.is_some_and(|group| is_superseded(world, server, group, reason)) {
         world.coverage.old_groups_stopped += 1;
         return Ok(());
     }
@@ -67,7 +65,7 @@ pub(crate) fn started(world: &mut World, server: usize, group: GroupId, result: 
     }
 
     let saved = this.saved[group_at(group)].revision;
-    if reason.contains(phrases::SUPERSEDED) && world.invariants[group_at(group)].was_left_behind(server) {
+    if is_superseded(world, server, group_at(group), &reason) {
         return Ok(());
     }
     if world.handle_rejection(server, Rejection::Other(&reason)) {
@@ -80,4 +78,14 @@ pub(crate) fn started(world: &mut World, server: usize, group: GroupId, result: 
 
     let what = format!("server {server} failed to start group {group}: {reason}");
     Err(Violation::new("a group can restart with the arguments that bootstrapped it", what))
+}
+
+/// Whether the reason blames a recovery, and a recovery has indeed left out this server's copy of the group.
+fn is_superseded(world: &World, server: usize, group: usize, reason: &str) -> bool {
+    let invariants = &world.invariants[group];
+    let is_left_out = || {
+        invariants.was_left_behind(server)
+            || world.exemptions.grant(Exemption::OldGroup, invariants.predates_recovery(server))
+    };
+    reason.contains(phrases::SUPERSEDED) && is_left_out()
 }

@@ -292,6 +292,11 @@ impl Invariants {
         self.copies[server].is_of_old_group
     }
 
+    /// Whether the group has been recovered, and this server still has an earlier attempt to bootstrap it.
+    pub(crate) fn predates_recovery(&self, server: usize) -> bool {
+        self.record.last_recovery > 0 && self.has_other_bootstrap_entry(server)
+    }
+
     /// Records that a server that was never a member of this lineage starts with an empty directory, which cannot hold
     /// the votes that the server cast in an earlier lineage.
     pub fn is_new(&mut self, server: usize) {
