@@ -25,6 +25,8 @@ pub(super) struct Source {
     server: usize,
     lineage: Lineage,
     was_running: bool,
+    /// Whether the most up-to-date log listed the server as a member.
+    was_member: bool,
     /// The commit index at some time after the backup began.
     through: Option<Index>,
     /// The furthest that the server has come in preparing a snapshot, and when it got there.
@@ -34,9 +36,9 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) fn new(server: usize, log: &StoredLog) -> Self {
+    pub(super) fn new(server: usize, log: &StoredLog, was_member: bool) -> Self {
         let StoredLog { lineage, is_running: was_running, .. } = *log;
-        Self { server, lineage, was_running, through: None, progress: None, failure: String::new() }
+        Self { server, lineage, was_running, was_member, through: None, progress: None, failure: String::new() }
     }
 }
 
@@ -95,8 +97,10 @@ impl Fetch {
         match self.ask_at {
             Some(at) if now < at => return Ok(Step::Wait(at)),
             Some(_) => {}
-            // Servers that have failed come last, so that a hung server does not cost one timeout for each group.
-            None => self.sources.sort_by_key(|source| (!source.was_running, survey.servers[source.server].failures)),
+            // Asking a server that is not a member, or one that has hung before, is likely to cost a timeout.
+            None => self.sources.sort_by_key(|source| {
+                (!source.was_running, !source.was_member, survey.servers[source.server].failures)
+            }),
         }
         self.ask_at = Some(now);
         Ok(Step::Ask(self.next_query(plan, survey)))

@@ -233,6 +233,7 @@ impl Survey {
     fn sources(&self, found: &Found, latest: &StoredLog) -> Vec<Source> {
         let logs =
             found.live_logs().filter(|(server, log)| is_current(log, latest) && !self.servers[*server].is_witness);
-        logs.map(|(server, log)| Source::new(*server, log)).collect()
+        let is_member = |server: usize| latest.members.iter().any(|it| it.identity == self.servers[server].identity);
+        logs.map(|(server, log)| Source::new(*server, log, is_member(*server))).collect()
     }
 }

@@ -278,6 +278,20 @@ fn a_hung_member_is_abandoned_once_for_all_groups() {
 }
 
 #[test]
+fn a_backup_does_not_wait_for_a_server_that_is_not_a_member() {
+    let mut cluster = Cluster::new(3);
+    let (leader, removed, _) = cluster.roles();
+    cluster.cut_off(removed);
+    cluster.request_in(GROUP, leader, removal_of(removed));
+
+    // The removed server's own log still lists it.
+    let (began, taken) = (cluster.now, cluster.back_up(plan(&[removed, leader])));
+    assert!(cluster.now.since(began) < TIMEOUT);
+    assert_eq!(taken.included(), [GROUP]);
+    assert_eq!(taken.warnings, [""; 0]);
+}
+
+#[test]
 fn applying_commands_does_not_hide_a_stalled_snapshot() {
     let mut cluster = Cluster::new(1);
     cluster.snapshot_not_ready = Some(0);
