@@ -244,7 +244,10 @@ impl Damage {
             (file.clone(), offset)
         };
 
-        let batch = batches.into_iter().find(|batch| batch.file == file && batch.range.contains(&offset));
+        // A server can read a batch whose write has failed, although that batch was never synced.
+        let contains_offset = |batch: &Batch| batch.file == file && batch.range.contains(&offset);
+        let batch = (batches.into_iter().find(contains_offset))
+            .or_else(|| self::batches(&mut this.disk).into_iter().find(contains_offset));
         if !loses_block {
             return Some((Corruption { file, range: offset..offset + 1, batch }, vec![1 << rng.u8(..8)]));
         }
