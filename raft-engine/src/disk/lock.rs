@@ -1,4 +1,8 @@
 //! The exclusive lock on a data directory, held by either a server or an offline operation.
+//!
+//! Both the lock file and the directory itself are locked. The file alone would not be enough, because anyone who
+//! mistakes it for a stale lock can delete it. Neither would the directory, which network file systems may be
+//! unable to lock.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -21,6 +25,7 @@ pub(crate) struct DirectoryLock {
 impl Drop for DirectoryLock {
     fn drop(&mut self) {
         // Closing the file is not enough, because a newly forked child may still have a copy of the descriptor.
+        let _ = flock(&*self.directory, FlockOperation::Unlock);
         let _ = flock(&*self.file, FlockOperation::Unlock);
     }
 }
@@ -48,6 +53,10 @@ impl DirectoryLock {
                 return Err(OpenError::DirectoryLocked { path: directory.path().into(), holder });
             }
             Err(error) => return Err(failed("lock", error.to_string())),
+        }
+
+        if flock(&*directory, FlockOperation::NonBlockingLockExclusive) == Err(rustix::io::Errno::WOULDBLOCK) {
+            return Err(OpenError::DirectoryLocked { path: directory.path().into(), holder: "another process".into() });
         }
 
         // The process ID is only used in the error message of a process that finds the directory locked.
@@ -83,6 +92,19 @@ mod tests {
         assert_eq!(holder, format!("process {}", std::process::id()));
         drop(held);
         lock(&data).unwrap();
+    }
+
+    #[test]
+    fn deleting_the_lock_file_does_not_unlock_the_directory() {
+        let directory = tempfile::tempdir().unwrap();
+        let held = lock(directory.path()).unwrap();
+        std::fs::remove_file(directory.path().join(LOCK_NAME)).unwrap();
+        assert!(matches!(lock(directory.path()), Err(OpenError::DirectoryLocked { .. })));
+
+        // Other users of the directory's descriptor do not keep it locked.
+        let _directory = held.directory().clone();
+        drop(held);
+        lock(directory.path()).unwrap();
     }
 
     #[test]
