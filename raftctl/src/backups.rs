@@ -131,8 +131,9 @@ fn describe(path: &Path, report: &BackupReport) -> (Value, String) {
 /// Explains what to do about a backup that would have been incomplete.
 fn remedy(error: &IncompleteBackup, options: &BackupOptions) -> String {
     match error {
-        IncompleteBackup::Unreachable { .. } => "Start these servers, or correct --address and the credentials. To \
-            back up only the groups that you know of, list them with --groups."
+        IncompleteBackup::Unreachable { .. } => "Start these servers, remove any retired ones from --address, or \
+            correct the addresses and credentials. To back up only the groups that you know of, list them with \
+            --groups."
             .into(),
         IncompleteBackup::Unavailable { group, other_stopped_groups, .. } => {
             let ids = options.except.iter().chain([group]).chain(other_stopped_groups).map(GroupId::to_string);
