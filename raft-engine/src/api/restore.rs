@@ -12,7 +12,7 @@ use raft_proto::types::{ClusterId, RecoveryOptions, ServerId, ServerName};
 use super::backup::{BackupError, next_piece, sync_parent_directory, with_suffix};
 use super::offline::open_disk;
 use crate::config::cluster_id;
-use crate::disk::lock::DirectoryLock;
+use crate::disk::lock::{DirectoryLock, is_locked};
 use crate::disk::{Directory, DirectoryFiles};
 use crate::os::clock::Clock;
 use crate::os::sys::SurvivesFileLimit;
@@ -78,8 +78,8 @@ fn disk_error(error: impl ToString) -> Error {
 /// **Stop all old servers first.** Otherwise, a majority of them would continue to run as the old group.
 ///
 /// # Errors
-/// Fails if the backup is incomplete or corrupt, `directory` is not empty, or the options do not match the backup. No
-/// directory is created on error.
+/// Fails if the backup is incomplete or corrupt, `directory` is not empty or is in use, or the options do not match the
+/// backup. No directory is created on error.
 pub fn restore(
     from: &mut dyn Read,
     directory: &Path,
@@ -156,13 +156,17 @@ fn check_target(directory: &Path) -> Result<PathBuf, Error> {
         )));
     }
 
-    match path.read_dir().map_err(failed)?.next() {
-        Some(_) => Err(invalid(format!(
+    if path.read_dir().map_err(failed)?.next().is_some() {
+        return Err(invalid(format!(
             "{} is not empty, and a restore never overwrites data: move it elsewhere first",
             path.display()
-        ))),
-        None => Ok(path),
+        )));
     }
+
+    if is_locked(&fs::File::open(&path).map_err(failed)?) {
+        return Err(invalid(format!("{} is in use, although it is empty: stop its server first", path.display())));
+    }
+    Ok(path)
 }
 
 /// Locks a directory and removes any files left over from an earlier restore.
@@ -213,4 +217,22 @@ fn request_of(options: &RestoreOptions, original: ClusterId) -> Result<RestoreRe
         options,
         clock: Clock::new().wall().1,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::LOCK_NAME;
+
+    #[test]
+    fn a_restore_does_not_replace_the_emptied_directory_of_a_running_server() {
+        let parent = tempfile::tempdir().unwrap();
+        let data = parent.path().join("data");
+        let running = Directory::make(&data).and_then(DirectoryLock::acquire).unwrap();
+        fs::remove_file(data.join(LOCK_NAME)).unwrap();
+        assert!(check_target(&data).is_err_and(|error| error.to_string().contains("is in use")));
+
+        drop(running);
+        check_target(&data).unwrap();
+    }
 }

@@ -73,6 +73,13 @@ impl DirectoryLock {
     }
 }
 
+/// Whether a [`DirectoryLock`] is held on a directory, which the caller has just opened. Does not create a lock file.
+pub(crate) fn is_locked(directory: &File) -> bool {
+    let result = flock(directory, FlockOperation::NonBlockingLockExclusive);
+    let _ = flock(directory, FlockOperation::Unlock);
+    result == Err(rustix::io::Errno::WOULDBLOCK)
+}
+
 #[cfg(test)]
 mod tests {
     use std::path::Path;
