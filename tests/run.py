@@ -15,6 +15,9 @@ concurrently, and each runs its steps in order:
 - back: CPU-bound steps, which run at idle priority.
 - long: also runs at idle priority, and keeps all CPUs busy while the back queue can use only one.
 
+If other programs are already using all CPUs, steps at idle priority would take hours, so the back and long queues run
+at a slightly reduced priority instead.
+
 Test counts are parsed from each step's output. A step without tests, such as a build, does not affect the total unless
 it fails. When a step fails, the steps that do not depend on it still run.
 
@@ -28,6 +31,7 @@ import subprocess
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -388,6 +392,7 @@ class Run:
         self.ended = {}
         self.not_run = []
         self.failures = []
+        self.lower_priority = run_at_idle_priority if has_idle_cpu() else run_at_reduced_priority
         self.began = time.monotonic()
 
     def say(self, text):
@@ -427,7 +432,7 @@ class Run:
                 stderr=subprocess.STDOUT,
                 text=True,
                 errors="replace",
-                preexec_fn=run_at_idle_priority if step.queue in (BACK, LONG) else None,
+                preexec_fn=self.lower_priority if step.queue in (BACK, LONG) else None,
             )
             for line in process.stdout:
                 log_file.write(line)
@@ -463,6 +468,25 @@ class Run:
 def run_at_idle_priority():
     """Lets this process and its children use only CPU time that would otherwise be idle."""
     os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+
+
+def run_at_reduced_priority():
+    """Gives this process and its children about a quarter of a CPU that they share with another process."""
+    os.nice(5)
+
+
+def has_idle_cpu():
+    """Returns whether a thread at idle priority currently gets at least half of a CPU."""
+
+    def measure_share():
+        run_at_idle_priority()
+        began = time.monotonic()
+        while time.monotonic() - began < 0.25:
+            pass
+        return time.thread_time() / (time.monotonic() - began)
+
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(measure_share).result() >= 0.5
 
 
 def main():
