@@ -243,4 +243,7 @@ fn segment_awaiting_its_rename_is_not_used_as_a_spare() {
     }
     let last = write_into(&mut world, 8);
     assert_eq!(world.storage.durable_index(GROUP), last);
+
+    // The log would survive a missing spare file, so check that it never tried to use one.
+    assert_eq!(world.disk_errors, []);
 }

@@ -87,6 +87,8 @@ pub(super) struct World {
     pub(super) recovered: Recovered,
     io_queues: IoQueues,
     pub(super) events: Vec<StorageEvent>,
+    /// The errors of all disk work that has failed, including those that storage has recovered from.
+    pub(super) disk_errors: Vec<DiskError>,
     /// The model after each record. The first one is the recovered model.
     pub(super) history: Vec<Model>,
     /// All records through this one are durable.
@@ -120,6 +122,7 @@ impl World {
             recovered,
             io_queues: IoQueues::default(),
             events: Vec::new(),
+            disk_errors: Vec::new(),
             history,
             written: RecordNumber(0),
             last_write: WriteNumber(0),
@@ -240,6 +243,7 @@ impl World {
         };
 
         if let Some((id, result)) = completed {
+            self.disk_errors.extend(result.as_ref().err().cloned());
             self.storage.complete(id, result);
         }
         self.pump();
