@@ -99,6 +99,7 @@ impl<'a> Inspection<'a> {
             .step("Otherwise, to check the directory or restart the server, stop that process first."),
             _ => Finding::degraded("directory-unusable", format!("{path} cannot be used"))
                 .step("Check that the path is correct, its disk is mounted, and you are running as the server's user.")
+                .step("If you meant a backup file, stop here. The remaining steps apply only to a data directory.")
                 .step(format!("If the directory or its disk is lost, {REPLACE}."))
                 .step("If a majority of the servers are lost, `raftctl status` explains how to recover the group."),
         };

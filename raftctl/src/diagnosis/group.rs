@@ -156,7 +156,9 @@ fn no_quorum(survey: &Survey, configuration: &Configuration) -> Option<Finding> 
             let is_own = asked.member.as_ref().is_some_and(|member| member.identity == answer.server.identity);
             // A diverged replica can be replaced only while the other replicas form a majority.
             let differs = answer.group.as_ref().is_some_and(|group| group.divergence.is_some());
-            is_own && !answer.health.is_directory_refused && !differs
+            // A server stops if its disk fails or its files are deleted, in which case it may never return.
+            let has_stopped = answer.health.is_directory_refused || answer.server.stopped.is_some();
+            is_own && !has_stopped && !differs
         }
         Err(absence) => {
             works(survey, asked) || matches!(absence.cause, ConnectFailure::Untrusted | ConnectFailure::Closed)

@@ -6,6 +6,13 @@ use super::{Finding, command, free_id, replacement, replaces_automatically};
 use crate::output::{list, quoted};
 use crate::survey::{Answer, QueriedServer, Survey};
 
+const FIX_OTHERS_FIRST: &str = "Another server has the group's data. This server can join only once the group has a \
+                                leader, so fix the other problems first.";
+
+const START_OVER: &str = "If no full server has the group's data anymore, restart all initial members, which then \
+                          bootstrap a new, empty group. A witness that has entries of the old group needs an empty \
+                          directory, so first replace it in its other groups.";
+
 /// The option that a command needs if the application stores something in the members' metadata.
 fn metadata(survey: &Survey, is_witness: bool) -> &'static str {
     let mut members = survey.configuration.iter().flat_map(|configuration| &configuration.members);
@@ -51,14 +58,12 @@ pub(super) fn steps(survey: &Survey, asked: &QueriedServer, answer: &Answer) -> 
 /// The remedy for a waiting server if no leader of the group is known.
 fn without_leader(survey: &Survey, asked: &QueriedServer, is_named: bool) -> Vec<String> {
     let (status, group) = (command(survey, "status"), survey.group);
+    let has_data = survey.answers().any(|(other, answer)| answer.active().is_some() && !other.is_witness());
     let (start, last) = if is_named {
         (
             "A new group needs all its initial members running in order to bootstrap. If the group already exists, the \
              message above shows what this server is waiting for.",
-            "If no full server has the group's data anymore, restart all initial members, which then bootstrap a new, \
-             empty group. A witness that has entries of the old group needs an empty directory, so first replace it in \
-             its other groups."
-                .into(),
+            if has_data { FIX_OTHERS_FIRST } else { START_OVER }.into(),
         )
     } else {
         (

@@ -302,7 +302,8 @@ fn rejected_directory_is_usable_only_in_a_new_lineage() {
 fn an_emptied_directory_is_replaced() {
     let mut cluster = Cluster::without(&[3]);
     fs::remove_dir_all(cluster.directory(3)).unwrap();
-    offline(&format!("verify {}", cluster.directory(3))).says(1, &["cannot be used", "is lost, replace"]);
+    let verified = offline(&format!("verify {}", cluster.directory(3)));
+    verified.says(1, &["cannot be used", "If you meant a backup file, stop here", "is lost, replace"]);
     offline(&format!("verify {}", cluster.path("disk-3").display())).says(1, &["do not start it under its old ID"]);
     cluster.start(3);
     let status = cluster.until_problems(1, &[("directory-exchanged", Some(3))]);

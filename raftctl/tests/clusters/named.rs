@@ -1,5 +1,8 @@
 //! Tests with named servers that the group rejects or has not yet promoted to voters.
 
+use std::fs;
+use std::time::Duration;
+
 use raft_tests::wait::retry;
 
 use crate::advice::advised;
@@ -134,4 +137,24 @@ fn named_servers_rejoin_a_recovered_group() {
         cluster.start_named(slot, &format!("second-{slot}"));
     }
     cluster.until_healthy(1);
+}
+
+#[test]
+fn recovery_is_offered_if_a_majority_has_lost_its_directories() {
+    let mut cluster = Cluster::stopped();
+    start_all(&mut cluster, "first");
+    cluster.stop(2);
+
+    // s3 notices the deletion at its next write, and then responds as a stopped server with its old identity.
+    fs::remove_dir_all(cluster.path("first-3")).unwrap();
+    cluster.ask_until(1, "status", |ran| {
+        let _ = cluster.node(1).group().propose("a write", Duration::from_millis(100));
+        ran.text.contains("(s3) has stopped")
+    });
+    cluster.start_named(2, "empty");
+
+    let inspect = format!("raftctl inspect {}", cluster.path("first-1").display());
+    let status = cluster.until_says(1, "status", "If the group already exists");
+    status.says(3, &["has lost its quorum", &inspect]);
+    assert!(!status.text.contains("bootstrap a new, empty group"), "{}", status.text);
 }
