@@ -39,9 +39,11 @@ WITHOUT_UNIT_TESTS = [":!raft-proto/src/*/tests/*", ":!raft-proto/src/*/tests.rs
 SIMULATOR = [*PROTOCOL, *WITHOUT_UNIT_TESTS]
 ENGINE = [*PROTOCOL, "raft-engine", "raft-coordination"]
 MUTANTS = [*ENGINE, "tests/Cargo.toml", "tests/mutants", "tests/servers", "tests/src"]
+# The corruption campaign is one of the endpoint's unit tests, which do not use those of the storage module.
+TORTURE = [*PROTOCOL, ":!raft-proto/src/storage/tests"]
 EVERYTHING = [".", f":!{RECORD}"]
 # None of the campaigns that depend on CODE uses these files.
-OTHER_TESTS = [":!tests/run.py", ":!tests/deployments"]
+OTHER_TESTS = [":!tests/run.py", ":!tests/deployments", ":!tests/mutants", *WITHOUT_UNIT_TESTS]
 CODE = [*EVERYTHING, ":!*.md", ":!docs", ":!bench", ":!findings", ":!release", ":!site", ":!.ci", *OTHER_TESTS]
 SANITIZERS = [*CODE, ":!tests/system", ":!raft-engine/tests/simulate.rs", ":!python", ":!raftctl"]
 # Servers never run the simulator, or the state machine checks that are built on it.
@@ -84,10 +86,10 @@ CHECKS = [
     Check("hostile", "make campaign-hostile", PROCESSES),
     Check("losses", "make campaign-losses", PROCESSES),
     Check("soak", "make campaign-soak", PROCESSES),
-    Check("torture", "make campaign-torture", ENGINE),
-    Check("fuzz", "make campaign-fuzz MINUTES=1", [*ENGINE, "fuzz"]),
+    Check("torture", "make campaign-torture", TORTURE),
+    Check("fuzz", "make campaign-fuzz MINUTES=1", [*ENGINE, *WITHOUT_UNIT_TESTS, "fuzz"]),
     Check("proof", "make proof", [*BUILD, "tests/proof"]),
-    Check("lab-budgets", "make lab-budgets", [*PROTOCOL, "lab"]),
+    Check("lab-budgets", "make lab-budgets", [*SIMULATOR, "lab", "tests/mutants"]),
     Check("cmake", "make cmake", CODE),
     Check("test-all", "make test-all", EVERYTHING),
     Check("packages", "make release && make test-release", EVERYTHING),
