@@ -156,15 +156,16 @@ fn no_quorum(survey: &Survey, configuration: &Configuration) -> Option<Finding> 
             let is_own = asked.member.as_ref().is_some_and(|member| member.identity == answer.server.identity);
             // A diverged replica can be replaced only while the other replicas form a majority.
             let differs = answer.group.as_ref().is_some_and(|group| group.divergence.is_some());
-            // A server stops if its disk fails or its files are deleted, in which case it may never return.
-            let has_stopped = answer.health.is_directory_refused || answer.server.stopped.is_some();
-            is_own && !has_stopped && !differs
+            is_own && !answer.health.is_directory_refused && !differs
         }
         Err(absence) => {
             works(survey, asked) || matches!(absence.cause, ConnectFailure::Untrusted | ConnectFailure::Closed)
         }
     };
-    if lacks_majority(survey, configuration, may_have_data).is_none() {
+    // A server stops if its disk fails or its files are deleted. It may never return, but it may also have the most
+    // recent log, so its directory is still inspected.
+    let has_stopped = |asked: &QueriedServer| asked.answer().is_some_and(|answer| answer.server.stopped.is_some());
+    if lacks_majority(survey, configuration, |asked| may_have_data(asked) && !has_stopped(asked)).is_none() {
         return Some(finding);
     }
 
