@@ -7,11 +7,12 @@
     python3 tests/run.py --quick     quick checks for an engine change (`make check`)
     python3 tests/run.py --list      list all steps
 
-Each step is a command whose output is saved in build/test/STEP.log. Steps are assigned to four queues. The queues run
+Each step is a command whose output is saved in build/test/STEP.log. Steps are assigned to five queues. The queues run
 concurrently, and each runs its steps in order:
 
 - front: builds and timing-sensitive tests. Their output is also printed.
 - side: steps that spend most of their time waiting.
+- clusters: the Rust tests with real servers, which also spend most of their time waiting.
 - back: CPU-bound steps, which run at idle priority.
 - long: also runs at idle priority, and keeps all CPUs busy while the back queue can use only one.
 
@@ -45,7 +46,7 @@ QUICK_SEEDS = 300
 ALL_SEEDS = 300
 STATES = 100_000
 ALL_STATES = 500_000
-FRONT, SIDE, BACK, LONG = "front", "side", "back", "long"
+FRONT, SIDE, CLUSTERS, BACK, LONG = "front", "side", "clusters", "back", "long"
 # Every build uses the same arguments, because cargo would otherwise rebuild the engine.
 CHECKED = ["--workspace", "--all-features", "--profile", "checked"]
 
@@ -87,7 +88,7 @@ STEPS = [
     Step("examples", "the C examples build", make("examples", "PROFILE=checked"), ("build",)),
     Step(
         "unit",
-        "unit tests, recovery, real servers in one process, raftctl",
+        "unit tests, recovery and the decoders",
         cargo(
             "test",
             *CHECKED,
@@ -95,14 +96,23 @@ STEPS = [
             "--lib",
             "--bins",
             *tests_in("raft-engine/tests"),
-            "--test",
-            "servers",
-            "--test",
-            "groups",
-            *tests_in("raftctl/tests"),
             *tests_in("tests/tests"),
         ),
         ("build",),
+    ),
+    Step(
+        "servers",
+        "real servers in one process",
+        cargo("test", *CHECKED, "--no-fail-fast", "--test", "servers", "--test", "groups"),
+        ("build",),
+        queue=CLUSTERS,
+    ),
+    Step(
+        "raftctl",
+        "raftctl operates real clusters, and its advice repairs them",
+        cargo("test", *CHECKED, "--no-fail-fast", *tests_in("raftctl/tests")),
+        ("build",),
+        queue=CLUSTERS,
     ),
     # The `sim`, `more-seeds` and `features` steps cover the tests whose names start with `seeds_`.
     Step(
@@ -508,7 +518,7 @@ def main():
 
     LOGS.mkdir(parents=True, exist_ok=True)
     run = Run(steps, chosen)
-    others = [threading.Thread(target=run.run_queue, args=(queue,)) for queue in (SIDE, BACK, LONG)]
+    others = [threading.Thread(target=run.run_queue, args=(queue,)) for queue in (SIDE, CLUSTERS, BACK, LONG)]
     for thread in others:
         thread.start()
     run.run_queue(FRONT)
