@@ -7,12 +7,13 @@
     python3 tests/run.py --quick     quick checks for an engine change (`make check`)
     python3 tests/run.py --list      list all steps
 
-Each step is a command whose output is saved in build/test/STEP.log. Steps are assigned to five queues. The queues run
+Each step is a command whose output is saved in build/test/STEP.log. Steps are assigned to six queues. The queues run
 concurrently, and each runs its steps in order:
 
 - front: builds and timing-sensitive tests. Their output is also printed.
 - side: steps that spend most of their time waiting.
 - clusters: the Rust tests with real servers, which also spend most of their time waiting.
+- docs: the code in the documentation, which would otherwise wait for the Python tests while the CPUs are idle.
 - back: CPU-bound steps, which run at idle priority.
 - long: also runs at idle priority, and keeps all CPUs busy while the back queue can use only one.
 
@@ -46,7 +47,7 @@ QUICK_SEEDS = 300
 ALL_SEEDS = 300
 STATES = 100_000
 ALL_STATES = 500_000
-FRONT, SIDE, CLUSTERS, BACK, LONG = "front", "side", "clusters", "back", "long"
+FRONT, SIDE, CLUSTERS, DOCS, BACK, LONG = "front", "side", "clusters", "docs", "back", "long"
 # Every build uses the same arguments, because cargo would otherwise rebuild the engine.
 CHECKED = ["--workspace", "--all-features", "--profile", "checked"]
 
@@ -236,6 +237,7 @@ STEPS = [
         queue=SIDE,
         extra=True,
     ),
+    Step("python", "the Python package builds", make("python", "PROFILE=checked"), ("build",), queue=SIDE),
     Step(
         "pytests",
         "the Python package and its example pass their tests",
@@ -257,14 +259,15 @@ STEPS = [
         ("examples",),
         queue=SIDE,
     ),
+    # Other steps are using the library and the Python package, so this step must not reinstall them.
     Step(
         "fragments",
         "the code in the documentation compiles",
-        make("fragments", "PROFILE=checked"),
-        ("examples", "pytests"),
-        queue=SIDE,
+        make("fragments", "PROFILE=checked", "--assume-old=library", "--assume-old=python"),
+        ("examples", "python"),
+        queue=DOCS,
     ),
-    Step("doc", "the examples in the Rust documentation run", cargo("test", *CHECKED, "--doc"), ("build",), queue=SIDE),
+    Step("doc", "the examples in the Rust documentation run", cargo("test", *CHECKED, "--doc"), ("build",), queue=DOCS),
     Step("mypy", "the Python package passes type checking", make("mypy"), ("venv",), queue=SIDE, extra=True),
     Step(
         "scheduler",
@@ -518,7 +521,7 @@ def main():
 
     LOGS.mkdir(parents=True, exist_ok=True)
     run = Run(steps, chosen)
-    others = [threading.Thread(target=run.run_queue, args=(queue,)) for queue in (SIDE, CLUSTERS, BACK, LONG)]
+    others = [threading.Thread(target=run.run_queue, args=(queue,)) for queue in (SIDE, CLUSTERS, DOCS, BACK, LONG)]
     for thread in others:
         thread.start()
     run.run_queue(FRONT)
