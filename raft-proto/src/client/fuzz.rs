@@ -83,14 +83,14 @@ fn assert_calls_end_once(cluster: ClusterId, stream: &[u8], piece_bytes: usize) 
 pub(crate) mod tests {
     use super::*;
     use crate::client::tests::{frame, operators, view, welcome, wire};
-    use crate::client::wire::{Request, Urgency, VERSION};
+    use crate::client::wire::{OLDEST_VERSION, Request, Urgency};
     use crate::types::{ClientName, SessionId};
 
     /// Returns named example inputs for each fuzz target.
     pub(crate) fn examples() -> Vec<(&'static str, String, Vec<u8>)> {
         let group = GroupId(1);
         let call = |party: Party, name: &str, request| {
-            let hello = frame(&Hello { versions: (VERSION, VERSION), cluster: "demo".into(), party });
+            let hello = frame(&Hello { versions: (OLDEST_VERSION, OLDEST_VERSION), cluster: "demo".into(), party });
             ("client_calls", name.replace(':', ""), [&[7], &hello[..], &frame(&Call { id: 2, request })].concat())
         };
         let answer = |id, end| frame(&Reply::Answer { id, end });

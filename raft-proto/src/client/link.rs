@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use super::wire::{
-    Call, End, FrameSplitter, Greeting, Hello, MAX_FRAME_BYTES, MAX_GREETING_BYTES, PREFACE, Party, Reply, Request,
-    VERSION, View, Violation, read_frame, write_frame,
+    Call, End, FrameSplitter, Greeting, Hello, MAX_FRAME_BYTES, MAX_GREETING_BYTES, OLDEST_VERSION, PREFACE, Party,
+    Reply, Request, VERSION, View, Violation, read_with_additions, write_frame,
 };
 use crate::types::{ClusterId, ServerId, Subject, is_plain, received};
 
@@ -39,7 +39,10 @@ impl Link {
     /// Creates a link with the hello already queued for sending.
     pub fn new(cluster: &ClusterId, party: Party, authenticated: Option<Subject>) -> Self {
         let mut output = PREFACE.to_vec();
-        write_frame(&Hello { versions: (VERSION, VERSION), cluster: cluster.as_str().into(), party }, &mut output);
+        write_frame(
+            &Hello { versions: (OLDEST_VERSION, VERSION), cluster: cluster.as_str().into(), party },
+            &mut output,
+        );
         Self { authenticated, splitter: FrameSplitter::default(), is_welcome: false, output }
     }
 
@@ -66,10 +69,11 @@ impl Link {
         let limit = if self.is_welcome { MAX_FRAME_BYTES } else { MAX_GREETING_BYTES };
         let Some(frame) = self.splitter.next(input, limit)? else { return Ok(None) };
         if !self.is_welcome {
-            return self.greeted(read_frame(&frame)?).map(Some);
+            return self.greeted(read_with_additions(&frame)?.0).map(Some);
         }
 
-        let mut reply = read_frame(&frame)?;
+        let (mut reply, additions) = read_with_additions(&frame)?;
+        additions.add_to(&mut reply);
         match &mut reply {
             Reply::View(view) => check(view)?,
             Reply::Answer { end: End::Operated(answer), .. } => answer.make_plain(),
@@ -88,7 +92,7 @@ impl Link {
             Greeting::Refused { is_final, text } => return Ok(Heard::Refused { is_final, text: received(text) }),
             Greeting::Deleted => return Ok(Heard::Deleted),
             Greeting::Denied { text } => return Ok(Heard::Denied { text: received(text) }),
-            Greeting::Welcome { version: VERSION, server, view } => (server, view),
+            Greeting::Welcome { version: OLDEST_VERSION..=VERSION, server, view } => (server, view),
             Greeting::Welcome { .. } => {
                 return Err(Violation::Rule("the server chose a protocol version that the client did not offer"));
             }

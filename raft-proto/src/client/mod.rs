@@ -6,7 +6,7 @@
 //!
 //! | Topic | File |
 //! |---|---|
-//! | Wire format | `wire.rs`, `link.rs`; also `operator.rs` for operators |
+//! | Wire format | `wire.rs`, `additions.rs`, `link.rs`; also `operator.rs` for operators |
 //! | Applying commands once and in order | `commands.rs` |
 //! | Retrying queries | `queries.rs` |
 //! | Known members, lineage and dial order | `members.rs` |
@@ -17,6 +17,7 @@
 //! The client keeps its current connection until the next one has been accepted, so dialing an unreachable leader or a
 //! series of failed members does not interrupt its calls.
 
+mod additions;
 pub mod backup;
 mod commands;
 pub mod fuzz;

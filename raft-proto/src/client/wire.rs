@@ -9,12 +9,13 @@
 //!                                      <--   Reply: the response to a call, in any order; a new View; or Busy
 //! ```
 //!
-//! Each message is a *frame*: a `u32` length followed by one encoded value.
+//! Each message is a *frame*: a `u32` length followed by one encoded value. A server's frames may end with additions.
 
 use bytes::{Buf, Bytes};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::additions::Additions;
 use super::operator::{OperatorAnswer, OperatorRequest};
 use crate::apply::{Completion, Outcome};
 use crate::codec;
@@ -26,9 +27,10 @@ use crate::types::{
 /// The first bytes sent on a connection. Neither a peer frame nor a TLS record can start with them.
 pub const PREFACE: [u8; 4] = *b"RAFT";
 
-/// The client protocol version, which is independent of the peer protocol version. Version 1 was used only by
-/// 1.0.0-rc.1.
-pub const VERSION: u16 = 2;
+/// The newest version of the client protocol, which is independent of the peer protocol's formats.
+pub const VERSION: u16 = 3;
+/// The oldest supported version, which is that of 1.0.0-rc.2. It lacks only the additions (`additions.rs`).
+pub const OLDEST_VERSION: u16 = 2;
 
 /// The maximum number of calls per connection whose responses have not been sent yet.
 pub const MAX_CALLS: usize = 4096;
@@ -257,6 +259,23 @@ pub fn write_frame(value: &impl Serialize, bytes: &mut Vec<u8>) {
     codec::encode_into(value, bytes);
     let length = u32::try_from(bytes.len() - start - 4).expect("calls and responses are limited to less than 4 GiB");
     bytes[start..start + 4].copy_from_slice(&length.to_le_bytes());
+}
+
+/// Like [`write_frame`], for a connection with this protocol version.
+pub fn write_reply(mut reply: Reply, version: u16, bytes: &mut Vec<u8>) {
+    match Additions::of(&mut reply) {
+        additions if version == OLDEST_VERSION || additions.is_empty() => write_frame(&reply, bytes),
+        additions => write_frame(&(reply, additions), bytes),
+    }
+}
+
+/// Decodes a frame from a server, and returns the value with its additions.
+///
+/// # Errors
+/// Returns an error if the frame is not a valid encoding of `T`, with or without additions.
+pub(super) fn read_with_additions<T: DeserializeOwned>(frame: &[u8]) -> Result<(T, Additions), Violation> {
+    let (value, rest) = codec::decode_first(frame)?;
+    Ok((value, if rest.is_empty() { Additions::default() } else { codec::decode(rest)? }))
 }
 
 /// Decodes a frame. [`FrameSplitter`] has already checked its length.

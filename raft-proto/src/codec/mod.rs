@@ -95,15 +95,23 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
 /// # Errors
 /// See [`decode`].
 pub fn decode_own<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
+    match decode_first(bytes)? {
+        (value, []) => Ok(value),
+        (_, rest) => Err(CodecError::TrailingBytes { bytes: rest.len() }),
+    }
+}
+
+/// Decodes the value at the start of `bytes`, and returns it with the bytes that follow it. The caller limits the size.
+///
+/// # Errors
+/// Fails if `bytes` does not start with a valid encoding of a `T`.
+pub fn decode_first<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), CodecError> {
     let input = counted::Input { rest: Cell::new(bytes), refused: Cell::new(None) };
     let mut inner = bincode::Deserializer::with_bincode_read(counted::Reader { input: &input }, options());
     let result = T::deserialize(counted::Counted::new(&mut inner, &input));
 
     match result {
-        Ok(value) => match input.rest.get().len() {
-            0 => Ok(value),
-            bytes => Err(CodecError::TrailingBytes { bytes }),
-        },
+        Ok(value) => Ok((value, input.rest.get())),
         Err(error) => Err(decoding_error(&input, error)),
     }
 }

@@ -1,5 +1,5 @@
-//! Server information that is sent only to operators: health and event reports. The field order is part of the wire
-//! format (docs/internals/client-protocol.md).
+//! Server information that is sent only to operators: health and event reports. Fields are encoded in declaration
+//! order, so a new one is marked `#[serde(skip)]` and sent as an addition (`client/additions.rs`).
 
 use std::fmt;
 

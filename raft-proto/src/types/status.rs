@@ -1,5 +1,5 @@
 //! Server and group status, as reported to applications and operators. Fields are encoded in declaration order, so
-//! adding one changes the wire format between operators and servers (docs/internals/client-protocol.md).
+//! a new one is marked `#[serde(skip)]` and sent as an addition (`client/additions.rs`).
 
 use std::borrow::Cow;
 use std::fmt;
@@ -117,7 +117,7 @@ pub struct GroupStatus {
     pub lineage: Option<Lineage>,
     /// Whether applications may still rely on leases from an earlier lineage, or `None` before the group is
     /// bootstrapped. This is true after a recovery, unless the operator declared the holders gone and this server found
-    /// that declaration in its log. Not sent to operators.
+    /// that declaration in its log.
     #[serde(skip)]
     #[doc(hidden)]
     pub may_have_old_holders: Option<bool>,

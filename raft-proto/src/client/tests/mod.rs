@@ -1,6 +1,7 @@
 //! Client-side tests, in which the test acts as the members. `endpoint/tests/peers/clients.rs` tests the server side,
 //! and the simulator tests both sides together.
 
+mod additions;
 mod calls;
 pub(super) mod operators;
 pub(super) mod wire;
@@ -8,7 +9,7 @@ pub(super) mod wire;
 use bytes::Bytes;
 
 use super::Link;
-use super::wire::{Greeting, Party, VERSION, View, write_frame};
+use super::wire::{Greeting, OLDEST_VERSION, Party, View, write_frame};
 use crate::types::{ClusterId, GroupId, Lineage, ServerId};
 
 const GROUP: GroupId = GroupId(7);
@@ -30,7 +31,7 @@ pub(super) fn view() -> View {
 }
 
 pub(super) fn welcome(server: u64, view: Option<View>) -> Bytes {
-    frame(&Greeting::Welcome { version: VERSION, server: ServerId(server), view })
+    frame(&Greeting::Welcome { version: OLDEST_VERSION, server: ServerId(server), view })
 }
 
 /// Returns an operator connection that has received its welcome.

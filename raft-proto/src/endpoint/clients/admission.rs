@@ -14,7 +14,9 @@ use std::time::Duration;
 
 use super::connection::{Client, Connection, Party};
 use super::{Clients, SWEEP_INTERVAL};
-use crate::client::wire::{self, Greeting, Hello, Urgency, VERSION, Violation, read_frame, write_frame};
+use crate::client::wire::{
+    self, Greeting, Hello, OLDEST_VERSION, Urgency, VERSION, Violation, read_frame, write_frame,
+};
 use crate::endpoint::Endpoint;
 use crate::endpoint::event::Effect;
 use crate::types::{ClientName, ClusterId, ConnectionId, GroupId, ServerId, Subject, Time, cut};
@@ -92,11 +94,13 @@ impl Endpoint {
     ) -> Result<(), Violation> {
         // Decode only the versions first, because the rest of the hello may use a newer layout.
         let (lowest, highest): (u16, u16) = read_frame(&frame[..frame.len().min(4)])?;
-        let admitted = if (lowest..=highest).contains(&VERSION) {
+        let version = highest.min(VERSION);
+        let admitted = if version >= lowest.max(OLDEST_VERSION) {
             self.admit(now, id, authenticated, read_frame(frame)?)
         } else {
             let text = format!(
-                "the server supports protocol version {VERSION}, not {lowest} to {highest}: upgrade the older side"
+                "the server supports protocol versions {OLDEST_VERSION} to {VERSION}, not {lowest} to {highest}: upgrade \
+                 the older side"
             );
             Err(refusal(true, text))
         };
@@ -106,8 +110,8 @@ impl Endpoint {
             Ok((party, view)) => {
                 self.clients.unknown[usize::from(id.is_from_client())].remove(&id);
                 self.clients.change(id, |connection| {
-                    connection.party = party;
-                    write_frame(&Greeting::Welcome { version: VERSION, server, view }, &mut connection.output);
+                    (connection.party, connection.version) = (party, version);
+                    write_frame(&Greeting::Welcome { version, server, view }, &mut connection.output);
                 });
             }
             Err(greeting) => {

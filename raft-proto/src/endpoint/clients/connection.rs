@@ -13,7 +13,9 @@ use bytes::{Buf, Bytes};
 use crate::apply::account::{Account, RESERVE_BYTES};
 use crate::client::OperatorRequest;
 use crate::client::window::Window;
-use crate::client::wire::{FrameSplitter, MAX_FRAME_BYTES, MAX_HELLO_BYTES, PREFACE, Urgency, Violation};
+use crate::client::wire::{
+    FrameSplitter, MAX_FRAME_BYTES, MAX_HELLO_BYTES, OLDEST_VERSION, PREFACE, Reply, Urgency, Violation, write_reply,
+};
 use crate::types::{ClientName, ConnectionId, GroupId, RequestId, Restrictions, SessionId, Subject, Time};
 
 /// The memory overhead charged for a call in addition to its payload, in bytes.
@@ -93,6 +95,8 @@ pub(super) struct Caller {
 
 pub(super) struct Connection {
     pub(super) party: Party,
+    /// The negotiated protocol version.
+    pub(super) version: u16,
     pub(super) restrictions: Restrictions,
     pub(super) splitter: FrameSplitter,
     /// Set once the party has been admitted as a client.
@@ -124,6 +128,7 @@ impl Connection {
         let party = Party::Unknown { authenticated, preface: 0 };
         Self {
             party,
+            version: OLDEST_VERSION,
             restrictions: Restrictions::default(),
             splitter,
             account: None,
@@ -250,6 +255,11 @@ impl Connection {
         let (count, bytes) = &mut self.open[caller.kind as usize];
         (*count, *bytes) = (*count - 1, *bytes - caller.bytes);
         self.answers += 1;
+    }
+
+    /// Adds a reply to the output.
+    pub(super) fn reply(&mut self, reply: Reply) {
+        write_reply(reply, self.version, &mut self.output);
     }
 
     pub(super) fn take_output(&mut self, now: Time) -> Option<Bytes> {

@@ -156,7 +156,7 @@ impl Clients {
             if caller.kind == Kind::Command {
                 connection.window.record(&end);
             }
-            write_frame(&Reply::Answer { id: caller.id, end }, &mut connection.output);
+            connection.reply(Reply::Answer { id: caller.id, end });
         });
     }
 
@@ -395,7 +395,7 @@ impl Endpoint {
             let text = "the query has stalled the member's state machine, and was abandoned so that this client's \
                         other calls can move to another member. Find out what blocks it, or give it its own client";
             let reply = Reply::Answer { id: caller.id, end: End::Failed(NotApplied::Aborted(text.into())) };
-            self.clients.change(id, |connection| write_frame(&reply, &mut connection.output));
+            self.clients.change(id, |connection| connection.reply(reply));
         }
         true
     }
@@ -406,7 +406,7 @@ impl Endpoint {
         for &id in connections {
             let client = self.clients.connections.get(&id).and_then(Connection::client);
             if client.and_then(|client| self.groups.raft(client.group)?.leader()).is_some() {
-                self.clients.change(id, |connection| write_frame(&Reply::Busy, &mut connection.output));
+                self.clients.change(id, |connection| connection.reply(Reply::Busy));
             }
         }
     }

@@ -7,7 +7,7 @@
 
 use super::Clients;
 use super::connection::Client;
-use crate::client::wire::{Reply, View, write_frame};
+use crate::client::wire::{Reply, View};
 use crate::endpoint::Endpoint;
 use crate::types::{ConnectionId, GroupId, Member, MemberHealth, ServerId, Time};
 
@@ -149,7 +149,7 @@ impl Clients {
             if let Some(client) = connection.client_mut() {
                 client.view = versions;
             }
-            write_frame(&Reply::View(view), &mut connection.output);
+            connection.reply(Reply::View(view));
         });
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::client::wire::{
     Call, End, Hello, MAX_CALLS, MAX_WAITS, PREFACE, Party, Reply, Request, Urgency, VERSION, write_frame,
 };
-use crate::client::{Heard, Link, OperatorRequest};
+use crate::client::{Heard, Link, OperatorAnswer, OperatorRequest};
 use crate::endpoint::tests::{Cluster, ConnectionId, Event, GROUP, cluster_id, transfer_to};
 use crate::types::{ClientName, Consistency, NotApplied, ServerId, SessionId, Subject};
 
@@ -216,7 +216,7 @@ fn a_hello_for_another_cluster_server_or_version_is_rejected() {
     let lost =
         cluster.send_hello(1, ConnectionId(2_000_001), "test", Party::Operator { server: Some(ServerId(2)) }, None);
     let newer = cluster.accept(1, at_client_port(1), None);
-    cluster.send_bytes(&newer, Bytes::from_static(b"RAFT\x05\0\0\0\x03\0\x04\0?"));
+    cluster.send_bytes(&newer, Bytes::from_static(b"RAFT\x05\0\0\0\x08\0\x09\0?"));
     let from_rc_1 = cluster.accept(1, at_client_port(2), None);
     cluster.send_bytes(&from_rc_1, Bytes::from_static(b"RAFT\x05\0\0\0\x01\0\x01\0?"));
 
@@ -238,8 +238,26 @@ fn a_newer_client_or_operator_negotiates_the_current_version() {
         let (mut dialer, mut bytes) = (cluster.accept(1, connection, None), PREFACE.to_vec());
         write_frame(&Hello { versions: (1, 9), cluster: "test".into(), party }, &mut bytes);
         cluster.send_bytes(&dialer, bytes.into());
-        // This link only accepts a welcome for version 1.
+        // The link rejects a welcome for a version that it does not support.
         assert!(matches!(cluster.replies(&mut dialer)[..], [Some(Heard::Welcome { .. })]));
+    }
+}
+
+#[test]
+fn only_an_operator_that_offers_version_3_gets_additions() {
+    let mut cluster = Cluster::new(1);
+    for (highest, expected) in [(2, None), (3, Some(false))] {
+        let connection = ConnectionId(2_000_001 + 2 * u64::from(highest));
+        let (mut dialer, mut bytes) = (cluster.accept(1, connection, None), PREFACE.to_vec());
+        let party = Party::Operator { server: None };
+        write_frame(&Hello { versions: (2, highest), cluster: "test".into(), party }, &mut bytes);
+        cluster.send_bytes(&dialer, bytes.into());
+        cluster.call(&dialer, [(1, Request::Operate { group: GROUP, request: OperatorRequest::GroupStatus })]);
+
+        let reply = cluster.replies(&mut dialer).pop().flatten();
+        let Some(Heard::Reply(Reply::Answer { end: End::Operated(answer), .. })) = reply else { panic!("{reply:?}") };
+        let OperatorAnswer::GroupStatus(status) = *answer else { panic!("{answer:?}") };
+        assert_eq!(status.may_have_old_holders, expected);
     }
 }
 
