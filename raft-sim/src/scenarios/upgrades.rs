@@ -148,11 +148,11 @@ impl Extension for Programs {
         let disk = &world.servers[server].disk;
         let format_of = |file: &FileName| disk.content(file).and_then(|bytes| bytes.get(8).copied());
         let manifest = FileName("manifest".into());
-        let is_manifest_old = self.appended.0 == Format::TRIAL && format_of(&manifest) < Some(2);
+        let trial = Some(Format::TRIAL.0 as u8);
+        let is_manifest_old = self.appended.0 == Format::TRIAL && format_of(&manifest) < trial;
         if is_manifest_old && world.servers[server].corruptions.is_empty() {
             let names = disk.names();
-            if let Some(newer) = names.iter().find(|file| file.0.starts_with("snapshot-") && format_of(file) == Some(2))
-            {
+            if let Some(newer) = names.iter().find(|file| file.0.starts_with("snapshot-") && format_of(file) == trial) {
                 return broken(
                     "the manifest is upgraded before any data is written in a newer format",
                     newer.0.clone(),
