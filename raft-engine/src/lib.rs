@@ -283,6 +283,8 @@ pub mod backup {
 #[doc(hidden)]
 pub mod service {
     #[doc(inline)]
+    pub use crate::api::conversion::ORIGINAL_NAME as UNCONVERTED_DATA_NAME;
+    #[doc(inline)]
     pub use crate::api::history::data_before_recovery_name;
     #[doc(inline)]
     pub use crate::api::offline::original_data_name;
@@ -302,6 +304,8 @@ pub mod service {
 /// Before a recovery, read [`RECOVERY_WARNING`](offline::RECOVERY_WARNING) and `docs/operating/disaster-recovery.md` in
 /// the repository.
 pub mod offline {
+    #[doc(inline)]
+    pub use crate::api::conversion::convert;
     #[doc(inline)]
     pub use crate::api::history::{History, read_history, recover_before};
     #[doc(inline)]

@@ -9,10 +9,11 @@
 //! |---|---|---|
 //! | [`endpoint`] | A complete server: groups, peers, requests and limits | all below |
 //! | [`client`] | The protocol for clients, which are not group members | `apply`, `codec`, `types` |
-//! | [`raft`] | Raft for one group: elections, replication, commitment, membership, reads | `codec`, `types` |
-//! | [`storage`] | On-disk layout and crash recovery | `codec`, `types` |
+//! | [`raft`] | Raft for one group: elections, replication, commitment, membership, reads | `payload` and below |
+//! | [`storage`] | On-disk layout and crash recovery | `payload` and below |
 //! | [`transport`] | The wire protocol between peers | `codec`, `types` |
 //! | [`apply`] | Applying committed entries: sessions, results, completions | `codec`, `types` |
+//! | `payload` | Entry payloads that keep the format in which they were written | `codec`, `types` |
 //! | [`codec`], [`types`] | Value encoding and shared types | |
 //!
 //! [`memory_disk`] and [`fuzz`] support the tests of all three crates.
@@ -25,6 +26,7 @@ pub mod codec;
 pub mod endpoint;
 pub mod fuzz;
 pub mod memory_disk;
+mod payload;
 pub mod raft;
 pub mod storage;
 pub mod transport;

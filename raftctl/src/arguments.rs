@@ -185,6 +185,14 @@ pub(crate) enum Command {
         #[arg(required = true, value_name = "DIRECTORY")]
         directories: Vec<PathBuf>,
     },
+    /// Convert the data directories of stopped servers that libraft 1.0.0-rc.1 wrote
+    ///
+    /// The original files are kept in a subdirectory. If the command fails or is interrupted, run it again.
+    Convert {
+        /// Data directories; run this command as their owner
+        #[arg(required = true, value_name = "DIRECTORY")]
+        directories: Vec<PathBuf>,
+    },
     /// Print the commands of --group that a data directory contains, as far back as its history reaches
     ///
     /// The directory is not modified, and its server may be running. The output contains user data.

@@ -83,7 +83,8 @@ impl<'a> Inspection<'a> {
             }
             OfflineError::Refused { refusal: RecoveryRefusal::Directory(error), .. } if error.is_obsolete() => {
                 Finding::degraded("directory-obsolete", format!("{path} was written by libraft 1.0.0-rc.1"))
-                    .step("Use that release to read the data. Do not change or delete files.")
+                    .step(format!("Stop all servers of the cluster, and run `raftctl convert {path}`."))
+                    .step("Convert the directories of the other servers too, and start them all with this release.")
             }
             OfflineError::Refused { refusal: RecoveryRefusal::NoServer, .. } => {
                 Finding::degraded("directory-empty", format!("{path} is not the data directory of a server"))

@@ -16,7 +16,7 @@
 //! | `changes` | Commands that change a group |
 //! | `abandon` | Abandons a bootstrap that is stuck |
 //! | `keys` | Client commands for `libraft-coordination` |
-//! | `directories`, `log`, `secret` | Commands that do not need a running server |
+//! | `directories`, `convert`, `log`, `secret` | Commands that do not need a running server |
 //! | `witness` | Runs witnesses |
 //! | `signals` | Handles SIGTERM and SIGINT |
 //! | `output` | Text and JSON output, and exit codes |
@@ -29,6 +29,7 @@ mod arguments;
 mod backups;
 mod bundle;
 mod changes;
+mod convert;
 mod diagnosis;
 mod directories;
 mod keys;
@@ -94,6 +95,7 @@ fn execute(Arguments { command, target, .. }: Arguments, output: Output) -> Resu
         }
         Command::Verify { directories } => directories::verify(&directories, output),
         Command::Inspect { directories } => directories::inspect(&directories, output),
+        Command::Convert { directories } => convert::convert(&directories, output),
         Command::Log(options) => log::log(&options, GroupId(target.group), output),
         Command::Recover(recovery) => directories::recover(&target, &recovery, output),
         Command::Witness { files } => witness::run(&files, output),

@@ -5,7 +5,8 @@
 use std::path::{Path, PathBuf};
 
 /// A crate's layers, from top to bottom. A module may only import from later rows.
-const PROTO: &[&str] = &["fuzz", "endpoint", "client", "raft storage transport apply memory_disk", "codec types"];
+const PROTO: &[&str] =
+    &["fuzz", "endpoint", "client", "raft storage transport apply memory_disk", "payload", "codec types"];
 const ENGINE: &[&str] = &[
     "fuzz check client",
     "api",

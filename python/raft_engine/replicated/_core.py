@@ -34,7 +34,7 @@ from ._exceptions import FAILED, Exceptions, plain_rejection
 from ._field import Alarm, Field, Transactions, Waiting
 from ._known_commands import CommandId, KnownCommands, explain, id_of
 from ._locks import Election, Lock
-from ._machine import Machine
+from ._machine import RESTART_DIGEST, Machine
 from ._member import MemberNode
 from ._migration import migrations_of
 from ._query import BoundQuery
@@ -184,9 +184,16 @@ class Core:
             node._requester.bridge.at_end = self.end_watches
             self._session = node.session()
             node.recover(is_abandoned)
+            self.restart_missing_digest()
         except BaseException:
             node.close()
             raise
+
+    def restart_missing_digest(self) -> None:
+        """Propose that all replicas restart their digests, if this one does not have a digest."""
+        if self._session is not None and not self.machine.has_digest():
+            with contextlib.suppress(RaftError):  # The next consistency check tries again.
+                self._session.propose_submit(RESTART_DIGEST)
 
     def end_watches(self) -> None:
         """End all watches once they have yielded their pending changes. Watches created later end immediately."""

@@ -5,7 +5,8 @@ replica, which is reserved for problems that the other replicas may not share: a
 that needs code which this application does not have. A failed migration also stops it.
 
 The digest is a hash chain over the outcome and writes of each transaction, so its cost does not depend on the size of
-the state. Digests are recorded in the log, so later releases must compute exactly the same chain.
+the state. Digests are recorded in the log, so later releases must compute exactly the same chain. A
+replica that restores a snapshot of 1.0.0-rc.1 has no chain, so it proposes that all replicas start a new one.
 """
 
 from __future__ import annotations
@@ -32,6 +33,9 @@ from ._values import encode
 
 Outcome = Union[bytes, BaseException]
 """The encoded result of a command, or the exception that it raised."""
+
+RESTART_DIGEST = encode((".restart_digest", FIRST_VERSION, ()))
+"""The command at which every replica starts a new hash chain."""
 
 _DIGEST_BYTES = 32
 # Records are hashed once this many bytes have accumulated, which is cheaper than hashing each one.
@@ -63,6 +67,8 @@ class Application(Protocol):
 
     def expire_locks(self) -> None: ...
 
+    def restart_missing_digest(self) -> None: ...
+
 
 class Machine(StateMachine):
     """The state machine that applies one object's commands.
@@ -78,7 +84,8 @@ class Machine(StateMachine):
         self._core = core
         self._transactions = core.transactions
         self._knows_version = False
-        self._chain = bytearray()  # The hash of the earlier blocks, followed by the records since then.
+        # The hash of the earlier blocks, followed by the records since then.
+        self._chain: Optional[bytearray] = bytearray()
         # Fields found in a snapshot that this version of the application does not declare. They are preserved
         # unchanged.
         self._foreign: dict[str, list[bytes]] = {}
@@ -129,6 +136,10 @@ class Machine(StateMachine):
             if command.is_tick:
                 self.tick(command.revision, now)
                 self._core.expire_locks()
+                yield b""
+                continue
+            if command.data == RESTART_DIGEST:
+                self._chain = bytearray()
                 yield b""
                 continue
 
@@ -273,7 +284,8 @@ class Machine(StateMachine):
     def _write_snapshot(self, earlier_fields: list[list[str]]) -> Iterable[bytes]:
         with self._transactions.lock:
             self._transactions.settle()
-            header = _snapshot.Header(*self._transactions.time, bytes(self._chain), self.timer_failures)
+            chain = None if self._chain is None else bytes(self._chain)
+            header = _snapshot.Header(*self._transactions.time, chain, self.timer_failures)
             fields = {name: field._capture() for name, field in self._core.state.items()}
             return _snapshot.write(header, self._core.state, earlier_fields, {**fields, **self._foreign})
 
@@ -292,7 +304,8 @@ class Machine(StateMachine):
             transactions.settle()
             transactions.revision, transactions.version = reader.revision, reader.version or FIRST_VERSION
             transactions.time = GroupTime(header.log_time, header.wall_time)
-            self._chain, self.timer_failures = bytearray(header.chain), header.timer_failures
+            self._chain = None if header.chain is None else bytearray(header.chain)
+            self.timer_failures = header.timer_failures
 
             for name, field in core.state.items():
                 try:
@@ -323,13 +336,18 @@ class Machine(StateMachine):
 
     # ---- Digests ----
 
-    def digest(self) -> bytes:
-        return hashlib.blake2b(self._chain, digest_size=_DIGEST_BYTES).digest()
+    def has_digest(self) -> bool:
+        return self._chain is not None
+
+    def digest(self) -> Optional[bytes]:
+        self._core.restart_missing_digest()
+        return None if self._chain is None else _hash(self._chain)
 
     def _extend_digest(self, *record: Any) -> None:
-        self._chain += encode(record)
-        if len(self._chain) >= _DIGEST_BLOCK_BYTES:
-            self._chain = bytearray(self.digest())
+        if self._chain is not None:
+            self._chain += encode(record)
+            if len(self._chain) >= _DIGEST_BLOCK_BYTES:
+                self._chain = bytearray(_hash(self._chain))
 
     def state_digest(self) -> bytes:
         """Hash the entire state, which unlike `digest` also reveals a snapshot that was restored incorrectly."""
@@ -337,6 +355,10 @@ class Machine(StateMachine):
         for chunk in self._write_snapshot(earlier_fields=[]):  # Replicas may have run different releases.
             total.update(chunk)
         return total.digest()
+
+
+def _hash(chain: bytearray) -> bytes:
+    return hashlib.blake2b(chain, digest_size=_DIGEST_BYTES).digest()
 
 
 def _failure_of_the_call(error: Optional[BaseException]) -> BaseException:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import BinaryIO, NamedTuple
+from typing import BinaryIO, NamedTuple, Optional
 
 import msgspec
 
 _FORMAT = b"raftobj2"
+_RC_1_FORMAT = b"raftobj1"  # Its header ends after the times.
 _HEADER_NAME = ""
 _DECLARED_NAME = ".declared"
 _EARLIER_NAME = ".earlier"
@@ -20,14 +21,14 @@ class Header(NamedTuple):
 
     Attributes:
         log_time, wall_time: The time of the last command that succeeded.
-        chain: The input of the running digest.
+        chain: The input of the running digest, or None if the state comes from 1.0.0-rc.1, which did not have one.
         timer_failures: The number of timers that have failed.
     """
 
     log_time: int
     wall_time: int
-    chain: bytes
-    timer_failures: int
+    chain: Optional[bytes] = None
+    timer_failures: int = 0
 
 
 def write(
@@ -49,7 +50,7 @@ def write(
 
 def read(reader: BinaryIO) -> tuple[Header, list[str], list[list[str]], dict[str, list[bytes]]]:
     """Return the arguments from which `write` created a snapshot."""
-    if reader.read(len(_FORMAT)) != _FORMAT:
+    if reader.read(len(_FORMAT)) not in (_FORMAT, _RC_1_FORMAT):
         raise ValueError(
             "unknown snapshot format: it was not written by a replicated object, or by a raft_engine release that this "
             "one does not support. Start the server with the release that wrote it"

@@ -4,6 +4,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod backup_driver;
+pub(crate) mod conversion;
 mod ending;
 mod futures;
 pub(crate) mod group;

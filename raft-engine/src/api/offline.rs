@@ -183,11 +183,7 @@ fn incomplete_copy_name(name: &str) -> FileName {
 
 /// Removes whatever an interrupted [`save_copy`] with this name has left.
 pub(super) fn remove_incomplete_copy(directory: &Directory, name: &str) -> io::Result<()> {
-    let incomplete = incomplete_copy_name(name);
-    if directory.subdirectory(&incomplete)?.is_some() {
-        std::fs::remove_dir_all(directory.current_path()?.join(incomplete.0))?;
-    }
-    Ok(())
+    directory.remove_subdirectory(&incomplete_copy_name(name))
 }
 
 pub(super) fn write_manifest(lock: &DirectoryLock, work: DiskWork) -> Result<(), OpenError> {

@@ -143,9 +143,17 @@ impl Directory {
         }
     }
 
-    /// Moves a file into a subdirectory.
-    pub(crate) fn move_to(&self, file: &FileName, subdirectory: &Self) -> io::Result<()> {
-        Ok(fs::renameat(&*self.descriptor, checked(file)?, &*subdirectory.descriptor, checked(file)?)?)
+    /// Removes a subdirectory with all its contents, if it exists.
+    pub(crate) fn remove_subdirectory(&self, name: &FileName) -> io::Result<()> {
+        if self.subdirectory(name)?.is_some() {
+            std::fs::remove_dir_all(self.current_path()?.join(&name.0))?;
+        }
+        Ok(())
+    }
+
+    /// Moves a file to another directory on the same file system.
+    pub(crate) fn move_to(&self, file: &FileName, other: &Self) -> io::Result<()> {
+        Ok(fs::renameat(&*self.descriptor, checked(file)?, &*other.descriptor, checked(file)?)?)
     }
 
     /// Returns whether the operating system reports that a file does not exist. Any other error is inconclusive.

@@ -37,7 +37,10 @@ pub fn entry(input: &[u8]) -> bool {
     let entry = Entry::numbered(Position { term: 0, index: 1 }, LogTime(0), 0, new);
 
     if let Ok(read) = BootstrapEntry::read(&entry) {
-        assert_eq!(read.to_entry(), entry);
+        // Reading changes nothing but the number of format 1.
+        let written = read.to_entry().payload;
+        let changes = Vec::from_iter(entry.payload.iter().zip(&written).filter(|(before, after)| before != after));
+        assert!(written.len() == entry.payload.len() && matches!(changes[..], [] | [(1, 2)]));
     }
     if check_entry(&Before::default(), 0, &entry).is_err() {
         return false;

@@ -86,9 +86,9 @@ pub use self::offline::{
 pub use self::requests::outcome::{NotApplied, Outcome, RequestId, SessionHandle, Unknown};
 pub use self::settings::{InitialMember, MemberSpec, Settings};
 pub use crate::apply::Report;
-pub use crate::storage::is_file_of_log;
 pub use crate::storage::{BackupFile, BackupGroup, BackupPart, BackupReader, BackupReport, InvalidBackup};
 pub use crate::storage::{Extent, ListedFile, Listing, Packer, SnapshotReader};
+pub use crate::storage::{convert_log, is_file_of_log, manifest_during_conversion};
 pub use crate::transport::{Frame, FrameKind, MAX_FRAME_BYTES};
 pub use crate::types::{GroupStatus, GroupSummary, MemberHealth, Role, ServerStatus};
 

@@ -13,9 +13,10 @@ use super::log::Log;
 use super::options::Options;
 use super::ticks::NextTick;
 use crate::codec::{self, CodecError};
+use crate::payload::read_recovery;
 use crate::types::{
     Configuration, Entry, EntryKind, HardState, HealthReport, Index, LogTime, Message, NewEntry, Position, Priority,
-    QuorumRecovery, ServerId, SnapshotMeta, Term, Time,
+    ServerId, SnapshotMeta, Term, Time,
 };
 
 /// One server's replica of the group.
@@ -81,7 +82,7 @@ pub(super) struct Replica {
 pub fn configuration_in(entry: &Entry) -> Result<Option<Configuration>, CodecError> {
     match entry.kind {
         EntryKind::Configuration | EntryKind::Upgrade => codec::decode(&entry.payload).map(Some),
-        EntryKind::Recovery => codec::decode(&entry.payload).map(|it: QuorumRecovery| Some(it.configuration)),
+        EntryKind::Recovery => read_recovery(&entry.payload).map(|it| Some(it.configuration)),
         _ => Ok(None),
     }
 }

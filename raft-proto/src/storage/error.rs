@@ -57,11 +57,10 @@ pub enum StorageError {
         /// A description of what could not be decoded.
         what: String,
     },
-    /// The directory has a format that predates the stable formats.
+    /// The directory has format 1, or its conversion from that format was interrupted.
     #[error(
-        "the data directory was written by libraft 1.0.0-rc.1, whose format is no longer supported. Nothing was \
-         changed: export the data with that release, and import it into a new group in an empty directory (see \
-         docs/developing/existing-data.md)"
+        "the data directory was written by libraft 1.0.0-rc.1 and has not been converted yet. Nothing was changed: \
+         stop all servers of the cluster, and run `raftctl convert DIRECTORY` for each of them"
     )]
     Obsolete,
     /// The directory belongs to another server or cluster.
@@ -114,7 +113,7 @@ impl StorageError {
         matches!(self, Self::Undecodable { .. })
     }
 
-    /// Whether the directory predates the stable formats.
+    /// Whether the directory must be converted first.
     pub fn is_obsolete(&self) -> bool {
         matches!(self, Self::Obsolete)
     }

@@ -22,8 +22,10 @@
 //! | `read/` | Reading and relocating entries; detecting and repairing corruption |
 //! | `snapshots/` | Writing, receiving, verifying and removing snapshots |
 //! | `history/` | Retaining old segments and snapshots for point-in-time recovery |
+//! | `conversion` | Converting a directory of 1.0.0-rc.1 |
 //! | `group`, `work` | Tracking each group's durable index and the purpose of each disk submission |
 
+mod conversion;
 mod error;
 mod events;
 mod format;
@@ -43,6 +45,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
+pub use self::conversion::{WriteFile, convert_log, manifest_during_conversion};
 pub use self::error::{ReadError, SnapshotError, StorageError};
 pub use self::events::{
     Pinned, ReadToken, Recovered, RecoveredGroup, SnapshotHead, SnapshotOrigin, StorageEvent, StorageOptions, TornTail,

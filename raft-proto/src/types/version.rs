@@ -17,7 +17,7 @@ pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 pub struct Format(pub u16);
 
 impl Format {
-    /// The first stable format, which every release since 1.0.0-rc.2 supports. Format 1 was used only by 1.0.0-rc.1.
+    /// The first stable format, which every release since 1.0.0-rc.2 supports. Data in format 1 is read as this format.
     pub const FIRST: Self = Self(2);
 
     /// The newest format that this release supports.

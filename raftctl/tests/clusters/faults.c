@@ -2,7 +2,7 @@
  * Simulates a stalled disk and a wrong clock when loaded with LD_PRELOAD. Writes to log segments block for as long as a
  * file named "stall" exists next to the data directory. The time of day is a day ahead for as long as a file named
  * "tomorrow" exists in the working directory. If RAFT_TEST_LOG_WRITES is set, the process exits after that many writes
- * to log segments.
+ * to log segments. RAFT_TEST_SYNCS does the same for calls of fsync.
  */
 
 #define _GNU_SOURCE
@@ -32,6 +32,15 @@ ssize_t pwrite64(int fd, const void *bytes, size_t length, off64_t offset) {
         }
     }
     return syscall(SYS_pwrite64, fd, bytes, length, offset);
+}
+
+int fsync(int fd) {
+    static atomic_int syncs;
+    const char *max_syncs = getenv("RAFT_TEST_SYNCS");
+    if (max_syncs != NULL && syncs++ == atoi(max_syncs)) {
+        _exit(9);
+    }
+    return (int)syscall(SYS_fsync, fd);
 }
 
 int clock_gettime(clockid_t clock, struct timespec *time) {

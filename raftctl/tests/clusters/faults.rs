@@ -10,7 +10,7 @@ use crate::advice::all_advised;
 use crate::cluster::{Cluster, RunResult, raftctl};
 
 /// Runs the test in a process whose disks can stall and whose clock can jump.
-fn with_faults(test: impl FnOnce()) {
+pub(crate) fn with_faults(test: impl FnOnce()) {
     const INSIDE: &str = "RAFT_TEST_HAS_FAULTS";
     if std::env::var_os(INSIDE).is_some() {
         return test();

@@ -13,10 +13,11 @@ use sha2::{Digest, Sha256};
 use crate::codec;
 use crate::endpoint::peers::validation::{check_configuration, check_received_configuration};
 use crate::endpoint::settings::{InitialMember, MemberSpec};
+use crate::payload::format_1;
 use crate::raft::Directories;
 use crate::types::{
-    Ballot, ClusterId, Configuration, Entry, EntryKind, FIRST_INDEX, FirstState, GroupId, GroupSettings, Lineage,
-    LogTime, MAX_REVISION_FLOOR, Member, MemberRole, NewEntry, Origin, Position, Priority, Revision, ServerId,
+    Ballot, ClusterId, Configuration, Entry, EntryKind, FIRST_INDEX, FirstState, Format, GroupId, GroupSettings,
+    Lineage, LogTime, MAX_REVISION_FLOOR, Member, MemberRole, NewEntry, Origin, Position, Priority, Revision, ServerId,
     Versions,
 };
 
@@ -114,7 +115,11 @@ impl BootstrapEntry {
             Ok((payload, origin)) => Ok(Self { origin: Some(origin), ..payload }),
             Err(_) => Err(format!("cannot decode the bootstrap entry: {error}")),
         };
-        let payload: Self = codec::decode(&entry.payload).or_else(with_origin)?;
+        let mut payload: Self = codec::decode(&entry.payload).or_else(with_origin)?;
+        // A bootstrap entry has no vacancies, so only this number tells that it has format 1.
+        if payload.configuration.versions.format == format_1::FORMAT {
+            payload.configuration.versions.format = Format::FIRST;
+        }
         check_configuration(&payload.configuration).map_err(|what| format!("the bootstrap entry has {what}"))?;
         if payload.revision != entry.last_revision || payload.revision > MAX_REVISION_FLOOR {
             return Err("the bootstrap entry has an invalid initial revision".into());

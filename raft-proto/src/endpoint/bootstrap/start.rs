@@ -5,7 +5,6 @@ use super::bootstrap_entry::{BootstrapEntry, lineage_of};
 use super::fixed::Bootstrapping;
 use super::named::{NamedBootstrap, check_voters};
 use super::stages::{Bootstrap, Joining};
-use crate::codec;
 use crate::endpoint::Endpoint;
 use crate::endpoint::context::{Bootstrapped, GroupState, Machine};
 use crate::endpoint::event::StartMode;
@@ -13,13 +12,13 @@ use crate::endpoint::event_throttle::Topic;
 use crate::endpoint::group::Group;
 use crate::endpoint::settings::{MemberSpec, Settings};
 use crate::endpoint::superseded;
+use crate::payload::read_recovery;
 use crate::raft::{Raft, Restored, configuration_in};
 use crate::storage::RecoveredGroup;
 use crate::types::phrases::{DIFFERENT_ARGUMENTS, DROPPED_BY_RECOVERY, SERVER_NOT_RUNNING};
 use crate::types::{
     Configuration, Entry, EntryKind, FIRST_INDEX, FileName, FirstState, GroupId, GroupSettings, Index, Lineage, Member,
-    MemberRole, Position, QuorumRecovery, Reached, Revision, SnapshotMeta, SupportedVersions, Time, Version,
-    VersionRange,
+    MemberRole, Position, Reached, Revision, SnapshotMeta, SupportedVersions, Time, Version, VersionRange,
 };
 
 /// Returns the configurations in a group's log in ascending index order. The last one is in effect.
@@ -283,7 +282,7 @@ impl Endpoint {
 
         let lineage = recovered.lineage.unwrap_or_else(|| lineage_of(&bootstrap_entry));
         let recovery = recovered.configurations.iter().rfind(|entry| lineage_of(entry) == lineage);
-        let recovery = recovery.and_then(|entry| codec::decode::<QuorumRecovery>(&entry.payload).ok());
+        let recovery = recovery.and_then(|entry| read_recovery(&entry.payload).ok());
         let are_holders_gone = recovery.is_some_and(|recovery| recovery.options.are_holders_gone);
         let bootstrapped = Bootstrapped::new(raft, (bootstrap_entry, &payload), lineage, are_holders_gone);
 
@@ -325,8 +324,7 @@ impl Endpoint {
 }
 
 fn accepts_replayed_state(entry: &&Entry) -> bool {
-    entry.kind == EntryKind::Recovery
-        && codec::decode::<QuorumRecovery>(&entry.payload).is_ok_and(|it| it.options.accept_replayed_state)
+    entry.kind == EntryKind::Recovery && read_recovery(&entry.payload).is_ok_and(|it| it.options.accept_replayed_state)
 }
 
 fn check_contacts(contacts: &[String]) -> Result<(), String> {
@@ -401,7 +399,7 @@ fn check_restart(
 
     // Other members would never receive commands that exist only in the application-managed state.
     let has_dropped = |entry: &Entry| {
-        let recovery = codec::decode::<QuorumRecovery>(&entry.payload);
+        let recovery = read_recovery(&entry.payload);
         recovery.is_ok_and(|recovery| recovery.kept_revision < applied && applied < entry.last_revision)
     };
     if recovered.configurations.iter().filter(|entry| entry.kind == EntryKind::Recovery).any(has_dropped) {

@@ -24,6 +24,7 @@ use super::bootstrap::bootstrap_entry::{BootstrapEntry, lineage_of};
 use super::bootstrap::start::configurations_of;
 use super::settings::Settings;
 use crate::codec;
+use crate::payload::read_recovery;
 use crate::storage::{
     Owner, Record, RecordNumber, RecoveredGroup, Storage, StorageError, StorageEvent, StorageOptions,
 };
@@ -609,9 +610,7 @@ impl Recovery {
 /// Whether `entry` is the last entry in the log, and records the recovery of a log that ended at `last`.
 fn is_recovery_of(entry: &Entry, last: Position, report: &GroupReport) -> bool {
     let recovery = Some(entry).filter(|entry| entry.kind == EntryKind::Recovery && entry.index == report.last.index);
-    recovery
-        .and_then(|entry| codec::decode_own::<QuorumRecovery>(&entry.payload).ok())
-        .is_some_and(|it| it.kept == last)
+    recovery.and_then(|entry| read_recovery(&entry.payload).ok()).is_some_and(|it| it.kept == last)
 }
 
 /// Returns a configuration with `member` as its only member and voter. Previously used IDs remain reserved, and any

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::header::{FILE_HEADER_BYTES, is_sealed, release_in, u32_at, u64_at, with_file_header};
 use super::snapshot_file::SnapshotReader;
 use crate::codec;
+use crate::payload::format_1;
 use crate::storage::{SnapshotError, SnapshotHead};
 use crate::types::{
     ClusterId, Format, GroupId, Lineage, Position, RELEASE, Revision, SnapshotSection, Versions, WallTime, received,
@@ -299,6 +300,8 @@ pub struct BackupReader {
     current: Option<FileCopy>,
     /// The unread part of the current chunk.
     chunk: Option<Chunk>,
+    /// The number of groups in a backup of format 1, which has neither chunk headers nor a manifest.
+    format_1_groups: Option<u64>,
     /// Set once the manifest has been read.
     absent: Option<AbsentGroups>,
 }
@@ -340,6 +343,11 @@ impl BackupReader {
     }
 
     fn on_header(&mut self, header: &[u8], parts: &mut Vec<BackupPart>) -> Result<(), InvalidBackup> {
+        if header.starts_with(&MAGIC) && u32_at(header, 8) == u32::from(format_1::FORMAT.0) {
+            let (head, groups) = codec::decode(&header[FILE_HEADER_BYTES..]).map_err(|error| self.damaged(error))?;
+            (self.head, self.format_1_groups) = (Some(head), Some(groups));
+            return Ok(());
+        }
         if header.starts_with(&MAGIC) {
             self.head = Some(self.decode(header)?);
             return Ok(());
@@ -367,6 +375,7 @@ impl BackupReader {
             return Err(self.damaged("its groups are out of order"));
         }
         self.current = Some(FileCopy::new(file));
+        self.chunk = self.format_1_groups.map(|_| Chunk { bytes: file.bytes, crc: file.crc });
         Ok(())
     }
 
@@ -402,6 +411,9 @@ impl BackupReader {
         match summary {
             Some(summary) => self.groups.push(summary),
             None => self.current = Some(current),
+        }
+        if self.format_1_groups == Some(self.groups.len() as u64) {
+            self.absent = Some(AbsentGroups::default());
         }
         Ok(())
     }
@@ -439,8 +451,9 @@ impl BackupReader {
     /// Decodes the body of a header whose checksum is valid.
     fn decode<T: DeserializeOwned>(&self, header: &[u8]) -> Result<T, InvalidBackup> {
         let body = &header[FILE_HEADER_BYTES..];
+        let format = if self.format_1_groups.is_some() { format_1::FORMAT } else { Format::FIRST };
         match codec::decode_own(body) {
-            Ok(value) if u32_at(header, 8) == u32::from(Format::FIRST.0) => Ok(value),
+            Ok(value) if u32_at(header, 8) == u32::from(format.0) => Ok(value),
             _ if self.head.is_some() => Err(self.unsupported()),
             _ => Err(InvalidBackup::Unsupported { release: received(release_in(body).unwrap_or_default()) }),
         }

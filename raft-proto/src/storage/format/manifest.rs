@@ -14,7 +14,7 @@ use crate::storage::{DirectoryKey, StorageError};
 use crate::types::phrases::NEEDS_RELEASE;
 use crate::types::{Ballot, ClusterId, DiskStep, FileName, Format, GroupId, Identity, ServerId, received};
 
-const MAGIC: [u8; 8] = *b"raftmani";
+pub(crate) const MAGIC: [u8; 8] = *b"raftmani";
 
 /// The content of the manifest.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

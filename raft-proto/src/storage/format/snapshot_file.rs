@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 use super::header::{FILE_HEADER_BYTES, is_sealed, u32_at, u64_at, with_file_header};
 use super::listing::{Expected, Listing, MAX_BLOCK_BYTES};
 use super::record::StoredEntry;
-use crate::codec;
+use crate::codec::{self, CodecError};
+use crate::payload::format_1;
 use crate::storage::error::unknown_version;
 use crate::storage::{SnapshotError, SnapshotHead};
 use crate::types::{
@@ -50,6 +51,23 @@ impl FileHead {
             bootstrap_entry: StoredEntry::from(&head.bootstrap_entry),
             lineage: head.lineage,
         }
+    }
+
+    /// Decodes the body of a header that 1.0.0-rc.1 wrote. The rest of such a file has the current layout.
+    fn from_format_1(body: &[u8]) -> Result<Self, CodecError> {
+        let (group, position, log_time, last_revision, configuration, configuration_index, bootstrap_entry, lineage) =
+            codec::decode(body)?;
+        let configuration = format_1::Configuration::convert(configuration, &[]);
+        Ok(Self {
+            group,
+            position,
+            log_time,
+            last_revision,
+            configuration,
+            configuration_index,
+            bootstrap_entry,
+            lineage,
+        })
     }
 
     /// Builds the snapshot metadata from this header, the file's length and CRC, and the end offset of its hashes.
@@ -284,6 +302,7 @@ impl SnapshotReader {
         let (format, body) = (u32_at(&header, 8), &header[FILE_HEADER_BYTES..]);
         let unknown = || self.undecodable(unknown_version(format, Format::NEWEST.0.into()));
         let head: FileHead = match u16::try_from(format).map(Format) {
+            Ok(format_1::FORMAT) => FileHead::from_format_1(body).map_err(|error| self.undecodable(error))?,
             Ok(Format::FIRST) => codec::decode(body).map_err(|error| self.undecodable(error))?,
             Ok(Format::TRIAL) => match codec::decode::<(FileHead, Index)>(body) {
                 Ok((head, index)) if index == head.position.index => head,
@@ -292,7 +311,7 @@ impl SnapshotReader {
             _ => return Err(unknown()),
         };
 
-        if format != u32::from(head.configuration.versions.format.0) {
+        if format.max(Format::FIRST.0.into()) != u32::from(head.configuration.versions.format.0) {
             return Err(self.undecodable("its format differs from the group's format"));
         }
         if head.group != self.group || head.bootstrap_entry().is_none() {

@@ -12,9 +12,10 @@ use serde::{Deserialize, Serialize};
 use super::outline::LogOutline;
 use super::record::{Control, StoredEntry};
 use crate::codec;
+use crate::payload::read_recovery;
 use crate::types::{
     Configuration, Entry, EntryKind, FIRST_INDEX, GroupId, HardState, Identity, Incarnation, Index, Lineage,
-    QuorumRecovery, SnapshotMeta, Term,
+    SnapshotMeta, Term,
 };
 
 /// The number of incarnations kept in the directory's history. If a peer reports an older incarnation, its absence from
@@ -195,9 +196,7 @@ impl GroupState {
         } else if keeps_payload(index, kind) {
             let entry = entry();
             let configuration = match kind {
-                EntryKind::Recovery => {
-                    codec::decode(&entry.payload).map(|recovery: QuorumRecovery| recovery.configuration)
-                }
+                EntryKind::Recovery => read_recovery(&entry.payload).map(|recovery| recovery.configuration),
                 _ => codec::decode(&entry.payload),
             };
             self.note_lease(&configuration.map_err(|error| format!("configuration {index}: {error}"))?);

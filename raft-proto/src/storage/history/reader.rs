@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::codec;
+use crate::payload::read_recovery;
 use crate::storage::error::{corrupt, missing, undecodable};
 use crate::storage::format::batch::{self, Batch, Row};
 use crate::storage::format::manifest::Manifest;
@@ -20,8 +21,8 @@ use crate::storage::format::state::State;
 use crate::storage::recovery::torn_or_damaged::is_torn;
 use crate::storage::{SnapshotHead, SnapshotReader, Storage, StorageError};
 use crate::types::{
-    DiskStep, Entry, EntryKind, FIRST_INDEX, FileName, GroupId, Index, Lineage, Position, QuorumRecovery, ReadFiles,
-    Revision, SnapshotMeta, SnapshotSection,
+    DiskStep, Entry, EntryKind, FIRST_INDEX, FileName, GroupId, Index, Lineage, Position, ReadFiles, Revision,
+    SnapshotMeta, SnapshotSection,
 };
 
 /// The part of a group's log that a directory still contains, and the states from which it can be replayed.
@@ -256,7 +257,7 @@ impl GroupHistory {
     fn restored_position(&mut self, files: &mut dyn ReadFiles) -> Option<Position> {
         let (&first, _) = self.entries.first_key_value().filter(|(_, first)| first.row.kind == EntryKind::Recovery)?;
         let entry = self.entry(files, first).ok()??;
-        codec::decode::<QuorumRecovery>(&entry.payload).ok().map(|recovery| recovery.kept)
+        read_recovery(&entry.payload).ok().map(|recovery| recovery.kept)
     }
 
     /// Whether the log continues from this snapshot. It does not if entries are missing in between, or if an earlier

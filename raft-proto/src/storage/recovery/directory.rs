@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::lost_names::{check_unlisted_segments, next_segment};
-use super::replay::{ReplayedLog, SegmentEnd, SegmentReader};
+use super::replay::{ReplayedLog, SegmentEnd, SegmentReader, Translate};
 use super::salvage::patched;
 use crate::storage::error::{corrupt, missing, undecodable};
 use crate::storage::format::manifest::Manifest;
@@ -70,37 +70,7 @@ pub(crate) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Re
     if let Some(refused) = manifest.refused.as_ref().filter(|_| !options.ignores_refusal) {
         return Err(StorageError::Refused { reason: refused.reason.clone() });
     }
-    if manifest.segments.is_empty() {
-        return Err(corrupt(&manifest_name(), 0, "the manifest does not list any segments"));
-    }
-
-    // The disk reads ahead while the first segments are replayed.
-    files.expect(&manifest.segments.iter().map(|live| segment_name(live.number)).collect::<Vec<_>>());
-    let mut log = ReplayedLog::default();
-    let mut end = SegmentEnd::default();
-    let mut at = 0;
-    while let Some(segment) = manifest.segments.get(at).cloned() {
-        let file = segment_name(segment.number);
-        let &length = listed.get(&file).ok_or_else(|| missing(&file, "this log segment is missing"))?;
-        if length < segment.bytes {
-            return Err(corrupt(&file, 0, "this log segment is too short"));
-        }
-
-        let is_last = at + 1 == manifest.segments.len();
-        let mut reader = SegmentReader::open(files, &segment, manifest.identity, &mut log)?;
-        end = reader.replay(&mut log, at == 0, is_last)?;
-        let log_end = (end.offset, log.next_sequence);
-        if is_last && let Some(next) = next_segment(files, &listed, manifest.identity, &segment, log_end)? {
-            manifest.segments[at].end = Some(end.offset);
-            manifest.segments.push(next);
-        }
-        at += 1;
-    }
-
-    for (group, lineage) in log.tombstones.drain(..) {
-        manifest.tombstones.insert(group, lineage);
-    }
-    check_unlisted_segments(files, &listed, &manifest)?;
+    let (log, end) = replay_segments(files, &listed, &mut manifest, &mut Ok)?;
 
     // Repeating the recovery requires the history, which a running server may remove at any time.
     let unfinished = log.state.groups.iter().find(|(_, state)| state.lineage == Some(Lineage::UNFINISHED));
@@ -108,7 +78,7 @@ pub(crate) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Re
         return Err(StorageError::Unfinished { group });
     }
 
-    let last = &manifest.segments[at - 1];
+    let last = manifest.segments.last().expect("a segment was replayed");
     let SegmentEnd { offset: end, synced, torn_tail } = end;
     let tail = files.read(&segment_name(last.number), synced, (end - synced) as usize)?;
     let tail = patched(tail, last.number, synced, &log.patches);
@@ -129,6 +99,47 @@ pub(crate) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Re
     let is_incoming = |(file, _): &(FileName, u64)| incoming(file).is_some();
     let incoming = listed.into_iter().filter(is_incoming).collect();
     Ok(Directory::Known(Box::new(Found { manifest, log, end, torn_tail, tail, spares, leftovers, incoming, old })))
+}
+
+/// Replays the live segments, and adds the segments and tombstones that `manifest` does not list yet.
+pub(in crate::storage) fn replay_segments(
+    files: &mut dyn ReadFiles,
+    listed: &BTreeMap<FileName, u64>,
+    manifest: &mut Manifest,
+    translate: Translate<'_>,
+) -> Result<(ReplayedLog, SegmentEnd), StorageError> {
+    if manifest.segments.is_empty() {
+        return Err(corrupt(&manifest_name(), 0, "the manifest does not list any segments"));
+    }
+
+    // The disk reads ahead while the first segments are replayed.
+    files.expect(&manifest.segments.iter().map(|live| segment_name(live.number)).collect::<Vec<_>>());
+    let mut log = ReplayedLog::default();
+    let mut end = SegmentEnd::default();
+    let mut at = 0;
+    while let Some(segment) = manifest.segments.get(at).cloned() {
+        let file = segment_name(segment.number);
+        let &length = listed.get(&file).ok_or_else(|| missing(&file, "this log segment is missing"))?;
+        if length < segment.bytes {
+            return Err(corrupt(&file, 0, "this log segment is too short"));
+        }
+
+        let is_last = at + 1 == manifest.segments.len();
+        let mut reader = SegmentReader::open(files, &segment, manifest.identity, &mut log)?;
+        end = reader.replay(&mut log, at == 0, is_last, translate)?;
+        let log_end = (end.offset, log.next_sequence);
+        if is_last && let Some(next) = next_segment(files, listed, manifest.identity, &segment, log_end)? {
+            manifest.segments[at].end = Some(end.offset);
+            manifest.segments.push(next);
+        }
+        at += 1;
+    }
+
+    for (group, lineage) in log.tombstones.drain(..) {
+        manifest.tombstones.insert(group, lineage);
+    }
+    check_unlisted_segments(files, listed, manifest)?;
+    Ok((log, end))
 }
 
 /// Whether a file is a dead segment or a superseded snapshot, whether or not it has been retired.
@@ -158,7 +169,7 @@ fn check_owner(manifest: &Manifest, options: &StorageOptions) -> Result<(), Stor
 }
 
 /// Lists the files that belong to the log, with their lengths.
-pub(super) fn list_ours(files: &mut dyn ReadFiles) -> Result<BTreeMap<FileName, u64>, StorageError> {
+pub(in crate::storage) fn list_ours(files: &mut dyn ReadFiles) -> Result<BTreeMap<FileName, u64>, StorageError> {
     Ok(files.list()?.into_iter().filter(|(file, _)| is_ours(file)).collect())
 }
 

@@ -54,6 +54,9 @@ impl From<String> for ReplayError {
     }
 }
 
+/// Returns the batch to replay in place of the one that was read. Only a conversion changes it.
+pub(crate) type Translate<'a> = &'a mut dyn FnMut(Batch) -> Result<Batch, StorageError>;
+
 /// Reads one segment from its start, in large pieces.
 pub(crate) struct SegmentReader<'a> {
     files: &'a mut dyn ReadFiles,
@@ -121,8 +124,9 @@ impl<'a> SegmentReader<'a> {
         log: &mut ReplayedLog,
         is_first: bool,
         is_last: bool,
+        translate: Translate<'_>,
     ) -> Result<SegmentEnd, StorageError> {
-        let mut offset = self.replay_checkpoint(log, is_first)?;
+        let mut offset = self.replay_checkpoint(log, is_first, translate)?;
         // The manifest names a segment only after its checkpoint is synced.
         let mut synced = offset;
 
@@ -156,13 +160,14 @@ impl<'a> SegmentReader<'a> {
                 return Err(corrupt(&self.file, offset, "unexpected checkpoint in the middle of the segment"));
             }
 
-            let replayed = log.replay(&batch, self.segment.number, offset, is_whole);
+            let (head, total_bytes) = (batch.head, batch.total_bytes);
+            let replayed = log.replay(&translate(batch)?, self.segment.number, offset, is_whole);
             replayed.map_err(|error| match error {
                 ReplayError::Damaged(what) => corrupt(&self.file, offset, what),
                 ReplayError::Undecodable(what) => undecodable(&self.file, offset, what),
             })?;
-            synced = synced.max(self.synced_by(&batch.head));
-            offset += batch.total_bytes;
+            synced = synced.max(self.synced_by(&head));
+            offset += total_bytes;
             log.next_sequence += 1;
         };
         Ok(SegmentEnd { offset, synced, torn_tail })
@@ -220,7 +225,12 @@ impl<'a> SegmentReader<'a> {
 
     /// Compares the segment's checkpoint with the log replayed so far, and returns the checkpoint's end offset. The
     /// first segment's checkpoint provides the initial state instead.
-    fn replay_checkpoint(&mut self, log: &mut ReplayedLog, is_first: bool) -> Result<u64, StorageError> {
+    fn replay_checkpoint(
+        &mut self,
+        log: &mut ReplayedLog,
+        is_first: bool,
+        translate: Translate<'_>,
+    ) -> Result<u64, StorageError> {
         let checkpoint = match self.batch(log, BLOCK_BYTES, self.segment.first_sequence)? {
             Ok(batch) => batch,
             Err(fault @ Fault::Unknown(_)) => return Err(self.damage(BLOCK_BYTES, &fault)),
@@ -230,6 +240,8 @@ impl<'a> SegmentReader<'a> {
             return Err(corrupt(&self.file, BLOCK_BYTES, "the segment does not begin with a checkpoint"));
         }
 
+        let end = BLOCK_BYTES + checkpoint.total_bytes;
+        let checkpoint = translate(checkpoint)?;
         let frames = checkpoint.frames().map_err(|what| undecodable(&self.file, BLOCK_BYTES, what))?;
         let state = State::from_frames(frames.into_iter().map(|(_, body)| body))
             .map_err(|what| undecodable(&self.file, BLOCK_BYTES, what))?;
@@ -241,7 +253,7 @@ impl<'a> SegmentReader<'a> {
         }
 
         log.next_sequence = self.segment.first_sequence + 1;
-        Ok(BLOCK_BYTES + checkpoint.total_bytes)
+        Ok(end)
     }
 
     /// Reads the batch at `offset` if it has this sequence number and is intact, including its payloads. If only the
