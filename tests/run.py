@@ -267,8 +267,15 @@ STEPS = [
         ("examples", "python"),
         queue=DOCS,
     ),
+    Step(
+        "stored-data",
+        "the data of every release opens with the same contents",
+        make("stored-data", "PROFILE=checked", "--assume-old=library", "--assume-old=python"),
+        ("examples", "python"),
+        queue=CLUSTERS,
+    ),
     Step("doc", "the examples in the Rust documentation run", cargo("test", *CHECKED, "--doc"), ("build",), queue=DOCS),
-    Step("mypy", "the Python package passes type checking", make("mypy"), ("venv",), queue=SIDE, extra=True),
+    Step("mypy", "the Python sources pass type checking", make("mypy"), ("venv",), queue=SIDE, extra=True),
     Step(
         "scheduler",
         "a scheduler hands out each job once when its leader is killed",

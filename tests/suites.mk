@@ -2,7 +2,7 @@
 
 .PHONY: readme test-unix build kubernetes monitoring oldest-rust workflows grown deny kv-c mypy pytests gunicorn \
     scheduler event-loops fragments patroni patroni-installed bindings browser lab-budgets runtimes drivers tools \
-    coverage databases embedding cmake system-programs system-test
+    coverage databases embedding cmake system-programs system-test stored-data test-previous
 
 test-unix: ## Run the tests that do not require Linux: the engine with real I/O, and a C program
 	$(CARGO) test $(CHECKED) --no-fail-fast --lib --test servers
@@ -42,8 +42,16 @@ kv-c: library ## Build the C key-value server
 	@echo "--- building the C key-value server in build/"
 	@$(MAKE) --no-print-directory -C examples/kv-c LIBRARY="$(BUILT)/libraft.a"
 
-mypy: $(VENV)/ready ## Type-check the Python package
+mypy: $(VENV)/ready ## Type-check the Python package and the other Python sources
 	@cd python && $(VENV_PYTHON) -m mypy raft_engine tests/typed.py
+	@$(VENV_PYTHON) tests/lint/type_check.py
+
+stored-data: library python ## Open the data that each release has stored, and compare its entire contents
+	@BUILT="$(BUILT)" $(PYTEST) tests/compatibility/test_stored_data.py
+
+test-previous: library python ## Test against the previous release, which is built from Git history
+	@$(VENV_PYTHON) tests/compatibility/builds.py
+	@BUILT="$(BUILT)" $(PYTEST) tests/compatibility/previous
 
 pytests: python ## Test the Python package and its example
 	@$(PYTEST) python/tests examples/test_tickets.py

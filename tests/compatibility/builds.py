@@ -1,8 +1,8 @@
 """Builds released versions of libraft from Git history, and locates the current build.
 
-    python3 tests/compatibility/builds.py 1.0.0-rc.2
+    python3 tests/compatibility/builds.py [RELEASE]...
 
-Each release is built once, without optimization, in build/releases/RELEASE.
+Each release is built once, without optimization, in build/releases/RELEASE. The default is the previous release.
 """
 
 from __future__ import annotations
@@ -75,5 +75,5 @@ def released(release: str) -> Build:
 
 
 if __name__ == "__main__":
-    for name in sys.argv[1:]:
+    for name in sys.argv[1:] or [PREVIOUS]:
         released(name)
