@@ -172,6 +172,11 @@ def servers(deployment: Deployment) -> dict[str, Any]:
     found["retries"] = {session["title"]: retry(deployment, session) for session in plan.sessions}
     found["states"] = {str(group): state(deployment, group) for group in running}
     found["configurations"] = {str(group): configuration(deployment, group) for group in running}
+    found["splits"] = {
+        group: agreed({name: deployment.administer(name, "last_check", int(group)) for name in deployment.members})
+        for group, options in plan.groups.items()
+        if "is_split" in options
+    }
     found["locks"] = {lock: holder(deployment, lock) for lock in plan.locks}
     found["access"] = {
         client: access(deployment, client) for client in CLIENTS if deployment.credentials(client).exists()

@@ -24,7 +24,14 @@ WITNESS = "witness"
 SETTINGS = {"disk_stall_timeout_ms": 60_000, "slow_threshold_ms": 60_000, "segment_bytes": 1 << 20}
 
 # The errors of a request that can succeed if it is repeated.
-TRANSIENT = {"AbortedError", "BusyError", "LeadershipLostError", "NotLeaderError", "UnreachableError"}
+TRANSIENT = {
+    "AbortedError",
+    "BusyError",
+    "LeadershipLostError",
+    "NotLeaderError",
+    "UnavailableError",
+    "UnreachableError",
+}
 
 
 @dataclasses.dataclass
@@ -180,7 +187,7 @@ class Deployment:
         return str(leaders[0])
 
     def check_consistency(self, group: int) -> str:
-        return str(self.administer(self.leader(group), "check_consistency", group))
+        return str(until(lambda: self.administer(self.leader(group), "check_consistency", group), "a complete check"))
 
     def raftctl(self, *arguments: object, group: int = 1) -> list[Any]:
         """Run a command that must succeed, and return the JSON value on each line of its output."""

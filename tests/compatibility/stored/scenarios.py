@@ -121,10 +121,10 @@ class Recording(Deployment):
         self.plan.save(self.folder)
         return self
 
-    def successor(self, name: str, groups: Sequence[str]) -> Recording:
+    def successor(self, name: str, groups: Sequence[int]) -> Recording:
         """Prepare a deployment in which only server a continues, with these groups."""
         plan = copy.deepcopy(self.plan)
-        plan.servers, plan.groups = ["a"], {group: plan.groups[group] for group in groups}
+        plan.servers, plan.groups = ["a"], {str(group): plan.groups[str(group)] for group in groups}
         plan.sessions, plan.rewinds, plan.vacancies = plan.sessions[:1], [], ["b", WITNESS]
         successor = Recording(self.cluster, self.build, self.folder.with_name(name), plan)
         successor.addresses = self.addresses
@@ -137,7 +137,7 @@ def three_servers(cluster: Cluster, build: Build, root: Path, name: str) -> Reco
 
 # ---- The engine ----
 
-MAIN, WITHOUT_SNAPSHOT, DELETED, ADOPTED, FROM_BACKUP = range(1, 6)
+MAIN, WITHOUT_SNAPSHOT, DELETED, ADOPTED, FROM_BACKUP, SPLIT = range(1, 7)
 
 
 def journal_sessions(run: Recording, when: str) -> None:
@@ -226,6 +226,15 @@ def journal(cluster: Cluster, build: Build, root: Path) -> list[Recording]:
     several = run.backup("several-groups", *(["--all-groups"] if run.is_rc1 else ["--except", WITHOUT_SNAPSHOT]))
     run.call("start", WITHOUT_SNAPSHOT, groups[str(WITHOUT_SNAPSHOT)])
 
+    # The replicas of this group report different digests. 1.0.0-rc.1 logs the result of a check only in that case.
+    groups[str(SPLIT)] = {"is_split": True}
+    run.start(SPLIT)
+    run.call("write", SPLIT, "in the snapshot")
+    run.snapshot(SPLIT)
+    run.call("write", SPLIT, "in the log")
+    if run.is_rc1:  # It does not keep a split in a snapshot.
+        run.check_consistency(SPLIT)
+
     # These entries follow the last snapshot, and the checkpoints of later segments repeat the configurations.
     for group, version in ((MAIN, 3), (WITHOUT_SNAPSHOT, 2)):
         upgrade(run, group, version)
@@ -262,7 +271,7 @@ def continue_alone(run: Recording, *, takes_snapshot: bool) -> Recording:
 
 
 def recovered(original: Recording) -> Recording:
-    run = original.successor("recovered", [str(MAIN), str(DELETED)])
+    run = original.successor("recovered", [MAIN, DELETED])
     directory = shutil.copytree(original.folder / "a", run.folder / "a", ignore=shutil.ignore_patterns("history-*"))
     last = contents.inspect(run, directory)["groups"][str(MAIN)]["last"]
     run.raftctl("recover", directory, "--id", run.plan.ids["a"], "--last", last, contents.ACCEPT)
@@ -272,7 +281,8 @@ def recovered(original: Recording) -> Recording:
 
 
 def restored(original: Recording, backup: Path) -> Recording:
-    run = original.successor("restored", [str(MAIN), str(ADOPTED)] if original.is_rc1 else list(original.plan.groups))
+    groups = [MAIN, ADOPTED] if original.is_rc1 else [MAIN, WITHOUT_SNAPSHOT, DELETED, ADOPTED, FROM_BACKUP]
+    run = original.successor("restored", groups)
     run.plan.groups[str(MAIN)]["version"] = 2
     if run.is_rc1:
         run.plan.vacancies = ["b"]  # In that release, a witness cannot fill its vacancy.
@@ -283,7 +293,7 @@ def restored(original: Recording, backup: Path) -> Recording:
 
 
 def rewound(original: Recording, revision: int) -> Recording:
-    run = original.successor("rewound", [str(MAIN)])
+    run = original.successor("rewound", [MAIN])
     directory = shutil.copytree(original.folder / "a", run.folder / "a", ignore=shutil.ignore_patterns("history-*"))
     run.raftctl("recover", directory, "--before", revision, contents.ACCEPT)
     run.plan.vacancies = []  # The other deployments cover them.

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import dataclasses
-from typing import Any
+import traceback
+from typing import Any, Optional
 
 import raft_engine
 from cluster import SECONDS
 from raft_engine.operator import Operator
+
+CHECK_SECONDS = 5
 
 
 class Application:
@@ -38,8 +41,22 @@ class Application:
             ],
         }
 
-    def check_consistency(self, address: str, group: int) -> str:
-        return self.connect(address).check_consistency(group, SECONDS).result.value
+    def check_consistency(self, address: str, group: int) -> Optional[str]:
+        """Return the result, or None if the check must be repeated because of a leader change or a slow replica."""
+        try:
+            check = self.connect(address).check_consistency(group, CHECK_SECONDS)
+        except raft_engine.RequestError:
+            traceback.print_exc()
+            return None
+        is_complete = all(replica.answer is not raft_engine.DigestAnswer.MISSING for replica in check.replicas)
+        return check.result.value if is_complete else None
+
+    def last_check(self, address: str, group: int) -> list[str]:
+        check = self.connect(address).group_status(group).consistency_check
+        if check is None:
+            return []
+        digests = [f"{replica.server}: {replica.digest.hex()}" for replica in check.replicas if replica.digest]
+        return [f"{check.result.value} at index {check.index}", *digests]
 
     def snapshot(self, address: str, group: int) -> int:
         return self.connect(address).snapshot(group)

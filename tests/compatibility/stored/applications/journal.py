@@ -15,8 +15,9 @@ from ..text import abbreviated
 class Journal(raft_engine.StateMachine):
     """A state machine without snapshots. Each entry starts with its revision."""
 
-    def __init__(self, version: int, existing: list[str]) -> None:
+    def __init__(self, version: int, existing: list[str], salt: str) -> None:
         self.own_version = version
+        self.salt = salt
         self.entries = existing
 
     def version(self) -> int:
@@ -38,7 +39,7 @@ class Journal(raft_engine.StateMachine):
         return b"entry %d" % len(self.entries)
 
     def digest(self) -> bytes:
-        return hashlib.sha256(json.dumps(self.entries).encode()).digest()
+        return hashlib.sha256((self.salt + json.dumps(self.entries)).encode()).digest()
 
 
 class JournalWithSnapshots(Journal):
@@ -52,6 +53,7 @@ class JournalWithSnapshots(Journal):
 class Application:
     def __init__(self, config: dict[str, Any]) -> None:
         self.server = raft_engine.Server(**config)
+        self.name = config["settings"]["name"]
         self.groups: dict[int, tuple[raft_engine.Group, Journal]] = {}
 
     def start(
@@ -59,7 +61,7 @@ class Application:
     ) -> None:
         """Start a group. A new one can adopt `existing` entries, or begin as group 1 of a `backup`."""
         kind = JournalWithSnapshots if options.get("has_snapshots", True) else Journal
-        journal = kind(options.get("version", 1), existing or [])
+        journal = kind(options.get("version", 1), existing or [], self.name if "is_split" in options else "")
 
         origin: dict[str, Any] = {}
         if existing:

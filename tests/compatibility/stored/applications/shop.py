@@ -247,6 +247,8 @@ class Application:
                 **{name: contents(getattr(self.shop, name)) for name in sorted(names)},
                 "timers": [describe(timer) for timer in self.timers() if timer[1] != "ring"],
                 "timer_failures": getattr(self.shop, "timer_failures", 0),
+                # An alarm advances the clocks by an amount that differs from run to run.
+                "clocks": None if self.shop.alarms else [self.shop.now, self.shop.wall_time],
             }
 
     def close(self) -> None:
