@@ -1,0 +1,44 @@
+"""Lists the previous release's documented programs that deliberately no longer work with the current build.
+
+An entry looks like this:
+
+    Break(
+        program="examples/test_tickets.py",
+        step="Pass `--data-dir` to `serve`",
+        edits=(Edit("examples/demo.py", '"--id", id,', '"--id", id, "--data-dir", f"theater-{id}",'),),
+    )
+
+Empty the list after each release.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True)
+class Edit:
+    """Replaces every occurrence of `old` in a file of the previous release."""
+
+    file: str
+    old: str
+    new: str
+
+
+@dataclass(frozen=True)
+class Break:
+    """A program that must fail until its user follows an upgrade step."""
+
+    program: str
+    """The program, as test_documented_programs.py lists it."""
+    step: str
+    """A quotation from the upgrade step in CHANGELOG.md, above the previous release's section."""
+    edits: tuple[Edit, ...]
+    """The step, carried out. With these edits, the program must work again."""
+    edits_c: bool = False
+    """Whether the edits change C or C++ code. Binaries for the previous headers are built without such edits."""
+    breaks_binary: bool = False
+    """Whether the program's existing binary must fail too."""
+
+
+BREAKS: list[Break] = []
