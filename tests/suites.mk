@@ -49,9 +49,11 @@ mypy: $(VENV)/ready ## Type-check the Python package and the other Python source
 stored-data: library python ## Open the data that each release has stored, and compare its entire contents
 	@BUILT="$(BUILT)" $(PYTEST) tests/compatibility/test_stored_data.py
 
-test-previous: library python ## Test against the previous release, which is built from Git history
+test-previous: ## Test against the previous release, which is built from Git history
+	@$(MAKE) --no-print-directory library python PROFILE=checked
+	@$(MAKE) --no-print-directory -C bindings all BUILT="$(TARGET)/checked"
 	@$(VENV_PYTHON) tests/compatibility/builds.py
-	@BUILT="$(BUILT)" $(PYTEST) tests/compatibility/previous
+	@BUILT="$(TARGET)/checked" $(PYTEST) tests/compatibility/previous
 
 pytests: python ## Test the Python package and its example
 	@$(PYTEST) python/tests examples/test_tickets.py
