@@ -1,9 +1,12 @@
 """Orders in a replicated SQLite database, with a change feed that keeps an external index up to date.
 
-Create a secret, and start three servers named a, b and c, each with its own peer and client addresses:
+Create the secrets and the clients' credentials. Start three servers named a, b and c, each with its own peer and client
+addresses:
 
-    raftctl secret secret
-    python orders.py serve shop-a 127.0.0.1:7601 name=a client_listen=127.0.0.1:7701 secret_file=secret \\
+    raftctl secret secret && raftctl secret clients.secret
+    raftctl credentials shop credentials --cluster orders --client-secret-file clients.secret
+    python orders.py serve shop-a 127.0.0.1:7601 name=a client_listen=127.0.0.1:7701 \\
+        secret_file=secret client_secret_file=clients.secret \\
         initial_members=a=127.0.0.1:7601,b=127.0.0.1:7602,c=127.0.0.1:7603
 
 Then follow the feed into the table `orders` of index.db, and place and cancel orders:
@@ -276,7 +279,7 @@ def serve(directory: str, address: str, *settings: str) -> None:
 
 
 def run_client(action: str, addresses: str, *arguments: str) -> None:
-    with raft_engine.Client(CLUSTER, addresses.split(",")) as client:
+    with raft_engine.Client(CLUSTER, addresses.split(","), {"credentials_file": "credentials"}) as client:
         if action == "follow":
             Index(client, *arguments).follow()
         else:

@@ -10,7 +10,8 @@
 // example uses only the default column family, so it cannot open a database that has others.
 //
 // Each line that you type is a request: `put KEY VALUE`, `append KEY VALUE`, `delete KEY`, `get KEY` or `list PREFIX`.
-// With the `client_listen` setting, clients can send the first three as commands and the last two as queries.
+// With the `client_listen` and `client_secret_file` settings, clients can send the first three as commands and the last
+// two as queries.
 //
 // See docs/developing/databases.md for the reasons behind the design.
 

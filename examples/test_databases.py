@@ -29,11 +29,14 @@ class Service:
         self.client_addresses = {server: cluster.address() for server in "abc"}
         self.processes = {}
         self.raftctl("secret", "secret")
-        self.client = cluster.enter_context(raft_engine.Client(name, list(self.client_addresses.values())))
+        self.raftctl("secret", "clients.secret")
+        self.raftctl("credentials", "shop", "credentials", "--client-secret-file=clients.secret")
+        settings = {"credentials_file": str(cluster.directory / "credentials")}
+        self.client = cluster.enter_context(raft_engine.Client(name, list(self.client_addresses.values()), settings))
 
     def raftctl(self, *words, check=True):
         environment = {"RAFT_CLUSTER": self.name, "RAFT_ADDRESS": ",".join(self.peers.values())}
-        if words[0] != "secret":
+        if words[0] not in ("secret", "credentials"):
             environment["RAFT_SECRET_FILE"] = "secret"
         command = [BUILT / "raftctl", *words]
         ended = subprocess.run(command, cwd=self.cluster.directory, env=environment, capture_output=True, text=True)
@@ -45,6 +48,7 @@ class Service:
             "name": server,
             "initial_members": ",".join(f"{name}={address}" for name, address in self.peers.items()),
             "secret_file": "secret",
+            "client_secret_file": "clients.secret",
             "client_listen": self.client_addresses[server],
             "snapshot_log_bytes": 20_000,
         }

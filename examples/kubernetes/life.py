@@ -12,6 +12,7 @@ import argparse
 import gc
 import os
 import random
+import signal
 import statistics
 import subprocess
 import sys
@@ -132,7 +133,23 @@ class Life:
         self.writer.start()
         self.disk.start()
         self.cluster.publish()
+        self.expect_no_cluster()
+        self.cluster.init()
         self.settle()
+
+    def expect_no_cluster(self):
+        """Check that every pod says what to run, and that none accepts a write."""
+        for pod in self.pods:
+            until(lambda: "raftctl init" in pod.process.log(), f"{pod.name} logs why it is waiting")
+        for pod in self.pods:
+            assert pod.call("SET", "key", "value") is None and pod.status()["role"] == "bootstrapping"
+
+    def empty(self, pod):
+        """Restart a pod on an empty volume."""
+        pod.kill()
+        pod.lose_volume()
+        pod.process.log_file.write_text("")
+        pod.start()
 
     def settle(self):
         until(self.cluster.is_healthy, "all pods are voters")
@@ -235,6 +252,19 @@ class Life:
             assert pod.status()["role"] == "bootstrapping" and pod.is_alive() and not pod.is_ready()
         assert len(self.pods[2].call("RAFT.MEMBERS")) == 3
 
+    def lose_everything(self):
+        """Lose the last volume, and then all volumes of a new cluster at once. The empty servers must wait."""
+        self.empty(self.pods[2])
+        self.expect_no_cluster()
+        self.cluster.init()
+        until(self.cluster.is_healthy, "all pods are voters")
+
+        for pod in self.pods:
+            pod.process.send_signal(signal.SIGSTOP)
+        for pod in self.pods:
+            self.empty(pod)
+        self.expect_no_cluster()
+
 
 def play(life, losses, restarts):
     life.bootstrap()
@@ -250,6 +280,7 @@ def play(life, losses, restarts):
     life.check_data()
     life.restore()
     life.lose_the_majority()
+    life.lose_everything()
 
 
 def describe(stalled, steal):

@@ -172,6 +172,11 @@ class StatefulSet(Cluster):
         with (self.directory / "hosts").open("r+") as hosts:
             hosts.write(f"127.0.0.1 localhost\n{lines}".ljust(500) + "\n")
 
+    def init(self):
+        """Create the cluster, as README.md does."""
+        options = ["--cluster=shop", "--address=127.0.0.1:7000", f"--secret-file={self.directory}/secret"]
+        subprocess.run([*self.pods[0].within(), self.raftctl, "init", *options], check=True, stdout=subprocess.DEVNULL)
+
     def back_up(self):
         """Run the CronJob once and return the path of the backup."""
         job = next(yaml.safe_load_all(MANIFEST.with_name("backup.yaml").read_text()))["spec"]["jobTemplate"]

@@ -185,6 +185,7 @@ class GroupState:
             how the wall time is adjusting.
         outdated: Set if this server does not support the group's format or version, in which case it does not serve
             requests. Describes the problem and how to fix it.
+        awaits_init: Whether this server is waiting for an operator to create the cluster.
     """
 
     role: Role
@@ -207,6 +208,7 @@ class GroupState:
     damage: Optional[str]
     wall_time_fault: Optional[str]
     outdated: Optional[str]
+    awaits_init: bool
 
 
 @dataclass(frozen=True)

@@ -78,6 +78,14 @@ class Operator:
         """Return the server's view of a group's status."""
         return status_of(self._native.group_status(group, self._timeout))
 
+    def init_cluster(self, timeout: Optional[float] = 60.0) -> bool:
+        """Create the cluster, as `raftctl init` does, and wait until it exists. Return False if it already existed.
+
+        Call this once, from an installer. An application that called it at every start would replace lost data with an
+        empty cluster.
+        """
+        return self._native.init_cluster(timeout)
+
     def change_members(self, changes: Iterable[MemberChange], group: int = 1, timeout: Optional[float] = 60.0) -> int:
         """Change a group's members or settings. See `Group.change_members`."""
         return self._native.change_members(group, [change_row(change) for change in changes], timeout)

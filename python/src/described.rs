@@ -27,6 +27,7 @@ pub(crate) fn of_group<'py>(py: Python<'py>, status: &GroupStatus) -> PyResult<B
     fields.set_item("damage", &status.damage)?;
     fields.set_item("wall_time_fault", &status.wall_time_fault)?;
     fields.set_item("outdated", &status.outdated)?;
+    fields.set_item("awaits_init", status.awaits_init)?;
     Ok(fields)
 }
 

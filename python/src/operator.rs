@@ -64,6 +64,10 @@ impl Operator {
         status::of_group(py, &found)
     }
 
+    fn init_cluster(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<bool> {
+        self.ask(py, timeout, |operator, timeout| operator.init_cluster(timeout))
+    }
+
     fn change_members(
         &self,
         py: Python<'_>,

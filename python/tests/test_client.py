@@ -22,6 +22,7 @@ from support import Journal, Replicas, find_leader, in_child, open_leader, start
 SECRET = raft_engine.generate_secret()
 PLAIN_CLIENT = Path(__file__).parents[2] / "examples" / "plain_client.py"
 PORT = {"client_listen": "127.0.0.1:0"}
+SECRETS = {"secret": raft_engine.generate_secret(), "client_secret": SECRET}
 
 
 class Guarded(Journal):
@@ -113,7 +114,7 @@ def test_the_plain_client_reports_a_deleted_group(cluster):
 
 
 def test_credentials_work_with_openssl(cluster):
-    host, port = open_leader(cluster, Guarded(), client_secret=SECRET, **PORT).server.status().client_listen.split(":")
+    host, port = open_leader(cluster, Guarded(), **SECRETS, **PORT).server.status().client_listen.split(":")
     file, context = credentials(cluster, "web"), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_flags |= ssl.VERIFY_X509_STRICT
@@ -137,7 +138,7 @@ def test_validate_keeps_commands_out_of_the_log(cluster):
 
 
 def test_restricted_credentials_are_enforced_and_their_expiry_is_reported(cluster, caplog):
-    leader = open_leader(cluster, Guarded(), client_secret=SECRET, **PORT)
+    leader = open_leader(cluster, Guarded(), **SECRETS, **PORT)
     web = connect(cluster, leader, credentials_file=credentials(cluster, "web", groups=[1], valid_for=3600))
     web.propose(b"a", SECONDS)
     assert web.credentials_expiry is not None
@@ -154,7 +155,7 @@ def test_restricted_credentials_are_enforced_and_their_expiry_is_reported(cluste
 
 
 def test_credentials_determine_name_and_permissions(cluster):
-    node = open_leader(cluster, Guarded(), client_secret=SECRET, **PORT)
+    node = open_leader(cluster, Guarded(), **SECRETS, **PORT)
     writer = connect(cluster, node, credentials_file=credentials(cluster, "web"))
     reader = connect(cluster, node, credentials_file=credentials(cluster, "report", read_only=True))
     writer.propose(b"a", SECONDS)

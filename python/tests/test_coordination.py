@@ -30,7 +30,7 @@ from raft_engine.coordination import (
 )
 from support import SETTINGS, in_child, started
 
-SECRET = {"client_secret": raft_engine.generate_secret()}
+SECRET = {"secret": raft_engine.generate_secret(), "client_secret": raft_engine.generate_secret()}
 LONG = 5 * SECONDS
 """A `ttl` longer than any test."""
 

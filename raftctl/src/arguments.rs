@@ -268,6 +268,10 @@ impl std::str::FromStr for MemberRef {
 
 #[derive(Subcommand)]
 pub(crate) enum Change {
+    /// Create a new cluster from servers that have empty data directories. Run it once, after starting all of them
+    ///
+    /// Do not run it automatically at startup, because it would then replace lost data with an empty cluster.
+    Init,
     /// Add or replace a server. The new server must already be running with an empty data directory, waiting to be
     /// added
     Add {

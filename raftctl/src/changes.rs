@@ -7,11 +7,11 @@ use raft_engine::operator::{Operator, OperatorError};
 use raft_engine::{CheckResult, GroupId, MemberChange, MemberRole, NotApplied, Priority, ServerId};
 use serde_json::{Value, json};
 
-use crate::abandon;
 use crate::arguments::{Change, MemberRef, Target};
 use crate::output::{Exit, Failure, Output, check_result_name, list, with_names};
 use crate::status::answered;
 use crate::survey::{Scope, credentials, timeout};
+use crate::{abandon, init};
 
 /// The default timeout for a change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -28,6 +28,7 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
     let finish = |(json, text): (Value, String)| output.finish(&json, &text);
 
     match change {
+        Change::Init => init::init(target, limit, output),
         Change::Add { id, member_address: address, replace, learner, metadata } => {
             let replace = replace.map(|member| resolve(target, member)).transpose()?;
             if replace == Some(id) {
@@ -174,9 +175,11 @@ fn set(target: &Target, settings: &[(String, String)], output: Output) -> Result
     credentials(target)?;
 
     let (mut servers, mut failures) = (Vec::new(), Vec::new());
+    let mut is_lasting = settings.iter().all(|(name, _)| name == "revoked_clients");
     for address in &target.address {
         let set = connect(target, address).and_then(|mut operator| {
             operator.set(settings.to_vec(), timeout(target)).map_err(explain)?;
+            is_lasting &= operator.keeps_revocations();
             Ok(operator.server().0)
         });
         match set {
@@ -185,6 +188,14 @@ fn set(target: &Target, settings: &[(String, String)], output: Output) -> Result
         }
     }
 
+    if is_lasting && !servers.is_empty() {
+        let text = format!(
+            "these servers have stored the change, and pass it on to every server that is or becomes reachable: {}",
+            list(&servers)
+        );
+        failures.iter().for_each(|failure| output.note(failure));
+        return output.finish(&json!({ "servers": servers, "warning": null }), &text);
+    }
     if let Some(first) = failures.into_iter().next() {
         if !servers.is_empty() {
             output.note(format_args!("the settings were changed only on these servers: {}", list(&servers)));

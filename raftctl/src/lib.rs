@@ -14,6 +14,7 @@
 //! | `backups` | Creates, verifies and restores backups |
 //! | `view/` | Serves the web page that displays surveys |
 //! | `changes` | Commands that change a group |
+//! | `init` | Creates a cluster |
 //! | `abandon` | Abandons a bootstrap that is stuck |
 //! | `keys` | Client commands for `libraft-coordination` |
 //! | `directories`, `convert`, `log`, `secret` | Commands that do not need a running server |
@@ -32,6 +33,7 @@ mod changes;
 mod convert;
 mod diagnosis;
 mod directories;
+mod init;
 mod keys;
 mod log;
 mod manual;

@@ -109,7 +109,7 @@ fn roll_forward_back_and_forward(is_named: bool) {
 
     roll(&mut rollout, "restarts", false);
     roll(&mut rollout, "forward", true);
-    rollout.wait_for_raftctl("status", "Format 3 will be enabled once all members have supported it for 3 days");
+    rollout.wait_for_raftctl("status", "Format 4 will be enabled once all members have supported it for 3 days");
     rollout.replace(2, false, &workload);
     rollout.wait_for_raftctl("status", "which is running older software");
     rollout.wait_for_raftctl("status --json", &format!("\"release\":\"{}\"", env!("CARGO_PKG_VERSION")));
@@ -119,7 +119,7 @@ fn roll_forward_back_and_forward(is_named: bool) {
     roll(&mut rollout, "forward again", true);
     rollout.wait_for_raftctl("status", "can still be downgraded");
 
-    let pause = longest_pause(&workload, || rollout.wait_for_raftctl("upgrade", "uses format 3"));
+    let pause = longest_pause(&workload, || rollout.wait_for_raftctl("upgrade", "uses format 4"));
     println!("format upgrade: the longest pause was {pause:.1?}");
     roll(&mut rollout, "restarts with the new format", true);
 
@@ -145,7 +145,7 @@ fn roll_forward_back_and_forward(is_named: bool) {
         std::fs::rename(&data, &aside).expect("cannot access the directory");
         rollout.launch(3, false);
         until("the server to report why it is waiting", || {
-            rollout.status(3).not_bootstrapped.is_some_and(|why| why.contains("needs format 3"))
+            rollout.status(3).not_bootstrapped.is_some_and(|why| why.contains("needs format 4"))
         });
         rollout.cluster.kill(3);
         std::fs::remove_dir_all(&data)
@@ -187,9 +187,9 @@ fn a_server_that_missed_the_upgrade_is_reported_and_a_backup_needs_the_new_relea
     }
 
     rollout.wait_for_raftctl("transfer 1", "is already the leader");
-    rollout.wait_for_raftctl("status", "Format 3 will be enabled");
+    rollout.wait_for_raftctl("status", "Format 4 will be enabled");
     rollout.cluster.signal(3, rustix::process::Signal::STOP);
-    rollout.wait_for_raftctl("upgrade", "uses format 3");
+    rollout.wait_for_raftctl("upgrade", "uses format 4");
 
     rollout.cluster.kill(3);
     rollout.launch(3, false);

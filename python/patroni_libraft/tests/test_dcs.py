@@ -16,6 +16,7 @@ from patroni.dcs import get_dcs
 from patroni.exceptions import DCSError, PatroniFatalException
 
 SECRET = raft_engine.generate_secret()
+MEMBERS_SECRET = raft_engine.generate_secret()
 README = Path(__file__).resolve().parent.parent / "README.md"
 
 
@@ -39,6 +40,7 @@ class Stores:
             "members": {each: self.addresses[each]["peers"] for each in range(1, count + 1)},
             "data_dir": str(self.directory / str(id)),
             "client_listen": self.addresses[id]["clients"],
+            "secret": MEMBERS_SECRET,
             "client_secret": SECRET,
         }
         return self.open(section, f"db{id}", **config)

@@ -315,7 +315,7 @@ impl Server {
     /// blocks.
     ///
     /// Either all settings change or none do. The new values apply to all later requests until the server is closed;
-    /// they are not persisted. Lowering a limit does not affect anything that was already accepted.
+    /// only `revoked_clients` is persisted. Lowering a limit does not affect anything that was already accepted.
     ///
     /// Every member's election timeout must remain at least three times every member's heartbeat interval, so raise
     /// election timeouts first and lower them last.

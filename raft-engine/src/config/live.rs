@@ -9,6 +9,8 @@ impl Config {
         settings: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Result<Self, ConfigError> {
         let mut changed = self.clone();
+        // These describe one change, which has been made.
+        (changed.settings.revoked_clients, changed.settings.readmitted_clients) = Default::default();
         for (key, value) in settings {
             match self.reason_for_restart(key) {
                 Some(reason) => return Err(ConfigError::NeedsRestart { key: key.into(), reason }),

@@ -280,6 +280,7 @@ impl Config {
         if self.client_listen.is_none() && (settings.client_address.is_some() || !self.client_sources.is_empty()) {
             return conflict("`client_address` and the client port credentials need `client_listen` to be set".into());
         }
+        self.check_no_open_port()?;
 
         for (name, bytes) in [
             ("in_flight_bytes", settings.in_flight_bytes),
@@ -304,6 +305,24 @@ impl Config {
             }
         }
         Ok(())
+    }
+
+    /// Checks that credentials on one port are not undone by the other. Both ports give access to the data, and any
+    /// user of the machine can connect to a loopback address.
+    fn check_no_open_port(&self) -> Result<(), ConfigError> {
+        let message = match (self.sources.is_empty(), self.client_sources.is_empty()) {
+            (false, true) if self.client_listen.is_some() && self.client_plaintext != Plaintext::Anywhere => {
+                "the server has credentials, but anyone could read and write its data through the client port: set \
+                 client_secret_file or client_tls_..., or remove client_listen. To leave that port open, set \
+                 client_plaintext=anywhere"
+            }
+            (true, false) if self.plaintext != Plaintext::Anywhere => {
+                "the client port has credentials, but anyone could read the data or change the cluster through the peer \
+                 port: set secret_file or tls_... as well. To leave that port open, set plaintext=anywhere"
+            }
+            _ => return Ok(()),
+        };
+        Err(ConfigError::Conflict { message: message.into() })
     }
 
     /// The identity that the credentials must belong to.
@@ -617,5 +636,28 @@ mod tests {
         config.check().unwrap();
         config.set("heartbeat_ms", "101").unwrap();
         assert!(matches!(config.check(), Err(ConfigError::Conflict { .. })));
+    }
+
+    #[test]
+    fn a_server_with_credentials_has_no_open_port_unless_it_asks_for_one() {
+        let check = |settings: &[(&str, &str)]| {
+            let mut config = Config::new("shop", 1, "data", "127.0.0.1:7100");
+            for (key, value) in [("client_listen", "127.0.0.1:7200")].iter().chain(settings) {
+                config.set(key, value).unwrap();
+            }
+            config.check().map_err(|error| error.to_string())
+        };
+        let (peers, clients) = (("secret_file", "cluster.secret"), ("client_secret_file", "clients.secret"));
+
+        assert!(check(&[peers]).unwrap_err().contains("client_secret_file"));
+        assert!(check(&[clients]).unwrap_err().contains("peer port"));
+        for allowed in [
+            &[][..],
+            &[peers, clients],
+            &[peers, ("client_plaintext", "anywhere")],
+            &[clients, ("plaintext", "anywhere")],
+        ] {
+            assert_eq!(check(allowed), Ok(()));
+        }
     }
 }

@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use raft_proto::endpoint::InitialMember;
-use raft_proto::types::{ClientName, GroupId, LogLevel, MAX_REVISION_FLOOR, OnDivergence, ServerName, Version};
+use raft_proto::types::{
+    ClientName, GroupId, LogLevel, MAX_REVISION_FLOOR, OnDivergence, Readmission, ServerName, Version,
+};
 
 use super::{CLIENT_PORT, Config, ENCRYPTION, is_address};
 use crate::net::tls::may_hold_secret;
@@ -52,7 +54,7 @@ pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 37] {
         ("initial_members", Field::Members(&mut settings.initial_members)),
         ("replace_after_ms", Field::TimeOrOff(&mut settings.replace_after)),
         ("client_address", Field::Address(&mut settings.client_address)),
-        ("revoked_clients", Field::Clients(&mut settings.revoked_clients)),
+        ("revoked_clients", Field::Clients(&mut settings.revoked_clients, &mut settings.readmitted_clients)),
         ("max_client_connections", Field::Count(&mut settings.max_client_connections)),
         ("max_client_bytes", Field::MemorySize(&mut settings.max_client_bytes)),
     ]
@@ -87,7 +89,7 @@ pub(super) enum Field<'a> {
     Id(&'a mut u64),
     Name(&'a mut Option<ServerName>),
     Members(&'a mut Vec<InitialMember>),
-    Clients(&'a mut Vec<ClientName>),
+    Clients(&'a mut Vec<ClientName>, &'a mut Readmission),
     Groups(&'a mut Vec<GroupId>),
 }
 
@@ -143,10 +145,17 @@ impl Field<'_> {
                 *members = read.ok_or("NAME=HOST:PORT or NAME=HOST:PORT/METADATA, separated by commas")?;
             }
             // An empty value is an error, so that an unset shell variable cannot lift every revocation.
-            Self::Clients(names) if value == "-" => names.clear(),
-            Self::Clients(names) => {
-                let read = value.split(',').map(|text| client_name(text.trim())).collect::<Option<_>>();
-                *names = read.ok_or("client names separated by commas, or - for none")?;
+            Self::Clients(revoked, readmitted) if value == "-" => {
+                (*revoked, readmitted.is_for_all) = (Vec::new(), true)
+            }
+            Self::Clients(revoked, readmitted) => {
+                let (mut added, mut lifted) = (Vec::new(), Vec::new());
+                for text in value.split(',').map(str::trim) {
+                    let (list, text) = text.strip_prefix('-').map_or((&mut added, text), |name| (&mut lifted, name));
+                    list.push(client_name(text).ok_or("client names separated by commas, or - for none")?);
+                }
+                revoked.extend(added);
+                readmitted.names.extend(lifted);
             }
             Self::Groups(groups) if value == "-" => groups.clear(),
             Self::Groups(groups) => {
@@ -176,8 +185,8 @@ impl Field<'_> {
             }
             Self::Name(name) => name.map(|name| name.to_string()).unwrap_or_default(),
             Self::Members(members) => members.iter().map(member_text).collect::<Vec<_>>().join(","),
-            Self::Clients(names) if names.is_empty() => "-".into(),
-            Self::Clients(names) => names.iter().map(ClientName::as_str).collect::<Vec<_>>().join(","),
+            Self::Clients(names, _) if names.is_empty() => "-".into(),
+            Self::Clients(names, _) => names.iter().map(ClientName::as_str).collect::<Vec<_>>().join(","),
             Self::Groups(groups) if groups.is_empty() => "-".into(),
             Self::Groups(groups) => groups.iter().map(GroupId::to_string).collect::<Vec<_>>().join(","),
         }

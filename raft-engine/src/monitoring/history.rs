@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use raft_proto::endpoint::HostEvent as Event;
-use raft_proto::types::{Election, EventKind, EventReport, GroupId, LogLevel};
+use raft_proto::types::{Election, EventKind, EventReport, GroupId, LogLevel, to_log_lines};
 
 use crate::os::sync::{Mutex, lock};
 
@@ -122,7 +122,7 @@ impl Log {
     pub(crate) fn record(&self, event: &Event, min_level: LogLevel) {
         let level = LogLevel::from(event);
         if level <= min_level {
-            let message = event.to_string();
+            let message = to_log_lines(&event.to_string());
             // A panic in the application must not stop the event loop.
             let _ =
                 crate::callback::call(|| (self.write)(LogRecord { level, group: event.group(), message: &message }));

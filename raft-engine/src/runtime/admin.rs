@@ -20,11 +20,10 @@ pub(crate) fn answer(shared: &Shared, group: GroupId, question: AdminQuery) -> O
         AdminQuery::Settings => OperatorAnswer::Settings(listed::settings(&lock(&shared.config))),
         AdminQuery::Set { settings } => match shared.set(settings.iter().map(|(key, value)| (&**key, &**value))) {
             Ok(()) => {
+                let is_lasting = settings.iter().all(|(key, _)| key == "revoked_clients");
                 let settings: Vec<_> = settings.iter().map(|(key, value)| format!("{key}={value}")).collect();
-                let message = format!(
-                    "an operator has set {}; the change lasts until the server is reopened",
-                    settings.join(", ")
-                );
+                let duration = if is_lasting { "" } else { "; the change lasts until the server is reopened" };
+                let message = format!("an operator has set {}{duration}", settings.join(", "));
                 shared.record(&HostEvent::Warning { group: None, message });
                 answer(shared, group, AdminQuery::Settings)
             }

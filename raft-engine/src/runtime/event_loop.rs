@@ -511,7 +511,8 @@ impl EventLoop {
                 }
                 Effect::Ask { request_id, group, question } => {
                     let answer = Box::new(super::admin::answer(&self.shared, group, question));
-                    self.events.push(Event::Answered { request_id, answer });
+                    // A change of settings is in the inbox, and must be applied before it is acknowledged.
+                    self.shared.inbox.report(Input::Event(Event::Answered { request_id, answer }));
                 }
                 Effect::Operated { call, answer } => _ = self.operations.remove(&call).map(|to| to.send(*answer).ok()),
                 Effect::HostEvent(host_event) => self.notify(host_event),

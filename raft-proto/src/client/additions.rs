@@ -1,6 +1,6 @@
 //! The fields that were added to status and reports after version 2 of the protocol.
 //!
-//! The encoding of a reply never changes. A new field is marked `#[serde(skip)]` and gets one line in [`visit`], which
+//! The encoding of a reply never changes. A new field is marked `#[serde(skip)]` and gets one line here, which
 //! sends it by name after the reply. A reader ignores the names that it does not know and the values that it cannot
 //! decode, such as a new variant. A field keeps its default if the server is too old to send it, so that default must
 //! mean *unknown*.
@@ -12,14 +12,41 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::OperatorAnswer;
-use super::wire::{End, Reply};
+use super::wire::{End, Greeting, Reply, View};
 use crate::codec;
 
-/// Passes each added field of a reply to `fields`, for both writing and reading. A name is never reused, and keeps its
-/// type. In a list, pass the field of every element under the same name.
-fn visit(reply: &mut Reply, fields: &mut impl Fields) {
-    let Reply::Answer { end: End::Operated(answer), .. } = reply else { return };
-    if let OperatorAnswer::GroupStatus(status) = &mut **answer {
+/// A frame that a server sends.
+pub(crate) trait Extensible: Serialize + DeserializeOwned {
+    /// Passes each added field to `fields`, for both writing and reading. A name is never reused, and keeps its type.
+    /// In a list, pass the field of every element under the same name.
+    fn visit(&mut self, fields: &mut impl Fields);
+}
+
+impl Extensible for Greeting {
+    fn visit(&mut self, fields: &mut impl Fields) {
+        if let Self::Welcome { view: Some(view), .. } = self {
+            visit_view(view, fields);
+        }
+    }
+}
+
+impl Extensible for Reply {
+    fn visit(&mut self, fields: &mut impl Fields) {
+        match self {
+            Self::View(view) => visit_view(view, fields),
+            Self::Answer { end: End::Operated(answer), .. } => visit_answer(answer, fields),
+            Self::Answer { .. } | Self::Busy => {}
+        }
+    }
+}
+
+fn visit_view(view: &mut View, fields: &mut impl Fields) {
+    fields.field("ancestry", &mut view.ancestry);
+}
+
+fn visit_answer(answer: &mut OperatorAnswer, fields: &mut impl Fields) {
+    if let OperatorAnswer::GroupStatus(status) = answer {
+        fields.field("awaits_init", &mut status.awaits_init);
         fields.field("may_have_old_holders", &mut status.may_have_old_holders);
     }
 }
@@ -29,16 +56,16 @@ fn visit(reply: &mut Reply, fields: &mut impl Fields) {
 pub(super) struct Additions(BTreeMap<String, VecDeque<Bytes>>);
 
 impl Additions {
-    /// Collects the added fields of a reply.
-    pub(super) fn of(reply: &mut Reply) -> Self {
+    /// Collects the added fields of a frame.
+    pub(super) fn of(frame: &mut impl Extensible) -> Self {
         let mut writer = Writer(Self::default());
-        visit(reply, &mut writer);
+        frame.visit(&mut writer);
         writer.0
     }
 
-    /// Sets the added fields of a reply.
-    pub(super) fn add_to(self, reply: &mut Reply) {
-        visit(reply, &mut Reader(self));
+    /// Sets the added fields of a frame.
+    pub(super) fn add_to(self, frame: &mut impl Extensible) {
+        frame.visit(&mut Reader(self));
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -46,7 +73,8 @@ impl Additions {
     }
 }
 
-trait Fields {
+/// Writes or reads added fields.
+pub(crate) trait Fields {
     fn field<T: Serialize + DeserializeOwned>(&mut self, name: &str, value: &mut T);
 }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::wire::{
     Call, End, FrameSplitter, Greeting, Hello, MAX_FRAME_BYTES, MAX_GREETING_BYTES, OLDEST_VERSION, PREFACE, Party,
-    Reply, Request, VERSION, View, Violation, read_with_additions, write_frame,
+    Reply, Request, VERSION, View, Violation, read_from_server, write_frame,
 };
 use crate::types::{ClusterId, ServerId, Subject, is_plain, received};
 
@@ -31,7 +31,8 @@ pub struct Link {
     /// The subject of the server's certificate; `None` if the stream is not encrypted.
     authenticated: Option<Subject>,
     splitter: FrameSplitter,
-    is_welcome: bool,
+    /// The negotiated protocol version, once the server has accepted the connection.
+    version: Option<u16>,
     output: Vec<u8>,
 }
 
@@ -43,7 +44,12 @@ impl Link {
             &Hello { versions: (OLDEST_VERSION, VERSION), cluster: cluster.as_str().into(), party },
             &mut output,
         );
-        Self { authenticated, splitter: FrameSplitter::default(), is_welcome: false, output }
+        Self { authenticated, splitter: FrameSplitter::default(), version: None, output }
+    }
+
+    /// Returns the negotiated protocol version, once the server has accepted the connection.
+    pub fn version(&self) -> Option<u16> {
+        self.version
     }
 
     /// Adds a call to the output.
@@ -66,14 +72,13 @@ impl Link {
     /// # Errors
     /// Returns an error if the server violated the protocol.
     pub fn receive(&mut self, input: &mut Bytes) -> Result<Option<Heard>, Violation> {
-        let limit = if self.is_welcome { MAX_FRAME_BYTES } else { MAX_GREETING_BYTES };
+        let limit = if self.version.is_some() { MAX_FRAME_BYTES } else { MAX_GREETING_BYTES };
         let Some(frame) = self.splitter.next(input, limit)? else { return Ok(None) };
-        if !self.is_welcome {
-            return self.greeted(read_with_additions(&frame)?.0).map(Some);
+        if self.version.is_none() {
+            return self.greeted(read_from_server(&frame)?).map(Some);
         }
 
-        let (mut reply, additions) = read_with_additions(&frame)?;
-        additions.add_to(&mut reply);
+        let mut reply = read_from_server(&frame)?;
         match &mut reply {
             Reply::View(view) => check(view)?,
             Reply::Answer { end: End::Operated(answer), .. } => answer.make_plain(),
@@ -88,11 +93,11 @@ impl Link {
     }
 
     fn greeted(&mut self, greeting: Greeting) -> Result<Heard, Violation> {
-        let (server, view) = match greeting {
+        let (version, server, view) = match greeting {
             Greeting::Refused { is_final, text } => return Ok(Heard::Refused { is_final, text: received(text) }),
             Greeting::Deleted => return Ok(Heard::Deleted),
             Greeting::Denied { text } => return Ok(Heard::Denied { text: received(text) }),
-            Greeting::Welcome { version: OLDEST_VERSION..=VERSION, server, view } => (server, view),
+            Greeting::Welcome { version: version @ OLDEST_VERSION..=VERSION, server, view } => (version, server, view),
             Greeting::Welcome { .. } => {
                 return Err(Violation::Rule("the server chose a protocol version that the client did not offer"));
             }
@@ -112,7 +117,7 @@ impl Link {
             }
         }
 
-        self.is_welcome = true;
+        self.version = Some(version);
         Ok(Heard::Welcome { server, view })
     }
 }

@@ -85,8 +85,21 @@ impl Members {
         self.seen = self.seen.max(revision);
     }
 
-    /// Rejects a member whose revisions could be mistaken for revisions that the client has seen in another lineage.
+    /// Rejects a member whose group does not continue the one that the client knows, or whose revisions could be
+    /// mistaken for revisions that the client has seen in another lineage.
     pub(super) fn check(&self, view: &View) -> Result<(), String> {
+        if let Some((known, new)) = self.view.as_ref().and_then(|known| known.ancestry.zip(view.ancestry))
+            && known.bootstrap_revision != new.bootstrap_revision
+            && !new.is_from_backup
+        {
+            return Err(
+                "the member belongs to a cluster that was created separately from the one that this client has \
+                        been using, so it does not have that data. Start the servers on their original data \
+                        directories, or restore a backup. To use the new cluster instead, restart the client"
+                    .into(),
+            );
+        }
+
         let (seen, first) = (self.seen, view.first_revision);
         if self.lineage().is_none_or(|own| own == view.lineage) || seen < first {
             return Ok(());
@@ -240,6 +253,24 @@ impl Members {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::client::tests::view;
+    use crate::client::wire::Ancestry;
+
+    #[test]
+    fn a_client_follows_a_recovery_or_a_restore_but_not_a_new_cluster() {
+        let (old, new) = (view().lineage, Lineage([0x22; 32]));
+        for (bootstrap_revision, is_from_backup, expected) in [(7, false, new), (90, true, new), (90, false, old)] {
+            let mut members = Members::new(vec!["a:1".into()], 1);
+            members.learn(View { ancestry: Some(Ancestry { bootstrap_revision: 7, is_from_backup: false }), ..view() });
+
+            let ancestry = Some(Ancestry { bootstrap_revision, is_from_backup });
+            let later = View { lineage: new, first_revision: 100, ancestry, ..view() };
+            if members.check(&later).is_ok() {
+                members.learn(later);
+            }
+            assert_eq!(members.lineage(), Some(expected));
+        }
+    }
 
     #[test]
     fn learning_addresses_after_a_failed_round_keeps_the_backoff() {
@@ -253,6 +284,7 @@ mod tests {
             leader: None,
             is_slow: false,
             members: others,
+            ancestry: None,
         });
         assert_eq!(members.dial_at(true), dial_at);
     }

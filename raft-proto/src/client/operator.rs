@@ -102,6 +102,8 @@ pub enum OperatorRequest {
         #[serde(with = "nanoseconds")]
         timeout: Duration,
     },
+    /// Lets this server create a cluster for the next few seconds. Requires protocol version 3.
+    Init,
 }
 
 impl OperatorRequest {
@@ -110,6 +112,11 @@ impl OperatorRequest {
 
     /// The maximum number of calls per connection whose responses the operator has not yet read.
     pub const MAX_CALLS: usize = 4;
+
+    /// Returns the first protocol version that has this request.
+    pub fn first_version(&self) -> u16 {
+        if matches!(self, Self::Init) { 3 } else { super::wire::OLDEST_VERSION }
+    }
 
     /// Returns whether a backup client may send this request.
     pub fn is_for_backup(&self) -> bool {
@@ -157,6 +164,9 @@ pub enum OperatorAnswer {
     Preparing { index: Index, bytes: u64 },
     /// One page of the groups in the data directory.
     Inventory(Inventory),
+    /// Whether the server already belonged to a cluster, and the addresses of the initial members of the groups that
+    /// it is waiting for.
+    Creation { is_member: bool, initial_members: Vec<String> },
 }
 
 /// One page of the groups in a server's data directory.
@@ -224,7 +234,7 @@ impl OperatorAnswer {
             }
             Self::Ended(Outcome::NotApplied(reason)) => reason.text_mut().into_iter().collect(),
             Self::Events(events) => events.iter_mut().map(|event| &mut event.text).collect(),
-            Self::Metrics(lines) => lines.iter_mut().collect(),
+            Self::Metrics(lines) | Self::Creation { initial_members: lines, .. } => lines.iter_mut().collect(),
             Self::Settings(settings) => settings.iter_mut().flat_map(|(name, value)| [name, value]).collect(),
             Self::Ended(_) | Self::AskLeader { .. } | Self::Health(_) => Vec::new(),
             Self::Held { .. } | Self::Piece(_) | Self::Preparing { .. } | Self::Inventory(_) => Vec::new(),

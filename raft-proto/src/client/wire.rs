@@ -15,7 +15,7 @@ use bytes::{Buf, Bytes};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::additions::Additions;
+use super::additions::{Additions, Extensible};
 use super::operator::{OperatorAnswer, OperatorRequest};
 use crate::apply::{Completion, Outcome};
 use crate::codec;
@@ -29,7 +29,7 @@ pub const PREFACE: [u8; 4] = *b"RAFT";
 
 /// The newest version of the client protocol, which is independent of the peer protocol's formats.
 pub const VERSION: u16 = 3;
-/// The oldest supported version, which is that of 1.0.0-rc.2. It lacks only the additions (`additions.rs`).
+/// The oldest supported version, which is that of 1.0.0-rc.2. It lacks the additions (`additions.rs`) and `Init`.
 pub const OLDEST_VERSION: u16 = 2;
 
 /// The maximum number of calls per connection whose responses have not been sent yet.
@@ -127,6 +127,18 @@ pub struct View {
     pub is_slow: bool,
     /// The members whose client addresses are known, with those addresses.
     pub members: Vec<(ServerId, String)>,
+    /// Where the group's data comes from, or `None` if the server is too old to say.
+    #[serde(skip)]
+    pub ancestry: Option<Ancestry>,
+}
+
+/// Identifies the bootstrap with which a group's history began. Recoveries and restores do not change it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Ancestry {
+    /// The revision of the bootstrap entry, which is the time of that bootstrap.
+    pub bootstrap_revision: Revision,
+    /// Whether the group was bootstrapped from a backup, whose own ancestry is unknown.
+    pub is_from_backup: bool,
 }
 
 /// A request together with an ID, which the response echoes.
@@ -261,21 +273,24 @@ pub fn write_frame(value: &impl Serialize, bytes: &mut Vec<u8>) {
     bytes[start..start + 4].copy_from_slice(&length.to_le_bytes());
 }
 
-/// Like [`write_frame`], for a connection with this protocol version.
-pub fn write_reply(mut reply: Reply, version: u16, bytes: &mut Vec<u8>) {
-    match Additions::of(&mut reply) {
-        additions if version == OLDEST_VERSION || additions.is_empty() => write_frame(&reply, bytes),
-        additions => write_frame(&(reply, additions), bytes),
+/// Like [`write_frame`], for a server's frame on a connection with this protocol version.
+pub(crate) fn write_from_server(mut value: impl Extensible, version: u16, bytes: &mut Vec<u8>) {
+    match Additions::of(&mut value) {
+        additions if version == OLDEST_VERSION || additions.is_empty() => write_frame(&value, bytes),
+        additions => write_frame(&(value, additions), bytes),
     }
 }
 
-/// Decodes a frame from a server, and returns the value with its additions.
+/// Decodes a frame from a server.
 ///
 /// # Errors
 /// Returns an error if the frame is not a valid encoding of `T`, with or without additions.
-pub(super) fn read_with_additions<T: DeserializeOwned>(frame: &[u8]) -> Result<(T, Additions), Violation> {
-    let (value, rest) = codec::decode_first(frame)?;
-    Ok((value, if rest.is_empty() { Additions::default() } else { codec::decode(rest)? }))
+pub(super) fn read_from_server<T: Extensible>(frame: &[u8]) -> Result<T, Violation> {
+    let (mut value, rest) = codec::decode_first(frame)?;
+    if !rest.is_empty() {
+        codec::decode::<Additions>(rest)?.add_to(&mut value);
+    }
+    Ok(value)
 }
 
 /// Decodes a frame. [`FrameSplitter`] has already checked its length.

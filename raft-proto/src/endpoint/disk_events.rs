@@ -12,6 +12,7 @@ impl Endpoint {
             match event {
                 StorageEvent::Ready => {
                     self.shared.server.is_ready = true;
+                    self.revoke_configured(now);
                     self.for_each_group(now, |group, cx| {
                         group.snapshots.restore_at_start(cx);
                         group.bootstrap.bootstrap_if_ready(cx);
@@ -85,6 +86,7 @@ impl Endpoint {
                 StorageEvent::Unreadable { error } => {
                     self.shared.warn(format!("{error}: part of the log cannot be read. Replace this disk"));
                 }
+                StorageEvent::RevocationsStored { error } => self.on_revocations_stored(error),
                 StorageEvent::DirectoryRefused => {}
                 // An initial member reports that it is empty only after its promise is durable.
                 StorageEvent::Promised => self.for_each_group(now, |group, _| group.ask_at = now),
@@ -166,6 +168,7 @@ impl Endpoint {
         let durable = self.shared.log.written(now, through, &self.shared.settings);
         self.slowness.check(&mut self.shared);
         self.for_each(now, &durable.bootstrapped, |group, cx| group.bootstrap.bootstrapped(cx));
+        self.resume_if_new_member(now);
         for (id, write_id) in durable.write_ids {
             self.with_group(now, id, |_, cx| _ = cx.common.run(|raft| raft.persisted(now, write_id)));
         }

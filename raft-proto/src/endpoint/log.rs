@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use super::bootstrap::creation::Creation;
 use super::latencies::Latencies;
 use super::requests::outcome::NotApplied;
 use super::settings::Settings;
@@ -74,6 +75,8 @@ pub(super) struct Log {
     pub(super) storage: Storage,
     /// The groups that are marked as omitted from a restored backup (`omitted.rs`).
     pub(super) omitted: BTreeSet<GroupId>,
+    /// Whether the directory belongs to a cluster.
+    pub(super) creation: Creation,
     /// Pending Raft write IDs, in record order.
     write_ids: VecDeque<(RecordNumber, GroupId, WriteId)>,
     bootstrapping: Vec<(RecordNumber, GroupId)>,
@@ -109,10 +112,11 @@ pub(super) struct Log {
 }
 
 impl Log {
-    pub(super) fn new(storage: Storage, omitted: BTreeSet<GroupId>) -> Self {
+    pub(super) fn new(storage: Storage, omitted: BTreeSet<GroupId>, creation: Creation) -> Self {
         Self {
             storage,
             omitted,
+            creation,
             write_ids: VecDeque::new(),
             bootstrapping: Vec::new(),
             snapshots: Vec::new(),
@@ -148,6 +152,7 @@ impl Log {
     /// only the lineage, the next start would assume the lineage of a new group.
     pub(super) fn bootstrap(&mut self, group: GroupId, bootstrap_entry: Entry, lineage: Lineage) {
         self.omitted.remove(&group);
+        self.creation.joined(&mut self.storage);
         self.storage.append(Record::Lineage { group, lineage });
         let number = self.storage.append(Record::Entries { group, entries: vec![bootstrap_entry] });
         self.bootstrapping.push((number, group));

@@ -92,8 +92,10 @@ pub use crate::storage::{convert_log, is_file_of_log, manifest_during_conversion
 pub use crate::transport::{Frame, FrameKind, MAX_FRAME_BYTES};
 pub use crate::types::{GroupStatus, GroupSummary, MemberHealth, Role, ServerStatus};
 
+use self::bootstrap::creation::Creation;
 use self::budgets::{Backlog, LogLength, Memory};
 use self::clients::Clients;
+use self::clients::revocations::Revocations;
 use self::context::{Context, ServerState, Shared};
 use self::counts::Counts;
 use self::disk_events::Slowness;
@@ -155,6 +157,7 @@ pub struct Endpoint {
     slowness: Slowness,
     scrub: Scrub,
     clients: Clients,
+    revocations: Revocations,
     /// When the server's certificates expire, in seconds since the Unix epoch.
     certificates: Certificates<u64>,
     /// Queued warnings about the directory. The application receives events only after it has started a group.
@@ -200,6 +203,8 @@ impl Endpoint {
         };
         let (mut storage, recovered) = Storage::open(options, files, seed)?;
         storage.set_history_limits(settings.history_limits());
+        let omitted = omitted::marked(&recovered.groups);
+        let creation = Creation::new(&storage, &recovered, &omitted, Storage::is_outsider(files)?);
 
         let mut counts = Counts::default();
         counts.rare.torn_tails = u64::from(recovered.torn_tail.is_some());
@@ -238,7 +243,7 @@ impl Endpoint {
             stalls: Stalls::default(),
             server,
             random: fastrand::Rng::with_seed(entropy::timeout_seed(seed)),
-            log: Log::new(storage, omitted::marked(&recovered.groups)),
+            log: Log::new(storage, omitted, creation),
             settings,
             effects: Vec::new(),
             counts,
@@ -257,6 +262,7 @@ impl Endpoint {
             slowness: Slowness::default(),
             scrub: Scrub::default(),
             clients: Clients::default(),
+            revocations: Revocations::new(Storage::revocations(files)?),
             certificates: Certificates::default(),
             warnings: truncation.into_iter().collect(),
             is_new_witness,
@@ -359,7 +365,7 @@ impl Endpoint {
             }
             Event::Report { group, report } => self.with_group(now, group, |group, cx| group.report(cx, report)),
             Event::Operate { call, group, request } => self.operate(now, call, group, *request),
-            Event::Answered { request_id, answer } => self.clients.answered(request_id, *answer),
+            Event::Answered { request_id, answer } => self.on_admin_answer(request_id, *answer),
             Event::Configure(settings) => self.configure(now, *settings),
             Event::Descriptors { are_scarce } => self.clients.are_descriptors_scarce = are_scarce,
             Event::Close => self.on_close(now),
@@ -407,6 +413,7 @@ impl Endpoint {
     fn flush_groups(&mut self, now: Time) {
         self.memory.trim(&mut self.groups, self.shared.settings.cache_bytes);
         self.tick_peers(now);
+        self.send_revocations();
         self.check_disk(now);
 
         if self.shared.peers.take_changed() {
@@ -578,6 +585,7 @@ impl Endpoint {
 
     /// Applies new timeouts and limits. Most components read the settings on demand and do not need to be notified.
     fn configure(&mut self, now: Time, settings: Settings) {
+        self.change_revocations(now, &settings);
         let shared = &mut self.shared;
         shared.peers.configure(&settings);
         shared.campaigns.set_duration(settings.election_timeout);
@@ -589,7 +597,6 @@ impl Endpoint {
 
         let has_limit_changed =
             std::mem::replace(&mut shared.settings, settings).version_limit != shared.settings.version_limit;
-        self.close_revoked_clients(now);
         self.bootstrap_allowed_groups(now);
         self.for_each_group(now, |_, cx| {
             cx.common.run(|raft| raft.set_options(now, cx.settings.raft_options()));

@@ -18,9 +18,11 @@ use super::peers::validation::{self, GroupViolation};
 use super::peers::{Announcement, Ended, Established};
 use crate::client::wire::PREFACE;
 use crate::raft;
-use crate::transport::{ALL_GROUPS, ConnectionEvent, Local, Peer, PeerMessage, Purpose, Violation};
+use crate::transport::{
+    ALL_GROUPS, ConnectionEvent, Local, Peer, PeerMessage, Purpose, RefusalKind, RefusedBy, Violation,
+};
 use crate::types::phrases::DIRECTORY_IS_COPY;
-use crate::types::{GroupId, Incarnation, Lineage, Message, ServerId, Subject, Time};
+use crate::types::{Format, GroupId, Incarnation, Lineage, Message, ServerId, Subject, Time};
 
 impl Endpoint {
     // ---- connections ----
@@ -31,7 +33,8 @@ impl Endpoint {
         let local = Local::new(server.me.cluster.clone(), server.me.id, server.identity, server.incarnation);
         let (name, client_address) = (self.shared.settings.name, self.shared.settings.client_address.clone());
         let (address, is_witness) = (self.own_address().unwrap_or_default(), self.shared.settings.is_witness);
-        Local { address, client_address, name, is_witness, newest_format: self.shared.settings.newest_format, ..local }
+        let newest_format = self.shared.settings.newest_format.max(Format::REVOCATIONS);
+        Local { address, client_address, name, is_witness, newest_format, ..local }
     }
 
     /// The address that peers use to connect to this server. In order of preference, it comes from the operator's
@@ -173,7 +176,10 @@ impl Endpoint {
                 }
                 ConnectionEvent::Established(peer) => self.on_established(now, id, &peer),
                 ConnectionEvent::Refused { by, peer, refusal } => {
-                    let Shared { peers, random, effects, .. } = &mut self.shared;
+                    let Shared { peers, random, effects, log, .. } = &mut self.shared;
+                    if (by, refusal.kind) == (RefusedBy::Peer, RefusalKind::IdentityBound) {
+                        log.creation.met_cluster(&mut log.storage);
+                    }
                     let refused = peers.refused(now, id, (by, &refusal), peer, || random.u64(..), effects);
                     if let Some((peer, reason)) = refused {
                         self.on_peer_refused(now, peer, &reason);
@@ -234,6 +240,7 @@ impl Endpoint {
                 if has_restarted {
                     self.suspect(now, peer.id);
                 }
+                self.offer_revocations(peer.id);
                 self.for_each_group(now, |group, cx| group.peer_connected(cx, peer.id));
             }
             Established::ForSnapshot => match self.groups.ids_where(|slot| slot.group.snapshots.uses(id)).first() {
@@ -383,6 +390,7 @@ impl Endpoint {
                     }
                 }
             }
+            PeerMessage::Revocations(decisions) => self.merge_revocations(now, decisions),
             PeerMessage::Newcomer(newcomer) => self.shared.peers.answer_about_newcomer(peer, newcomer),
             PeerMessage::Disproof { newcomer, disproof } => self.shared.peers.on_disproof(peer, newcomer, disproof),
             PeerMessage::Introduce { .. } | PeerMessage::PlaceRequest { .. } if named.is_some() => {

@@ -228,10 +228,13 @@ pub struct Settings {
     /// If this is not set, `client_listen` is used. A host of `0.0.0.0` or `[::]` is replaced with the host by which
     /// peers know this server.
     pub client_address: Option<String>,
-    /// The names of clients that this server rejects, even if their credentials are valid. Adding a name closes that
-    /// client's connections. Set the same list on every member, and include it in their configuration, because a change
-    /// at runtime does not survive a restart.
+    /// The names of clients to reject from now on, even if their credentials are valid. The names are added to a list
+    /// that the servers keep on disk and share with each other. To lift a revocation, set `-NAME` on a running server,
+    /// or `-` to lift all of them.
     pub revoked_clients: Vec<ClientName>,
+    /// The revocations that these settings lift if they are given to a running server.
+    #[doc(hidden)]
+    pub readmitted_clients: crate::types::Readmission,
     /// Maximum number of client connections. At the limit, the server evicts idle and waiting clients to admit those
     /// with more urgent calls.
     pub max_client_connections: usize,
@@ -283,6 +286,7 @@ impl Default for Settings {
             is_witness: false,
             client_address: None,
             revoked_clients: Vec::new(),
+            readmitted_clients: Default::default(),
             max_client_connections: 16_384,
             max_client_bytes: 64 << 20,
         }

@@ -24,8 +24,10 @@ impl Endpoint {
         let Some(slot) = self.groups.get(id) else { return false };
         let (common, group) = (&slot.common, &slot.group);
         let waits = common.stopped.is_none() && common.role() == Role::Bootstrapping;
+        let init =
+            waits.then(|| group.bootstrap.awaits_init(common, &self.shared.log.creation, self.shared.now)).flatten();
         let not_bootstrapped =
-            waits.then(|| group.bootstrap.obstacle(common, self.shared.server.me.id, &self.shared.peers));
+            waits.then(|| group.bootstrap.obstacle(common, self.shared.server.me.id, &self.shared.peers, init));
         let contact = common.leader().and_then(|leader| group.quiescence.contact(leader)).unwrap_or(&common.contact);
         let leader_silence_ms = contact.silence_ms(self.shared.now);
         let supported_versions = common.program(&self.shared.settings);
@@ -37,6 +39,7 @@ impl Endpoint {
                 applied_revision: common.machine.applied.revision,
                 stopped: common.stopped.clone(),
                 not_bootstrapped,
+                awaits_init: init.is_some(),
                 leader_silence_ms,
                 supported_versions,
                 ..GroupStatus::default()
@@ -80,6 +83,7 @@ impl Endpoint {
             log_clock: raft.log_clock(),
             lineage: Some(if common.is_superseded { Lineage::SUPERSEDED } else { bootstrapped.lineage }),
             may_have_old_holders: Some(bootstrapped.may_have_old_holders),
+            awaits_init: false,
         };
         if let Some(reason) = &common.stopped {
             status.stop(reason);

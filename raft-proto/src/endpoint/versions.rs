@@ -58,7 +58,7 @@ impl Context<'_> {
     pub(super) fn program_to_add(&self, id: ServerId, identity: Identity) -> SupportedVersions {
         self.peers.program(self.id(), id, identity).unwrap_or_else(|| {
             let (format, is_witness) =
-                self.peers.peer(id).map(|peer| (peer.format, peer.is_witness)).unwrap_or_default();
+                self.peers.peer(id).map(|peer| (peer.format.for_groups(), peer.is_witness)).unwrap_or_default();
             SupportedVersions { format, versions: (!is_witness).then(VersionRange::default), version_limit: None }
         })
     }

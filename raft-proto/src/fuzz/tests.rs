@@ -73,14 +73,14 @@ fn every_target_has_an_example() {
 /// bytes.
 #[test]
 fn the_bytes_of_a_format_do_not_change() {
-    const DIGESTS: [(Format, &str); 1] = [(Format::FIRST, "485090ca4c7d496f")];
+    let format_of = |name: &str| if name == "Revocations" { Format::REVOCATIONS } else { Format::FIRST };
     let mut examples = examples();
     examples.sort();
-    let digest = Sha256::digest(examples.into_iter().flat_map(|(.., bytes)| bytes).collect::<Vec<_>>());
-    let digest: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
-    assert_eq!(
-        DIGESTS.last(),
-        Some(&(Format::NEWEST, &digest[..16])),
-        "the encoding has changed; introduce a new format and add its digest here (see CONTRIBUTING.md)"
-    );
+
+    for (format, expected) in [(Format::FIRST, "485090ca4c7d496f"), (Format::REVOCATIONS, "27952886787e2f3a")] {
+        let added = examples.iter().filter(|(_, name, _)| format_of(name) == format);
+        let digest = Sha256::digest(added.flat_map(|(.., bytes)| bytes.clone()).collect::<Vec<_>>());
+        let digest: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
+        assert_eq!(&digest[..16], expected, "format {format} has changed; introduce a new one (see CONTRIBUTING.md)");
+    }
 }

@@ -169,6 +169,11 @@ pub struct Pinned {
 pub enum StorageEvent {
     /// The recovered state and the new incarnation are durable. The server may now send messages.
     Ready,
+    /// One call to store revocations has ended.
+    RevocationsStored {
+        /// The reason if they are not durable.
+        error: Option<crate::types::DiskError>,
+    },
     /// This write and every earlier one are durable.
     Written {
         /// The write.

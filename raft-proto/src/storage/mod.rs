@@ -23,6 +23,7 @@
 //! | `snapshots/` | Writing, receiving, verifying and removing snapshots |
 //! | `history/` | Retaining old segments and snapshots for point-in-time recovery |
 //! | `conversion` | Converting a directory of 1.0.0-rc.1 |
+//! | `outsider` | Marking an empty directory whose cluster exists elsewhere |
 //! | `group`, `work` | Tracking each group's durable index and the purpose of each disk submission |
 
 mod conversion;
@@ -32,8 +33,10 @@ mod format;
 pub mod fuzz;
 mod group;
 mod history;
+mod outsider;
 mod read;
 mod recovery;
+mod revocations;
 mod snapshots;
 mod work;
 mod write;
@@ -215,6 +218,10 @@ impl Storage {
             Purpose::CleanUp | Purpose::Retire { .. } => {}
             Purpose::CheckFreeSpace => self.complete_space_check(result.is_ok()),
             Purpose::CheckRoomForSnapshots => self.complete_room_check(result.map(drop)),
+            Purpose::Revocations(overridden) => {
+                self.work.remove(overridden.into_iter().filter(|_| result.is_ok()));
+                self.events.push(StorageEvent::RevocationsStored { error: result.err() });
+            }
             Purpose::CheckFiles => self.complete_file_check(result.map(drop)),
             Purpose::Scrub => self.complete_scrub(result),
             Purpose::CheckSnapshot(check) => self.complete_check(check, result),

@@ -39,6 +39,8 @@ pub(super) enum Purpose {
     CheckFreeSpace,
     /// Checks whether a disk that was full has room for the unfinished snapshots as well as the log.
     CheckRoomForSnapshots,
+    /// Stores revocations, which override the ones in these files.
+    Revocations(Vec<FileName>),
     /// Checks that no file has been deleted.
     CheckFiles,
     /// Reads one piece of a range of entries.

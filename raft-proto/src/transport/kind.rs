@@ -57,12 +57,13 @@ pub enum FrameKind {
     DigestReport = 0x61,
     RepairRequest = 0x68,
     RepairReply = 0x69,
+    Revocations = 0x70,
     Trial = 0x7f,
 }
 
 impl FrameKind {
     /// All kinds, in numeric order.
-    pub const ALL: [Self; 51] = [
+    pub const ALL: [Self; 52] = [
         Self::Hello,
         Self::Welcome,
         Self::Confirm,
@@ -113,11 +114,13 @@ impl FrameKind {
         Self::DigestReport,
         Self::RepairRequest,
         Self::RepairReply,
+        Self::Revocations,
         Self::Trial,
     ];
 
     /// The last kind introduced by each format. Later formats use higher values than earlier ones.
-    const LAST_OF_FORMAT: [(Self, Format); 2] = [(Self::RepairReply, Format::FIRST), (Self::Trial, Format::TRIAL)];
+    const LAST_OF_FORMAT: [(Self, Format); 3] =
+        [(Self::RepairReply, Format::FIRST), (Self::Revocations, Format::REVOCATIONS), (Self::Trial, Format::TRIAL)];
 
     /// Returns the kind with this wire value, or `None` if no supported format defines it.
     pub fn from_number(number: u8) -> Option<Self> {
@@ -158,6 +161,7 @@ impl FrameKind {
                 | Self::NamedBootstrap
                 | Self::ServerHeartbeat
                 | Self::Fragment
+                | Self::Revocations
         )
     }
 
@@ -171,7 +175,12 @@ impl FrameKind {
     pub(super) fn is_server_wide(self) -> bool {
         matches!(
             self,
-            Self::Heartbeats | Self::HeartbeatReplies | Self::ServerHeartbeat | Self::Newcomer | Self::Disproof
+            Self::Heartbeats
+                | Self::HeartbeatReplies
+                | Self::ServerHeartbeat
+                | Self::Newcomer
+                | Self::Disproof
+                | Self::Revocations
         )
     }
 

@@ -16,7 +16,8 @@ use super::heartbeats::{HeartbeatReplyRow, HeartbeatRow, ROW_BYTES, ServerHeartb
 use super::kind::FrameKind;
 use crate::types::{
     AppendOutcome, Ballot, Entry, EntryKind, FIRST_INDEX, FirstState, Format, GroupId, Incarnation, Index, Lineage,
-    LogTime, Message, NewEntry, Position, Revision, ServerId, SnapshotMeta, StateDigest, Term, Version, VersionRange,
+    LogTime, Message, NewEntry, Position, Revision, Revocation, ServerId, SnapshotMeta, StateDigest, Term, Version,
+    VersionRange,
 };
 use crate::types::{cut, received};
 
@@ -242,6 +243,8 @@ pub enum PeerMessage {
         /// The first release that supports the format.
         release: String,
     },
+    /// The latest decisions about these client names that the sender knows.
+    Revocations(Vec<Revocation>),
     /// The frame added by [`Format::TRIAL`]. It has no meaning.
     Trial,
     /// The leader asks for the receiver's state digest at a digest request. Retried until it is answered.
@@ -406,6 +409,7 @@ impl PeerMessage {
             Self::ReadIndexReply { .. } => FrameKind::ReadIndexReply,
             Self::Versions { .. } => FrameKind::Versions,
             Self::FormatNeeded { .. } => FrameKind::FormatNeeded,
+            Self::Revocations(_) => FrameKind::Revocations,
             Self::Trial => FrameKind::Trial,
             Self::DigestQuery { .. } => FrameKind::DigestQuery,
             Self::DigestReport { .. } => FrameKind::DigestReport,
@@ -468,6 +472,7 @@ impl PeerMessage {
             Self::Heartbeats(rows) => encoded(FrameDraft::with(rows, 8 + ROW_BYTES * rows.len()), Vec::new()),
             Self::HeartbeatReplies(rows) => encoded(FrameDraft::with(rows, 8 + ROW_BYTES * rows.len()), Vec::new()),
             Self::ServerHeartbeat(heartbeat) => plain!(heartbeat),
+            Self::Revocations(decisions) => plain!(decisions),
             Self::Newcomer(newcomer) => plain!(newcomer),
             Self::Disproof { newcomer, disproof } => plain!(newcomer, disproof),
             Self::Lineage(lineage)
@@ -563,6 +568,7 @@ impl PeerMessage {
             FrameKind::TimeoutNow => plain!(|term| Self::Raft(Message::TimeoutNow { term })),
             FrameKind::Removed => plain!(|index| Self::Raft(Message::Removed { index })),
             FrameKind::ServerHeartbeat => plain!(|heartbeat| Self::ServerHeartbeat(heartbeat)),
+            FrameKind::Revocations => plain!(|decisions| Self::Revocations(decisions)),
             FrameKind::Newcomer => plain!(|newcomer| Self::Newcomer(newcomer)),
             FrameKind::Disproof => plain!(|newcomer, disproof| Self::Disproof { newcomer, disproof }),
             FrameKind::Lineage => plain!(|lineage| Self::Lineage(lineage)),

@@ -121,6 +121,10 @@ pub struct GroupStatus {
     #[serde(skip)]
     #[doc(hidden)]
     pub may_have_old_holders: Option<bool>,
+    /// Whether this server is waiting for an operator to create the cluster.
+    #[serde(skip)]
+    #[doc(hidden)]
+    pub awaits_init: bool,
 }
 
 impl GroupStatus {

@@ -11,6 +11,12 @@ pub(crate) fn to_plain(text: String) -> String {
     if is_plain(&text) { text } else { text.replace(is_deceptive, "\u{fffd}") }
 }
 
+/// Like [`to_plain`], but keeps line breaks, as in a stack trace. Further lines are marked so that they cannot pass for
+/// log records of their own.
+pub fn to_log_lines(text: &str) -> String {
+    Vec::from_iter(text.lines().map(|line| to_plain(line.replace('\t', "    ")))).join("\n  | ")
+}
+
 /// Uses a fixed list that is independent of the Unicode version, because all servers must agree on the result.
 fn is_deceptive(character: char) -> bool {
     let is_separator = matches!(character, '\u{2028}' | '\u{2029}');
@@ -41,6 +47,11 @@ pub(crate) fn received(mut text: String) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn text_in_a_log_record_cannot_start_another_or_control_a_terminal() {
+        assert_eq!(to_log_lines("a\r\nERROR b\r\x1b[2J\n"), "a\n  | ERROR b\u{fffd}\u{fffd}[2J");
+    }
 
     #[test]
     fn receiver_also_truncates_long_text() {

@@ -26,6 +26,7 @@ use crate::scenarios::abandonment::Abandonments;
 use crate::scenarios::administration::Administration;
 use crate::scenarios::ailing_member::AilingMember;
 use crate::scenarios::backups::{Backups, FinalBackup};
+use crate::scenarios::creation::Creation;
 use crate::scenarios::digests::Digests;
 use crate::scenarios::exhaustion::Exhaustion;
 use crate::scenarios::full_voter::FullVoter;
@@ -72,6 +73,7 @@ pub(crate) fn world_of(options: &Options, keep: usize) -> World {
     extensions.add(RemoteClients::new(stream(Feature::RemoteClients), profile.features.has(Feature::RemoteClients)));
     extensions.add(Digests::new(profile.groups));
     extensions.add(Lineages::default());
+    extensions.add(Creation::default());
     extensions.add(WallTimes::default());
     extensions.add(ReportedHealth);
     if profile.features.has(Feature::Backups) {

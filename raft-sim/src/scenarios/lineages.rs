@@ -12,6 +12,7 @@ use raft_proto::apply::{Completion, Outcome, Unknown};
 use raft_proto::endpoint::Report;
 use raft_proto::types::{MAX_REVISION_FLOOR, NotApplied, Revision, SessionId, Time};
 
+use super::creation;
 use crate::checkers::history::Request;
 use crate::checkers::violation::Violation;
 use crate::cluster::extensions::{Extension, Key, Notice, Output};
@@ -132,6 +133,9 @@ pub(crate) fn sequel(mut world: World, options: &Options, keep: usize) -> Option
     next.profile.settings.revision_floor = world.profile.settings.revision_floor;
     next.wall_clocks.follow(&world.wall_clocks, world.queue.now().since(Time(0)) + PAUSE);
     next.coverage.new_groups += 1;
+    if !next.profile.features.has(Feature::Adoption) {
+        creation::leave_unattended(&mut next);
+    }
 
     let mut lineages = std::mem::take(&mut world.extensions[LINEAGES]);
     for group in 0..world.profile.groups {

@@ -8,6 +8,7 @@ pub(crate) mod administration;
 pub(crate) mod adoption;
 pub(crate) mod ailing_member;
 pub(crate) mod backups;
+pub(crate) mod creation;
 pub(crate) mod digests;
 pub(crate) mod exhaustion;
 pub(crate) mod full_voter;

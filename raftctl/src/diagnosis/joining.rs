@@ -9,9 +9,13 @@ use crate::survey::{Answer, QueriedServer, Survey};
 const FIX_OTHERS_FIRST: &str = "Another server has the group's data. This server can join only once the group has a \
                                 leader, so fix the other problems first.";
 
-const START_OVER: &str = "If no full server has the group's data anymore, restart all initial members, which then \
-                          bootstrap a new, empty group. A witness that has entries of the old group needs an empty \
-                          directory, so first replace it in its other groups.";
+fn start_over(survey: &Survey) -> String {
+    format!(
+        "If no full server has the group's data anymore, restore a backup, or run {} to start a new, empty cluster. A \
+         witness that has entries of the old group needs an empty directory, so first replace it in its other groups.",
+        command(survey, "init")
+    )
+}
 
 /// The option that a command needs if the application stores something in the members' metadata.
 fn metadata(survey: &Survey, is_witness: bool) -> &'static str {
@@ -30,7 +34,13 @@ pub(super) fn add(survey: &Survey, asked: &QueriedServer, replaced: Option<Serve
 pub(super) fn steps(survey: &Survey, asked: &QueriedServer, answer: &Answer) -> Vec<String> {
     let name = answer.setting("name").filter(|_| answer.setting("id") == Some("auto"));
     let running = survey.configuration.as_deref().zip(survey.best_informed()).filter(|_| survey.leader().is_some());
-    let Some((configuration, (contact, _))) = running else { return without_leader(survey, asked, name.is_some()) };
+    let Some((configuration, (contact, _))) = running else {
+        let awaits_init = answer.group.as_ref().is_some_and(|status| status.awaits_init);
+        if awaits_init && survey.configuration.is_none() {
+            return before_creation(survey);
+        }
+        return without_leader(survey, asked, name.is_some());
+    };
 
     let is_own = |other: Option<ServerName>| other.is_some_and(|other| Some(other.as_str()) == name);
     let namesake = configuration.members.iter().find(|member| is_own(member.name)).map(|member| member.id);
@@ -55,6 +65,19 @@ pub(super) fn steps(survey: &Survey, asked: &QueriedServer, answer: &Answer) -> 
     }]
 }
 
+/// The remedy for an empty server if no server that responded has the group.
+fn before_creation(survey: &Survey) -> Vec<String> {
+    vec![
+        "If the cluster has had data, check that every server runs on its original data directory, and that the volume \
+         is mounted. If all directories are lost, restore a backup (see docs/operating/backups.md)."
+            .into(),
+        format!(
+            "Only if the cluster is new, or its data is to be given up, start all initial members and run {}.",
+            command(survey, "init")
+        ),
+    ]
+}
+
 /// The remedy for a waiting server if no leader of the group is known.
 fn without_leader(survey: &Survey, asked: &QueriedServer, is_named: bool) -> Vec<String> {
     let (status, group) = (command(survey, "status"), survey.group);
@@ -63,7 +86,7 @@ fn without_leader(survey: &Survey, asked: &QueriedServer, is_named: bool) -> Vec
         (
             "A new group needs all its initial members running in order to bootstrap. If the group already exists, the \
              message above shows what this server is waiting for.",
-            if has_data { FIX_OTHERS_FIRST } else { START_OVER }.into(),
+            if has_data { FIX_OTHERS_FIRST.into() } else { start_over(survey) },
         )
     } else {
         (

@@ -79,6 +79,7 @@ fn wrong_arguments_are_not_blamed_on_the_group() {
     let mut cluster = Cluster::stopped();
     let mut config = cluster.config(1);
     config.client_listen = Some("127.0.0.1:0".into());
+    config.set("client_plaintext", "anywhere").unwrap();
     cluster.start_with(config);
     let (peer, client) = (cluster.address(1), cluster.node(1).server().status().client_listen.unwrap());
 

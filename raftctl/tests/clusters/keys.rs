@@ -16,8 +16,12 @@ fn keys_are_read_written_and_watched() {
     let temp_dir = tempfile::tempdir().unwrap();
     let secret = temp_dir.path().join("secret").display().to_string();
     std::fs::write(&secret, generate_secret().unwrap()).unwrap();
-    let settings =
-        [("disk_stall_timeout_ms", "60000"), ("client_listen", "127.0.0.1:0"), ("client_secret_file", &secret)];
+    let settings = [
+        ("disk_stall_timeout_ms", "60000"),
+        ("secret", &generate_secret().unwrap()),
+        ("client_listen", "127.0.0.1:0"),
+        ("client_secret_file", &secret),
+    ];
     let mut cluster = Cluster::stopped(1, &settings);
     let server = cluster.open(0).server().clone();
     let member = Kv::start(&server, GROUP, cluster.bootstrap(), &Settings::default()).unwrap();

@@ -5,7 +5,8 @@
 //! `keys`, `named`, `witness` and `view` cover backups, coordination, named servers, witnesses and the web server.
 //! `addresses` covers wrong or additional addresses and credentials, `bootstraps` and `upgrades` cover stuck bootstraps
 //! and downgrades, `history` covers reading the log and point-in-time recovery, and `commands` covers everything else.
-//! `conversion` covers the data of 1.0.0-rc.1. `advice` runs the commands that an output recommends.
+//! `conversion` covers the data of 1.0.0-rc.1, and `init` the creation of a cluster. `advice` runs the commands that an
+//! output recommends.
 
 #![allow(clippy::disallowed_methods, reason = "these servers do not run in the simulator")]
 
@@ -21,6 +22,7 @@ mod company;
 mod conversion;
 mod faults;
 mod history;
+mod init;
 mod keys;
 mod named;
 mod upgrades;

@@ -41,4 +41,19 @@ class Break:
     """Whether the program's existing binary must fail too."""
 
 
-BREAKS: list[Break] = []
+BREAKS: list[Break] = [
+    Break(
+        program="examples/test_databases.py::test_sqlite_replicas_and_the_consumer_stay_equal",
+        step="`client_plaintext=anywhere` for the client port",
+        edits=(
+            Edit("examples/test_databases.py", '"client_listen":', '"client_plaintext": "anywhere", "client_listen":'),
+        ),
+    ),
+    Break(
+        program="tests/fragments/test_fragments.py::test_js_blocks_run",
+        step="`plaintext=anywhere` for the peer port",
+        edits=(
+            Edit("tests/fragments/test_fragments.py", "{ client_listen:", "{ plaintext: 'anywhere', client_listen:"),
+        ),
+    ),
+]

@@ -177,6 +177,7 @@ impl Siege {
         let mut dialed = BTreeMap::new();
         for &(from, _) in &addresses {
             cluster.configure(from, "client_listen", cluster.address(from + CLIENT_PORT_OFFSET));
+            cluster.configure(from, "client_plaintext", "anywhere");
             for &(to, address) in addresses.iter().filter(|(to, _)| *to != from) {
                 let recorded = recorders.as_ref().map(|recorders| recorders.address(from, to));
                 if let Some(recorded) = recorded {

@@ -104,18 +104,34 @@ fn a_revocation_ends_a_pending_watch_even_while_a_member_is_down() {
     std::thread::scope(|scope| {
         let watch = scope.spawn(|| web.watch_once("k", after, BOUND));
         until("a pending watch", || (1..=2).any(|id| secured.server(id).status().engine.clients.held_bytes >= 1024));
-        for id in 1..=2 {
-            secured.server(id).set([("revoked_clients", "other, web")]).unwrap();
-        }
+        secured.server(1).set([("revoked_clients", "other, web")]).unwrap();
         assert_denied(watch.join().unwrap(), "revoked");
     });
     assert_denied(secured.connect("web", &Permissions::default()).put("k", b"", BOUND), "revoked");
     put(&batch, "k", b"");
 
-    for id in 1..=2 {
-        secured.server(id).set([("revoked_clients", "-")]).unwrap();
-    }
+    secured.server(2).set([("revoked_clients", "-")]).unwrap();
     until("the revocation to be lifted", || web.get("k", BOUND).is_ok());
+}
+
+#[test]
+fn an_operator_revokes_and_readmits_clients_for_good() {
+    let mut secured = Secured::start(1);
+    let set = |secured: &Secured, setting: (&str, &str)| {
+        let credentials = raft_engine::operator::Credentials::new("test");
+        let mut operator =
+            raft_engine::operator::Operator::connect(secured.members.address(1), &credentials, BOUND).unwrap();
+        operator.set(vec![(setting.0.into(), setting.1.into())], BOUND).unwrap();
+        let mut settings = operator.settings(BOUND).unwrap().into_iter();
+        settings.find(|(name, _)| name == "revoked_clients").unwrap().1
+    };
+
+    assert_eq!(set(&secured, ("revoked_clients", "web,cron")), "cron,web");
+    assert_eq!(set(&secured, ("revoked_clients", "batch,-cron")), "batch,web");
+    secured.members.open(1);
+    assert_eq!(set(&secured, ("log_level", "info")), "batch,web");
+    assert_denied(secured.connect("web", &Permissions::default()).put("k", b"", BOUND), "revoked");
+    put(&secured.connect("cron", &Permissions::default()), "k", b"");
 }
 
 #[test]

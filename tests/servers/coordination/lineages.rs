@@ -35,11 +35,13 @@ impl Members {
 fn leases_and_watches_end_with_their_lineage() {
     for size in [1, 2] {
         let mut members = Members::start(size, &[]);
-        let client = members.remote();
+        let mut client = members.remote();
         let old = client.acquire("lock", b"", LONG, BOUND).unwrap();
 
         if size == 1 {
-            members.rebootstrap()
+            members.rebootstrap();
+            assert!(matches!(client.get("lock", BOUND), Err(Error::Auth(why)) if why.contains("created separately")));
+            client = members.remote();
         } else {
             members.recover(true)
         }

@@ -66,7 +66,10 @@ impl Members {
     }
 
     fn config(&self, id: usize) -> Config {
-        self.cluster.config(id - 1)
+        // Leave the peer port open even if the client port has credentials.
+        let mut config = self.cluster.config(id - 1);
+        config.set("plaintext", "anywhere").unwrap();
+        config
     }
 
     fn open(&mut self, id: usize) {

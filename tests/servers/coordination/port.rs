@@ -64,6 +64,7 @@ fn a_certificate_is_only_accepted_on_the_port_for_its_role() {
     let secret = generate_secret().unwrap();
     let mut members = Members::start(1, &[("client_secret", &secret)]);
     let mut config = members.config(1);
+    config.set("plaintext", "loopback").unwrap();
     config.set("secret", &secret).unwrap();
     members.open_with(1, config);
     let (mut operator, file) = (Credentials::new("test"), credentials("test", &secret, false));

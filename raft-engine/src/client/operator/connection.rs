@@ -132,6 +132,11 @@ impl Connection {
         self.line.is_silent()
     }
 
+    /// Whether the server's release has this request.
+    pub(super) fn supports(&self, request: &OperatorRequest) -> bool {
+        self.link.version() >= Some(request.first_version())
+    }
+
     /// Sends a request and waits for the response.
     pub(super) fn ask(
         &mut self,
@@ -204,7 +209,7 @@ impl Connection {
         }
     }
 
-    fn lost(&self, message: impl ToString) -> OperatorError {
+    pub(super) fn lost(&self, message: impl ToString) -> OperatorError {
         OperatorError::ConnectionLost { address: self.address.clone(), message: message.to_string() }
     }
 

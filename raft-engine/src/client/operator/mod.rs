@@ -6,6 +6,7 @@
 
 pub(crate) mod backup;
 mod connection;
+mod creation;
 mod credentials;
 mod error;
 
@@ -382,6 +383,12 @@ impl Operator {
             OperatorAnswer::Ended(Outcome::GroupDeleted) => Ok(()),
             other => Err(self.error_from(other)),
         }
+    }
+
+    /// Whether the server stores revocations and passes them on to its peers, which 1.0.0-rc.2 does not.
+    #[doc(hidden)]
+    pub fn keeps_revocations(&self) -> bool {
+        self.connection.as_ref().is_some_and(|connection| connection.supports(&OperatorRequest::Init))
     }
 
     /// Changes the server's settings until it is closed, like [`Server::set`](crate::Server::set), and returns the

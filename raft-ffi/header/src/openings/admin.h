@@ -66,7 +66,7 @@
  * | peer.ID                    |            | "host:port" to use for server ID instead of its advertised address      |
  * | client_listen              |            | "host:port" on which to accept client connections                       |
  * | client_address             |            | address advertised to clients, if different from client_listen          |
- * | revoked_clients            | -          | comma-separated names of clients to reject, or "-" for none             |
+ * | revoked_clients            | -          | comma-separated names of clients to revoke for good; -NAME lifts one    |
  * | max_client_connections     | 16384      | maximum number of client connections                                    |
  * | max_client_bytes           | 67108864   | memory limit for the requests and responses of all clients              |
  * | client_secret[_file]       |            | secret and secret_file for the client port; must be a different secret  |

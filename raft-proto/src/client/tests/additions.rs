@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{frame, welcomed};
-use crate::client::wire::{End, OLDEST_VERSION, Reply, VERSION, write_reply};
+use crate::client::wire::{End, OLDEST_VERSION, Reply, VERSION, write_from_server};
 use crate::client::{Heard, OperatorAnswer};
 use crate::types::GroupStatus;
 
@@ -14,7 +14,7 @@ fn status(may_have_old_holders: Option<bool>) -> Reply {
 
 fn written(reply: Reply, version: u16) -> Bytes {
     let mut bytes = Vec::new();
-    write_reply(reply, version, &mut bytes);
+    write_from_server(reply, version, &mut bytes);
     bytes.into()
 }
 
@@ -31,7 +31,7 @@ fn with_additions(additions: &[(&str, Vec<Vec<u8>>)]) -> Bytes {
 #[test]
 fn an_added_field_follows_the_reply_under_its_name() {
     let frame = written(status(Some(true)), VERSION);
-    assert_eq!(frame, with_additions(&[("may_have_old_holders", vec![vec![1, 1]])]));
+    assert_eq!(frame, with_additions(&[("awaits_init", vec![vec![0]]), ("may_have_old_holders", vec![vec![1, 1]])]));
     assert_eq!(read(frame), status(Some(true)));
 }
 

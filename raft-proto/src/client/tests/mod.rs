@@ -27,7 +27,14 @@ pub(super) fn frame(value: &impl serde::Serialize) -> Bytes {
 /// Returns a view of two members in which the first is the leader.
 pub(super) fn view() -> View {
     let members = vec![(ServerId(1), "a:1".into()), (ServerId(2), "b:2".into())];
-    View { lineage: Lineage([0x11; 32]), first_revision: 0, leader: Some(ServerId(1)), is_slow: false, members }
+    View {
+        lineage: Lineage([0x11; 32]),
+        first_revision: 0,
+        leader: Some(ServerId(1)),
+        is_slow: false,
+        members,
+        ancestry: None,
+    }
 }
 
 pub(super) fn welcome(server: u64, view: Option<View>) -> Bytes {

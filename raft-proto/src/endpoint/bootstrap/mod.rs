@@ -3,11 +3,12 @@
 //!
 //! `start` handles the application's request. `stages` obtains the bootstrap entry, using `fixed` for servers with
 //! fixed IDs and `named` for named servers. `adoption` lets a new group start from existing data. `abandon` gives up a
-//! bootstrap that cannot finish.
+//! bootstrap that cannot finish. `creation` keeps empty servers from creating a cluster by accident.
 
 pub(super) mod abandon;
 pub(super) mod adoption;
 pub(super) mod bootstrap_entry;
+pub(super) mod creation;
 pub(super) mod fixed;
 pub(super) mod named;
 pub(super) mod replacement;

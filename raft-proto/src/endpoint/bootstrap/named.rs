@@ -70,6 +70,11 @@ impl NamedBootstrap {
         self.initial_members[0].name
     }
 
+    /// The addresses of all initial members.
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = &str> {
+        self.initial_members.iter().map(|initial_member| &*initial_member.address)
+    }
+
     fn is_initial_member(&self, name: ServerName) -> bool {
         self.initial_members.iter().any(|initial_member| initial_member.name == name)
     }

@@ -19,6 +19,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::adoption;
+use super::creation::Creation;
 use super::fixed::{Bootstrapping, Introduction};
 use super::named::{NamedBootstrap, check_ballot, is_chosen};
 use super::replacement;
@@ -28,7 +29,7 @@ use crate::endpoint::event::{ConnectionId, HostEvent};
 use crate::endpoint::peers::Peers;
 use crate::raft::{Directory, Raft, Restored};
 use crate::transport::{Peer, PeerMessage};
-use crate::types::{Ballot, Entry, FirstState, Lineage, Position, Role, ServerId};
+use crate::types::{Ballot, Entry, FirstState, Lineage, Position, Role, ServerId, Time};
 
 /// This server's progress toward obtaining a group's bootstrap entry.
 #[derive(Debug, Default)]
@@ -62,8 +63,9 @@ pub(crate) struct Joining {
 }
 
 impl Bootstrap {
-    /// Explains why this server's role is still [`Role::Bootstrapping`].
-    pub(crate) fn obstacle(&self, common: &GroupState, me: ServerId, peers: &Peers) -> String {
+    /// Explains why this server's role is still [`Role::Bootstrapping`]. `init` is the result of
+    /// [`Bootstrap::awaits_init`].
+    pub(crate) fn obstacle(&self, common: &GroupState, me: ServerId, peers: &Peers, init: Option<&str>) -> String {
         if let Some(reason) = &common.left_out {
             return reason.clone();
         }
@@ -81,6 +83,7 @@ impl Bootstrap {
         }
         match (refusal, self) {
             (Some((_, reason)), _) => reason.clone(),
+            (None, _) if init.is_some() => init.unwrap_or_default().into(),
             (None, Self::Bootstrapping(bootstrapping)) => {
                 let members = bootstrapping.members.iter().map(|member| (member.id, &*member.address));
                 missing(me, peers, members).unwrap_or_else(|| "not all members have started the group".into())
@@ -101,14 +104,35 @@ impl Bootstrap {
         }
     }
 
+    /// Explains why this initial member is waiting for an operator to create the cluster, if it is.
+    pub(crate) fn awaits_init(&self, common: &GroupState, creation: &Creation, now: Time) -> Option<&'static str> {
+        let addresses = self.initial_addresses();
+        let is_ready = match self {
+            Self::Bootstrapping(bootstrapping) => bootstrapping.entry.is_none(),
+            Self::Joining(joining) => joining.named().is_some(),
+            Self::Done => false,
+        };
+        creation.obstacle(now, addresses.into_iter(), common.offer.is_some()).filter(|_| is_ready)
+    }
+
+    /// The addresses of the initial members, if this server is one of them and does not have the group yet.
+    pub(crate) fn initial_addresses(&self) -> Vec<&str> {
+        match self {
+            Self::Bootstrapping(bootstrapping) => bootstrapping.members.iter().map(|it| &*it.address).collect(),
+            Self::Joining(Joining { named: Some(named), .. }) => named.addresses().collect(),
+            Self::Joining(_) | Self::Done => Vec::new(),
+        }
+    }
+
     /// Warns the application that the group is not bootstrapped yet or does not have a leader, and explains why.
     pub(crate) fn warn(&self, cx: &mut Context<'_>) {
+        let init = self.awaits_init(cx.common, &cx.log.creation, cx.now);
         match self {
-            Self::Bootstrapping(_) => {
-                let obstacle = self.obstacle(cx.common, cx.me(), cx.peers);
+            Self::Bootstrapping(_) if init.is_none() => {
+                let obstacle = self.obstacle(cx.common, cx.me(), cx.peers, None);
                 cx.warn(format_args!("not bootstrapped yet; bootstrapping requires all members: {obstacle}"));
             }
-            _ if cx.common.role() == Role::Bootstrapping => cx.warn(self.obstacle(cx.common, cx.me(), cx.peers)),
+            _ if cx.common.role() == Role::Bootstrapping => cx.warn(self.obstacle(cx.common, cx.me(), cx.peers, init)),
             _ => {
                 let is_waiting = |raft: &&Raft| raft.leader().is_none() && raft.removed().is_none();
                 let Some(raft) = cx.common.raft().filter(is_waiting) else { return };
@@ -151,6 +175,7 @@ impl Bootstrap {
 
         cx.announce(to);
         let message = match self {
+            Self::Joining(_) | Self::Bootstrapping(_) if !cx.may_take_part() => return self.ask_to_join(cx, to),
             Self::Joining(joining) => {
                 if let Some(named) = joining.named() {
                     named.introduce(cx, to);
@@ -201,6 +226,24 @@ impl Bootstrap {
                 }
             }
         }
+    }
+
+    /// Tries again to bootstrap the group, because this server may do so now.
+    pub(crate) fn resume(&mut self, cx: &mut Context<'_>) {
+        if !matches!(self, Self::Done) {
+            self.ask_again(cx);
+            self.bootstrap_if_ready(cx);
+        }
+    }
+
+    /// Like [`Bootstrap::resume`], but first forgets the servers that had the group. One that still has it keeps the
+    /// others from bootstrapping it, because it never reports being empty.
+    pub(crate) fn start_over(&mut self, cx: &mut Context<'_>) {
+        if let Self::Joining(Joining { named: Some(_), holders, .. }) = self {
+            holders.clear();
+            cx.common.left_out = None;
+        }
+        self.resume(cx);
     }
 
     /// Handles a peer's introduction, which reports the arguments that it was started with.
@@ -270,7 +313,7 @@ impl Bootstrap {
         report: (Ballot, Option<FirstState>),
     ) {
         let Self::Joining(Joining { named: Some(named), holders, refusal, .. }) = self else { return };
-        if !holders.is_empty() {
+        if !holders.is_empty() || !cx.may_take_part() {
             return;
         }
 
@@ -324,7 +367,8 @@ impl Bootstrap {
         let payload = payload.with_versions(|members| cx.first_versions(members));
         let offers = Vec::from_iter(bootstrapping.others(cx.me()).map(|id| (id, bootstrapping.introduced[&id].offer)));
         match complete(cx, payload, &offers) {
-            Ok(payload) => bootstrapping.take_entry(cx, payload.to_entry(), &payload),
+            Ok(None) => {}
+            Ok(Some(payload)) => bootstrapping.take_entry(cx, payload.to_entry(), &payload),
             Err(reason) => self.on_refused(cx, cx.me(), reason),
         }
     }
@@ -477,7 +521,8 @@ impl Joining {
         let Some((named, payload)) = named.and_then(|named| Some((named, named.bootstrap_entry(cx)?))) else { return };
         let offers = named.offers(cx.peers);
         let entry = match complete(cx, payload, &offers) {
-            Ok(payload) => payload.to_entry(),
+            Ok(None) => return,
+            Ok(Some(payload)) => payload.to_entry(),
             Err(reason) => {
                 self.refusal = Some((cx.me(), reason.clone()));
                 return cx.report_refusal(cx.me(), reason);
@@ -498,14 +543,18 @@ impl Joining {
 }
 
 /// Adds the origin to a new bootstrap entry, given the other members' `offers`, and checks that all of them can run the
-/// group.
+/// group. Returns `None` if the group has to wait for an operator to create the cluster.
 fn complete(
     cx: &mut Context<'_>,
     payload: BootstrapEntry,
     offers: &[(ServerId, Option<FirstState>)],
-) -> Result<BootstrapEntry, String> {
+) -> Result<Option<BootstrapEntry>, String> {
     let payload = adoption::with_origin(cx, payload, offers)?;
-    cx.check_first_members(payload.configuration()).map(|()| payload)
+    cx.check_first_members(payload.configuration())?;
+
+    let addresses = payload.configuration().members.iter().map(|member| &*member.address);
+    let obstacle = cx.log.creation.obstacle(cx.now, addresses, payload.origin.is_some());
+    Ok(obstacle.is_none().then_some(payload))
 }
 
 /// Describes the members that this server is not connected to. Returns `None` if it is connected to all of them.

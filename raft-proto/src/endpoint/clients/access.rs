@@ -1,4 +1,4 @@
-//! Enforces the group scope and expiry of credentials, and the `revoked_clients` setting.
+//! Enforces the group scope and expiry of credentials, and revocations.
 //!
 //! All three are checked at the hello. A connection serves only one group, so its scope needs no further checks. When
 //! its credentials expire or its name is revoked, the connection is closed, which also cancels its queries. The client
@@ -50,7 +50,7 @@ impl Endpoint {
         self.clients.expiries.earliest
     }
 
-    fn wall_time(&self, now: Time) -> WallTime {
+    pub(super) fn wall_time(&self, now: Time) -> WallTime {
         let (at, time) = self.shared.wall_clock;
         time + now.since(at)
     }
@@ -85,10 +85,11 @@ impl Endpoint {
             Some(Subject::Client(own) | Subject::Reader(own)) => own,
             _ => name.unwrap_or_else(ClientName::anonymous),
         };
-        if self.shared.settings.revoked_clients.contains(&name) {
+        let is_configured = !self.shared.server.is_ready && self.shared.settings.revoked_clients.contains(&name);
+        if is_configured || self.revocations.is_revoked(name) {
             let text = format!(
-                "client {name} has been revoked: issue credentials for a different name, or remove the name from the \
-                 members' revoked_clients setting"
+                "client {name} has been revoked: issue credentials for a different name, or lift the revocation with \
+                 `raftctl set revoked_clients=-{name}`"
             );
             return Err(Greeting::Denied { text });
         }
@@ -139,11 +140,11 @@ impl Endpoint {
         next
     }
 
-    /// Closes the connections of revoked clients. Called when the settings have changed.
-    pub(in crate::endpoint) fn close_revoked_clients(&mut self, now: Time) {
+    /// Closes the connections of revoked clients.
+    pub(super) fn close_revoked_clients(&mut self, now: Time) {
         let mut revoked = Vec::new();
         for (&id, connection) in &self.clients.connections {
-            if connection.client().is_some_and(|client| self.shared.settings.revoked_clients.contains(&client.name)) {
+            if connection.client().is_some_and(|client| self.revocations.is_revoked(client.name)) {
                 revoked.push(id);
             }
         }

@@ -15,7 +15,7 @@ use std::time::Duration;
 use super::connection::{Client, Connection, Party};
 use super::{Clients, SWEEP_INTERVAL};
 use crate::client::wire::{
-    self, Greeting, Hello, OLDEST_VERSION, Urgency, VERSION, Violation, read_frame, write_frame,
+    self, Greeting, Hello, OLDEST_VERSION, Urgency, VERSION, Violation, read_frame, write_frame, write_from_server,
 };
 use crate::endpoint::Endpoint;
 use crate::endpoint::event::Effect;
@@ -111,7 +111,7 @@ impl Endpoint {
                 self.clients.unknown[usize::from(id.is_from_client())].remove(&id);
                 self.clients.change(id, |connection| {
                     (connection.party, connection.version) = (party, version);
-                    write_frame(&Greeting::Welcome { version, server, view }, &mut connection.output);
+                    write_from_server(Greeting::Welcome { version, server, view }, version, &mut connection.output);
                 });
             }
             Err(greeting) => {

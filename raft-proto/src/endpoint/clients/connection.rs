@@ -14,7 +14,8 @@ use crate::apply::account::{Account, RESERVE_BYTES};
 use crate::client::OperatorRequest;
 use crate::client::window::Window;
 use crate::client::wire::{
-    FrameSplitter, MAX_FRAME_BYTES, MAX_HELLO_BYTES, OLDEST_VERSION, PREFACE, Reply, Urgency, Violation, write_reply,
+    FrameSplitter, MAX_FRAME_BYTES, MAX_HELLO_BYTES, OLDEST_VERSION, PREFACE, Reply, Urgency, Violation,
+    write_from_server,
 };
 use crate::types::{ClientName, ConnectionId, GroupId, RequestId, Restrictions, SessionId, Subject, Time};
 
@@ -259,7 +260,7 @@ impl Connection {
 
     /// Adds a reply to the output.
     pub(super) fn reply(&mut self, reply: Reply) {
-        write_reply(reply, self.version, &mut self.output);
+        write_from_server(reply, self.version, &mut self.output);
     }
 
     pub(super) fn take_output(&mut self, now: Time) -> Option<Bytes> {

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | Admitting connections | `admission.rs` |
 //! | Scope, expiry and revocation of credentials | `access.rs` |
+//! | Storing and spreading revocations | `revocations.rs` |
 //! | Evicting clients at the connection limit | `eviction.rs` |
 //! | Per-connection memory use and limits | `connection.rs` |
 //! | Routing commands and queries through the group | `calls.rs` |
@@ -26,6 +27,7 @@ mod connection;
 mod eviction;
 mod inventory;
 mod operators;
+pub(super) mod revocations;
 mod views;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use super::Clients;
 use super::calls::Pending;
 use super::connection::{Caller, Kind};
+use super::revocations::SETTING;
 use crate::client::wire::{self, Call, End, Violation};
 use crate::client::{OperatorAnswer, OperatorRequest};
 use crate::endpoint::Endpoint;
@@ -39,6 +40,7 @@ fn request_to_group(request: OperatorRequest) -> Option<(Request, Option<Duratio
         | OperatorRequest::ReadSnapshot { .. }
         | OperatorRequest::Inventory { .. }
         | OperatorRequest::CheckSnapshot
+        | OperatorRequest::Init
         | OperatorRequest::Set { .. } => return None,
         OperatorRequest::CommitIndex { timeout } => (Request::CommitIndex, Some(timeout)),
         OperatorRequest::Stop { timeout } => (Request::Stop, Some(timeout)),
@@ -126,6 +128,7 @@ impl Endpoint {
             OperatorRequest::Settings => return self.ask(caller, group, AdminQuery::Settings),
             OperatorRequest::Set { settings } => return self.ask(caller, group, AdminQuery::Set { settings }),
             OperatorRequest::ServerStatus { from } => self.status_for_operator(from),
+            OperatorRequest::Init => self.init(now),
             OperatorRequest::Health => OperatorAnswer::Health(self.health()),
             OperatorRequest::Inventory { from } => OperatorAnswer::Inventory(self.inventory(from)),
             OperatorRequest::Delete { .. } if self.is_deleted(group) => OperatorAnswer::Ended(Outcome::GroupDeleted),
@@ -173,6 +176,9 @@ impl Endpoint {
     /// Forwards a request that only the I/O layer can answer.
     fn ask(&mut self, caller: Caller, group: GroupId, question: AdminQuery) {
         let request_id = self.clients.begin(Pending::Other(caller));
+        if matches!(&question, AdminQuery::Set { settings } if settings.iter().any(|(name, _)| name == SETTING)) {
+            self.revocations.await_writes(request_id);
+        }
         self.shared.effects.push(Effect::Ask { request_id, group, question });
     }
 

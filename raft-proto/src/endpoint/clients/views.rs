@@ -7,9 +7,9 @@
 
 use super::Clients;
 use super::connection::Client;
-use crate::client::wire::{Reply, View};
+use crate::client::wire::{Ancestry, Reply, View};
 use crate::endpoint::Endpoint;
-use crate::types::{ConnectionId, GroupId, Member, MemberHealth, ServerId, Time};
+use crate::types::{ConnectionId, FirstState, GroupId, Member, MemberHealth, ServerId, Time};
 
 /// A group that has clients.
 pub(super) struct Served {
@@ -85,6 +85,10 @@ impl Endpoint {
             leader,
             is_slow: slot.group.health.is_outpaced(),
             members: members.collect(),
+            ancestry: Some(Ancestry {
+                bootstrap_revision: bootstrapped.bootstrap_entry.last_revision,
+                is_from_backup: bootstrapped.origin.is_some_and(|origin| origin.state != FirstState::Application),
+            }),
         })
     }
 

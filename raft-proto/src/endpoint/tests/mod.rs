@@ -159,6 +159,8 @@ struct Cluster {
     stored_sessions: BTreeMap<(GroupId, u64), Bytes>,
     now: Time,
     last_tag: u64,
+    /// If set, empty servers need an operator's request to create the cluster.
+    waits_for_init: bool,
     /// If set, the state machines never remove their timers.
     ignores_ticks: bool,
     /// The size of every state machine snapshot, in bytes.
@@ -236,7 +238,10 @@ impl Cluster {
 
     /// Like [`Cluster::open`], but also runs the server under `key`. Does not start any group.
     fn run(&mut self, key: u64, id: u64, settings: Settings, seed: [u8; 32]) {
-        let endpoint = self.open(key, id, settings, seed).expect("a directory");
+        let mut endpoint = self.open(key, id, settings, seed).expect("a directory");
+        if !self.waits_for_init {
+            endpoint.allow_creation(self.now, Time::NEVER);
+        }
         self.servers.insert(key, Server::new(endpoint));
     }
 

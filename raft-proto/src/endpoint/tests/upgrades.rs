@@ -280,7 +280,7 @@ fn an_old_library_rejects_a_newer_directory_and_reports_the_required_release() {
     cluster.restart_with(&[1, 2, 3], NEW, 0);
     cluster.kill(2);
     let reason = cluster.refusal(2, OLD, up_to(0));
-    assert!(reason.contains("it has format 3, which needs libraft the trial build or a later release"), "{reason}");
+    assert!(reason.contains("it has format 4, which needs libraft the trial build or a later release"), "{reason}");
 }
 
 #[test]
@@ -301,7 +301,7 @@ fn a_date_is_rejected_as_a_version() {
 
 #[test]
 fn a_server_that_is_too_old_is_not_added() {
-    for (format, version, lacks) in [(OLD, 1, "needs format 3"), (NEW, 0, "needs version 1")] {
+    for (format, version, lacks) in [(OLD, 1, "needs format 4"), (NEW, 0, "needs version 1")] {
         let mut cluster = Cluster::to_upgrade(Some(0));
         cluster.restart_with(&[1, 2, 3], NEW, 1);
         let end = cluster.add_fourth(format, up_to(version));

@@ -88,6 +88,11 @@ const FRAMES: &[(&str, &str)] = &[
         "726674 01 15 000000 0700000000000000 0f000000 00000000 c0d69570 \
          0200 0500000000000000 312e312e30",
     ),
+    (
+        "Revocations",
+        "726674 01 70 000000 0000000000000000 1c000000 00000000 0bc2c34b \
+         0100000000000000 0300000000000000 776562 0900000000000000 01",
+    ),
     ("Trial", "726674 01 7f 000000 0700000000000000 00000000 00000000 fca8e203"),
     ("DeletionQuery", "726674 01 12 000000 0700000000000000 00000000 00000000 d77e894f"),
     (
@@ -379,6 +384,11 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
             },
         ),
         ("FormatNeeded", PeerMessage::FormatNeeded { format: Format(2), release: "1.1.0".into() }),
+        ("Revocations", {
+            let name = crate::types::ClientName::new("web").unwrap();
+            let time = crate::types::WallTime(9);
+            PeerMessage::Revocations(vec![crate::types::Revocation { name, time, is_revoked: true }])
+        }),
         ("Trial", PeerMessage::Trial),
         ("Deleted", PeerMessage::Deleted(lineage)),
         ("LineageQuery", PeerMessage::LineageQuery(lineage)),

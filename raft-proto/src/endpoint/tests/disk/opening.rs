@@ -61,7 +61,9 @@ fn a_crash_never_keeps_a_bootstrap_entry_without_its_lineage() {
     let mut interrupted = 0;
     for others in 0..150 {
         let mut disk = Disk::default();
-        let mut log = Log::new(Storage::open(options.clone(), &mut disk, [5; 32]).unwrap().0, Default::default());
+        let (storage, recovered) = Storage::open(options.clone(), &mut disk, [5; 32]).unwrap();
+        let creation = crate::endpoint::Creation::new(&storage, &recovered, &Default::default(), false);
+        let mut log = Log::new(storage, Default::default(), creation);
         perform_disk_work(&mut log, &mut disk);
 
         // Records of other groups nearly fill the first write.

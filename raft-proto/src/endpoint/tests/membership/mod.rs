@@ -5,6 +5,7 @@ mod adoption;
 mod bootstrapping;
 mod clones;
 mod contacts;
+mod creation;
 mod identities;
 mod members;
 pub(super) mod named;

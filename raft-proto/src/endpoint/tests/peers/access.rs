@@ -7,7 +7,7 @@ use crate::client::wire::{End, Party, Request, Urgency};
 use crate::client::{Heard, Link, OperatorRequest};
 use crate::endpoint::tests::{Cluster, ConnectionId, Event, GROUP, cluster_id};
 use crate::endpoint::{HostEvent, Settings};
-use crate::types::{GroupId, Restrictions, Subject, WallTime};
+use crate::types::{GroupId, Readmission, Restrictions, Subject, WallTime};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const START: WallTime = WallTime(1 << 60);
@@ -40,11 +40,31 @@ impl Cluster {
         self.greet(at_client_port(number), Subject::Client(name(own)), restrictions)
     }
 
-    fn revoke(&mut self, names: &[&str]) {
-        let revoked_clients = names.iter().map(|text| name(text)).collect();
-        let settings = Settings { revoked_clients, ..self.endpoint(1).shared.settings.clone() };
-        self.handle(1, Event::Configure(Box::new(settings)));
+    fn change_access(&mut self, id: u64, revoked: &[&str], readmitted_clients: Readmission) {
+        let revoked_clients = revoked.iter().map(|text| name(text)).collect();
+        let settings = Settings { revoked_clients, readmitted_clients, ..self.settings[&id].clone() };
+        self.handle(id, Event::Configure(Box::new(settings)));
         self.settle();
+    }
+
+    fn revoke(&mut self, id: u64, names: &[&str]) {
+        self.change_access(id, names, Readmission::default());
+    }
+
+    fn readmit(&mut self, id: u64, own: &str) {
+        self.change_access(id, &[], Readmission { is_for_all: false, names: vec![name(own)] });
+    }
+
+    /// Whether server 1 rejects this client.
+    fn denies(&mut self, own: &str) -> bool {
+        let (dialer, greeting) = self.greet_client(9, own, Restrictions::default());
+        self.handle(1, Event::Closed { connection: dialer.connection, refused: false });
+        matches!(greeting, Heard::Denied { .. })
+    }
+
+    fn restart_alone(&mut self, id: u64) {
+        Vec::from_iter(self.servers.keys().copied()).into_iter().for_each(|id| self.kill(id));
+        self.start(id);
     }
 
     fn expiry_warnings(&self) -> Vec<&str> {
@@ -110,7 +130,7 @@ fn revoking_a_name_closes_its_connections_and_rejects_new_ones() {
     let (mut batch, _) = cluster.greet_client(1, "batch", Restrictions::default());
     cluster.call(&web, [query(1, 60_000, "wait")]);
 
-    cluster.revoke(&["web"]);
+    cluster.revoke(1, &["web"]);
     assert_eq!((cluster.replies(&mut web), cluster.replies(&mut batch)), (vec![None], vec![]));
     assert_eq!(cluster.held_bytes(1), 0);
     for (number, subject) in [(2, Subject::Client(name("web"))), (3, Subject::Reader(name("web")))] {
@@ -118,8 +138,65 @@ fn revoking_a_name_closes_its_connections_and_rejects_new_ones() {
         assert!(matches!(greeting, Heard::Denied { text } if text.contains("revoked")));
     }
 
-    cluster.revoke(&[]);
-    assert!(matches!(cluster.greet_client(4, "web", Restrictions::default()).1, Heard::Welcome { .. }));
+    cluster.change_access(1, &[], Readmission { is_for_all: true, names: Vec::new() });
+    assert!(!cluster.denies("web"));
+}
+
+#[test]
+fn revocations_add_up_and_survive_a_restart() {
+    let mut cluster = Cluster::new(1);
+    for own in ["web", "batch", "cron"] {
+        cluster.revoke(1, &[own]);
+    }
+    cluster.readmit(1, "cron");
+
+    cluster.restart_alone(1);
+    assert_eq!(["web", "batch", "cron"].map(|own| cluster.denies(own)), [true, true, false]);
+}
+
+#[test]
+fn a_revocation_without_a_quorum_reaches_a_member_that_was_down() {
+    let mut cluster = Cluster::new(3);
+    cluster.restart_alone(3);
+    cluster.revoke(3, &["web"]);
+
+    // Servers 1 and 3 never meet.
+    cluster.start(2);
+    cluster.advance(3_000);
+    cluster.restart_alone(2);
+    cluster.start(1);
+    cluster.advance(3_000);
+
+    cluster.restart_alone(1);
+    assert!(cluster.denies("web"));
+}
+
+#[test]
+fn a_member_that_was_down_does_not_undo_a_later_decision() {
+    let mut cluster = Cluster::new(3);
+    cluster.revoke(2, &["web", "batch"]);
+    cluster.readmit(2, "batch");
+    cluster.kill(3);
+    cluster.readmit(2, "web");
+    cluster.revoke(2, &["batch"]);
+
+    cluster.start(3);
+    cluster.advance(3_000);
+    assert_eq!(["web", "batch"].map(|own| cluster.denies(own)), [false, true]);
+}
+
+#[test]
+fn the_configuration_adds_revocations_but_lifts_none() {
+    let mut cluster = Cluster::new(1);
+    cluster.revoke(1, &["web"]);
+    let settings = cluster.settings.get_mut(&1).unwrap();
+    (settings.revoked_clients, settings.readmitted_clients.is_for_all) = (vec![name("batch")], true);
+    cluster.restart_alone(1);
+    assert!(cluster.denies("web") && cluster.denies("batch"));
+
+    cluster.settings.get_mut(&1).unwrap().revoked_clients.clear();
+    cluster.restart_alone(1);
+    assert!(cluster.denies("batch"));
 }
 
 #[test]

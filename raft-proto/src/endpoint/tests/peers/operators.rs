@@ -64,7 +64,7 @@ fn operators_get_the_same_results_as_applications() {
         panic!("no status")
     };
     let own = cluster.status(leader);
-    assert_eq!(*status, crate::types::GroupStatus { may_have_old_holders: None, log_clock: None, ..own });
+    assert_eq!(*status, crate::types::GroupStatus { log_clock: None, ..own });
 
     let changes = vec![MemberChange::SetPriority { id: ServerId(follower), priority: Priority(9) }];
     let timeout = Duration::from_secs(5);
