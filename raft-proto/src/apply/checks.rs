@@ -3,11 +3,15 @@
 //! Commands are validated before they are appended to the log, because a committed command on which `apply` fails stops
 //! every replica. Validation does not modify the state, so a failure during validation does not stop the group. It only
 //! rejects the command that caused it.
+//!
+//! Validation overtakes a backlog of commands. Otherwise, a client's command would wait for the backlog twice.
+
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::{Completion, Report, Ticket};
-use crate::types::{ClientName, NotApplied, RequestId};
+use super::{Completion, Report, Ticket, Work};
+use crate::types::{ClientName, Entry, EntryKind, NotApplied, RequestId};
 
 /// A client command that has not been appended to the log yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -20,7 +24,24 @@ pub struct Candidate {
     pub refusal: Option<Box<Completion>>,
 }
 
-/// The commands of one [`Work::Check`](super::Work::Check).
+/// Moves the validations in `work` ahead of the batches that they need not wait for. `applied` is the last entry that
+/// was applied. Validation must see all entries of earlier terms, and the group's current version.
+pub(super) fn overtake(work: &mut VecDeque<Work>, applied: &Entry) {
+    let may_pass = |work: &&Work| match work {
+        Work::Apply { entries, .. } => {
+            entries.iter().all(|entry| entry.term == applied.term && entry.kind != EntryKind::Upgrade)
+        }
+        Work::Restore { .. } | Work::StartAtVersion(_) => false,
+        _ => true,
+    };
+    let is_check = |work: &Work| matches!(work, Work::Check { .. });
+    if work.iter().any(is_check) {
+        let passable = work.iter().take_while(may_pass).count();
+        work.make_contiguous()[..passable].sort_by_key(|work| !is_check(work));
+    }
+}
+
+/// The commands of one [`Work::Check`].
 #[derive(Debug)]
 pub(super) struct Checks {
     request_id: RequestId,

@@ -668,6 +668,9 @@ impl Executor {
         let took = std::mem::take(&mut self.call_time);
         self.pace.record(batch.len() - batch.applied, std::mem::take(&mut self.results.produced_bytes), took);
         let answered = batch.answered;
+        if let Some(last) = batch.entries().last() {
+            super::checks::overtake(&mut self.work, last);
+        }
         if batch.upgrade().is_some() {
             self.queries.wake_all();
         } else if let Some(last) = batch.len().checked_sub(1) {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::*;
+use crate::apply::Candidate;
 use crate::apply::account::{Account, Budget};
 use crate::types::{ClientName, CommandsBuilder, ConnectionId};
 
@@ -135,6 +136,10 @@ impl Scene {
                 self.apply();
                 TaskResult::Apply(None)
             }
+            Some(Task::Check) => {
+                self.ran.push("check".into());
+                TaskResult::Check(Ok(true))
+            }
             Some(_) => match String::from_utf8(self.executor.query().request.clone().unwrap().into()).unwrap() {
                 request if request.contains("wait") && self.last_revision == 1 => TaskResult::Wait(Bytes::new()),
                 request => {
@@ -209,6 +214,24 @@ fn slow_commands_do_not_starve_queries() {
     scene.ask(&scene.connect(1), "a", 100);
     scene.steps(102);
     assert_eq!(scene.ran, [&["slow"][..], &["a"; 100], &["slow"]].concat());
+}
+
+#[test]
+fn validation_overtakes_commands_but_not_a_new_term() {
+    for (terms, expected) in [([1, 1, 1], 1), ([1, 1, 2], 3), ([1, 2, 2], 2)] {
+        let mut scene = Scene::new();
+        for term in terms {
+            scene.last.term = term;
+            scene.command("slow");
+            // This keeps the batches from being merged.
+            scene.executor.push(Work::Ping);
+        }
+        let candidate = Candidate { client: ClientName::new("a").unwrap(), data: Bytes::new(), refusal: None };
+        let (request_id, commands) = (RequestId::of_client(1), vec![candidate]);
+        scene.executor.push(Work::Check { request_id, commands, tickets: Vec::new() });
+        scene.finish();
+        assert_eq!(scene.ran.iter().position(|it| it == "check"), Some(expected), "{terms:?}");
+    }
 }
 
 #[test]
