@@ -357,6 +357,10 @@ impl Endpoint {
                 let request_ids = Vec::from_iter(Some(request_id).filter(|it| !it.has_no_caller()));
                 self.complete(group, request_ids, Outcome::Unknown(Unknown::SessionExpired));
             }
+            Event::Report { group, report: report @ (Report::Applied(..) | Report::Progressed(_)) } => {
+                self.with_group(now, group, |group, cx| group.report(cx, report));
+                self.report_backlog(now, group);
+            }
             Event::Report { group, report } => self.with_group(now, group, |group, cx| group.report(cx, report)),
             Event::Operate { call, group, request } => self.operate(now, call, group, *request),
             Event::Answered { request_id, answer } => self.clients.answered(request_id, *answer),

@@ -101,6 +101,7 @@ impl Group {
     fn observe_backlog(&self, cx: &mut Context<'_>) {
         let is_serving = self.health.is_caught_up() && cx.common.leader().is_some() && cx.stall_reason().is_none();
         let logged = cx.common.raft().filter(|_| is_serving).map(|raft| raft.last_revision());
+        let logged = logged.map(|logged| logged + cx.common.requests.validating);
         let (logged, applied) = logged.map_or((0, 0), |logged| (logged, cx.common.machine.applied.revision));
         cx.common.requests.admission.observe(cx.now, logged, applied);
     }

@@ -14,6 +14,7 @@ mod limits;
 mod many_leaders;
 mod membership;
 mod overload;
+mod overloaded_clients;
 mod payloads;
 mod peers;
 mod quiescence;
@@ -159,6 +160,8 @@ struct Cluster {
     stored_sessions: BTreeMap<(GroupId, u64), Bytes>,
     now: Time,
     last_tag: u64,
+    /// If set, work is only passed to the executors, and the test runs their tasks.
+    defers_work: bool,
     /// If set, the state machines never remove their timers.
     ignores_ticks: bool,
     /// The size of every state machine snapshot, in bytes.
@@ -368,6 +371,9 @@ impl Cluster {
             }
             Effect::Send { connection, frame } => self.send(id, connection, &frame),
             Effect::Close { connection } => self.end_stream(id, connection),
+            Effect::Execute { group, work } if self.defers_work => {
+                server.executors.entry(group).or_insert_with(|| Executor::new(0, 0)).push(work)
+            }
             Effect::Execute { group, work } => self.execute(id, group, work),
             Effect::Complete { request_ids, outcome, .. } => {
                 for request_id in request_ids {
