@@ -11,19 +11,19 @@
 //! never applies anything again. No later command can have overtaken a command that moves, because the group would
 //! have had to apply its predecessor first.
 //!
-//! A command that is unlikely to finish in time behind the in-flight ones fails without being sent
-//! (`types/admission.rs`).
+//! A command that is unlikely to finish in time behind the in-flight ones fails without being sent (`pacing.rs`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::pacing::{Attempt, Pacing};
 use super::window::Window;
 use super::wire::{End, Request, timeout_ms};
 use super::{Backoff, CALL_BYTES, CommandOptions, Ended, Explain, Link, Tag};
 use crate::apply::{Completion, Outcome};
-use crate::types::{Admission, NotApplied, Revision, SessionId, SessionKey, Term, Time, Unknown, Version};
+use crate::types::{NotApplied, Revision, SessionId, SessionKey, Term, Time, Unknown, Version};
 
 /// No further commands are sent while this many bytes are awaiting a response.
 const WINDOW_BYTES: usize = 4 << 20;
@@ -44,11 +44,14 @@ struct Command {
     min_version: Version,
     is_urgent: bool,
     deadline: Time,
+    /// The time that the caller allowed, which is known from the next flush on.
+    timeout: Option<Duration>,
     /// Assigned when the command is first sent in the current session.
     sequence: Option<u64>,
     /// Whether the command has been sent in any session, which ties it to that session's lineage.
     is_tied_to_lineage: bool,
-    is_sent: bool,
+    /// The attempt that is in flight, if any.
+    attempt: Option<Attempt>,
     /// Whether an earlier attempt had an unknown outcome.
     may_be_applied: bool,
 }
@@ -80,9 +83,11 @@ pub(super) struct Commands {
     /// The number of in-flight attempts and their total size in bytes.
     sent: (usize, usize),
     window: Window,
-    /// The number of attempts that have been sent.
-    attempts: u64,
-    admission: Admission,
+    pacing: Pacing,
+    /// The highest call ID of a command that could not be sent immediately.
+    waited_through: u64,
+    /// The call ID of the latest urgent command.
+    last_urgent: u64,
     /// Whether to restart from the first pending command once the in-flight attempts have completed.
     must_rewind: bool,
     backoff: Backoff,
@@ -103,12 +108,23 @@ impl Commands {
             min_version,
             is_urgent,
             deadline,
+            timeout: None,
             sequence: None,
             is_tied_to_lineage: false,
-            is_sent: false,
+            attempt: None,
             may_be_applied: false,
         };
         self.open.insert(id, command);
+        if is_urgent {
+            self.last_urgent = id;
+        }
+    }
+
+    /// Records the timeouts of the commands that were proposed since the last call.
+    pub(super) fn note_timeouts(&mut self, now: Time) {
+        for command in self.open.values_mut().rev().take_while(|command| command.timeout.is_none()) {
+            command.timeout = Some(command.deadline.since(now));
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -133,72 +149,91 @@ impl Commands {
         self.backoff.end(now)
     }
 
-    /// Sends every command that can be sent now. Returns the earliest deadline among them or, if the session had to be
-    /// requested first, the deadline of the first pending command.
-    pub(super) fn send(&mut self, now: Time, link: &mut Link, ended: &mut Ended) -> Option<Time> {
-        self.admission.observe(now, self.attempts, self.attempts - self.sent.0 as u64);
+    /// Sends every command that can be sent now. If it sends anything, it returns how long the member may take to show
+    /// progress: the time that the commands in flight need, plus half of the shortest timeout, which leaves the other
+    /// half for another member. The time that a command has left is irrelevant, because its wait is not the member's
+    /// fault.
+    pub(super) fn send(&mut self, now: Time, link: &mut Link, ended: &mut Ended) -> Option<Duration> {
+        let timeout = self.send_in_order(now, link, ended);
+        match self.open.last_key_value() {
+            Some((&id, command)) if command.attempt.is_none() => self.waited_through = id,
+            // No command is waiting, and the latest response says nothing about later ones.
+            _ => _ = self.pacing.take_needed(),
+        }
+        timeout.map(|timeout| timeout / 2 + self.pacing.time_for(self.sent.0).min(timeout / 2))
+    }
+
+    /// Returns the shortest timeout of the commands that were sent or, if the session had to be requested first, the
+    /// timeout of the first pending command.
+    fn send_in_order(&mut self, now: Time, link: &mut Link, ended: &mut Ended) -> Option<Duration> {
         if self.must_rewind && !self.are_sent() {
             (self.must_rewind, self.next_id, self.last_sent) = (false, 0, None);
         }
 
-        let (_, first) = self.open.first_key_value().filter(|_| !self.must_rewind && self.backoff.is_over(now))?;
-        let lowest_outstanding = first.sequence.unwrap_or(self.last_sequence + 1);
+        let (&first_id, first) =
+            self.open.first_key_value().filter(|_| !self.must_rewind && self.backoff.is_over(now))?;
+        // A command that is not in flight may yet be rejected below.
+        let mut lowest = first.sequence.filter(|_| first_id < self.next_id);
         match self.attachment {
             Attachment::Until(until) if now < until || self.are_sent() => {}
             Attachment::Asked => return None,
             Attachment::None | Attachment::Until(_) => {
                 self.attachment = Attachment::Asked;
                 link.call(SESSION_CALL, Request::Session(self.session));
-                return Some(first.deadline);
+                return first.timeout;
             }
         }
 
-        let (mut deadline, mut rejected) = (None, Vec::new());
+        let (needed, mut timeout, mut rejected) = (self.pacing.take_needed(), None, Vec::new());
         for (&id, command) in self.open.range_mut(self.next_id..) {
-            let is_new = command.sequence.is_none() && !command.is_urgent;
-            if is_new && command.deadline.since(now) < self.admission.min_timeout(now) {
+            // Rejecting a command that may have been applied would leave its outcome unknown.
+            let is_paced = !command.is_urgent && !command.may_be_applied;
+            let (left, has_waited) = (command.deadline.since(now), id <= self.waited_through);
+            let must_wait = is_paced && !self.pacing.has_room(self.sent.0, left);
+            if is_paced && has_waited && left < needed || must_wait && id < self.last_urgent {
                 rejected.push(id);
                 continue;
             }
 
             let sequence = command.sequence.unwrap_or(self.last_sequence + 1);
+            let lowest_outstanding = *lowest.get_or_insert(sequence);
             let is_next = sequence == lowest_outstanding || self.last_sent == Some(sequence - 1);
             let is_too_late =
                 self.refusal.is_some() && command.sequence.is_some() && now + RETRY_MARGIN > command.deadline;
             let is_full = sequence - lowest_outstanding >= SessionKey::WINDOW || self.sent.1 >= WINDOW_BYTES;
-            if !is_next || is_too_late || is_full || !self.window.has_room(self.sent.0) {
+            if must_wait || !is_next || is_too_late || is_full || !self.window.has_room(self.sent.0) {
                 break;
             }
 
             let (min_version, data) = (command.min_version, command.data.clone());
-            // A member admits any command without a timeout. Rejecting a retry would leave its outcome unknown.
-            let timeout_ms =
-                if command.is_urgent || command.may_be_applied { 0 } else { timeout_ms(now, command.deadline) };
+            // A member admits any command without a timeout.
+            let timeout_ms = if is_paced { timeout_ms(now, command.deadline) } else { 0 };
             link.call(id, Request::Propose { sequence, lowest_outstanding, min_version, timeout_ms, command: data });
-            (command.sequence, command.is_sent, command.is_tied_to_lineage) = (Some(sequence), true, true);
+            (command.sequence, command.is_tied_to_lineage) = (Some(sequence), true);
+            command.attempt = Some(self.pacing.begin(now, has_waited));
             self.sent = (self.sent.0 + 1, self.sent.1 + command.data.len());
             (self.next_id, self.last_sent, self.last_sequence) =
                 (id + 1, Some(sequence), self.last_sequence.max(sequence));
-            deadline = Some(command.deadline.min(deadline.unwrap_or(Time::NEVER)));
-
-            self.attempts += 1;
-            self.admission.observe(now, self.attempts, self.attempts - self.sent.0 as u64);
+            timeout = timeout.into_iter().chain(command.timeout).min();
         }
 
         for id in rejected {
             self.end(id, Completion::not_applied(NotApplied::Overloaded), ended);
         }
-        deadline
+        timeout
     }
 
     /// Handles a lost connection. The in-flight attempts will never receive a response.
-    pub(super) fn lose_connection(&mut self) {
+    pub(super) fn lose_connection(&mut self, now: Time) {
+        if let Some(oldest) = self.open.values().find_map(|command| command.attempt) {
+            self.pacing.record_unanswered(now, oldest, self.sent.0);
+        }
         for command in self.open.values_mut() {
-            command.may_be_applied |= std::mem::take(&mut command.is_sent);
+            command.may_be_applied |= command.attempt.take().is_some();
         }
         self.open.retain(|_, command| command.tag.is_some());
         (self.sent, self.attachment, self.must_rewind) = ((0, 0), Attachment::None, true);
-        (self.backoff, self.window, self.admission) = Default::default();
+        (self.backoff, self.window) = Default::default();
     }
 
     /// Handles the response to a call. Returns false if the response was unexpected.
@@ -207,7 +242,8 @@ impl Commands {
             return self.attachment == Attachment::Asked && self.session_answered(now, end, ended);
         }
 
-        let Some(command) = self.open.get_mut(&id).filter(|command| command.is_sent) else { return false };
+        let Some(command) = self.open.get_mut(&id) else { return false };
+        let Some(attempt) = command.attempt else { return false };
         self.window.record(&end);
         let (may_be_applied, has_session_ended) = (command.may_be_applied, end == End::SessionEnded);
         let completion = match end {
@@ -241,11 +277,14 @@ impl Commands {
 
         let last_id = self.open.last_key_value().map_or(id, |(last, _)| *last);
         let command = self.open.get_mut(&id).expect("an in-flight command is never removed");
-        command.is_sent = false;
+        command.attempt = None;
         self.sent = (self.sent.0 - 1, self.sent.1 - command.data.len());
-        if completion.as_ref().is_some_and(|it| it.revision > 0) {
+        if let Some(Completion { revision: revision @ 1.., .. }) = completion {
             (self.backoff, self.refusal) = (Backoff::default(), None);
             self.backlog_through = last_id;
+            if !may_be_applied {
+                self.pacing.record_applied(now, attempt, revision);
+            }
             if let Attachment::Until(until) = &mut self.attachment {
                 *until = now + self.idle_time;
             }
@@ -320,11 +359,11 @@ impl Commands {
     }
 
     /// Fails the commands whose deadline has passed and returns the next deadline. `explain` receives the last
-    /// rejection.
-    pub(super) fn fail_expired(&mut self, now: Time, explain: Explain<'_>, ended: &mut Ended) -> Time {
+    /// rejection. `is_busy` indicates that the member has said that it is working.
+    pub(super) fn fail_expired(&mut self, now: Time, is_busy: bool, explain: Explain<'_>, ended: &mut Ended) -> Time {
         let expired = self.open.iter().filter(|(_, command)| command.tag.is_some() && command.deadline <= now);
         let give_up = |(&id, command): (&u64, &Command)| {
-            let overload = (id <= self.backlog_through).then_some(&NotApplied::Overloaded);
+            let overload = (is_busy || id <= self.backlog_through).then_some(&NotApplied::Overloaded);
             (id, command.given_up(Unknown::TimedOut, &explain(self.refusal.as_ref().or(overload))))
         };
         for (id, completion) in Vec::from_iter(expired.map(give_up)) {
@@ -362,7 +401,7 @@ impl Commands {
             self.bytes -= CALL_BYTES + command.data.len();
             ended.push((tag, completion));
         }
-        if command.is_sent {
+        if command.attempt.is_some() {
             self.open.insert(id, command);
         }
     }
@@ -371,7 +410,7 @@ impl Commands {
 impl Command {
     /// Returns the completion to report if the client stops retrying.
     fn given_up(&self, unknown: Unknown, reason: &NotApplied) -> Completion {
-        if self.is_sent || self.may_be_applied {
+        if self.attempt.is_some() || self.may_be_applied {
             Completion::unknown(unknown)
         } else {
             Completion::not_applied(reason.clone())

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | Wire format | `wire.rs`, `additions.rs`, `link.rs`; also `operator.rs` for operators |
 //! | Applying commands once and in order | `commands.rs` |
+//! | Sending no more commands than can finish in time | `pacing.rs` |
 //! | Retrying queries | `queries.rs` |
 //! | Known members, lineage and dial order | `members.rs` |
 //! | Detecting a stalled member | `progress.rs` |
@@ -24,6 +25,7 @@ pub mod fuzz;
 mod link;
 mod members;
 mod operator;
+mod pacing;
 mod progress;
 mod queries;
 #[cfg(test)]
@@ -466,11 +468,13 @@ impl Client {
             return;
         }
 
+        self.commands.note_timeouts(now);
         if self.first_deadline <= now {
             let explain = &|rejection: Option<&NotApplied>| {
                 rejection.filter(|_| self.current.is_some()).unwrap_or(&self.members.obstacle).clone()
             };
-            let command_deadline = self.commands.fail_expired(now, explain, &mut self.ended);
+            let command_deadline =
+                self.commands.fail_expired(now, self.progress.is_busy(now), explain, &mut self.ended);
             self.first_deadline = command_deadline.min(self.queries.fail_expired(now, explain, &mut self.ended));
         }
 
@@ -479,11 +483,11 @@ impl Client {
         let Some(CurrentConnection { link, .. }) = &mut self.current else { return };
         // In-flight commands must complete before the next connection takes over.
         let is_changing = self.next.as_ref().is_some_and(|next| next.welcome.is_some());
-        let deadline = if is_changing { None } else { self.commands.send(now, link, &mut self.ended) };
+        let patience = if is_changing { None } else { self.commands.send(now, link, &mut self.ended) };
         self.queries.send(now, link);
 
         if has_calls {
-            self.progress.expect(now, deadline);
+            self.progress.expect(now, patience);
         }
         if has_calls && self.progress.begin_probe(now) {
             link.call(
@@ -533,7 +537,8 @@ impl Client {
             Some(current) if !self.is_stranded(now) => {
                 let is_delayed = self.members.is_slow() && !self.queries.is_empty();
                 let wants_leader = self.needs_leader || !self.commands.is_empty() || is_delayed;
-                (wants_leader && !self.progress.is_busy(now))
+                let is_refused = self.needs_leader && self.queries.is_empty();
+                (is_refused || wants_leader && !self.progress.is_busy(now))
                     .then(|| self.members.other_leader(now, current.server))
                     .flatten()
             }
@@ -596,7 +601,7 @@ impl Client {
         } else if self.members.has_succeeded() || !self.has_calls() {
             self.members.worked(&current.address);
         }
-        self.commands.lose_connection();
+        self.commands.lose_connection(now);
         self.queries.lose_connection();
         self.progress.reset(now);
         self.needs_leader = false;

@@ -5,9 +5,10 @@
 //! response. If no call provides one, the client sends a *probe*, which is a linearizable read. A client without
 //! pending calls sends nothing.
 //!
-//! A member answers a probe ahead of the queries that are queued, but not during a callback. If that callback runs one
-//! of this client's queries or validates one of its commands, the member reports that it is *busy*. The client then
-//! stays, because another member would only have to do the same work again.
+//! A member answers a probe ahead of the queries that are queued, but not during a callback or ahead of committed
+//! commands. It reports that it is *busy* while it works through those commands, or if the callback runs one of this
+//! client's queries or validates one of its commands. The client then stays, because another member would only have to
+//! do the same work.
 
 use std::time::Duration;
 
@@ -15,8 +16,8 @@ use crate::types::Time;
 
 /// The time within which a member must show progress. The client sends a probe after half of this time.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
-/// The minimum progress timeout. A command reduces the timeout to half of its own remaining time so that the client can
-/// still try another member, but never below this value.
+/// The minimum progress timeout. A command with a short timeout reduces it, so that the client can still try another
+/// member.
 const MIN_PROGRESS_TIMEOUT: Duration = Duration::from_millis(250);
 /// The maximum number of times that the progress timeout doubles. It doubles whenever the client abandons an
 /// unresponsive member, because the state machine may just be slow.
@@ -46,14 +47,14 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Starts waiting for progress because calls are pending. `deadline` is the deadline of a command that was just
-    /// sent, if any.
-    pub(super) fn expect(&mut self, now: Time, deadline: Option<Time>) {
-        let time =
-            deadline.map_or(PROGRESS_TIMEOUT, |at| (at.since(now) / 2).clamp(MIN_PROGRESS_TIMEOUT, PROGRESS_TIMEOUT));
+    /// Starts waiting for progress because calls are pending. `patience` is the time that the commands that were just
+    /// sent allow for it, if there were any.
+    pub(super) fn expect(&mut self, now: Time, patience: Option<Duration>) {
+        let time = patience.map_or(PROGRESS_TIMEOUT, |time| time.clamp(MIN_PROGRESS_TIMEOUT, PROGRESS_TIMEOUT));
         let (probe_at, leave_at) = (now + time / 2, now + time * (1 << self.doublings));
+        let leave_at = leave_at.max(self.busy_until);
         let due = self.due.get_or_insert(Due { since: now, probe_at, leave_at });
-        if deadline.is_some() {
+        if patience.is_some() {
             (due.probe_at, due.leave_at) = (due.probe_at.min(probe_at), due.leave_at.min(leave_at));
         }
     }
@@ -66,7 +67,7 @@ impl Progress {
         self.has_refused = false;
     }
 
-    /// Records that the member is running a callback for one of this client's calls.
+    /// Records that the member is doing work that this client's calls would have to wait for on any member.
     pub(super) fn record_busy(&mut self, now: Time) {
         self.busy_until = now + BUSY_TIME;
         if let Some(due) = &mut self.due {
@@ -74,7 +75,7 @@ impl Progress {
         }
     }
 
-    /// Returns whether moving to another member would repeat a callback that is taking long.
+    /// Returns whether moving to another member would only mean waiting for the same work again.
     pub(super) fn is_busy(&self, now: Time) -> bool {
         now < self.busy_until
     }

@@ -167,7 +167,8 @@ pub enum Reply {
     Answer { id: u64, end: End },
     /// The leader, the members, their addresses or this member's speed have changed.
     View(View),
-    /// The state machine is running one of this connection's queries. Sent about once per second.
+    /// The state machine is running a callback for this connection, or is working through the commands that its probe
+    /// is waiting for. Sent about once per second.
     Busy,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Commands complete in order, so a new command waits for all pending ones. Its expected wait is their number times the
 //! time per command. That time is measured end to end, which makes it independent of whether the state machine, the
-//! disk or the CPU is the bottleneck. A group uses this for its log, and a client for its own commands.
+//! disk or the CPU is the bottleneck.
 //!
 //! Two rules keep a burst or a pause from being mistaken for overload:
 //!
@@ -63,9 +63,11 @@ pub(crate) struct Admission {
 impl Admission {
     /// Records the numbers of the last command that has started and of the last one that has completed.
     pub(crate) fn observe(&mut self, now: Time, started: u64, completed: u64) {
-        if started < self.started || completed < self.completed {
-            // Pending commands were discarded, for example by a new leader.
+        if completed < self.completed {
             *self = Self::default();
+        }
+        if started < self.started {
+            self.discard_after(started);
         }
 
         if completed > self.completed {
@@ -79,6 +81,16 @@ impl Admission {
             }
         }
         (self.started, self.completed) = (started, completed);
+    }
+
+    /// Forgets pending commands that validation rejected or a new leader discarded.
+    fn discard_after(&mut self, last: u64) {
+        let kept = self.arrivals.partition_point(|arrival| arrival.through < last);
+        self.arrivals.truncate(if last > self.completed { kept + 1 } else { 0 });
+        match self.arrivals.back_mut() {
+            Some(arrival) => arrival.through = last,
+            None => self.interval = None,
+        }
     }
 
     fn record_completions(&mut self, now: Time, completed: u64) {
@@ -169,6 +181,17 @@ mod tests {
         admission.observe(at(2_000), 2_000, 2_000);
         admission.observe(at(2_001), 100_000, 2_000);
         assert_eq!(admission.min_timeout(at(2_011)), Duration::from_millis(80));
+    }
+
+    #[test]
+    fn discarded_commands_no_longer_count() {
+        let mut admission = overloaded();
+        admission.observe(at(1_000), 1_100, 1_000);
+        assert!((190..210).contains(&admission.min_timeout(at(1_000)).as_millis()));
+
+        admission.observe(at(1_000), 1_000, 1_000);
+        admission.observe(at(2_000), 100_000, 1_000);
+        assert_eq!(admission.min_timeout(at(2_000)), Duration::ZERO);
     }
 
     #[test]

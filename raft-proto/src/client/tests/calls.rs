@@ -537,6 +537,31 @@ fn a_client_does_not_send_more_commands_than_can_finish_in_time() {
 }
 
 #[test]
+fn a_command_that_has_waited_does_not_make_the_client_leave_sooner() {
+    let mut scene = Scene::new();
+    scene.client.propose(Tag::Submitted(1), Bytes::new(), Default::default(), scene.now + Duration::from_secs(2));
+    let asked = scene.after(0);
+    scene.after(900);
+    scene.answer(&asked[0], End::Session { session: SESSION, expiry_ms: 60_000 });
+    assert_eq!(commands_in(&scene.after(0)).len(), 1);
+    scene.after(900);
+    assert_eq!(scene.address, "a:1");
+}
+
+#[test]
+fn a_client_leaves_a_busy_member_that_does_not_forward_commands() {
+    let mut scene = Scene::new();
+    scene.propose(1);
+    let asked = scene.after(0);
+    for reply in [Reply::Busy, Reply::View(View { leader: Some(ServerId(2)), ..view() })] {
+        scene.client.received(scene.now, scene.connection, frame(&reply));
+    }
+    scene.answer(&asked[0], End::Retry(NotApplied::NotLeader { leader: Some(ServerId(2)) }));
+    scene.after(0);
+    assert_eq!(scene.address, "b:2");
+}
+
+#[test]
 fn command_that_expires_behind_a_moving_backlog_reports_an_overload() {
     for is_moving in [true, false] {
         let mut scene = Scene::new();

@@ -297,8 +297,9 @@ impl Endpoint {
 
     /// Returns false if a command is unlikely to finish in time.
     ///
-    /// A command that follows an admitted one is admitted too, because a gap in the sequence numbers would stall the
-    /// client's pipeline until it has drained. A client limits such commands itself (`client/commands.rs`).
+    /// A command that follows an admitted one needs less time to spare, because a gap in the sequence numbers would
+    /// stall the client's pipeline until it has drained. A client limits such commands itself (`client/pacing.rs`), but
+    /// many clients together can still exceed the capacity.
     fn admit_command(
         &mut self,
         now: Time,
@@ -307,12 +308,14 @@ impl Endpoint {
         deadline: Time,
     ) -> bool {
         let min_timeout = self.groups.get(group).map(|slot| slot.common.requests.admission.min_timeout(now));
-        if deadline.since(now) >= min_timeout.unwrap_or_default() {
+        let (left, min_timeout) = (deadline.since(now), min_timeout.unwrap_or_default());
+        if left >= min_timeout {
             return true;
         }
 
         let Some(client) = self.clients.connections.get_mut(&id).and_then(|it| it.client_mut()) else { return true };
-        if key.sequence > key.lowest_outstanding && key.sequence - 1 != client.last_rejected {
+        let follows = key.sequence > key.lowest_outstanding && key.sequence - 1 != client.last_rejected;
+        if follows && left >= min_timeout * 2 / 3 {
             return true;
         }
         client.last_rejected = key.sequence;
@@ -377,6 +380,7 @@ impl Endpoint {
             let request_id = self.clients.begin(Pending::Check(commands));
             match self.check_state_is_recent(group) {
                 Ok(()) => {
+                    self.with_group(now, group, |_, cx| cx.common.requests.validating += candidates.len() as u64);
                     let work = Work::Check { request_id, commands: candidates, tickets };
                     self.shared.effects.push(Effect::Execute { group, work });
                 }
@@ -408,7 +412,11 @@ impl Endpoint {
     ) {
         self.clients.served.entry(group).and_modify(|served| served.accepts_all = !has_check);
         if let Some(Pending::Check(commands)) = self.clients.pending.remove(&request_id) {
+            let count = commands.len() as u64;
             self.propose_commands(now, group, commands, candidates);
+            self.with_group(now, group, |_, cx| {
+                cx.common.requests.validating = cx.common.requests.validating.saturating_sub(count);
+            });
         }
     }
 

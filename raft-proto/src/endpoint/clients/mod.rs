@@ -12,6 +12,7 @@
 //! | Evicting clients at the connection limit | `eviction.rs` |
 //! | Per-connection memory use and limits | `connection.rs` |
 //! | Routing commands and queries through the group | `calls.rs` |
+//! | Keeping clients during a backlog | `probes.rs` |
 //! | Operator requests | `operators.rs`; also `inventory.rs` for backups |
 //! | Informing clients about the members | `views.rs` |
 //! | Decoding calls and encoding responses | this file |
@@ -26,6 +27,7 @@ mod connection;
 mod eviction;
 mod inventory;
 mod operators;
+mod probes;
 mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,6 +40,7 @@ use self::access::Expiries;
 pub use self::admission::SLOTS_WHILE_SCARCE;
 use self::calls::{Gathered, Pending};
 use self::connection::{Caller, Connection, Kind, Party};
+use self::probes::Probes;
 use self::views::Served;
 use super::Endpoint;
 use super::event::{Effect, HostEvent};
@@ -69,6 +72,7 @@ pub(super) struct Clients {
     gathered: BTreeMap<GroupId, Gathered>,
     /// The requests being processed by groups and their executors.
     pending: BTreeMap<RequestId, Pending>,
+    probes: Probes,
     /// The number of operator requests in `pending`.
     operations: usize,
     requests: u64,
@@ -311,11 +315,15 @@ impl Endpoint {
                 ended.extend(request_ids.extract_if(.., |it| it.is_from_client()).map(|it| (it, outcome.clone())));
                 !request_ids.is_empty()
             }
-            Effect::Execute { work, .. } => {
+            Effect::Execute { group, work } => {
                 if let Work::Read { request_id, after } = *work
                     && request_id.is_from_client()
                 {
-                    *work = Work::Query { after, queries: self.clients.take_queries(request_id) };
+                    let queries = self.clients.take_queries(request_id);
+                    for probe in queries.iter().filter(|query| query.request.is_none()) {
+                        self.clients.probes.add(now, *group, probe.request_id);
+                    }
+                    *work = Work::Query { after, queries };
                 }
                 true
             }
@@ -341,6 +349,7 @@ impl Endpoint {
         let mut busy = self.clients.sweep_accounts();
         busy.retain(|&id| !self.give_up_on_callback(id));
         self.report_busy(&busy);
+        self.clients.forget_answered_probes();
         self.reject_trickling_calls(now);
 
         let mut served = std::mem::take(&mut self.clients.served);
