@@ -533,6 +533,11 @@ fn seeds_with_a_slow_minority_pass() {
 }
 
 #[test]
+fn seeds_with_overloaded_clients_pass() {
+    assert!(coverage_of(20, &[Feature::Overload]).overloads > 0);
+}
+
+#[test]
 fn the_operator_enlarges_a_full_disk_as_documented() {
     assert!(passing(100, &[Feature::SmallDisks]).any(|report| report.exemptions.contains(&Exemption::ShortSegments)));
 }

@@ -81,6 +81,9 @@ impl World {
 
         delay = delay.max(this.hosts_stalled_until.since(self.queue.now())) + this.extra_apply_latency;
         if (host.has_ended || !host.work.is_empty()) && !std::mem::replace(&mut host.is_scheduled, true) {
+            if let Some((cost, work)) = this.command_cost.as_mut().zip(host.work.front()) {
+                delay += cost.charge(work);
+            }
             self.schedule(server, delay, Due::Host { group });
         }
     }
@@ -111,6 +114,7 @@ impl World {
         // A dispatcher that was busy passes on several batches together, and the executor merges them.
         while let Work::Apply { entries, .. } = &work
             && entries.last().is_some_and(|entry| entry.kind == EntryKind::Commands)
+            && self.servers[server].command_cost.is_none()
             && matches!(self.host(server, group).work.front(), Some(Work::Apply { .. }))
             && self.rng.u8(..4) == 0
             && let Some(next) = self.host(server, group).work.pop_front()

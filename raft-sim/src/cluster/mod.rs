@@ -110,6 +110,8 @@ pub(crate) struct Server {
     pub(crate) extra_disk_latency: Duration,
     /// Added to every work item of the apply threads.
     pub(crate) extra_apply_latency: Duration,
+    /// Set while commands take time to apply.
+    pub(crate) command_cost: Option<remote::CommandCost>,
     /// The apply threads do nothing while this is set.
     pub(crate) is_application_hung: bool,
     pub(crate) paused_until: Time,

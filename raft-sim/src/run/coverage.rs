@@ -207,6 +207,8 @@ counters! {
     ailing_members = "runs in which a member's disk or state machine becomes slow or hangs",
     hung_leaders = "of these, where the leader's state machine hangs",
     greedy_clients = "runs in which clients never read their responses",
+    overloads = "runs in which clients overload the group",
+    overloads_with_competition = "of these, with several clients",
     slow_minorities = "runs that end with a slow minority",
     slow_leaders = "of these, where it includes the leader",
     limits_lowered = "limits lowered after a large command that one server is missing",

@@ -127,6 +127,8 @@ features! {
     History = "history", 50;
     /// A group that starts from one member's existing data.
     Adoption = "adoption", 15;
+    /// After convergence, clients that offer more commands than the group can apply.
+    Overload = "overload", 8;
 }
 
 /// The features that cannot be combined. A seed that picks both keeps the one that comes first in [`Feature::ALL`].
@@ -134,7 +136,7 @@ const CONFLICTS: &[(Feature, &[Feature])] = {
     use Feature::*;
     &[
         // These scenarios follow a single group.
-        (Groups, &[QuorumLoss, AilingMember, Stall, Mistake, Laggard, SlowLinks]),
+        (Groups, &[QuorumLoss, AilingMember, Stall, Mistake, Laggard, SlowLinks, Overload]),
         // Hundreds of groups do not fit in tiny logs, and the other features would make such a run too expensive.
         (ManyGroups, &[SmallDisks, Limits, LostVolumes, Rot, NewGroups]),
         // Their rates and time limits assume a low latency.
@@ -162,7 +164,18 @@ const FOR_A_STATE_MACHINE: &[Feature] = {
 /// The features that runs with unsupported clocks or links omit, so that only the expected rules are violated.
 const NOT_BEYOND_BOUNDS: &[Feature] = {
     use Feature::*;
-    &[ManyGroups, LongLinks, LostVolumes, Witnesses, Upgrades, RemoteClients, SmallDisks, AilingMember, SlowMinority]
+    &[
+        ManyGroups,
+        LongLinks,
+        LostVolumes,
+        Witnesses,
+        Upgrades,
+        RemoteClients,
+        SmallDisks,
+        AilingMember,
+        SlowMinority,
+        Overload,
+    ]
 };
 
 impl Feature {
@@ -175,6 +188,7 @@ impl Feature {
             Self::LeaseReads => Self::Leases,
             Self::CarelessClients => Self::Sessions,
             Self::Rot => Self::FlippedBits,
+            Self::Overload => Self::RemoteClients,
             _ => self,
         }
     }

@@ -293,7 +293,7 @@ impl Profile {
             Feature::Limits => attacks.changed_limits = true,
             // With the highest floor, the new groups reuse the revisions of the old ones.
             Feature::NewGroups => settings.revision_floor = if rng.u8(..3) == 0 { MAX_REVISION_FLOOR } else { 0 },
-            Feature::Backups => {}
+            Feature::Backups | Feature::Overload => {}
             Feature::History => {
                 settings.history_retention = Some(Duration::from_secs(1 << rng.u8(1..8)));
                 settings.max_history_bytes = settings.segment_bytes << rng.u8(..6);

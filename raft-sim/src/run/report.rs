@@ -182,6 +182,7 @@ fn took_place(feature: Feature, coverage: &Coverage) -> bool {
         Feature::QuorumLoss => coverage.quorum_losses,
         Feature::CorruptState => coverage.states_corrupted,
         Feature::AilingMember => coverage.ailing_members,
+        Feature::Overload => coverage.overloads,
         Feature::Stall => coverage.stalls,
         Feature::Mistake => coverage.mistakes,
         Feature::Laggard => coverage.servers_left_behind,

@@ -8,7 +8,7 @@ use crate::checkers::invariants::Invariants;
 use crate::checkers::liveness;
 use crate::checkers::liveness::Liveness;
 use crate::checkers::violation::Violation;
-use crate::cluster::remote::{GreedyClients, REMOTE, RemoteClients};
+use crate::cluster::remote::{GreedyClients, Overload, REMOTE, RemoteClients};
 use crate::cluster::scheduled::Scheduled;
 use crate::cluster::sessions::SessionClients;
 use crate::cluster::workload::Guest;
@@ -81,6 +81,7 @@ pub(crate) fn world_of(options: &Options, keep: usize) -> World {
         Box::new(FullVoter::default()),
         Box::new(Misuse),
         Box::new(GreedyClients::default()),
+        Box::new(Overload::new(stream(Feature::Overload))),
         Box::new(AilingMember::new(stream(Feature::AilingMember))),
         Box::new(Laggard::default()),
         Box::new(Stall::default()),

@@ -10,6 +10,7 @@
 //! - once the servers have converged, every client is served, after which the servers hold no client resources.
 
 mod greedy;
+mod overload;
 mod streams;
 
 use std::collections::BTreeMap;
@@ -22,6 +23,7 @@ use raft_proto::endpoint::Event;
 use raft_proto::types::{ClientName, ConnectionId, Consistency, NotApplied, Revision, Time, Unknown};
 
 pub(crate) use self::greedy::GreedyClients;
+pub(crate) use self::overload::{CommandCost, Overload};
 use self::streams::Streams;
 use super::host::{State, has_expected_outcome};
 use super::{Checked, Phase, Scheduled, World, group_id, requests};
@@ -81,6 +83,8 @@ struct Remote {
     calls: BTreeMap<u64, Call>,
     /// The tag and revision of the latest command that the client knows was applied.
     latest: Option<(u64, Revision)>,
+    /// The number of commands that were applied within their timeout.
+    applied: u64,
     is_closed: bool,
     /// The number of calls made since the servers converged, and whether any was served.
     last_calls: (u8, bool),
@@ -258,7 +262,7 @@ fn start_client(world: &mut World) -> Checked {
     let client =
         Client::new(Options { cluster: World::me(0).cluster, group: group_id(group), name, contacts }, rng.u64(..));
 
-    let (answering, calls, latest, is_closed, last_calls) = Default::default();
+    let (answering, calls, latest, applied, is_closed, last_calls) = Default::default();
     let wake_at = Time::NEVER;
     world.extensions[REMOTE].clients.push(Remote {
         client,
@@ -269,6 +273,7 @@ fn start_client(world: &mut World) -> Checked {
         wake_at,
         calls,
         latest,
+        applied,
         is_closed,
         last_calls,
     });
@@ -381,6 +386,7 @@ fn call_ends(world: &mut World, at: usize, tag: u64, completion: &Completion) ->
     let (group, answering, revision) = (remote.group, remote.answering, completion.revision);
     let is_applied = matches!(completion.outcome, Outcome::Applied | Outcome::Rejected { .. }) && revision > 0;
     if is_applied {
+        remote.applied += 1;
         let (before, latest) = (remote.latest, &mut remote.latest);
         *latest = before.max(Some((tag, revision)));
         if before.is_some_and(|before| (tag > before.0) != (revision > before.1)) {

@@ -1,0 +1,179 @@
+//! Clients offer more commands than the state machines can apply, while the leader is killed and the state machines
+//! pause. Most of the capacity must still go to commands that succeed within their timeout, and every client must get
+//! some of it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_proto::apply::Work;
+use raft_proto::types::{Commands, EntryKind, SessionId, Time};
+
+use super::{REMOTE, RemoteClients, broken, client_proposes, running_clients, start_client};
+use crate::checkers::liveness;
+use crate::cluster::{Checked, World};
+use crate::random::Rng;
+use crate::run::features::Feature;
+use crate::scenarios::{Progress, Scenario, leader_and_voters};
+
+const GROUP: usize = 0;
+/// The time that a state machine needs per command.
+const COMMAND_TIME: Duration = Duration::from_millis(40);
+/// The duration of the overload, without the pause.
+const LENGTH: Duration = Duration::from_secs(24);
+/// A session must outlast the longest pause and the backlog after it, or its commands fail for that reason.
+const MIN_SESSION_EXPIRY: Duration = Duration::from_secs(15);
+/// The share of the capacity that must complete in time, in percent.
+const GOAL_PERCENT: u128 = 80;
+
+/// Makes a server's state machine take time for the commands of sessions.
+#[derive(Default)]
+pub(crate) struct CommandCost {
+    /// The highest sequence number of each session that has been charged for. A duplicate is free, as is a replay.
+    charged: BTreeMap<SessionId, u64>,
+}
+
+impl CommandCost {
+    /// Returns the time that the work takes.
+    pub(crate) fn charge(&mut self, work: &Work) -> Duration {
+        let Work::Apply { entries, .. } = work else { return Duration::ZERO };
+        let mut time = Duration::ZERO;
+        for entry in entries.iter().filter(|entry| entry.kind == EntryKind::Commands) {
+            for key in Commands::read(&entry.payload).iter().flat_map(|it| it.iter()).filter_map(|it| it.key) {
+                let highest = self.charged.entry(key.session).or_default();
+                if key.sequence > *highest {
+                    (*highest, time) = (key.sequence, time + COMMAND_TIME);
+                }
+            }
+        }
+        time
+    }
+}
+
+/// A client, and the commands that it offers per hundred that the group can apply.
+struct Load {
+    client: usize,
+    percent: u64,
+}
+
+struct Case {
+    loads: Vec<Load>,
+    timeout: Duration,
+    /// The number of times that [`COMMAND_TIME`] has passed.
+    steps: u64,
+    kill_at: Option<Time>,
+    pause_at: Option<Time>,
+    pause: Duration,
+    ends_at: Time,
+}
+
+/// The progress of the scenario.
+pub(crate) struct Overload {
+    rng: Rng,
+    case: Option<Case>,
+}
+
+impl Overload {
+    pub(crate) fn new(rng: Rng) -> Self {
+        Self { rng, case: None }
+    }
+
+    /// Returns the load of each client, in percent of the capacity.
+    fn draw_loads(&mut self, world: &World, max_sessions: u32) -> Vec<u64> {
+        let total = if self.rng.bool() { 150 } else { 300 };
+        let has_room = world.extensions[REMOTE].limits.0 > 3 && max_sessions >= 16;
+        match self.rng.u8(..3) {
+            0 if has_room => vec![total, 10],
+            1 if has_room => vec![total / 3; 3],
+            _ => vec![total],
+        }
+    }
+}
+
+impl Scenario for Overload {
+    fn begin(&mut self, world: &mut World) -> Checked<Progress> {
+        if !world.profile.features.has(Feature::Overload) || self.case.is_some() {
+            return Ok(Progress::Skipped);
+        }
+        // A command that validation rejects empties the pipeline for a round trip, so long links would limit the rate.
+        if world.profile.features.has(Feature::LongLinks) && world.extensions[REMOTE].has_check {
+            return Ok(Progress::Skipped);
+        }
+        let configuration = leader_and_voters(world).and_then(|(leader, _)| world.configuration_of(leader, GROUP));
+        let Some(configuration) = configuration.filter(|it| it.settings.session_expiry >= MIN_SESSION_EXPIRY) else {
+            return Ok(Progress::Skipped);
+        };
+
+        world.coverage.overloads += 1;
+        // The state machines must be the bottleneck.
+        world.network.profile.slow_permille = 0;
+        for server in &mut world.servers {
+            server.command_cost = Some(CommandCost::default());
+        }
+
+        let percents = self.draw_loads(world, configuration.settings.max_sessions);
+        world.coverage.overloads_with_competition += u64::from(percents.len() > 1);
+        percents.iter().try_for_each(|_| start_client(world))?;
+        let loads = running_clients(world).into_iter().zip(percents).map(|(client, percent)| Load { client, percent });
+
+        let timeout = Duration::from_secs([1, 2, 6][self.rng.usize(..3)]);
+        let (now, pause) = (world.queue.now(), timeout * self.rng.u32(50..=150) / 100);
+        let [kill_at, pause_at] = [(); 2].map(|()| Some(now + self.rng.millis(2_000..12_000)));
+        let ends_at = now + LENGTH + pause;
+        self.case = Some(Case { loads: loads.collect(), timeout, steps: 0, kill_at, pause_at, pause, ends_at });
+        liveness::check_after(world, COMMAND_TIME);
+        Ok(Progress::Running)
+    }
+
+    fn advance(&mut self, world: &mut World) -> Checked<Progress> {
+        liveness::check_after(world, COMMAND_TIME);
+        let case = self.case.as_mut().expect("the scenario has begun");
+        if world.queue.now() < case.ends_at {
+            case.inject_faults(world);
+            return case.offer(world).map(|()| Progress::Running);
+        }
+
+        for server in &mut world.servers {
+            server.command_cost = None;
+        }
+        case.check(world).map(|()| Progress::Finished)
+    }
+}
+
+impl Case {
+    fn inject_faults(&mut self, world: &mut World) {
+        let now = world.queue.now();
+        if let Some(leader) = world.leader(GROUP)
+            && self.kill_at.take_if(|at| *at <= now).is_some()
+        {
+            world.kill(leader);
+        }
+        if self.pause_at.take_if(|at| *at <= now).is_some() {
+            for server in &mut world.servers {
+                server.hosts_stalled_until = now + self.pause;
+            }
+        }
+    }
+
+    fn offer(&mut self, world: &mut World) -> Checked {
+        self.steps += 1;
+        for &Load { client, percent } in &self.loads {
+            for _ in (self.steps - 1) * percent / 100..self.steps * percent / 100 {
+                client_proposes(world, client, self.timeout)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check(&self, world: &World) -> Checked {
+        let applied = Vec::from_iter(self.loads.iter().map(|it| world.extensions[REMOTE].clients[it.client].applied));
+        let capacity = LENGTH.as_millis() / COMMAND_TIME.as_millis();
+        if 100 * u128::from(applied.iter().sum::<u64>()) >= GOAL_PERCENT * capacity && !applied.contains(&0) {
+            return Ok(());
+        }
+
+        let (percents, timeout) = (Vec::from_iter(self.loads.iter().map(|load| load.percent)), self.timeout);
+        let what = format!("{applied:?} of {capacity} succeeded, at {percents:?}% with a timeout of {timeout:?}");
+        let RemoteClients { has_check, limits, .. } = &world.extensions[REMOTE];
+        broken("overloaded clients keep succeeding", format!("{what} (validation: {has_check}, limits: {limits:?})"))
+    }
+}
