@@ -3,6 +3,7 @@
 
 Three servers run in this process. Their state machines sleep for each command, like one that waits for a database, so
 the results hardly depend on the machine. Commands arrive at a fixed rate, whether or not earlier ones have completed.
+`disturbances.py` adds failovers, pauses, long timeouts and competing callers.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
+import disturbances
 import raft_engine
 
 SECONDS_PER_COMMAND = 0.001
@@ -103,7 +105,8 @@ def measure(submit: Submit, factor: float) -> Result:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--routes", nargs="+", choices=ROUTES, default=ROUTES)
+    parser.add_argument("--routes", nargs="*", choices=ROUTES, default=ROUTES)
+    parser.add_argument("--scenarios", nargs="*", choices=disturbances.SCENARIOS, default=list(disturbances.SCENARIOS))
     parser.add_argument("--factors", nargs="+", type=float, default=[1.5, 3], help="multiples of the capacity")
     options = parser.parse_args()
 
@@ -116,6 +119,13 @@ def main() -> None:
                     results.append(measure(submit, factor))
             in_time, late, recovery = map(statistics.median, zip(*results))
             print(f"{route:10} {factor:5g}x {in_time:8.2f} {late:6.2f} {recovery:7.2f} s", flush=True)
+
+    print(f"\n{'scenario':12} {'load':>6} {'in time':>8} {'clients':>8} {'late':>6}")
+    for name in options.scenarios:
+        for factor in options.factors:
+            rounds = [disturbances.measure(name, factor) for _ in range(options.rounds)]
+            in_time, of_clients, late = map(statistics.median, zip(*rounds))
+            print(f"{name:12} {factor:5g}x {in_time:8.2f} {of_clients:8.2f} {late:6.2f}", flush=True)
 
 
 if __name__ == "__main__":
