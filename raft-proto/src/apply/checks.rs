@@ -25,8 +25,9 @@ pub struct Candidate {
 }
 
 /// Moves the validations in `work` ahead of the batches that they need not wait for. `applied` is the last entry that
-/// was applied. Validation must see all entries of earlier terms, and the group's current version.
-pub(super) fn overtake(work: &mut VecDeque<Work>, applied: &Entry) {
+/// was applied. Validation must see all entries of earlier terms, and the group's current version. Returns
+/// whether any validation has to keep waiting for those.
+pub(super) fn overtake(work: &mut VecDeque<Work>, applied: &Entry) -> bool {
     let may_pass = |work: &&Work| match work {
         Work::Apply { entries, .. } => {
             entries.iter().all(|entry| entry.term == applied.term && entry.kind != EntryKind::Upgrade)
@@ -35,10 +36,9 @@ pub(super) fn overtake(work: &mut VecDeque<Work>, applied: &Entry) {
         _ => true,
     };
     let is_check = |work: &Work| matches!(work, Work::Check { .. });
-    if work.iter().any(is_check) {
-        let passable = work.iter().take_while(may_pass).count();
-        work.make_contiguous()[..passable].sort_by_key(|work| !is_check(work));
-    }
+    let passable = work.iter().take_while(may_pass).count();
+    work.make_contiguous()[..passable].sort_by_key(|work| !is_check(work));
+    work.range(passable..).any(is_check)
 }
 
 /// The commands of one [`Work::Check`].

@@ -202,6 +202,8 @@ pub struct Executor {
     queries: Queries,
     /// A validation that is still in progress.
     checks: Option<Checks>,
+    /// Whether `work` may contain a validation behind a batch.
+    has_queued_checks: bool,
     /// Completions of client requests that have not been reported yet.
     answered: Vec<(RequestId, Completion)>,
     /// The connection whose query ran last.
@@ -244,6 +246,7 @@ impl Executor {
             running: None,
             queries: Queries::default(),
             checks: None,
+            has_queued_checks: false,
             answered: Vec::new(),
             last_connection: ConnectionId(0),
             beginning: Beginning::default(),
@@ -275,6 +278,7 @@ impl Executor {
 
     /// Appends work to the queue.
     pub fn push(&mut self, work: Work) {
+        self.has_queued_checks |= matches!(work, Work::Check { .. });
         self.work.push_back(work);
     }
 
@@ -668,8 +672,8 @@ impl Executor {
         let took = std::mem::take(&mut self.call_time);
         self.pace.record(batch.len() - batch.applied, std::mem::take(&mut self.results.produced_bytes), took);
         let answered = batch.answered;
-        if let Some(last) = batch.entries().last() {
-            super::checks::overtake(&mut self.work, last);
+        if let Some(last) = batch.entries().last().filter(|_| self.has_queued_checks) {
+            self.has_queued_checks = super::checks::overtake(&mut self.work, last);
         }
         if batch.upgrade().is_some() {
             self.queries.wake_all();
