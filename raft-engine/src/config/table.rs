@@ -39,7 +39,7 @@ pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 37] {
         ("snapshot_bytes_per_second", Field::Rate(&mut settings.snapshot_bytes_per_second)),
         ("log_target_bytes", Field::DiskSize(&mut settings.log_target_bytes)),
         ("history_retention_ms", Field::Wait(&mut settings.history_retention)),
-        ("max_history_bytes", Field::DiskSize(&mut settings.max_history_bytes)),
+        ("max_history_bytes", Field::NumberOrAuto(&mut settings.max_history_bytes)),
         ("forwarding", Field::Flag(&mut settings.forwarding)),
         ("forward_bytes", Field::MemorySize(&mut settings.forward_bytes)),
         ("balance_leaders", Field::Flag(&mut settings.balance_leaders)),
@@ -47,7 +47,7 @@ pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 37] {
         ("upgrade_after_ms", Field::Wait(&mut settings.upgrade_after)),
         ("version_limit", Field::Version(&mut settings.version_limit)),
         ("log_level", Field::Level(log_level)),
-        ("id", Field::Id(id)),
+        ("id", Field::NumberOrAuto(id)),
         ("name", Field::Name(&mut settings.name)),
         ("initial_members", Field::Members(&mut settings.initial_members)),
         ("replace_after_ms", Field::TimeOrOff(&mut settings.replace_after)),
@@ -84,7 +84,7 @@ pub(super) enum Field<'a> {
     OnDivergence(&'a mut OnDivergence),
     Count(&'a mut usize),
     Address(&'a mut Option<String>),
-    Id(&'a mut u64),
+    NumberOrAuto(&'a mut u64),
     Name(&'a mut Option<ServerName>),
     Members(&'a mut Vec<InitialMember>),
     Clients(&'a mut Vec<ClientName>),
@@ -135,8 +135,8 @@ impl Field<'_> {
             }
             Self::Address(address) if is_address(value) => *address = Some(value.into()),
             Self::Address(_) => return Err("HOST:PORT"),
-            Self::Id(id) if value == "auto" => *id = 0,
-            Self::Id(id) => *id = positive(value).or(Err("auto, or a whole number above 0"))?,
+            Self::NumberOrAuto(number) if value == "auto" => *number = 0,
+            Self::NumberOrAuto(number) => *number = positive(value).or(Err("auto, or a whole number above 0"))?,
             Self::Name(name) => *name = Some(server_name(value).ok_or(ServerName::FORM)?),
             Self::Members(members) => {
                 let read = value.split(',').map(|text| initial_member(text.trim())).collect::<Option<_>>();
@@ -170,8 +170,8 @@ impl Field<'_> {
             Self::Level(level) => LEVELS.iter().filter(|entry| entry.1 == *level).map(|entry| entry.0).collect(),
             Self::OnDivergence(OnDivergence::Resync) => "resync".into(),
             Self::OnDivergence(_) => "stop".into(),
-            Self::Id(0) => "auto".into(),
-            Self::DiskSize(number) | Self::Rate(number) | Self::RevisionFloor(number) | Self::Id(number) => {
+            Self::NumberOrAuto(0) => "auto".into(),
+            Self::DiskSize(number) | Self::Rate(number) | Self::RevisionFloor(number) | Self::NumberOrAuto(number) => {
                 number.to_string()
             }
             Self::Name(name) => name.map(|name| name.to_string()).unwrap_or_default(),

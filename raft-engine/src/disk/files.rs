@@ -50,7 +50,12 @@ impl Files {
                         return failure.end(action, &file, || DiskWork::Job(steps.split_off(at)));
                     }
                 }
-                Ok(DiskDone::Done)
+                match steps.last() {
+                    Some(DiskStep::MeasureFreeSpace) => {
+                        Ok(self.directory.free_bytes().map_or(DiskDone::Done, DiskDone::FreeSpace))
+                    }
+                    _ => Ok(DiskDone::Done),
+                }
             }
             DiskWork::Read { ref file, offset, length, is_uncached } => {
                 let opened = self.directory.file(file).map_err(Failure::opening);
@@ -113,6 +118,7 @@ impl Files {
                 let checked = if is_short { Err(io::Error::other("not enough free space")) } else { Ok(()) };
                 ("check", &self.directory_name, checked.map_err(Failure::syncing))
             }
+            DiskStep::MeasureFreeSpace => ("check", &self.directory_name, Ok(())),
         }
     }
 

@@ -78,9 +78,9 @@ impl Endpoint {
                     self.for_each_group(now, |_, _| ());
                 }
                 StorageEvent::SnapshotExceedsHistory { group, bytes } => self.shared.warn(format!(
-                    "group {group}: a snapshot of {bytes} bytes does not fit into `max_history_bytes`, so `raftctl \
-                     recover --before` reaches back only to the latest snapshot. Raise `max_history_bytes` to at \
-                     least twice this size, or set `history_retention_ms` to off"
+                    "group {group}: a snapshot of {bytes} bytes does not fit into the history, so `raftctl recover \
+                     --before` reaches back only to the latest snapshot. Set `max_history_bytes` to at least twice \
+                     this size and keep twice that much disk space free, or set `history_retention_ms` to off"
                 )),
                 StorageEvent::Unreadable { error } => {
                     self.shared.warn(format!("{error}: part of the log cannot be read. Replace this disk"));

@@ -171,9 +171,11 @@ pub struct Settings {
     /// retains anything.
     pub history_retention: Option<Duration>,
     /// Maximum total size, in bytes, of the files that are retained for `history_retention_ms`. At the limit, the
-    /// oldest files are removed early. The same happens if they exceed the free disk space, so this space need not be
-    /// reserved. Set it to at least twice the size of the largest snapshot, plus the amount that all groups write in
-    /// that period.
+    /// oldest files are removed early. With `auto` (0 in Rust), the limit is a tenth of the disk space that is free or
+    /// used by these files, and at most 1 GiB. With a number, they may use up to half of that space.
+    ///
+    /// To cover the whole period, allow four times the size of all groups' snapshots, plus the log of one and a half
+    /// periods. A command that is written on its own takes at least 16 KiB of log.
     pub max_history_bytes: u64,
     /// Maximum total size, in bytes, of the records in one log write. With small segments the effective limit is lower:
     /// it is capped at a sixteenth of `segment_bytes` or 512 KiB, whichever is larger.
@@ -265,7 +267,7 @@ impl Default for Settings {
             snapshot_bytes_per_second: 0,
             log_target_bytes: 1 << 30,
             history_retention: Some(Duration::from_secs(3 * 24 * 3600)),
-            max_history_bytes: 1 << 30,
+            max_history_bytes: 0,
             batch_bytes: 1536 << 10,
             forwarding: true,
             forward_bytes: 8 << 20,
@@ -315,7 +317,11 @@ impl Settings {
     /// How much history the server retains.
     pub(super) fn history_limits(&self) -> HistoryLimits {
         let period = self.history_retention.filter(|_| !self.is_witness);
-        period.map(|period| HistoryLimits { period, bytes: self.max_history_bytes }).unwrap_or_default()
+        let (bytes, percent) = match self.max_history_bytes {
+            0 => (1 << 30, 10),
+            bytes => (bytes, 50),
+        };
+        period.map(|period| HistoryLimits { period, bytes, percent }).unwrap_or_default()
     }
 
     /// Maximum size of the entries that cannot be freed yet. Beyond it, groups stop accepting entries. The limit is

@@ -141,7 +141,7 @@ impl IoQueues {
             Ok(()) if !is_last => return Some((id, step, None)),
             Ok(()) => {
                 self.jobs.pop_front();
-                Ok(DiskDone::Done)
+                Ok(disk.job_result(Some(&step)))
             }
             Err(failure) => {
                 let Job { mut steps, next, .. } = self.jobs.pop_front().expect("the job is in progress");

@@ -144,6 +144,7 @@ impl Disk {
                 let reserved = self.reserve("check", &FileName(".".into()), *bytes, true);
                 reserved.map_err(|failure| Failure { lack: None, ..failure })?;
             }
+            DiskStep::MeasureFreeSpace => {}
         }
         Ok(())
     }
@@ -193,12 +194,21 @@ impl Disk {
                         return failure.ending(|| DiskWork::Job(steps.split_off(at)));
                     }
                 }
-                Ok(DiskDone::Done)
+                Ok(self.job_result(steps.last()))
             }
             DiskWork::Read { ref file, offset, length, .. } => match self.open(file) {
                 Ok(()) => self.read(file, offset, length).map(DiskDone::Read),
                 Err(failure) => failure.ending(|| work),
             },
+        }
+    }
+
+    /// The result of a job that has succeeded with this step.
+    fn job_result(&self, last: Option<&DiskStep>) -> DiskDone {
+        match last {
+            Some(DiskStep::MeasureFreeSpace) if self.is_full => DiskDone::FreeSpace(0),
+            Some(DiskStep::MeasureFreeSpace) => self.capacity().map_or(DiskDone::Done, DiskDone::FreeSpace),
+            _ => DiskDone::Done,
         }
     }
 
@@ -302,7 +312,7 @@ impl Disk {
             DiskStep::Remove { file } => self.names.remove(file),
             DiskStep::SyncDirectory if self.ignores_directory_syncs => (),
             DiskStep::SyncDirectory => self.names.sync_some(rng),
-            DiskStep::RequireFile { .. } | DiskStep::RequireFreeSpace { .. } => (),
+            DiskStep::RequireFile { .. } | DiskStep::RequireFreeSpace { .. } | DiskStep::MeasureFreeSpace => (),
         }
     }
 

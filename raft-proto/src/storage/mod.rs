@@ -198,6 +198,7 @@ impl Storage {
                 }
                 Err(error) => Err(error),
             },
+            Ok(DiskDone::FreeSpace(bytes)) => return self.complete_space_check(Some(bytes)),
             Ok(DiskDone::Read(bytes)) => Ok(bytes),
             Ok(DiskDone::Done) => Ok(Bytes::new()),
             Err(error) => Err(error),
@@ -213,7 +214,7 @@ impl Storage {
             Purpose::Recycle(files) => self.complete_recycle(&files, result.map(drop)),
             Purpose::Retire { number, original } if result.is_err() => self.keep_original_name(number, original),
             Purpose::CleanUp | Purpose::Retire { .. } => {}
-            Purpose::CheckFreeSpace => self.complete_space_check(result.is_ok()),
+            Purpose::CheckFreeSpace => self.complete_space_check(None),
             Purpose::CheckRoomForSnapshots => self.complete_room_check(result.map(drop)),
             Purpose::CheckFiles => self.complete_file_check(result.map(drop)),
             Purpose::Scrub => self.complete_scrub(result),

@@ -35,7 +35,7 @@ pub(super) enum Purpose {
     CleanUp,
     /// Renames the file `original`, which has this number in the history.
     Retire { number: u64, original: FileName },
-    /// Checks that the history leaves enough disk space.
+    /// Measures the free disk space, which limits the history.
     CheckFreeSpace,
     /// Checks whether a disk that was full has room for the unfinished snapshots as well as the log.
     CheckRoomForSnapshots,

@@ -127,6 +127,8 @@ pub enum DiskStep {
         /// The required space in bytes.
         bytes: u64,
     },
+    /// As the last step of a job, makes it end with [`DiskDone::FreeSpace`] if the file system reports its free space.
+    MeasureFreeSpace,
 }
 
 /// The result of an operation that did not fail permanently.
@@ -136,6 +138,8 @@ pub enum DiskDone {
     Done,
     /// The bytes that were read.
     Read(Bytes),
+    /// The free space of the file system, in bytes.
+    FreeSpace(u64),
     /// A resource shortage prevented the work from completing. It can be resubmitted.
     Lacking(Box<Lacking>),
 }

@@ -174,7 +174,7 @@ impl World {
             DiskStep::Remove { file } => (6, Some(file)),
             DiskStep::SyncDirectory => (7, None),
             DiskStep::Copy { file, .. } => (8, Some(file)),
-            DiskStep::RequireFreeSpace { .. } => (9, None),
+            DiskStep::RequireFreeSpace { .. } | DiskStep::MeasureFreeSpace => (9, None),
             DiskStep::RequireFile { file } => (10, Some(file)),
         };
 

@@ -13,18 +13,17 @@
 //! Losing any of them only shortens the history.
 
 pub(super) mod reader;
+mod space;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use self::space::Space;
 use super::format::names::{is_optional, retired, retired_name, stored_snapshot};
 use super::format::segment::BLOCK_BYTES;
 use super::work::Purpose;
 use super::{Storage, StorageEvent};
 use crate::types::{DiskStep, DiskWork, FileName, GroupId, Index, WallTime};
-
-/// How often the history is compared with the free disk space while no file is retired, in seconds.
-const SPACE_CHECK_SECONDS: u64 = 10;
 
 /// How much history a server retains. The default retains nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -33,6 +32,8 @@ pub struct HistoryLimits {
     pub period: Duration,
     /// The maximum total size of the retired files, in bytes.
     pub bytes: u64,
+    /// The largest share of the available disk space that they may use, in percent (`space.rs`).
+    pub percent: u64,
 }
 
 /// The queue of retired files.
@@ -46,8 +47,7 @@ pub(super) struct History {
     last_number: u64,
     /// The time of day in seconds, or 0 while it is unknown.
     now_s: u64,
-    /// When the free disk space was last checked, and whether that check is still in progress.
-    space_check: (u64, bool),
+    space: Space,
     has_reported_large_snapshot: bool,
     /// For each group whose state was replaced by a received snapshot, the index of that snapshot.
     starts: BTreeMap<GroupId, Index>,
@@ -109,7 +109,7 @@ impl History {
         for file in self.files.iter().rev().filter(|file| !file.is_optional) {
             if file.snapshot.is_some_and(|(other, through)| other == group && through <= index) {
                 let is_old = file.at_s != 0 && self.now_s.saturating_sub(file.at_s) >= self.base_interval_s();
-                let left_bytes = self.limits.bytes.saturating_sub(file.bytes + later_bytes);
+                let left_bytes = self.budget_bytes().saturating_sub(file.bytes + later_bytes);
                 return is_old || (bytes..=later_bytes).contains(&left_bytes);
             }
             later_bytes += file.bytes;
@@ -139,19 +139,20 @@ impl Storage {
     /// Reports the time of day, and removes the retired files that exceed the limits. Call this in every iteration.
     pub fn expire_history(&mut self, now: WallTime) {
         self.history.now_s = now.0 / 1_000_000_000;
-        if self.history.files.is_empty() || !self.is_open() {
+        if !self.is_open() {
             return;
         }
 
         if let Some(oldest) = self.history.files.front_mut().filter(|file| file.at_s == 0) {
             oldest.at_s = self.history.now_s;
         }
+        self.trim_history();
+        self.check_free_space();
+    }
+
+    fn trim_history(&mut self) {
         let evicted = self.evict_history();
         self.work.remove(evicted.into_iter().map(|(file, _)| file));
-
-        if self.history.now_s.abs_diff(self.history.space_check.0) >= SPACE_CHECK_SECONDS {
-            self.check_free_space();
-        }
     }
 
     /// Offers files that the server no longer needs to the history, snapshots first. Returns the files to dispose of
@@ -180,13 +181,13 @@ impl Storage {
 
         if self.history.last_number > last_number {
             unwanted.extend(self.evict_history());
-            self.history.space_check.0 = 0;
+            self.history.space.invalidate();
         }
         unwanted
     }
 
     fn wants_for_history(&mut self, snapshot: Option<(GroupId, Index)>, bytes: u64, is_optional: bool) -> bool {
-        let limit_bytes = self.history.limits.bytes;
+        let limit_bytes = self.history.budget_bytes();
         if limit_bytes == 0 || !self.has_capacity() {
             return false;
         }
@@ -210,7 +211,7 @@ impl Storage {
         while history
             .files
             .front()
-            .is_some_and(|file| history.bytes > history.limits.bytes || history.has_expired(file))
+            .is_some_and(|file| history.bytes > history.budget_bytes() || history.has_expired(file))
             && let Some(Retired { file, bytes, snapshot, .. }) = history.evict_one()
         {
             evicted.push((file, snapshot.is_none().then_some(bytes)));
@@ -223,25 +224,6 @@ impl Storage {
         match self.history.files.iter_mut().find(|file| file.number == number) {
             Some(retired) => retired.file = original,
             None => self.work.remove([original]),
-        }
-    }
-
-    /// Checks that the history is not larger than the free disk space. This keeps it from filling a small disk, which
-    /// the application may also need.
-    fn check_free_space(&mut self) {
-        if self.history.bytes > 0 && !self.history.space_check.1 {
-            self.history.space_check = (self.history.now_s, true);
-            let require = DiskStep::RequireFreeSpace { bytes: self.history.bytes };
-            self.work.submit(DiskWork::Job(vec![require]), Purpose::CheckFreeSpace);
-        }
-    }
-
-    pub(super) fn complete_space_check(&mut self, has_space: bool) {
-        self.history.space_check.1 = false;
-        if !has_space && self.is_open() {
-            let evicted = self.history.evict_one();
-            self.work.remove(evicted.map(|evicted| evicted.file));
-            self.check_free_space();
         }
     }
 

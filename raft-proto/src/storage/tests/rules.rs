@@ -351,7 +351,7 @@ fn a_segment_is_recycled_only_after_the_manifest_drops_it() {
 fn a_power_failure_never_leaves_a_recycled_file_with_two_names() {
     let mut world = long_log(1);
     // A retired segment exceeds this limit, so it is recycled immediately, which is its second rename.
-    world.storage.set_history_limits(HistoryLimits { period: Duration::from_secs(60), bytes: 4096 });
+    world.storage.set_history_limits(HistoryLimits { period: Duration::from_secs(60), bytes: 4096, percent: 50 });
     world.mark_snapshot(GROUP, 118, b"state");
     world.storage.compact(GROUP, u64::MAX, &[]);
 

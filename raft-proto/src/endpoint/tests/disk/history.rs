@@ -439,6 +439,38 @@ fn the_history_leaves_as_much_disk_space_as_it_uses() {
 }
 
 #[test]
+fn by_default_the_history_uses_a_tenth_of_the_available_space_and_follows_it() {
+    const CAPACITY: u64 = 8 << 20;
+    let mut cluster = Cluster::with_history(Settings::default().max_history_bytes);
+    cluster.disk(1).set_capacity(Some(CAPACITY));
+    for _ in 0..20 {
+        let mistake = cluster.commit_in(GROUP, b"mistake");
+        cluster.write_and_snapshot();
+        assert!(cluster.retired("").1 <= CAPACITY / 10);
+        assert!(cluster.reaches(mistake));
+    }
+    assert!(cluster.retired("").1 > CAPACITY / 20);
+
+    // The application takes most of the disk while the server is idle, and later frees it again.
+    let leave_free = |cluster: &mut Cluster, bytes: u64, second: u64| {
+        cluster.disk(1).set_capacity(Some(bytes));
+        let now = cluster.now;
+        cluster.endpoint(1).set_wall_clock(now, WallTime((500_000 * HOUR_S + second) * 1_000_000_000));
+        cluster.advance(1_000);
+    };
+    leave_free(&mut cluster, CAPACITY / 8, 1);
+    assert!((1..CAPACITY / 40).contains(&cluster.retired("").1));
+    leave_free(&mut cluster, 0, 2);
+    assert!(cluster.retired("").1 < CAPACITY / 400);
+
+    leave_free(&mut cluster, CAPACITY, 3);
+    for _ in 0..5 {
+        cluster.write_and_snapshot();
+    }
+    assert!(cluster.retired("").1 > CAPACITY / 20);
+}
+
+#[test]
 fn the_history_yields_before_a_write_fails() {
     let mut cluster = Cluster::with_history(64 << 20);
     for _ in 0..10 {
