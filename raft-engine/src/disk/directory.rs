@@ -182,6 +182,19 @@ impl Directory {
         Some(space.f_bavail.saturating_mul(space.f_frsize))
     }
 
+    /// Returns the names of the subdirectories that start with `prefix`, sorted.
+    pub(crate) fn subdirectories(&self, prefix: &str) -> io::Result<Vec<FileName>> {
+        let mut names = Vec::new();
+        for entry in fs::Dir::read_from(&*self.descriptor)? {
+            let name = FileName(entry?.file_name().to_string_lossy().into());
+            if name.0.starts_with(prefix) && matches!(self.subdirectory(&name), Ok(Some(_))) {
+                names.push(name);
+            }
+        }
+        names.sort();
+        Ok(names)
+    }
+
     /// Lists all files and their sizes, sorted by name. Subdirectories are excluded.
     pub(crate) fn list(&self) -> io::Result<Vec<(FileName, u64)>> {
         let mut files = Vec::new();

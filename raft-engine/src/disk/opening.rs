@@ -37,7 +37,20 @@ pub(crate) fn open_log(config: &Config, directory: &Arc<Directory>) -> Result<En
     if let Some(warning) = warning {
         endpoint.bootstrap_no_group(warning);
     }
+    if let Some(warning) = saved_copies_warning(directory) {
+        endpoint.warn_at_start(warning);
+    }
     Ok(endpoint)
+}
+
+/// Describes the copies that recoveries and conversions have saved. They are only made while the server is stopped.
+fn saved_copies_warning(directory: &Directory) -> Option<String> {
+    let names = directory.subdirectories("original-").ok().filter(|names| !names.is_empty())?;
+    Some(format!(
+        "{} contains saved copies, in which deleted data does not expire: {}. Remove them once you no longer need them",
+        directory.path().display(),
+        Vec::from_iter(names.iter().map(|name| name.0.escape_debug().to_string())).join(", "),
+    ))
 }
 
 /// Makes one recovery attempt. A panic is reported as `OpenError::Refused`, because the log's contents caused it.
@@ -63,4 +76,24 @@ fn recover(config: &Config, directory: &Arc<Directory>) -> Result<Result<Endpoin
         }
     };
     caught(open).map_err(|panic| OpenError::Refused { message: format!("opening the log {panic}") })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn saved_copies_are_reported() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = Directory::open(root.path()).unwrap();
+        std::fs::create_dir(root.path().join("of-the-host")).unwrap();
+        std::fs::write(root.path().join("original-file"), "").unwrap();
+        assert_eq!(saved_copies_warning(&directory), None);
+
+        for name in ["original-1.0.0-rc.1", "original-1-17"] {
+            std::fs::create_dir(root.path().join(name)).unwrap();
+        }
+        let warning = saved_copies_warning(&directory).unwrap();
+        assert!(warning.contains(": original-1-17, original-1.0.0-rc.1. "), "{warning}");
+    }
 }

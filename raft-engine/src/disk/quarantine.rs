@@ -58,8 +58,9 @@ fn warning(subdirectory: &Directory) -> String {
     format!(
         "this server's files are corrupt ({reason}) and have been moved to {}. The server has restarted without them, \
          and a majority of its group can admit it as a replacement. Check the disk for errors. Once the server is a \
-         voter again, delete that directory. The server will not help bootstrap new groups until you have deleted the \
-         directory and restarted the server (see docs/operating/troubleshooting.md)",
+         voter again, delete that directory, in which deleted data does not expire. The server will not help bootstrap \
+         new groups until you have deleted the directory and restarted the server (see \
+         docs/operating/troubleshooting.md)",
         subdirectory.path().display(),
     )
 }

@@ -24,6 +24,7 @@
 //! | `peers/` | Dialing, handshakes, directory identities, message validation and failure detection |
 //! | `budgets/` | Limits on the entry cache and the log size |
 //! | `scrub` | Periodic rereading of the log to detect corruption |
+//! | `sweep` | Removing deleted data from the directory in a bounded time |
 //! | `disk_events`, `peer_events` | Routing storage events and peer messages to groups |
 //! | `clients/` | Client and operator connections and calls |
 //! | `offline` | Inspecting a closed data directory, and recovering from quorum loss |
@@ -61,6 +62,7 @@ mod settings;
 mod status;
 mod stop;
 mod superseded;
+mod sweep;
 #[cfg(test)]
 mod tests;
 mod versions;
@@ -107,6 +109,7 @@ use self::multi::stalls::{self, Stalls};
 use self::peers::Peers;
 use self::peers::identity::Identities;
 use self::scrub::Scrub;
+use self::sweep::Sweep;
 use crate::storage::{RecoveredGroup, Storage, StorageOptions, TornTail};
 use crate::types::{Certificates, GroupId, NewEntry, ReadFiles, ServerId, Time, WallTime};
 
@@ -154,6 +157,7 @@ pub struct Endpoint {
     balance: Balance,
     slowness: Slowness,
     scrub: Scrub,
+    sweep: Sweep,
     clients: Clients,
     /// When the server's certificates expire, in seconds since the Unix epoch.
     certificates: Certificates<u64>,
@@ -200,6 +204,8 @@ impl Endpoint {
         };
         let (mut storage, recovered) = Storage::open(options, files, seed)?;
         storage.set_history_limits(settings.history_limits());
+
+        let sweep = Sweep::new(&storage, recovered.incarnation.nonce);
 
         let mut counts = Counts::default();
         counts.rare.torn_tails = u64::from(recovered.torn_tail.is_some());
@@ -256,6 +262,7 @@ impl Endpoint {
             balance: Balance::default(),
             slowness: Slowness::default(),
             scrub: Scrub::default(),
+            sweep,
             clients: Clients::default(),
             certificates: Certificates::default(),
             warnings: truncation.into_iter().collect(),
@@ -281,8 +288,13 @@ impl Endpoint {
         self.warnings.push(warning);
     }
 
+    /// Queues a warning about the data directory, which the application receives when it starts a group.
+    pub fn warn_at_start(&mut self, warning: String) {
+        self.warnings.push(warning);
+    }
+
     /// Records that the wall clock read `time` at the monotonic time `at`. Call this before each iteration. The wall
-    /// clock determines only the first revision of a new group and the wall time of commands.
+    /// clock determines only the first revision of a new group, the wall time of commands, and when old data expires.
     pub fn set_wall_clock(&mut self, at: Time, time: WallTime) {
         self.shared.wall_clock = (at, time);
     }
@@ -422,6 +434,7 @@ impl Endpoint {
         stalls::ping_groups(now, &mut self.groups, &mut self.shared);
         self.balance.advance(now, &mut self.groups, &mut self.shared);
         self.scrub.advance(now, &mut self.shared);
+        self.sweep.advance(now, &mut self.groups, &mut self.shared);
 
         let touched = self.groups.take_touched();
         let (others, last) = touched.split_at(touched.len().saturating_sub(GROUP_BATCH_SIZE));
@@ -518,6 +531,7 @@ impl Endpoint {
             .min(peers.deadline())
             .min(log.deadline())
             .min(self.scrub.deadline())
+            .min(self.sweep.deadline())
             .min(self.clients.deadline())
     }
 

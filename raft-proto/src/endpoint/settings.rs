@@ -154,8 +154,8 @@ pub struct Settings {
     /// snapshot uses more disk space than both this value and four times the size of that snapshot.
     pub snapshot_log_bytes: u64,
     /// Approximately how long after applying a command a group takes a snapshot that includes it, even if its log is
-    /// small. This limits the age of the commands that a restart replays. With `None`, only the size of the log
-    /// triggers snapshots. Python's replicated objects default to ten minutes.
+    /// small. This limits the age of the commands that a restart replays. With `None`, only the size of the log and
+    /// `history_retention_ms` trigger snapshots. Python's replicated objects default to ten minutes.
     pub snapshot_interval: Option<Duration>,
     /// Maximum rate, in bytes per second, at which a snapshot is sent to one peer. 0 means unlimited.
     pub snapshot_bytes_per_second: u64,
@@ -167,8 +167,11 @@ pub struct Settings {
     /// Reserve twice this much disk space for the log. Must be at least twice `segment_bytes`.
     pub log_target_bytes: u64,
     /// How far back `raftctl log` and `raftctl recover --before` can reach. The server retains old snapshots and log
-    /// segments for this purpose, for up to one and a half times this period. `None` retains nothing. A witness never
-    /// retains anything.
+    /// segments for this purpose. With `None`, and on a witness, it retains nothing.
+    ///
+    /// Data that a command deletes leaves the data directory within twice this period. To that end, a group that has
+    /// changed takes a snapshot within a quarter of the period. With `None`, the data leaves within about 15 seconds,
+    /// plus one second for each megabyte of snapshots and log and for every ten groups.
     pub history_retention: Option<Duration>,
     /// Maximum total size, in bytes, of the files that are retained for `history_retention_ms`. At the limit, the
     /// oldest files are removed early. With `auto` (0 in Rust), the limit is a tenth of the disk space that is free or

@@ -22,6 +22,7 @@
 //! | `read/` | Reading and relocating entries; detecting and repairing corruption |
 //! | `snapshots/` | Writing, receiving, verifying and removing snapshots |
 //! | `history/` | Retaining old segments and snapshots for point-in-time recovery |
+//! | `purge`, `unswept` | Removing dead entries from all files, and remembering since when that is owed |
 //! | `conversion` | Converting a directory of 1.0.0-rc.1 |
 //! | `group`, `work` | Tracking each group's durable index and the purpose of each disk submission |
 
@@ -32,9 +33,11 @@ mod format;
 pub mod fuzz;
 mod group;
 mod history;
+mod purge;
 mod read;
 mod recovery;
 mod snapshots;
+mod unswept;
 mod work;
 mod write;
 
@@ -65,11 +68,13 @@ use self::format::manifest::Manifest;
 use self::format::state::State;
 use self::group::GroupLog;
 use self::history::History;
+use self::purge::Purge;
 use self::read::entries::Reads;
 use self::read::locations::LiveEntries;
 use self::read::missing_files::MissingFiles;
 use self::read::scrub::Scrub;
 use self::snapshots::Snapshots;
+use self::unswept::Unswept;
 use self::work::{Purpose, WorkQueue};
 use self::write::append::Pending;
 use self::write::batches::WriteInFlight;
@@ -123,6 +128,8 @@ pub struct Storage {
     missing: MissingFiles,
     snapshots: Snapshots,
     history: History,
+    purge: Purge,
+    unswept: Unswept,
     has_capacity: bool,
     /// Unreferenced files found by recovery. They are removed once the recovered state is durable.
     leftovers: Vec<FileName>,
@@ -164,6 +171,8 @@ impl Storage {
             missing: MissingFiles::default(),
             snapshots: Snapshots::default(),
             history: History::default(),
+            purge: Purge::default(),
+            unswept: Unswept::default(),
             has_capacity: true,
             leftovers: Vec::new(),
             unretired: Vec::new(),
@@ -191,6 +200,8 @@ impl Storage {
     pub fn complete(&mut self, id: DiskWorkId, result: Result<DiskDone, DiskError>) {
         let Some(purpose) = self.work.finish(id) else { return };
         let result = match result {
+            // This file is not worth treating the disk as full.
+            Ok(DiskDone::Lacking(lacking)) if purpose == Purpose::Unswept => Err(lacking.error),
             Ok(DiskDone::Lacking(lacking)) => match self.try_again(*lacking, &purpose) {
                 Ok(()) => {
                     self.release_dead_segments();
@@ -216,6 +227,7 @@ impl Storage {
             Purpose::CleanUp | Purpose::Retire { .. } => {}
             Purpose::CheckFreeSpace => self.complete_space_check(None),
             Purpose::CheckRoomForSnapshots => self.complete_room_check(result.map(drop)),
+            Purpose::Unswept => self.unswept.complete(result.is_ok()),
             Purpose::CheckFiles => self.complete_file_check(result.map(drop)),
             Purpose::Scrub => self.complete_scrub(result),
             Purpose::CheckSnapshot(check) => self.complete_check(check, result),
@@ -250,6 +262,11 @@ impl Storage {
     /// Whether the log holds any group.
     pub fn has_groups(&self) -> bool {
         !self.state.groups.is_empty()
+    }
+
+    /// The groups that the log holds.
+    pub(crate) fn group_ids(&self) -> impl Iterator<Item = GroupId> {
+        self.state.groups.keys().copied()
     }
 
     /// The format that a release must support to open the directory.

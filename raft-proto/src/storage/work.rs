@@ -39,6 +39,8 @@ pub(super) enum Purpose {
     CheckFreeSpace,
     /// Checks whether a disk that was full has room for the unfinished snapshots as well as the log.
     CheckRoomForSnapshots,
+    /// Records since when a sweep is owed.
+    Unswept,
     /// Checks that no file has been deleted.
     CheckFiles,
     /// Reads one piece of a range of entries.

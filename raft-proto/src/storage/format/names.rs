@@ -93,6 +93,17 @@ pub(crate) fn stored_snapshot(file: &FileName) -> Option<(GroupId, Index)> {
     Some((GroupId(parts.next()?.parse().ok()?), parts.next()?.parse().ok()?))
 }
 
+/// The name of the empty file that records since when a sweep is owed, in seconds since 1970.
+pub(crate) fn unswept_name(since_s: u64) -> FileName {
+    FileName(format!("unswept-{since_s}"))
+}
+
+/// The inverse of [`unswept_name`]. Returns `None` for other files.
+pub(crate) fn unswept_since(file: &FileName) -> Option<u64> {
+    let since_s = file.0.strip_prefix("unswept-")?.parse().ok()?;
+    (unswept_name(since_s) == *file).then_some(since_s)
+}
+
 /// Whether the log could have generated this file name.
 pub fn is_ours(file: &FileName) -> bool {
     if *file == manifest_name() || *file == new_manifest_name() {
@@ -107,6 +118,7 @@ pub fn is_ours(file: &FileName) -> bool {
         ("snapshot", [numbers @ .., crc]) => numbers.len() == 3 && are_numbers(numbers) && is_crc(crc),
         ("incoming", [numbers @ .., crc]) => numbers.len() == 4 && are_numbers(numbers) && is_crc(crc),
         ("history", _) => retired(file).is_some(),
+        ("unswept", _) => unswept_since(file).is_some(),
         _ => false,
     }
 }

@@ -86,7 +86,7 @@ impl History {
     /// Removes the oldest file if it has expired. Otherwise, frees space by removing the oldest optional snapshot or,
     /// if there is none, the oldest file.
     fn evict_one(&mut self) -> Option<Retired> {
-        let has_expired = self.has_expired(self.files.front()?);
+        let has_expired = self.has_oldest_expired();
         let position = self.files.iter().position(|file| has_expired || file.is_optional).unwrap_or(0);
         self.files.remove(position).inspect(|file| self.bytes -= file.bytes)
     }
@@ -100,6 +100,12 @@ impl History {
     fn has_expired(&self, file: &Retired) -> bool {
         let lifetime_s = self.limits.period.as_secs().saturating_add(self.base_interval_s());
         file.at_s != 0 && self.now_s.saturating_sub(file.at_s) > lifetime_s
+    }
+
+    /// Whether the oldest file has expired. If it was retired while the clock was ahead, it expires with the next file
+    /// that was not, instead of holding up the whole queue.
+    fn has_oldest_expired(&self) -> bool {
+        self.files.iter().find(|file| file.at_s <= self.now_s).is_some_and(|file| self.has_expired(file))
     }
 
     /// Whether a superseded snapshot is needed, because the group's previous base will leave the queue too soon.
@@ -208,10 +214,7 @@ impl Storage {
     /// Takes the files that exceed the limits out of the queue, and returns them like [`Storage::retire`].
     fn evict_history(&mut self) -> Vec<(FileName, Option<u64>)> {
         let (history, mut evicted) = (&mut self.history, Vec::new());
-        while history
-            .files
-            .front()
-            .is_some_and(|file| history.bytes > history.budget_bytes() || history.has_expired(file))
+        while (history.bytes > history.budget_bytes() || history.has_oldest_expired())
             && let Some(Retired { file, bytes, snapshot, .. }) = history.evict_one()
         {
             evicted.push((file, snapshot.is_none().then_some(bytes)));

@@ -171,7 +171,8 @@ impl Storage {
             }
         };
 
-        let Found { manifest, log, end, torn_tail, tail, spares, mut leftovers, incoming: received, old } = *found;
+        let Found { manifest, log, end, torn_tail, tail, spares, mut leftovers, incoming: received, old, unswept } =
+            *found;
         let mut storage = Self::new(options, random, manifest);
         storage.state = log.state;
         storage.live = log.live;
@@ -198,6 +199,15 @@ impl Storage {
         storage.rotation.largest_segment_bytes = storage.manifest.largest_segment_bytes();
         for (file, bytes) in spares {
             storage.rotation.adopt_spare(file, bytes);
+        }
+
+        // Entries may have died just before the last incarnation ended, and its history may be from any generation.
+        let has_snapshots = storage.state.groups.values().any(|state| state.snapshot.is_some());
+        let has_tombstones = storage.manifest.tombstones.ids_from(GroupId(0)).next().is_some();
+        storage.purge.has_dead_entries = has_snapshots || has_tombstones;
+        storage.purge.generation = storage.manifest.segments[0].number;
+        for file in &unswept {
+            storage.unswept.found(file);
         }
 
         for (file, bytes) in old {

@@ -287,6 +287,11 @@ impl Storage {
         self.state.groups.get(&group)?.snapshot.as_ref().filter(|meta| meta.has_file())
     }
 
+    /// The total size of all groups' latest snapshots, in bytes.
+    pub(crate) fn snapshot_bytes(&self) -> u64 {
+        self.state.groups.values().filter_map(|state| state.snapshot.as_ref()).map(|meta| meta.file_bytes).sum()
+    }
+
     /// The file of [`Storage::snapshot`].
     pub(crate) fn snapshot_file(&self, group: GroupId) -> Option<FileName> {
         self.snapshot(group).map(|meta| snapshot_name(group, meta.into()))
@@ -306,6 +311,7 @@ impl Storage {
         let Some(marked) = log.marked else { return };
 
         let through = through.min(marked.index);
+        self.purge.has_dead_entries |= log.locations.runs().next().is_some_and(|run| run.first <= through);
         log.locations.compact(through, &mut self.live);
         log.readable_from = log.readable_from.max(through + 1);
         log.kept_bytes = log.locations.range(0, marked.index).map(|run| run.disk_bytes()).sum();

@@ -311,7 +311,7 @@ impl Storage {
                     Err(what) => panic!("a record that was valid when appended is inconsistent with the log: {what}"),
                     Ok(LogChange::None) => {}
                     Ok(LogChange::Truncated { group, from }) => {
-                        self.groups.get_or_default(group).locations.truncate(from, &mut self.live);
+                        self.drop_entries(group, from);
                         write.groups.insert(group);
                     }
                     // The entries before the mark stay readable until the endpoint calls `compact`.
@@ -319,11 +319,11 @@ impl Storage {
                         write.groups.insert(group);
                     }
                     Ok(LogChange::Deleted { group, .. }) => {
-                        self.groups.get_or_default(group).locations.truncate(0, &mut self.live);
+                        self.drop_entries(group, 0);
                         write.deleted.push(group);
                     }
                     Ok(LogChange::Replaced { group }) => {
-                        self.groups.get_or_default(group).locations.truncate(0, &mut self.live);
+                        self.drop_entries(group, 0);
                         write.groups.insert(group);
                     }
                 }
@@ -333,6 +333,13 @@ impl Storage {
                 }
             }
         }
+    }
+
+    /// Forgets the locations of a group's entries at and after `from`.
+    fn drop_entries(&mut self, group: GroupId, from: Index) {
+        let locations = &mut self.groups.get_or_default(group).locations;
+        self.purge.has_dead_entries |= locations.range(from, Index::MAX).next().is_some();
+        locations.truncate(from, &mut self.live);
     }
 
     /// Handles a write completion and reports every write whose predecessors have all completed.

@@ -199,7 +199,7 @@ impl Rotation {
     }
 
     /// Whether dead segments are being turned into spare files.
-    fn is_recycling(&self) -> bool {
+    pub(crate) fn is_recycling(&self) -> bool {
         !self.recycling.is_empty() || self.open_goals().any(|goal| matches!(goal, Goal::Released { .. }))
     }
 
@@ -239,6 +239,22 @@ impl Storage {
         self.rotation.stage = Stage::Draining { need };
         self.ensure_spare();
         self.advance_rotation();
+    }
+
+    /// Starts a rotation although the active segment is not full, provided that it need not wait for a spare file.
+    pub(in crate::storage) fn rotate_early(&mut self) {
+        self.ensure_spare();
+        if self.has_enough_spares() {
+            self.begin_rotation(batch::MIN_BYTES);
+        }
+    }
+
+    /// Removes the spare files, which may be recycled segments. Segments then start small again, as in a new log, so
+    /// that a quiet server does not fill a large file for every purge.
+    pub(in crate::storage) fn renew_spares(&mut self) {
+        let filling = self.rotation.filling.take_if(|filling| !filling.is_in_progress).map(|filling| filling.file);
+        self.work.remove(self.rotation.ready.drain(..).map(|(file, _)| file).chain(filling));
+        self.rotation.largest_segment_bytes = 0;
     }
 
     /// Advances a rotation unless it is blocked.
@@ -422,7 +438,7 @@ impl Storage {
     /// Releases dead segments immediately if the disk has no room for a spare file or the next segment. Otherwise they
     /// would wait for the next rotation, which itself is waiting for that space. A witness always releases them
     /// immediately, because it may not write again for months after an outage. So does a log that lacks a segment,
-    /// because it cannot be reopened until then.
+    /// because it cannot be reopened until then, and one that is being purged.
     pub(in crate::storage) fn release_dead_segments(&mut self) {
         let has_no_capacity = match self.rotation.stage {
             Stage::Idle | Stage::Draining { .. } => {
@@ -431,7 +447,9 @@ impl Storage {
             Stage::Segment { .. } => self.retries.waits_for_capacity(&Purpose::Segment),
             Stage::Opening | Stage::Manifest => false,
         };
-        let is_due = has_no_capacity || (self.options.is_witness || self.lacks_segment()) && self.is_open();
+        let is_due = has_no_capacity
+            || self.is_purging() && self.is_open()
+            || (self.options.is_witness || self.lacks_segment()) && self.is_open();
         if !is_due || self.closing != Closing::No || !self.in_flight.is_empty() {
             return;
         }
@@ -513,7 +531,8 @@ impl Storage {
         let (mut steps, mut renamed) = (Vec::new(), Vec::new());
         for (file, segment_bytes) in self.retire(dead.iter().map(|segment| (segment.file(), segment.bytes)).collect()) {
             let spares = self.rotation.ready.len() + self.rotation.recycling.len();
-            if spares < self.options.max_spares() && segment_bytes == Some(self.spare_bytes()) {
+            let is_suitable = segment_bytes == Some(self.spare_bytes()) && self.purge.may_recycle(&file);
+            if spares < self.options.max_spares() && is_suitable {
                 let to = self.next_spare_name();
                 self.rotation.recycling.push((to.clone(), self.spare_bytes()));
                 renamed.push(to.clone());
@@ -581,7 +600,9 @@ impl Storage {
             return self.start_room_check();
         }
 
-        let is_awaited = matches!(self.rotation.stage, Stage::Draining { .. }) || self.rotation.lacks_capacity;
+        let is_awaited = matches!(self.rotation.stage, Stage::Draining { .. })
+            || self.rotation.lacks_capacity
+            || self.awaits_generation();
         let Some(filling) = &mut self.rotation.filling else { return };
         if !filling.is_in_progress && (is_awaited || filling.filled < filling.goal(&self.active)) {
             filling.is_in_progress = true;

@@ -53,6 +53,8 @@ pub(crate) struct Snapshots {
     upgraded_at: Option<Index>,
     /// The last index that the log had when the group started, or a lower one if the log has been truncated since.
     replay_end: Index,
+    /// The last delivered entry that may have changed the state.
+    last_change: Index,
     /// The last command that was delivered, and when `snapshot_interval` next calls for a snapshot.
     periodic: Option<(Index, Time)>,
 }
@@ -183,6 +185,11 @@ impl Snapshots {
     /// The last entry of the latest snapshot whose record is durable.
     pub(crate) fn recorded(&self) -> Index {
         self.recorded
+    }
+
+    /// Whether the state may have changed since that snapshot.
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.last_change > self.recorded
     }
 
     /// Records the size of the snapshot file that the group starts from, and the effect that restores it.

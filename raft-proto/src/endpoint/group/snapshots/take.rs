@@ -135,6 +135,7 @@ impl Snapshots {
 
     /// Schedules a snapshot according to `snapshot_interval`, because the command at `index` is being delivered.
     pub(crate) fn command_delivered(&mut self, cx: &mut Context<'_>, index: Index) {
+        self.last_change = index;
         let Some(interval) = cx.settings.snapshot_interval else { return };
         let due_at = match self.periodic {
             Some((_, due_at)) => due_at,

@@ -8,6 +8,7 @@ mod missing_files;
 pub(super) mod offline;
 mod opening;
 mod repair;
+mod retention;
 mod snapshots;
 mod stalls;
 mod torture;
