@@ -255,8 +255,8 @@ impl Sweep {
             list += &format!(" and {} more", new.len() - MAX_LISTED_GROUPS);
         }
         shared.warn(format!(
-            "deleted data does not expire in groups that are not running on this server, because it may have their last \
-             copy: {list}. Start or delete these groups, or replace this server's data directory"
+            "deleted data does not expire in groups that are not running on this server, because it may have their \
+             last copy: {list}. Start or delete these groups, or replace this server's data directory"
         ));
     }
 }
