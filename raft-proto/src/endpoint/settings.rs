@@ -154,8 +154,8 @@ pub struct Settings {
     /// snapshot uses more disk space than both this value and four times the size of that snapshot.
     pub snapshot_log_bytes: u64,
     /// Approximately how long after applying a command a group takes a snapshot that includes it, even if its log is
-    /// small. This limits the age of the commands that a restart replays. With `None`, only the size of the log
-    /// triggers snapshots. Python's replicated objects default to ten minutes.
+    /// small. This limits the age of the commands that a restart replays. With `None`, only the size of the log and
+    /// `history_retention_ms` trigger snapshots. Python's replicated objects default to ten minutes.
     pub snapshot_interval: Option<Duration>,
     /// Maximum rate, in bytes per second, at which a snapshot is sent to one peer. 0 means unlimited.
     pub snapshot_bytes_per_second: u64,
@@ -167,13 +167,18 @@ pub struct Settings {
     /// Reserve twice this much disk space for the log. Must be at least twice `segment_bytes`.
     pub log_target_bytes: u64,
     /// How far back `raftctl log` and `raftctl recover --before` can reach. The server retains old snapshots and log
-    /// segments for this purpose, for up to one and a half times this period. `None` retains nothing. A witness never
-    /// retains anything.
+    /// segments for this purpose. With `None`, and on a witness, it retains nothing.
+    ///
+    /// Data that a command deletes leaves the data directory within twice this period. To that end, a group that has
+    /// changed takes a snapshot within a quarter of the period. With `None`, the data leaves within about 15 seconds,
+    /// plus one second for each megabyte of snapshots and log and for every ten groups.
     pub history_retention: Option<Duration>,
     /// Maximum total size, in bytes, of the files that are retained for `history_retention_ms`. At the limit, the
-    /// oldest files are removed early. The same happens if they exceed the free disk space, so this space need not be
-    /// reserved. Set it to at least twice the size of the largest snapshot, plus the amount that all groups write in
-    /// that period.
+    /// oldest files are removed early. With `auto` (0 in Rust), the limit is a tenth of the disk space that is free or
+    /// used by these files, and at most 1 GiB. With a number, they may use up to half of that space.
+    ///
+    /// To cover the whole period, allow four times the size of all groups' snapshots, plus the log of one and a half
+    /// periods. A command that is written on its own takes at least 16 KiB of log.
     pub max_history_bytes: u64,
     /// Maximum total size, in bytes, of the records in one log write. With small segments the effective limit is lower:
     /// it is capped at a sixteenth of `segment_bytes` or 512 KiB, whichever is larger.
@@ -268,7 +273,7 @@ impl Default for Settings {
             snapshot_bytes_per_second: 0,
             log_target_bytes: 1 << 30,
             history_retention: Some(Duration::from_secs(3 * 24 * 3600)),
-            max_history_bytes: 1 << 30,
+            max_history_bytes: 0,
             batch_bytes: 1536 << 10,
             forwarding: true,
             forward_bytes: 8 << 20,
@@ -319,7 +324,11 @@ impl Settings {
     /// How much history the server retains.
     pub(super) fn history_limits(&self) -> HistoryLimits {
         let period = self.history_retention.filter(|_| !self.is_witness);
-        period.map(|period| HistoryLimits { period, bytes: self.max_history_bytes }).unwrap_or_default()
+        let (bytes, percent) = match self.max_history_bytes {
+            0 => (1 << 30, 10),
+            bytes => (bytes, 50),
+        };
+        period.map(|period| HistoryLimits { period, bytes, percent }).unwrap_or_default()
     }
 
     /// Maximum size of the entries that cannot be freed yet. Beyond it, groups stop accepting entries. The limit is

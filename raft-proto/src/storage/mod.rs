@@ -22,6 +22,7 @@
 //! | `read/` | Reading and relocating entries; detecting and repairing corruption |
 //! | `snapshots/` | Writing, receiving, verifying and removing snapshots |
 //! | `history/` | Retaining old segments and snapshots for point-in-time recovery |
+//! | `purge`, `unswept` | Removing dead entries from all files, and remembering since when that is owed |
 //! | `conversion` | Converting a directory of 1.0.0-rc.1 |
 //! | `outsider` | Marking an empty directory whose cluster exists elsewhere |
 //! | `group`, `work` | Tracking each group's durable index and the purpose of each disk submission |
@@ -34,10 +35,12 @@ pub mod fuzz;
 mod group;
 mod history;
 mod outsider;
+mod purge;
 mod read;
 mod recovery;
 mod revocations;
 mod snapshots;
+mod unswept;
 mod work;
 mod write;
 
@@ -68,11 +71,13 @@ use self::format::manifest::Manifest;
 use self::format::state::State;
 use self::group::GroupLog;
 use self::history::History;
+use self::purge::Purge;
 use self::read::entries::Reads;
 use self::read::locations::LiveEntries;
 use self::read::missing_files::MissingFiles;
 use self::read::scrub::Scrub;
 use self::snapshots::Snapshots;
+use self::unswept::Unswept;
 use self::work::{Purpose, WorkQueue};
 use self::write::append::Pending;
 use self::write::batches::WriteInFlight;
@@ -126,6 +131,8 @@ pub struct Storage {
     missing: MissingFiles,
     snapshots: Snapshots,
     history: History,
+    purge: Purge,
+    unswept: Unswept,
     has_capacity: bool,
     /// Unreferenced files found by recovery. They are removed once the recovered state is durable.
     leftovers: Vec<FileName>,
@@ -167,6 +174,8 @@ impl Storage {
             missing: MissingFiles::default(),
             snapshots: Snapshots::default(),
             history: History::default(),
+            purge: Purge::default(),
+            unswept: Unswept::default(),
             has_capacity: true,
             leftovers: Vec::new(),
             unretired: Vec::new(),
@@ -194,6 +203,8 @@ impl Storage {
     pub fn complete(&mut self, id: DiskWorkId, result: Result<DiskDone, DiskError>) {
         let Some(purpose) = self.work.finish(id) else { return };
         let result = match result {
+            // This file is not worth treating the disk as full.
+            Ok(DiskDone::Lacking(lacking)) if purpose == Purpose::Unswept => Err(lacking.error),
             Ok(DiskDone::Lacking(lacking)) => match self.try_again(*lacking, &purpose) {
                 Ok(()) => {
                     self.release_dead_segments();
@@ -201,6 +212,7 @@ impl Storage {
                 }
                 Err(error) => Err(error),
             },
+            Ok(DiskDone::FreeSpace(bytes)) => return self.complete_space_check(Some(bytes)),
             Ok(DiskDone::Read(bytes)) => Ok(bytes),
             Ok(DiskDone::Done) => Ok(Bytes::new()),
             Err(error) => Err(error),
@@ -216,12 +228,13 @@ impl Storage {
             Purpose::Recycle(files) => self.complete_recycle(&files, result.map(drop)),
             Purpose::Retire { number, original } if result.is_err() => self.keep_original_name(number, original),
             Purpose::CleanUp | Purpose::Retire { .. } => {}
-            Purpose::CheckFreeSpace => self.complete_space_check(result.is_ok()),
+            Purpose::CheckFreeSpace => self.complete_space_check(None),
             Purpose::CheckRoomForSnapshots => self.complete_room_check(result.map(drop)),
             Purpose::Revocations(overridden) => {
                 self.work.remove(overridden.into_iter().filter(|_| result.is_ok()));
                 self.events.push(StorageEvent::RevocationsStored { error: result.err() });
             }
+            Purpose::Unswept => self.unswept.complete(result.is_ok()),
             Purpose::CheckFiles => self.complete_file_check(result.map(drop)),
             Purpose::Scrub => self.complete_scrub(result),
             Purpose::CheckSnapshot(check) => self.complete_check(check, result),
@@ -256,6 +269,11 @@ impl Storage {
     /// Whether the log holds any group.
     pub fn has_groups(&self) -> bool {
         !self.state.groups.is_empty()
+    }
+
+    /// The groups that the log holds.
+    pub(crate) fn group_ids(&self) -> impl Iterator<Item = GroupId> {
+        self.state.groups.keys().copied()
     }
 
     /// The format that a release must support to open the directory.
