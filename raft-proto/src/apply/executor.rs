@@ -57,6 +57,8 @@ pub enum Work {
     Restore { file: FileName, meta: SnapshotMeta, with_host: bool },
     /// Handle a mismatch at later check results in this way.
     SetOnMismatch(OnMismatch),
+    /// The replica has diverged at the check result with this index before, so it passes that entry only with a digest.
+    RequireDigestAt(Index),
     /// The state that the application starts with has this version. Precedes all other work, unless the version is 0.
     StartAtVersion(Version),
     /// Send [`Report::Pong`], which shows that no earlier task is stuck in the application.
@@ -427,6 +429,10 @@ impl Executor {
             }
             Work::StartAtVersion(version) => {
                 self.first_version = version;
+                return None;
+            }
+            Work::RequireDigestAt(index) => {
+                self.applier.diverged_at = Some(index);
                 return None;
             }
             Work::SetOnMismatch(on_mismatch) => {

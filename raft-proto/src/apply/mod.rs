@@ -82,6 +82,8 @@ pub struct Applier {
     /// Set once the state machine no longer receives entries or reads.
     over: Option<HaltReason>,
     on_mismatch: OnMismatch,
+    /// See [`Work::RequireDigestAt`].
+    diverged_at: Option<Index>,
 }
 
 /// The reason a state machine no longer receives entries or reads.
@@ -135,7 +137,7 @@ impl Applier {
     /// application-managed state, or 0.
     pub fn new(included: Revision) -> Self {
         let (sessions, reached, on_mismatch) = Default::default();
-        Self { sessions, reached, term: 0, version: 0, included, over: None, on_mismatch }
+        Self { sessions, reached, term: 0, version: 0, included, over: None, on_mismatch, diverged_at: None }
     }
 
     /// Sets the initial group version, for a log that does not start with a bootstrap entry.
@@ -233,9 +235,13 @@ impl Applier {
 
         // Application-managed state that contains later commands has already passed this check result.
         let check = consistency_check(entry).filter(|_| entry.last_revision >= self.included)?;
-        let divergence = self.sessions.check_state(check, me, entry.last_revision).err()?;
+        let divergence = if self.diverged_at == Some(entry.index) && !self.sessions.has_digest(check.index) {
+            self.sessions.divergence(check, entry.last_revision)
+        } else {
+            *self.sessions.check_state(check, me, entry.last_revision).err()?
+        };
         self.over = Some(halt);
-        Some(*divergence)
+        Some(divergence)
     }
 
     fn decided(&self, admitted: Admitted, proposed: Vec<batch::Placed>, stop: Option<Stop>) -> Applied {

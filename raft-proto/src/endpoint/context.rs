@@ -118,6 +118,8 @@ pub(super) struct Machine {
     pub(super) applied: Reached,
     /// The last command that the application-managed state included when the group started.
     pub(super) included: Revision,
+    /// The check result at which the replica had diverged before the group started, unless it has passed one since.
+    pub(super) diverged_at: Option<Index>,
     /// The last index in the log when the group started.
     pub(super) recovered_index: Index,
     /// The group versions that the state machine supports.
@@ -138,11 +140,13 @@ pub(super) struct Machine {
 
 impl Machine {
     /// Starts restoring a snapshot. If the application-managed state already includes the whole snapshot, that state is
-    /// kept and only the sessions are restored.
+    /// kept and only the sessions are restored, unless the snapshot is the replacement for a diverged state.
     pub(super) fn restore(&mut self, group: GroupId, file: FileName, meta: SnapshotMeta) -> Effect {
         self.is_restoring = true;
         self.delivered = Delivered { log_time: meta.log_time, last_revision: meta.last_revision };
-        let with_host = self.included == 0 || meta.last_revision > self.included;
+        let is_past_divergence = self.diverged_at.is_some_and(|index| index <= meta.position.index);
+        let is_replacement = is_past_divergence && meta.last_revision == self.included;
+        let with_host = self.included == 0 || meta.last_revision > self.included || is_replacement;
         Effect::Execute { group, work: Work::Restore { file, meta, with_host } }
     }
 }

@@ -23,9 +23,11 @@
 //! | `snapshots/` | Writing, receiving, verifying and removing snapshots |
 //! | `history/` | Retaining old segments and snapshots for point-in-time recovery |
 //! | `conversion` | Converting a directory of 1.0.0-rc.1 |
+//! | `divergence` | Marking the groups whose replica has diverged |
 //! | `group`, `work` | Tracking each group's durable index and the purpose of each disk submission |
 
 mod conversion;
+mod divergence;
 mod error;
 mod events;
 mod format;
@@ -77,7 +79,7 @@ use self::write::closing::Closing;
 use self::write::retries::Retries;
 use self::write::rotation::{ActiveSegment, Rotation};
 use crate::types::{
-    DiskDone, DiskError, DiskWork, DiskWorkId, FileName, Format, GroupId, GroupMap, HardState, Index, Lineage,
+    DiskDone, DiskError, DiskWork, DiskWorkId, FileName, Format, GroupId, GroupMap, HardState, Index, Lineage, Reached,
 };
 
 /// The log and the snapshots of one server.
@@ -94,6 +96,8 @@ pub struct Storage {
     groups: GroupMap<GroupLog>,
     /// The groups whose data is discarded by a record that is not durable yet, with the lineage if it is a tombstone.
     deleting: BTreeMap<GroupId, Option<Lineage>>,
+    /// See [`Storage::divergence`].
+    divergences: BTreeMap<GroupId, Reached>,
     live: LiveEntries,
     /// Records that have been appended but not yet included in a write.
     pending: VecDeque<Pending>,
@@ -142,6 +146,7 @@ impl Storage {
             state: State::default(),
             groups: GroupMap::default(),
             deleting: BTreeMap::new(),
+            divergences: BTreeMap::new(),
             live: LiveEntries::default(),
             pending: VecDeque::new(),
             pending_bytes: 0,
@@ -212,7 +217,7 @@ impl Storage {
             Purpose::Fill => self.complete_fill(result.map(drop)),
             Purpose::Recycle(files) => self.complete_recycle(&files, result.map(drop)),
             Purpose::Retire { number, original } if result.is_err() => self.keep_original_name(number, original),
-            Purpose::CleanUp | Purpose::Retire { .. } => {}
+            Purpose::CleanUp | Purpose::MarkDivergence | Purpose::Retire { .. } => {}
             Purpose::CheckFreeSpace => self.complete_space_check(result.is_ok()),
             Purpose::CheckRoomForSnapshots => self.complete_room_check(result.map(drop)),
             Purpose::CheckFiles => self.complete_file_check(result.map(drop)),

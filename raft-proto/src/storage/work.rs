@@ -33,6 +33,8 @@ pub(super) enum Purpose {
     Recycle(Vec<FileName>),
     /// Removes unreferenced files. If this fails, the next open removes them.
     CleanUp,
+    /// Creates the mark of a diverged replica.
+    MarkDivergence,
     /// Renames the file `original`, which has this number in the history.
     Retire { number: u64, original: FileName },
     /// Checks that the history leaves enough disk space.
@@ -60,6 +62,7 @@ impl Purpose {
         !matches!(
             self,
             Self::CleanUp
+                | Self::MarkDivergence
                 | Self::Retire { .. }
                 | Self::Storing { step: StoringStep::Write { .. } | StoringStep::Rewrite | StoringStep::Sync, .. }
         )

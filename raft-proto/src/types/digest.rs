@@ -141,8 +141,8 @@ impl ConsistencyCheck {
 pub struct Divergence {
     /// The consistency check that detected the divergence.
     pub check: ConsistencyCheck,
-    /// The digest of the replica's own state. `None` if the server has restarted since the check, in which case the
-    /// digest is available only in `check`.
+    /// The digest of the replica's own state. `None` if the server has restarted with application-managed state that is
+    /// past the digest request.
     pub own: Option<StateDigest>,
     /// The first revision that may have caused the difference. A majority confirmed the state before it.
     pub first_revision: Revision,
@@ -247,6 +247,9 @@ impl fmt::Display for Divergence {
              with the code that originally ran these commands",
             self.summary()
         )?;
+        if self.own.is_none() {
+            write!(f, " and without the state that the application keeps on disk")?;
+        }
         if self.check.replicas.len() > 1 {
             write!(f, ", or with the setting on_divergence=resync to replace its state with the leader's")?;
         }

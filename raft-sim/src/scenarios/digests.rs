@@ -50,6 +50,8 @@ struct GroupDigests {
     last_digest: [Option<(Index, StateDigest)>; MAX_SERVERS],
     /// The servers that have been stopped at least once because they diverged.
     stopped: BTreeSet<usize>,
+    /// The request of each check that a server has failed.
+    failed: BTreeSet<(Index, usize)>,
     last: FinalCheck,
 }
 
@@ -78,7 +80,9 @@ impl Extension for Digests {
                 Ok(())
             }
             Output::Diverged { group, revision, divergence } => {
-                self.check_stop(world, server, group, revision, divergence)
+                self.check_stop(world, server, group, revision, divergence)?;
+                self.groups[group].failed.insert((divergence.check.index, server));
+                Ok(())
             }
             Output::CheckPassed { group, entry } => self.check_passed_result(world, server, group, entry),
             Output::HostEvent(HostEvent::Diverged { group, check }) => {
@@ -126,8 +130,9 @@ impl Digests {
         let check = &divergence.check;
         let reported = self.groups[group].reported.get(&(check.index, server));
         let differs = reported.is_some_and(|reported| reported.iter().any(|digest| Some(*digest) != check.majority));
+        let has_failed_before = self.groups[group].failed.contains(&(check.index, server));
         let differs_from_majority = divergence.own.map_or_else(
-            || check.differs_from_majority(crate::cluster::server_id(server)),
+            || has_failed_before || check.differs_from_majority(crate::cluster::server_id(server)),
             |own| Some(own) != check.majority,
         );
         let has_passed =
@@ -149,6 +154,16 @@ impl Digests {
         }
 
         let own = self.groups[group].last_digest[server].filter(|(index, _)| *index == check.index);
+        let is_marked = world.servers[server].disk.names().iter().any(|file| {
+            file.0 == format!("diverged-{}-{}-{}", group_id(group), entry.index, entry.last_revision)
+        });
+        let is_same_state = world.servers[server].process.as_ref().is_some_and(|process| {
+            process.hosts[group].held.revision == entry.last_revision && world.states[group].is_wrong(server)
+        });
+        if is_marked && is_same_state && self.groups[group].last_digest[server].is_none() {
+            let what = format!("server {server} passes entry {} without a digest: {check}", entry.index);
+            return Err(Violation::new("a restart does not forgive a diverged state", what));
+        }
         if own.zip(check.majority).is_some_and(|((_, own), majority)| own != majority) {
             let what = format!("server {server} has {own:?}: {check}");
             return Err(Violation::new(

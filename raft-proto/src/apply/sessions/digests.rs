@@ -79,6 +79,19 @@ impl Sessions {
         self.digests.dispute.as_ref()
     }
 
+    /// Whether the digest of this state at the request at `index` is known.
+    pub(in crate::apply) fn has_digest(&self, index: Index) -> bool {
+        self.digests.kept.contains_key(&index)
+    }
+
+    /// Describes how this state has failed a check result. `revision` is the revision at that entry.
+    pub(in crate::apply) fn divergence(&self, check: ConsistencyCheck, revision: Revision) -> Divergence {
+        let request = self.digests.last_request.filter(|(index, _)| *index == check.index);
+        let last_revision = request.map_or(revision, |(_, revision)| revision);
+        let first_revision = (self.digests.confirmed.max(self.first_revision()) + 1).min(last_revision);
+        Divergence { own: self.digests.kept.get(&check.index).copied(), check, first_revision, last_revision }
+    }
+
     /// Compares the state of this server, `me`, with a check result. `revision` is the revision at that entry.
     ///
     /// # Errors
@@ -99,10 +112,7 @@ impl Sessions {
         // Application-managed state has no digest after a restart, so its earlier report stands in for it.
         let actual = own.or(reported);
         if expected.zip(actual).is_some_and(|(expected, actual)| expected != actual) {
-            let first_revision = self.digests.confirmed.max(self.first_revision()) + 1;
-            let last_revision = request.map_or(revision, |(_, revision)| revision);
-            let first_revision = first_revision.min(last_revision);
-            return Err(Box::new(Divergence { check, own, first_revision, last_revision }));
+            return Err(Box::new(self.divergence(check, revision)));
         }
 
         if let Some((_, revision)) = request.filter(|_| check.majority.is_some()) {

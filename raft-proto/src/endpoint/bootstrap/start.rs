@@ -289,6 +289,7 @@ impl Endpoint {
         let mut common = GroupState { offer, ..GroupState::new(id, versions, Some(bootstrapped)) };
         common.machine =
             Machine { applied: Reached { index: 0, revision: applied }, included: applied, ..common.machine };
+        common.machine.diverged_at = self.shared.log.storage.divergence(id).map(|at| at.index);
         common.machine.recovered_index = recovered.last.index;
         common.machine.accepted_at = recovered.configurations.iter().rfind(accepts_replayed_state).map(|it| it.index);
         let mut group = Group::new(now, Bootstrap::Done);

@@ -27,7 +27,7 @@ use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId, Unknown
 use crate::raft::Raft;
 use crate::transport::PeerMessage;
 use crate::types::{
-    CheckResult, ConsistencyCheck, DigestAnswer, Divergence, Entry, EntryKind, Index, NewEntry, OnDivergence, ServerId,
+    CheckResult, ConsistencyCheck, DigestAnswer, Divergence, Entry, EntryKind, Index, NewEntry, OnDivergence, Reached, ServerId,
     StateDigest, Term, Time,
 };
 
@@ -341,6 +341,9 @@ impl Digests {
         if on_mismatch == OnMismatch::Ignore {
             return;
         }
+        if cx.log.storage.divergence(cx.id()) == Some(Reached { index: entry.index, revision: entry.last_revision }) {
+            cx.execute(Work::RequireDigestAt(entry.index));
+        }
 
         // The executor reports splits, because they also depend on this replica's digest.
         if result.result() == CheckResult::Diverged {
@@ -438,6 +441,22 @@ impl Digests {
         };
         cx.common.run(|raft| raft.resign(cx.now, agrees));
         self.divergence = Some(Arc::new(divergence));
+
+        // The state machine has applied everything before the result, which does not consume a revision.
+        let applied = cx.common.machine.applied;
+        cx.log.storage.set_divergence(cx.common.id, Some(Reached { index: applied.index + 1, ..applied }));
+        cx.log.record_commits();
+    }
+
+    /// Handles the executor's report that the last applied entry was a check result, which this replica has passed.
+    pub(crate) fn passed(&mut self, cx: &mut Context<'_>) {
+        // After a restart, the server must reach the result even without a quorum, or it could serve a wrong state.
+        cx.log.record_commits();
+
+        if cx.log.storage.divergence(cx.id()).is_some_and(|at| at.index <= cx.common.machine.applied.index) {
+            cx.log.storage.set_divergence(cx.common.id, None);
+            cx.common.machine.diverged_at = None;
+        }
     }
 
     /// Handles the executor's report that it has suspended the state machine, because the replica has diverged.

@@ -286,8 +286,7 @@ impl Group {
                 self.snapshots.request_replacement(cx);
                 cx.end_waiting_reads(resynchronizing());
             }
-            // After a restart, the server must reach the result even without a quorum, or it could serve a wrong state.
-            Report::CheckPassed => cx.log.record_commits(),
+            Report::CheckPassed => self.digests.passed(cx),
             Report::Disputed(dispute) => self.digests.disputed(cx, dispute),
             Report::SnapshotCallback { is_running } => self.snapshots.note_callback(cx, is_running),
             Report::SnapshotChunk { section, bytes, is_last } => self.snapshots.on_chunk(cx, section, bytes, is_last),

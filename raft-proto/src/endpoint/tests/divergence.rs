@@ -219,6 +219,75 @@ fn a_divergence_names_the_revisions_since_the_last_confirmed_check() {
     assert_eq!((divergence.first_revision, divergence.last_revision), (confirmed + 1, confirmed + 2));
 }
 
+// ---- application-managed state ----
+
+/// Returns a group, and a member that has stopped with its state on disk. The member has not reported its digest, and
+/// cannot compute it again, because a command lies between the digest request and the result.
+fn group_with_diverged_database() -> (Cluster, u64) {
+    let mut cluster = Cluster::new(3);
+    cluster.digests = (1..=3).map(|id| (id, OLD)).collect();
+    let (leader, different, other) = cluster.roles();
+    cluster.kill(different);
+    cluster.submit_with_timeout(leader, Request::CheckConsistency, 400);
+    cluster.assert_applies(leader, b"between the request and the result", 100);
+    cluster.advance(400);
+    cluster.submit(leader, transfer_to(other));
+    cluster.advance(100);
+
+    cluster.deploy(different, EDITED);
+    assert!(cluster.has_stopped_diverged(different));
+    cluster.included.insert(different, cluster.status(different).applied_revision);
+    (cluster, different)
+}
+
+#[test]
+fn a_diverged_database_stays_stopped_until_it_is_removed() {
+    let (mut cluster, different) = group_with_diverged_database();
+    for _ in 0..2 {
+        cluster.deploy(different, OLD);
+        assert!(cluster.has_stopped_diverged(different));
+    }
+
+    let revision = cluster.included.remove(&different).unwrap();
+    cluster.deploy(different, OLD);
+    assert!(cluster.is_serving(different));
+
+    // The rebuilt state has the same revision as the diverged one.
+    cluster.included.insert(different, revision);
+    cluster.deploy(different, OLD);
+    assert!(cluster.is_serving(different) && cluster.files_of(different, "diverged-") == 0);
+}
+
+#[test]
+fn a_diverged_database_stays_stopped_without_a_quorum() {
+    let (mut cluster, different) = group_with_diverged_database();
+    for id in 1..=3 {
+        cluster.kill(id);
+    }
+    cluster.deploy(different, OLD);
+    assert!(cluster.has_stopped_diverged(different));
+}
+
+#[test]
+fn a_diverged_database_is_replaced_even_if_resynchronizing_is_interrupted() {
+    let (mut cluster, different) = group_with_diverged_database();
+    cluster.allow_resync(different);
+    cluster.kill(different);
+    cluster.digests.insert(different, OLD);
+    cluster.start(different);
+    for _ in 0..1_000 {
+        if cluster.restored.is_empty() {
+            cluster.advance(5);
+        }
+    }
+    assert_eq!(cluster.restored, [different]);
+
+    // The snapshot is stored, but the application still has its old state, at the snapshot's revision.
+    cluster.deploy(different, OLD);
+    assert!(cluster.is_serving(different));
+    assert_eq!(cluster.restored, [different; 2]);
+}
+
 // ---- too few replicas ----
 
 #[test]

@@ -155,6 +155,10 @@ struct Cluster {
     held: BTreeSet<(u64, u64)>,
     /// The digest that each server's application returns for every digest request, if any.
     digests: BTreeMap<u64, Option<u64>>,
+    /// The last command in the state that each server's application has on disk when it next starts a group.
+    included: BTreeMap<u64, u64>,
+    /// The servers whose application state has been restored from a snapshot, in order.
+    restored: Vec<u64>,
     /// The encoded sessions in each snapshot, by group and index.
     stored_sessions: BTreeMap<(GroupId, u64), Bytes>,
     now: Time,
@@ -252,7 +256,8 @@ impl Cluster {
 
     fn start_group(&mut self, id: u64, group: GroupId, mode: StartMode) {
         let versions = self.versions.get(&id).copied().unwrap_or_default();
-        self.handle(id, Event::StartGroup { group, mode, applied: 0, versions });
+        let applied = self.included.get(&id).copied().unwrap_or(0);
+        self.handle(id, Event::StartGroup { group, mode, applied, versions });
     }
 
     fn group_ids(&self) -> Vec<GroupId> {
@@ -398,7 +403,8 @@ impl Cluster {
             }
         }
 
-        let mut executor = server.executors.remove(&group).unwrap_or_else(|| Executor::new(0, 0));
+        let included = self.included.get(&id).copied().unwrap_or(0);
+        let mut executor = server.executors.remove(&group).unwrap_or_else(|| Executor::new(included, 0));
         executor.set_deadline(server.timers.first().map_or(Deadline::NEVER, |&at| at.into()));
         executor.push(work);
         while let Some(task) = executor.next(self.now, self.server(id)) {
@@ -446,7 +452,8 @@ impl Cluster {
                     continue;
                 }
                 Task::ReleaseSnapshot => continue,
-                Task::Restore { meta, .. } => {
+                Task::Restore { meta, with_host, .. } => {
+                    self.restored.extend(with_host.then_some(id));
                     let stored = self.stored_sessions.get(&(group, meta.position.index));
                     TaskResult::Restore(Ok(stored.map(|bytes| read_sessions(bytes)).unwrap_or_default()))
                 }

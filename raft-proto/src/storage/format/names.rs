@@ -3,7 +3,7 @@
 //! A file belongs to the log only if the log could have generated its exact name. An unrelated file such as
 //! `snapshot-of-monday.tar` is neither treated as corruption nor removed.
 
-use crate::types::{FileName, GroupId, Index, Position, SnapshotMeta, Term};
+use crate::types::{FileName, GroupId, Index, Position, Reached, SnapshotMeta, Term};
 
 /// The name of the manifest.
 pub(crate) fn manifest_name() -> FileName {
@@ -93,6 +93,18 @@ pub(crate) fn stored_snapshot(file: &FileName) -> Option<(GroupId, Index)> {
     Some((GroupId(parts.next()?.parse().ok()?), parts.next()?.parse().ok()?))
 }
 
+/// The name of the mark of a replica that diverged at the check result with this index and revision.
+pub(crate) fn divergence_mark_name(group: GroupId, at: Reached) -> FileName {
+    FileName(format!("diverged-{group}-{}-{}", at.index, at.revision))
+}
+
+/// The inverse of [`divergence_mark_name`]. Returns `None` for other files.
+pub(crate) fn divergence_mark(file: &FileName) -> Option<(GroupId, Reached)> {
+    let mut numbers = file.0.strip_prefix("diverged-")?.split('-').map(|part| part.parse::<u64>().ok());
+    let (group, at) = (GroupId(numbers.next()??), Reached { index: numbers.next()??, revision: numbers.next()?? });
+    (divergence_mark_name(group, at) == *file).then_some((group, at))
+}
+
 /// Whether the log could have generated this file name.
 pub fn is_ours(file: &FileName) -> bool {
     if *file == manifest_name() || *file == new_manifest_name() {
@@ -106,6 +118,7 @@ pub fn is_ours(file: &FileName) -> bool {
         ("snapshot", ["new", numbers @ ..]) => numbers.len() == 2 && are_numbers(numbers),
         ("snapshot", [numbers @ .., crc]) => numbers.len() == 3 && are_numbers(numbers) && is_crc(crc),
         ("incoming", [numbers @ .., crc]) => numbers.len() == 4 && are_numbers(numbers) && is_crc(crc),
+        ("diverged", _) => divergence_mark(file).is_some(),
         ("history", _) => retired(file).is_some(),
         _ => false,
     }

@@ -14,7 +14,7 @@ use super::salvage::patched;
 use crate::storage::error::{corrupt, missing, undecodable};
 use crate::storage::format::manifest::Manifest;
 use crate::storage::format::names::{
-    incoming, is_ours, is_segment, is_snapshot, is_spare, manifest_name, new_manifest_name, retired, segment_name,
+    divergence_mark, incoming, is_ours, is_segment, is_snapshot, is_spare, manifest_name, new_manifest_name, retired, segment_name,
     snapshot_name, stored_snapshot,
 };
 use crate::storage::format::segment::{BLOCK_BYTES, PIECE_BYTES, read_header};
@@ -49,6 +49,8 @@ pub(crate) struct Found {
     pub(crate) leftovers: Vec<FileName>,
     /// Partially received snapshots and their current lengths. A leader may resume these transfers.
     pub(crate) incoming: Vec<(FileName, u64)>,
+    /// The marks of diverged replicas.
+    pub(crate) marks: Vec<FileName>,
     /// The files that are in the history or have yet to be retired, and their lengths. Snapshots precede segments.
     pub(crate) old: Vec<(FileName, u64)>,
 }
@@ -96,9 +98,10 @@ pub(crate) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Re
     let old = [snapshots, segments].concat();
 
     let (spares, leftovers) = classify_unused_files(files, &manifest, &log.state, &listed, options);
+    let marks = listed.iter().map(|(file, _)| file).filter(|file| divergence_mark(file).is_some()).cloned().collect();
     let is_incoming = |(file, _): &(FileName, u64)| incoming(file).is_some();
     let incoming = listed.into_iter().filter(is_incoming).collect();
-    Ok(Directory::Known(Box::new(Found { manifest, log, end, torn_tail, tail, spares, leftovers, incoming, old })))
+    Ok(Directory::Known(Box::new(Found { manifest, log, end, torn_tail, tail, spares, leftovers, incoming, marks, old })))
 }
 
 /// Replays the live segments, and adds the segments and tombstones that `manifest` does not list yet.
@@ -192,7 +195,7 @@ pub(super) fn new_directory(
                 return Err(lost(file));
             }
             leftovers.push(file.clone());
-        } else if is_spare(file) || *file == new_manifest_name() {
+        } else if is_spare(file) || *file == new_manifest_name() || divergence_mark(file).is_some() {
             leftovers.push(file.clone());
         }
     }

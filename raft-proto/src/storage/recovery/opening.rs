@@ -171,11 +171,12 @@ impl Storage {
             }
         };
 
-        let Found { manifest, log, end, torn_tail, tail, spares, mut leftovers, incoming: received, old } = *found;
+        let Found { manifest, log, end, torn_tail, tail, spares, mut leftovers, incoming: received, marks, old } = *found;
         let mut storage = Self::new(options, random, manifest);
         storage.state = log.state;
         storage.live = log.live;
         storage.next_sequence = log.next_sequence;
+        leftovers.extend(storage.found_divergences(marks));
 
         let mut locations = log.locations;
         for (&group, state) in &storage.state.groups {
