@@ -23,7 +23,10 @@ pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 37] {
         ("disk_stall_timeout_ms", Field::Time(&mut settings.disk_stall_timeout)),
         ("slow_threshold_ms", Field::Time(&mut settings.slow_threshold)),
         ("scrub_interval_ms", Field::Interval(&mut settings.scrub_interval)),
-        ("consistency_check_interval_ms", Field::TimeOrOff(&mut settings.consistency_check_interval)),
+        (
+            "consistency_check_interval_ms",
+            Field::Checks(&mut settings.consistency_check_interval, &mut settings.default_consistency_checks),
+        ),
         ("on_divergence", Field::OnDivergence(&mut settings.on_divergence)),
         ("revision_floor", Field::RevisionFloor(&mut settings.revision_floor)),
         ("start_empty_groups", Field::Groups(&mut settings.start_empty_groups)),
@@ -72,6 +75,7 @@ pub(super) fn names() -> Vec<&'static str> {
 pub(super) enum Field<'a> {
     Time(&'a mut Duration),
     TimeOrOff(&'a mut Option<Duration>),
+    Checks(&'a mut Option<Duration>, &'a mut bool),
     Interval(&'a mut Option<Duration>),
     Wait(&'a mut Option<Duration>),
     Version(&'a mut Option<Version>),
@@ -105,6 +109,12 @@ impl Field<'_> {
             Self::Version(version) => *version = Some(value.parse().or(Err("a state machine version, or off"))?),
             Self::TimeOrOff(time) => {
                 *time = Some(milliseconds(value).or(Err("milliseconds, above 0 and at most a day, or off"))?)
+            }
+            Self::Checks(time, is_auto) if matches!(value, "auto" | "off") => {
+                (*time, *is_auto) = (None, value == "auto")
+            }
+            Self::Checks(time, _) => {
+                *time = Some(milliseconds(value).or(Err("milliseconds, above 0 and at most a day, auto, or off"))?)
             }
             Self::Interval(time) => *time = interval(value)?,
             Self::MemorySize(bytes) => *bytes = positive(value)?.try_into().or(Err("a size that fits into memory"))?,
@@ -163,6 +173,8 @@ impl Field<'_> {
             Self::Time(time) | Self::TimeOrOff(Some(time)) | Self::Wait(Some(time)) => time.as_millis().to_string(),
             Self::Version(Some(version)) => version.to_string(),
             Self::Wait(None) | Self::Version(None) | Self::TimeOrOff(None) | Self::Flag(false) => "off".into(),
+            Self::Checks(Some(time), _) => time.as_millis().to_string(),
+            Self::Checks(None, is_auto) => if *is_auto { "auto" } else { "off" }.into(),
             Self::Flag(true) => "on".into(),
             Self::Interval(time) => time.unwrap_or_default().as_millis().to_string(),
             Self::MemorySize(number) | Self::Count(number) => number.to_string(),

@@ -104,9 +104,13 @@ pub struct Settings {
     /// deleted files.
     pub scrub_interval: Option<Duration>,
     /// How long after applying an unchecked command this server, as leader, starts a consistency check. A check writes
-    /// two log entries and calls the state machine's `digest` on every replica, which must therefore be fast. An idle
-    /// group is not checked again. `None` disables automatic checks. Python's replicated objects default to one second.
+    /// two log entries, and commands wait while every replica computes its `digest`. An idle group is not checked again.
+    ///
+    /// With `auto`, a group is checked about once a second, but only while its digest takes less than about 10 ms. With
+    /// an interval, it is checked however long its digest takes. Python's replicated objects default to 1000.
     pub consistency_check_interval: Option<Duration>,
+    /// Whether the absence of a `consistency_check_interval` means `auto` rather than `off`.
+    pub default_consistency_checks: bool,
     /// What this server does when a consistency check finds that its replica has diverged: `stop` the group, or
     /// `resync`, which discards the state and replaces it with a snapshot from the leader. A replica resynchronizes
     /// only once after each start, and stops if it diverges again.
@@ -251,6 +255,7 @@ impl Default for Settings {
             start_empty_groups: Vec::new(),
             scrub_interval: Some(Duration::from_secs(7 * 24 * 3600)),
             consistency_check_interval: None,
+            default_consistency_checks: true,
             on_divergence: OnDivergence::Stop,
             max_entry_bytes: 8 << 20,
             in_flight_bytes: 2 << 20,
