@@ -214,6 +214,10 @@ impl StateMachine for Machine {
         Ok(HostDigest::new(&Sha256::digest(snapshot)))
     }
 
+    fn running_digest(&self) -> Option<HostDigest> {
+        lock(&self.0.replica).state.running_digest()
+    }
+
     fn event(&mut self, event: &Event) {
         match event {
             Event::Role { .. } => self.0.bell.ring(),

@@ -115,6 +115,7 @@ impl Replica {
     /// Restores a snapshot. Because its age is unknown, each lease's remaining time is counted from `now`.
     pub(crate) fn restore(&mut self, snapshot: &[u8], now: Duration) -> Result<(), String> {
         self.state = decode(snapshot).map_err(|error| format!("not a valid coordination snapshot: {error}"))?;
+        self.state.recompute_sums();
         let leases: BTreeSet<u64> = self.timers.keys().chain(self.state.leases.keys()).copied().collect();
         for lease in leases {
             self.set_timer(lease, now);

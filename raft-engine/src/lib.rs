@@ -230,7 +230,7 @@ pub use raft_proto::types::LogLevel;
 // Consistency checks.
 #[doc(inline)]
 pub use raft_proto::types::{
-    CheckResult, ConsistencyCheck, DigestAnswer, Divergence, HostDigest, OnDivergence, StateDigest,
+    AutomaticChecks, CheckResult, ConsistencyCheck, DigestAnswer, Divergence, HostDigest, OnDivergence, StateDigest,
 };
 
 // Simulation testing of state machines.

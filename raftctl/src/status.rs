@@ -5,7 +5,9 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use raft_engine::operator::{EventKind, GroupSummary, InactiveGroups};
-use raft_engine::{CheckResult, Configuration, GroupId, GroupStatus, Member, MemberRole, ServerId};
+use raft_engine::{
+    AutomaticChecks, CheckResult, Configuration, GroupId, GroupStatus, Member, MemberRole, Role, ServerId,
+};
 use serde_json::{Value, json};
 
 use crate::arguments::Target;
@@ -95,6 +97,7 @@ pub(crate) fn describe(survey: &Survey) -> (Value, String, Health) {
     text += &inactive_groups(survey);
     text += &problems(&findings);
     text.extend(unconfirmed(survey));
+    text.extend(unchecked(survey));
     if findings.is_empty() {
         text += "\nNo problems found. If servers return different results, run `raftctl check-consistency`.\n";
         let warnings =
@@ -307,8 +310,33 @@ fn group_json(status: &GroupStatus) -> Value {
         "consistency_check": status.consistency_check.as_ref().map(|check| {
             json!({ "result": check_result_name(check.result()), "index": check.index })
         }),
+        "automatic_checks": status.automatic_checks.map(automatic_checks_name),
         "diverged": status.divergence.as_ref().map(|divergence| divergence.check.index),
     })
+}
+
+fn automatic_checks_name(checks: AutomaticChecks) -> &'static str {
+    match checks {
+        AutomaticChecks::On => "on",
+        AutomaticChecks::Off => "off",
+        AutomaticChecks::NoDigest => "no-digest",
+        AutomaticChecks::SlowDigest => "slow-digest",
+        _ => "unknown",
+    }
+}
+
+/// Returns a note about the groups whose leaders have found the digest too slow for automatic checks.
+fn unchecked(survey: &Survey) -> Option<String> {
+    let led = survey.answers().flat_map(|(_, answer)| &answer.groups).filter(|it| it.role == Role::Leader);
+    let slow = led.filter(|summary| summary.automatic_checks == Some(AutomaticChecks::SlowDigest));
+    let groups = BTreeSet::from_iter(slow.map(|summary| summary.id));
+    let first = groups.first()?;
+    Some(format!(
+        "\nThese groups are unchecked, because their digests take more than 10 ms: {} ({} total). Run `raftctl \
+         check-consistency --group {first}` when a pause is acceptable.\n",
+        list(groups.iter().take(10)),
+        groups.len()
+    ))
 }
 
 /// Returns a note if the latest consistency check had too few digests to confirm the state.

@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
+use super::checksum::{self, Sum};
 use crate::error::Error;
 use crate::keys::{Item, KvResponse};
 
@@ -21,17 +22,29 @@ pub(crate) struct History {
     pub(crate) bytes: usize,
     /// The revision of the last discarded change. All changes with higher revisions are retained.
     pub(crate) forgotten: u64,
+    /// The checksum of `changes`.
+    #[serde(skip)]
+    pub(super) sum: Sum,
 }
 
 impl History {
     pub(super) fn record(&mut self, change: Item) {
         self.bytes += change.cost_bytes();
+        self.sum.add(checksum::of_change(&change));
         self.changes.push_back(change);
         while self.bytes > HISTORY_BYTES
             && let Some(oldest) = self.changes.pop_front()
         {
             self.bytes -= oldest.cost_bytes();
+            self.sum.remove(checksum::of_change(&oldest));
             self.forgotten = oldest.revision;
+        }
+    }
+
+    pub(super) fn recompute_sum(&mut self) {
+        self.sum = Sum::default();
+        for change in &self.changes {
+            self.sum.add(checksum::of_change(change));
         }
     }
 

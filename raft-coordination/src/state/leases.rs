@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft_engine::LogTime;
 use serde::{Deserialize, Serialize};
 
-use super::State;
+use super::{State, checksum};
 use crate::command::{Grant, Outcome, Process};
 use crate::error::Error;
 
@@ -142,16 +142,22 @@ impl State {
         if let Purpose::Ticket(name) = &lease.purpose {
             self.queues.entry(name.clone()).or_default().insert(id);
         }
-        self.leases.insert(id, lease);
+        self.lease_sum.add(checksum::of_lease(id, &lease));
+        if let Some(replaced) = self.leases.insert(id, lease) {
+            self.lease_sum.remove(checksum::of_lease(id, &replaced));
+        }
         self.touched.push(id);
         id
     }
 
     /// Renews a lease. Returns `false` if it has expired, was revoked or does not belong to `owner`.
     pub(super) fn renew(&mut self, owner: u64, id: u64, time: LogTime) -> bool {
-        let is_renewable = |lease: &&mut Lease| lease.call.0 == owner && !lease.is_revoked && !lease.is_over(time);
-        let Some(lease) = self.leases.get_mut(&id).filter(is_renewable) else { return false };
-        (lease.renewed, lease.renewed_at, lease.left) = (self.revision, time, lease.ttl);
+        let is_renewable = |lease: &Lease| lease.call.0 == owner && !lease.is_revoked && !lease.is_over(time);
+        if !self.leases.get(&id).is_some_and(is_renewable) {
+            return false;
+        }
+        let revision = self.revision;
+        self.change_lease(id, |lease| (lease.renewed, lease.renewed_at, lease.left) = (revision, time, lease.ttl));
         self.touched.push(id);
         true
     }
@@ -174,8 +180,10 @@ impl State {
     }
 
     pub(super) fn revoke(&mut self, id: u64, at_once: bool) -> Result<(), Error> {
-        let lease = self.leases.get_mut(&id).filter(|_| id != self.beginning.revision).ok_or(Error::LeaseEnded(id))?;
-        lease.is_revoked = true;
+        if !self.leases.contains_key(&id) || id == self.beginning.revision {
+            return Err(Error::LeaseEnded(id));
+        }
+        self.change_lease(id, |lease| lease.is_revoked = true);
         if at_once {
             self.end(id);
         }
@@ -185,11 +193,12 @@ impl State {
     /// Records a lease's remaining time and expires it if none is left. A renewal that was applied after the expiry was
     /// computed takes precedence, regardless of the log time.
     pub(super) fn expire(&mut self, id: u64, renewed: u64, left: Duration, time: LogTime) {
-        let Some(lease) = self.leases.get_mut(&id).filter(|lease| lease.renewed == renewed) else { return };
-        lease.left = lease.left.min(left);
+        let Some(lease) = self.leases.get(&id).filter(|lease| lease.renewed == renewed) else { return };
+        let (is_over, is_ticket) = (lease.is_over(time), matches!(lease.purpose, Purpose::Ticket(_)));
+        self.change_lease(id, |lease| lease.left = lease.left.min(left));
         self.touched.push(id);
-        if left.is_zero() && lease.is_over(time) {
-            self.expired_leases += u64::from(!matches!(lease.purpose, Purpose::Ticket(_)));
+        if left.is_zero() && is_over {
+            self.expired_leases += u64::from(!is_ticket);
             self.end(id);
         }
     }
@@ -204,6 +213,7 @@ impl State {
     pub(super) fn end(&mut self, id: u64) {
         let Some(lease) = self.leases.remove(&id) else { return };
         self.bytes -= lease.purpose.cost_bytes();
+        self.lease_sum.remove(checksum::of_lease(id, &lease));
         self.by_call.remove(&lease.call);
         self.touched.push(id);
 

@@ -3,6 +3,7 @@
 //! Only commands modify the state, so it is identical on every server. Its only clock is the commands' log time. The
 //! order of its fields is part of the snapshot format.
 
+mod checksum;
 mod history;
 mod leases;
 mod lineage;
@@ -18,6 +19,7 @@ use bytes::Bytes;
 use raft_engine::LogTime;
 use serde::{Deserialize, Serialize};
 
+use self::checksum::Sum;
 use self::history::History;
 pub(crate) use self::leases::{Lease, Origin};
 use self::lineage::Beginning;
@@ -49,6 +51,11 @@ pub(crate) struct State {
     pub(crate) bytes: usize,
     pub(crate) expired_leases: u64,
     pub(crate) early_ends: u64,
+    /// The checksums of `keys` and `leases`.
+    #[serde(skip)]
+    key_sum: Sum,
+    #[serde(skip)]
+    lease_sum: Sum,
     /// The leases granted, changed or ended since the replica last drained this list.
     #[serde(skip)]
     pub(crate) touched: Vec<u64>,
@@ -185,6 +192,7 @@ impl State {
         }
         let stored = Stored { value, revision: self.revision, created, lease, is_lock };
         self.record(stored.item(&key));
+        self.key_sum.add(checksum::of_key(&key, &stored));
         self.keys.insert(key, stored);
     }
 
@@ -204,6 +212,7 @@ impl State {
     fn take(&mut self, key: &str) -> Option<Stored> {
         let (key, stored) = self.keys.remove_entry(key)?;
         self.bytes -= cost_bytes(&key, &stored.value, stored.lease, stored.is_lock);
+        self.key_sum.remove(checksum::of_key(&key, &stored));
         self.locks.remove(&key);
         self.owned.remove(&(stored.lease, key));
         Some(stored)

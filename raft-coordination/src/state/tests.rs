@@ -22,7 +22,13 @@ fn new() -> State {
 
 impl State {
     fn by(&mut self, client: Option<&str>, seconds: u64, command: Command) -> Result<Outcome, Error> {
-        self.apply(Ok(command), Origin { client, revision: self.revision + 1, time: LogTime(seconds * 1_000_000_000) })
+        let origin = Origin { client, revision: self.revision + 1, time: LogTime(seconds * 1_000_000_000) };
+        let result = self.apply(Ok(command), origin);
+
+        let running = self.running_digest();
+        self.recompute_sums();
+        assert_eq!(running, self.running_digest(), "a restored state would have another running digest");
+        result
     }
 
     fn at(&mut self, seconds: u64, command: Command) -> Result<Outcome, Error> {
@@ -500,4 +506,18 @@ fn command_and_snapshot_encodings_are_stable() {
 
     let hash = |bytes: Vec<u8>| u64::from_be_bytes(Sha256::digest(bytes)[..8].try_into().unwrap());
     assert_eq!([hash(encode(&commands)), hash(encode(&state))], [10390553836974534584, 10341583375731519077]);
+    assert_eq!(state.running_digest().unwrap().to_string()[..16], *"XXXX");
+}
+
+#[test]
+fn the_running_digest_covers_values_and_leases() {
+    let digest = |value: &str, ttl: Duration| {
+        let mut state = new();
+        state.at(0, Command::Grant(Grant { ttl, ..request(1, None) })).unwrap();
+        state.run_txn(&[put("k", value, 0)]).unwrap();
+        state.running_digest()
+    };
+    assert_eq!(digest("a", TTL), digest("a", TTL));
+    assert_ne!(digest("a", TTL), digest("b", TTL));
+    assert_ne!(digest("a", TTL), digest("a", 2 * TTL));
 }

@@ -201,12 +201,12 @@ pub trait StateMachine: Send {
     /// An error stops the group on this server. The message appears in the group's status.
     fn restore(&mut self, snapshot: &mut SnapshotReader) -> Result<(), String>;
 
-    /// Computes a digest of the state for [`Group::check_consistency`](crate::Group::check_consistency).
+    /// Computes a digest of the state for [consistency checks](crate::Group::check_consistency).
     ///
     /// Equal states must produce equal digests, and different states should produce different digests. This method is
-    /// called between batches, at the same log entry on every server. It delays later entries but not heartbeats, so it
-    /// may be slow unless checks are automatic. The default returns `None`, which excludes this server from the
-    /// comparison.
+    /// called between batches, at the same log entry on every server. It delays later entries but not heartbeats. A group
+    /// is checked automatically while this method takes less than about 10 ms, and it may be called on a single server
+    /// to measure that. The default returns `None`, which excludes this server from the comparison.
     ///
     /// Digests are recorded in the log, so change how they are computed only together with the version.
     ///
@@ -215,6 +215,13 @@ pub trait StateMachine: Send {
     /// running.
     fn digest(&mut self) -> Result<Option<HostDigest>, String> {
         Ok(None)
+    }
+
+    /// A second digest, which must take constant time, for a state machine whose [`StateMachine::digest`] is slow and
+    /// cannot change. Either always or never returns `None`.
+    #[doc(hidden)]
+    fn running_digest(&self) -> Option<HostDigest> {
+        None
     }
 
     /// Receives the completions of submitted requests in batches. Proposals complete in log order. The default discards

@@ -60,6 +60,11 @@ enum Current {
     Digest,
 }
 
+fn running_digest(host: &Host) -> Option<raft_proto::types::HostDigest> {
+    let Host::Called(machine) = host else { return None };
+    call(|| machine.running_digest()).ok().flatten()
+}
+
 /// A snapshot to restore.
 struct StoredSnapshot {
     file: FileName,
@@ -113,6 +118,9 @@ impl Machine {
     ) -> Self {
         let mut executor = Executor::new(state.applied_revision, MIN_RESULT_LIMIT_BYTES);
         executor.set_deadline(state.deadline);
+        if running_digest(&host).is_some() {
+            executor.use_running_digest();
+        }
         let (requests, completions) = (OpenRequests::new(), Vec::new());
         let outlet = Outlet { host, cell, requests, completions, answered_commands: 0, panicked: None };
         // The group of a state machine without versions always has version 0.
@@ -208,11 +216,14 @@ impl Machine {
                     self.backup = None;
                     self.open(StoredSnapshot { file, meta, with_host }, false, resources, shared);
                 }
+                apply::Task::Digest { kind: apply::DigestKind::Running, .. } => {
+                    self.finish(apply::TaskResult::Digest(Ok(running_digest(&self.outlet.host))), shared);
+                }
                 apply::Task::Digest { .. } => self.current = Some(Current::Digest),
             }
         }
 
-        if matches!(self.current, Some(Current::Apply { .. })) {
+        if matches!(self.current, Some(Current::Apply { .. } | Current::Digest)) {
             self.ready_at = shared.clock.now();
         }
         !matches!(self.current, Some(Current::Unopened(_)))
@@ -293,6 +304,9 @@ impl Machine {
     /// Runs the pending task on the state machine. For an apply task, passes at most `max_commands` commands to `apply`
     /// and returns the size of that batch. For any other task, returns 1.
     pub(crate) fn call(&mut self, max_commands: usize, resources: &mut MachineResources, shared: &Shared) -> usize {
+        if matches!(self.current, Some(Current::Digest)) {
+            self.ready_at = shared.clock.now();
+        }
         let Some((task, Host::Called(machine))) = self.task(max_commands) else { unreachable!("a task is pending") };
         let (name, count) = (task.name(), if let Task::Apply(batch) = &task { batch.len() } else { 1 });
         // These tasks do not change the state. If a panic in them stopped the group, a client could bring down every
@@ -370,7 +384,10 @@ impl Machine {
             (Current::Restore { .. } | Current::Unopened(_), other) => {
                 apply::TaskResult::Restore(Err(failure(other).message))
             }
-            (Current::Digest, TaskResult::Digest(digest)) => apply::TaskResult::Digest(Ok(digest)),
+            (Current::Digest, TaskResult::Digest(digest)) => {
+                self.executor.set_digest_time(shared.clock.now().since(self.ready_at));
+                apply::TaskResult::Digest(Ok(digest))
+            }
             (Current::Digest, other) => apply::TaskResult::Digest(Err(failure(other).message)),
         };
 

@@ -14,8 +14,9 @@ use super::checks::Checks;
 use super::pace::Pace;
 use super::ticks::Ticks;
 use super::{
-    Applier, Batch, Beginning, Candidate, Completion, DigestRequest, EntryOutcomes, Failure, FrozenSessions,
-    HaltReason, OnMismatch, Outcome, PendingQuery, Proposed, Queries, Results, Sessions, StateAt, Stop, Ticket, Turn,
+    Applier, Batch, Beginning, Candidate, Completion, DigestKind, DigestRequest, DigestTiming, EntryOutcomes, Failure,
+    FrozenSessions, HaltReason, OnMismatch, Outcome, PendingQuery, Proposed, Queries, Results, Sessions, StateAt, Stop,
+    Ticket, Turn,
 };
 use crate::types::{
     AppliedTime, ConnectionId, ConsistencyCheck, Deadline, Divergence, Entry, EntryKind, FileName, HostDigest, Index,
@@ -61,6 +62,8 @@ pub enum Work {
     RequireDigestAt(Index),
     /// The state that the application starts with has this version. Precedes all other work, unless the version is 0.
     StartAtVersion(Version),
+    /// Compute a digest of the current state only to send [`Report::DigestTimed`].
+    TimeDigest,
     /// Send [`Report::Pong`], which shows that no earlier task is stuck in the application.
     Ping,
 }
@@ -90,7 +93,7 @@ pub enum Task {
     /// See [`Work::Restore`].
     Restore { file: FileName, meta: SnapshotMeta, with_host: bool },
     /// Compute a digest of the state, which is at log index `index`.
-    Digest { index: Index },
+    Digest { index: Index, kind: DigestKind },
 }
 
 /// The result of a [`Task`]. An `Err` contains the reason for the failure.
@@ -153,6 +156,8 @@ pub enum Report {
     /// The digest of the state and sessions for the digest request at `index`. It is `None` if the application does not
     /// provide digests or its state is ahead of `index`, and `Err` if the application failed.
     Digested { index: Index, digest: Result<Option<StateDigest>, String> },
+    /// The application has been asked for the digest that default checks use. `None` if it did not provide one.
+    DigestTimed(Option<DigestTiming>),
     /// The application has started to capture its state or to produce a chunk, or has finished capturing its state.
     /// [`Report::SnapshotChunk`] and [`Report::SnapshotFailed`] also mean that the callback has finished.
     SnapshotCallback { is_running: bool },
@@ -183,7 +188,8 @@ enum Running {
     Check(Checks),
     BeginSnapshot,
     Restore(SnapshotMeta),
-    Digest(Index),
+    /// The index is that of the request, if the log has one.
+    Digest(Option<Index>, DigestKind),
 }
 
 /// Schedules the tasks for one state machine.
@@ -200,6 +206,10 @@ pub struct Executor {
     has_replayed: bool,
     /// Takes priority over all other work, because the state must not advance past the request's entry.
     digest_request: Option<DigestRequest>,
+    /// The digest that default checks use.
+    digest_kind: DigestKind,
+    /// The time that the application has spent on the current digest.
+    digest_time: Duration,
     running: Option<Running>,
     queries: Queries,
     /// A validation that is still in progress.
@@ -243,6 +253,8 @@ impl Executor {
             turn: Turn::default(),
             has_replayed: false,
             digest_request: None,
+            digest_kind: DigestKind::Full,
+            digest_time: Duration::ZERO,
             running: None,
             queries: Queries::default(),
             checks: None,
@@ -268,6 +280,16 @@ impl Executor {
     pub fn add_apply_time(&mut self, time: Duration) {
         *self.apply_time.get_or_insert_default() += time;
         self.call_time += time;
+    }
+
+    /// Records the time that the application spent on the current digest, like [`Executor::add_apply_time`].
+    pub fn set_digest_time(&mut self, time: Duration) {
+        self.digest_time = time;
+    }
+
+    /// Declares that the state machine also has a running digest.
+    pub fn use_running_digest(&mut self) {
+        self.digest_kind = DigestKind::Running;
     }
 
     /// Sets the maximum size of a retained result, in bytes.
@@ -423,6 +445,14 @@ impl Executor {
             Work::Restore { file, meta, with_host } => {
                 (Running::Restore(meta.clone()), Task::Restore { file, meta, with_host })
             }
+            Work::TimeDigest if is_over => {
+                recipient.report(Report::DigestTimed(None));
+                return None;
+            }
+            Work::TimeDigest => {
+                let (index, kind) = (self.applier.reached().index, self.digest_kind);
+                (Running::Digest(None, kind), Task::Digest { index, kind })
+            }
             Work::Ping => {
                 recipient.report(Report::Pong);
                 return None;
@@ -539,13 +569,14 @@ impl Executor {
     }
 
     fn begin_digest(&mut self, request: DigestRequest, recipient: &mut dyn Recipient) -> Option<Task> {
-        let DigestRequest { index, has_state } = request;
-        if !has_state || self.applier.is_over() {
+        let DigestRequest { index, kind, has_state } = request;
+        let has_kind = kind == DigestKind::Full || kind == self.digest_kind;
+        if !has_state || !has_kind || self.applier.is_over() {
             recipient.report(Report::Digested { index, digest: Ok(None) });
             return None;
         }
-        self.running = Some(Running::Digest(index));
-        Some(Task::Digest { index })
+        self.running = Some(Running::Digest(Some(index), kind));
+        Some(Task::Digest { index, kind })
     }
 
     /// Returns the batch for [`Task::Apply`], the buffer for its results, and the queries that it may wake.
@@ -652,7 +683,13 @@ impl Executor {
             (Some(Running::Restore(_)), TaskResult::Restore(Err(message))) => {
                 self.fail(format!("restore failed: {message}"), recipient);
             }
-            (Some(Running::Digest(index)), TaskResult::Digest(digest)) => {
+            (Some(Running::Digest(request, kind)), TaskResult::Digest(digest)) => {
+                let timing = DigestTiming { kind, took: std::mem::take(&mut self.digest_time) };
+                if kind == self.digest_kind {
+                    recipient.report(Report::DigestTimed(matches!(digest, Ok(Some(_))).then_some(timing)));
+                }
+
+                let Some(index) = request else { return };
                 let revision = self.applier.reached().revision;
                 let digest = digest.map(|host| host.map(|host| self.applier.sessions.digested(index, revision, host)));
                 recipient.report(Report::Digested { index, digest });
@@ -698,7 +735,8 @@ impl Executor {
         self.report_beginning(recipient);
         self.report_dispute(recipient);
         let last = applied.admitted.entries().last();
-        if last.is_some_and(|entry| entry.kind == EntryKind::CheckResult) && !self.applier.is_over() {
+        let is_result = last.is_some_and(|entry| entry.kind == EntryKind::CheckResult) && self.digest_request.is_none();
+        if is_result && !self.applier.is_over() {
             recipient.report(Report::CheckPassed);
         }
 
@@ -745,7 +783,7 @@ impl Executor {
             }
             Some(Running::Query(query)) => self.queries.extend(vec![query]),
             Some(Running::Check(checks)) => self.checks = Some(checks),
-            Some(Running::BeginSnapshot | Running::Restore(_) | Running::Digest(_)) | None => {}
+            Some(Running::BeginSnapshot | Running::Restore(_) | Running::Digest(..)) | None => {}
         }
     }
 

@@ -23,6 +23,7 @@
 //! | Fairness among clients | `turns.rs` |
 //! | Client memory, and queries that nobody wants | `account.rs` |
 //! | Validation of client commands | `checks.rs` |
+//! | Kinds of digests | `digest.rs` |
 //! | Tick scheduling | `ticks.rs` |
 //! | Possible outcomes | `completion.rs` |
 //! | Deduplication of session commands | `sessions/` |
@@ -38,6 +39,7 @@ pub(crate) mod account;
 mod batch;
 mod checks;
 mod completion;
+mod digest;
 mod executor;
 mod pace;
 mod queries;
@@ -53,6 +55,7 @@ pub use self::account::Ticket;
 pub use self::batch::{Applied, Batch, EntryOutcomes, Proposed};
 pub use self::checks::Candidate;
 pub use self::completion::{Completion, Outcome};
+pub use self::digest::{DigestKind, DigestTiming};
 pub use self::executor::{Executor, Recipient, Report, Task, TaskResult, Work};
 pub use self::queries::{PendingQuery, Queries};
 pub use self::results::{CommandOutcome, Results};
@@ -107,6 +110,8 @@ pub(crate) fn resynchronizing() -> NotApplied {
 pub struct DigestRequest {
     /// The index of the requesting entry.
     pub index: Index,
+    /// The digest that it requests.
+    pub kind: DigestKind,
     /// Whether the application's state is at this entry. If not, no digest can be computed.
     pub has_state: bool,
 }
@@ -217,11 +222,11 @@ impl Applier {
             }
         };
 
-        let asks = |entry: &Entry| entry.kind == EntryKind::DigestRequest && self.over.is_none();
-        // Application-managed state may have been ahead of this entry at startup.
-        let request =
-            |entry: Entry| DigestRequest { index: entry.index, has_state: entry.last_revision >= self.included };
-        let digest_request = digest_entry.filter(asks).map(request);
+        let digest_request = digest_entry.filter(|_| self.over.is_none()).and_then(|entry| {
+            // Application-managed state may have been ahead of this entry at startup.
+            let has_state = entry.last_revision >= self.included;
+            Some(DigestRequest { index: entry.index, kind: DigestKind::requested_by(&entry)?, has_state })
+        });
         Applied { digest_request, ..self.decided(admitted, proposed, stop) }
     }
 

@@ -21,6 +21,12 @@ fn visit(reply: &mut Reply, fields: &mut impl Fields) {
     let Reply::Answer { end: End::Operated(answer), .. } = reply else { return };
     if let OperatorAnswer::GroupStatus(status) = &mut **answer {
         fields.field("may_have_old_holders", &mut status.may_have_old_holders);
+        fields.field("automatic_checks", &mut status.automatic_checks);
+    }
+    if let OperatorAnswer::ServerStatus { groups, .. } = &mut **answer {
+        for group in groups {
+            fields.field("automatic_checks", &mut group.automatic_checks);
+        }
     }
 }
 

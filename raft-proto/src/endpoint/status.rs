@@ -69,6 +69,7 @@ impl Endpoint {
             transferring_to: raft.transferring_to(),
             removed: raft.removed(),
             consistency_check: group.digests.status(),
+            automatic_checks: group.digests.automatic_checks(&self.shared.settings),
             divergence: group.digests.divergence.clone(),
             leader_silence_ms,
             damage: group.repair.describe(raft).or_else(|| self.describe_damaged_files(id, raft)),

@@ -256,6 +256,11 @@ impl Storage {
         !self.state.groups.is_empty()
     }
 
+    /// The number of groups that the log holds.
+    pub fn group_count(&self) -> usize {
+        self.state.groups.len()
+    }
+
     /// The format that a release must support to open the directory.
     pub fn format(&self) -> Format {
         self.manifest.format

@@ -161,6 +161,20 @@ pub enum OnDivergence {
     Resync,
 }
 
+/// Whether a group is checked automatically. The leader decides, so its status is the one that counts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum AutomaticChecks {
+    /// Commands are checked shortly after they are applied.
+    On,
+    /// The group is unchecked, because the settings disable automatic checks.
+    Off,
+    /// The group is unchecked, because its state machine does not provide a digest.
+    NoDigest,
+    /// The group is unchecked, because its digest would delay commands for too long.
+    SlowDigest,
+}
+
 impl fmt::Display for HostDigest {
     /// Hexadecimal digits, without the padding.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

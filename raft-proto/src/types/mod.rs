@@ -31,7 +31,9 @@ pub(crate) use admission::Admission;
 pub(crate) use configuration::nanoseconds;
 pub use configuration::{Change, Configuration, GroupSettings, Member, MemberChange, MemberRole};
 pub use consistency::Consistency;
-pub use digest::{CheckResult, ConsistencyCheck, DigestAnswer, Divergence, HostDigest, OnDivergence, StateDigest};
+pub use digest::{
+    AutomaticChecks, CheckResult, ConsistencyCheck, DigestAnswer, Divergence, HostDigest, OnDivergence, StateDigest,
+};
 pub use disk::{
     BLANK, DiskDone, DiskError, DiskStep, DiskWork, DiskWorkId, FileName, Lacking, LogContent, LogData, ReadFiles,
     ResourceShortage,

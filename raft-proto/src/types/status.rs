@@ -8,8 +8,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Configuration, ConsistencyCheck, Divergence, GroupId, Identity, Incarnation, Index, LeaderContact, Lineage,
-    LogClock, MemberHealth, Revision, ServerId, SupportedVersions, Term, Version, Versions,
+    AutomaticChecks, Configuration, ConsistencyCheck, Divergence, GroupId, Identity, Incarnation, Index, LeaderContact,
+    Lineage, LogClock, MemberHealth, Revision, ServerId, SupportedVersions, Term, Version, Versions,
 };
 
 /// A server's current role in a group (§5.1, Figure 4).
@@ -121,6 +121,9 @@ pub struct GroupStatus {
     #[serde(skip)]
     #[doc(hidden)]
     pub may_have_old_holders: Option<bool>,
+    /// Whether consistency checks run automatically, or `None` if this server has not timed a digest yet.
+    #[serde(skip)]
+    pub automatic_checks: Option<AutomaticChecks>,
 }
 
 impl GroupStatus {
@@ -205,4 +208,7 @@ pub struct GroupSummary {
     pub logged_version: Version,
     /// Whether the group is still missing voters after a restore or a recovery.
     pub has_vacancies: bool,
+    /// See [`GroupStatus::automatic_checks`].
+    #[serde(skip)]
+    pub automatic_checks: Option<AutomaticChecks>,
 }

@@ -105,6 +105,8 @@ impl World {
             | Work::EndWaits { .. }
             | Work::Check { .. }
             | Work::SetOnMismatch(_)
+            | Work::RequireDigestAt(_)
+            | Work::TimeDigest
             | Work::StartAtVersion(_)
             | Work::Ping => {}
             Work::BeginSnapshot { index } => self.note(server, Kind::BeginSnapshot, [id.0, *index]),

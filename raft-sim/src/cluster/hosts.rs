@@ -150,6 +150,9 @@ impl World {
     /// Passes work to the executor, runs all of its tasks, and delivers the reports to the endpoint.
     fn execute(&mut self, server: usize, group: usize, work: Option<Work>) -> Checked {
         let mut executor = std::mem::replace(&mut self.host(server, group).executor, Executor::new(0, 0));
+        if self.profile.has_running_digest {
+            executor.use_running_digest();
+        }
         if let Some(work) = work {
             executor.push(work);
         }
@@ -201,7 +204,8 @@ impl World {
                 Task::Restore { file, meta, with_host } => {
                     TaskResult::Restore(self.restore(server, group, &file, &meta, with_host)?)
                 }
-                Task::Digest { index } => {
+                Task::Digest { index, .. } => {
+                    executor.set_digest_time(self.profile.digest_time);
                     TaskResult::Digest(Ok(Some(self.host(server, group).state.at(index).digest().into())))
                 }
             };

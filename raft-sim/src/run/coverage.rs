@@ -252,6 +252,8 @@ counters! {
     replicas_kept = "splits that the operator resolved by choosing a replica",
     automatic_checks = "check results applied in runs with automatic checks",
     automatic_checks_unconfirmed = "of these, unconfirmed",
+    default_checks = "requests for running digests applied, which only default checks and backups make",
+    default_checks_awaited = "groups whose last command was checked without any setting or operator",
     witness_outages_with_checks = "snapshots that witnesses stored during a long outage, in runs with automatic checks",
 }
 

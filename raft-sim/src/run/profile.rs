@@ -87,6 +87,10 @@ pub(crate) struct Profile {
     pub(crate) attacks: Attacks,
     /// The mean time between two consistency checks, if there are any.
     pub(crate) digest_interval: Option<Duration>,
+    /// How long every digest is reported to take.
+    pub(crate) digest_time: Duration,
+    /// Whether default checks use a running digest. It has the same value as the full one.
+    pub(crate) has_running_digest: bool,
     /// When to corrupt one replica's state, if at all.
     pub(crate) corrupt_at: Option<Duration>,
     /// Probability, in sixteenths, that a starting server finds flipped bits or lost blocks.
@@ -138,6 +142,7 @@ impl Profile {
         settings.heartbeat_interval = Duration::from_millis(50);
         settings.disk_stall_timeout = Duration::from_millis(rng.u64(300..1_500));
         settings.history_retention = None;
+        settings.default_consistency_checks = false;
         settings.max_entry_bytes = if has_large_entries { 400_000 } else { max_command_bytes.max(4_096) };
         settings.in_flight_bytes = rng.usize(4_096..60_000);
         settings.uncommitted_bytes = rng.usize(8_000..400_000).max(max_command_bytes + 1_000);
@@ -341,13 +346,17 @@ impl Profile {
         if rng.bool() {
             self.settings.consistency_check_interval = Some(rng.millis(100..1_500));
         }
+        self.settings.default_consistency_checks = true;
     }
 
     fn add_digests(&mut self, rng: &mut Rng) {
         self.digest_interval = Some(rng.millis(50..3_000));
-        if rng.u8(..3) != 0 {
+        if rng.bool() {
             self.settings.consistency_check_interval = Some(rng.millis(20..1_500));
         }
+        self.settings.default_consistency_checks = rng.u8(..4) != 0;
+        self.digest_time = Duration::from_millis([0, 0, 5, 40, 500][rng.usize(..5)]);
+        self.has_running_digest = rng.u8(..3) == 0;
         if rng.u8(..3) == 0 {
             self.settings.snapshot_interval = Some(rng.millis(200..5_000));
         }
@@ -418,6 +427,7 @@ impl Profile {
         let mut settings = Settings::default();
         settings.election_timeout = Duration::from_millis(150);
         settings.heartbeat_interval = Duration::from_millis(50);
+        settings.default_consistency_checks = false;
         // A large command is sent in a separate message, which the Figure 8 scenario requires.
         settings.in_flight_bytes = 4_096;
         // A snapshot replaces its log entries immediately.

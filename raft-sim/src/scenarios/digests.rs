@@ -9,10 +9,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use raft_proto::apply::{Stop, consistency_check};
+use raft_proto::apply::{DigestKind, Stop, consistency_check};
 use raft_proto::endpoint::{HostEvent, Outcome, Report, Request as EndpointRequest, Role};
 use raft_proto::types::{
-    CheckResult, ConsistencyCheck, DigestAnswer, Divergence, Entry, HostDigest, Index, Revision, StateDigest,
+    CheckResult, ConsistencyCheck, DigestAnswer, Divergence, Entry, EntryKind, GroupStatus, HostDigest, Index,
+    Revision, ServerId, StateDigest,
 };
 
 use crate::checkers::history::Request;
@@ -52,6 +53,12 @@ struct GroupDigests {
     stopped: BTreeSet<usize>,
     /// The request of each check that a server has failed.
     failed: BTreeSet<(Index, usize)>,
+    /// For each server, the last entry with commands that it has applied since it started.
+    last_command: [Index; MAX_SERVERS],
+    /// The latest request whose result a replica has passed.
+    checked: Index,
+    /// The entry that a default check must cover before the final check begins.
+    awaited: Option<Index>,
     last: FinalCheck,
 }
 
@@ -66,6 +73,7 @@ impl Extension for Digests {
     fn notify(&mut self, _: &mut World, server: usize, notice: &Notice<'_>) {
         if let Notice::GroupStarting { group } = *notice {
             self.groups[group].last_digest[server] = None;
+            self.groups[group].last_command[server] = 0;
         }
     }
 
@@ -82,6 +90,12 @@ impl Extension for Digests {
             Output::Diverged { group, revision, divergence } => {
                 self.check_stop(world, server, group, revision, divergence)?;
                 self.groups[group].failed.insert((divergence.check.index, server));
+                Ok(())
+            }
+            Output::Batch { group, batch, .. } => {
+                if let Some(entry) = batch.entries().iter().rfind(|entry| entry.kind == EntryKind::Commands) {
+                    self.groups[group].last_command[server] = entry.index;
+                }
                 Ok(())
             }
             Output::CheckPassed { group, entry } => self.check_passed_result(world, server, group, entry),
@@ -146,17 +160,23 @@ impl Digests {
     }
 
     /// Checks that a replica that has applied a check result did not differ from the majority.
-    fn check_passed_result(&self, world: &mut World, server: usize, group: usize, entry: &Entry) -> Checked {
+    fn check_passed_result(&mut self, world: &mut World, server: usize, group: usize, entry: &Entry) -> Checked {
         let Some(check) = consistency_check(entry) else { return Ok(()) };
+        if DigestKind::requested_by(entry).is_some() {
+            return check_default_request(world);
+        }
+        self.groups[group].checked = self.groups[group].checked.max(check.index);
         if world.profile.settings.consistency_check_interval.is_some() {
             world.coverage.automatic_checks += 1;
             world.coverage.automatic_checks_unconfirmed += u64::from(check.result() == CheckResult::Undecided);
         }
 
         let own = self.groups[group].last_digest[server].filter(|(index, _)| *index == check.index);
-        let is_marked = world.servers[server].disk.names().iter().any(|file| {
-            file.0 == format!("diverged-{}-{}-{}", group_id(group), entry.index, entry.last_revision)
-        });
+        let is_marked = world.servers[server]
+            .disk
+            .names()
+            .iter()
+            .any(|file| file.0 == format!("diverged-{}-{}-{}", group_id(group), entry.index, entry.last_revision));
         let is_same_state = world.servers[server].process.as_ref().is_some_and(|process| {
             process.hosts[group].held.revision == entry.last_revision && world.states[group].is_wrong(server)
         });
@@ -241,6 +261,16 @@ impl Digests {
     }
 }
 
+/// Checks that the group can afford the default check that has begun.
+fn check_default_request(world: &mut World) -> Checked {
+    world.coverage.default_checks += 1;
+    if world.profile.digest_time >= Duration::from_millis(100) {
+        let what = format!("a digest takes {:?}", world.profile.digest_time);
+        return Err(Violation::new("a slow digest never pauses the whole group by default", what));
+    }
+    Ok(())
+}
+
 /// Starts a consistency check and schedules the next one.
 pub(crate) fn ask_to_compare(world: &mut World) -> Checked {
     let Some(interval) = world.profile.digest_interval else {
@@ -304,6 +334,21 @@ pub(crate) fn last_comparison(world: &mut World, leader: usize, group: usize) ->
         return Ok(Ok(()));
     }
 
+    let settings = &world.profile.settings;
+    let is_default = settings.default_consistency_checks && settings.consistency_check_interval.is_none();
+    if is_default && world.profile.digest_time <= Duration::from_millis(10) {
+        let digests = &mut world.extensions[DIGESTS].groups[group];
+        let is_first = digests.awaited.is_none();
+        let awaited = *digests.awaited.get_or_insert(digests.last_command[leader]);
+        let is_checked = digests.checked >= awaited;
+        world.coverage.default_checks_awaited += u64::from(is_first);
+
+        // A leader does not time its own digest while it has a follower, even one that is down.
+        if !is_checked && world.status_of(leader, group).is_some_and(|status| has_timed_digest(world, &status)) {
+            return Ok(Err(format!("group {group}: no default check has covered entry {awaited}")));
+        }
+    }
+
     // A witness has no digest.
     let needs_witness = world
         .configuration_of(leader, group)
@@ -337,6 +382,13 @@ pub(crate) fn last_comparison(world: &mut World, leader: usize, group: usize) ->
         }
     }
     Ok(Err(format!("group {group}: the final consistency check has not completed yet")))
+}
+
+/// Whether a leader knows what its digest costs, or has a follower that can find out.
+fn has_timed_digest(world: &World, status: &GroupStatus) -> bool {
+    let can_time =
+        |(id, durable): &(ServerId, Index)| !world.is_witness(server_at(*id)) && *durable == status.last_index;
+    status.automatic_checks.is_some() || status.followers.iter().any(can_time)
 }
 
 /// Whether the group has lost its majority because diverged replicas were stopped.

@@ -31,7 +31,10 @@ fn with_additions(additions: &[(&str, Vec<Vec<u8>>)]) -> Bytes {
 #[test]
 fn an_added_field_follows_the_reply_under_its_name() {
     let frame = written(status(Some(true)), VERSION);
-    assert_eq!(frame, with_additions(&[("may_have_old_holders", vec![vec![1, 1]])]));
+    assert_eq!(
+        frame,
+        with_additions(&[("automatic_checks", vec![vec![0]]), ("may_have_old_holders", vec![vec![1, 1]])])
+    );
     assert_eq!(read(frame), status(Some(true)));
 }
 

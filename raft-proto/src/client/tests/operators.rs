@@ -224,6 +224,7 @@ pub(crate) fn answers() -> Vec<(&'static str, OperatorAnswer)> {
 
     let (role, leader) = (Role::Follower, Some(ServerId(2)));
     let summary = GroupSummary {
+        automatic_checks: None,
         id: GROUP,
         role,
         term: 5,

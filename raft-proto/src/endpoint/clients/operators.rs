@@ -193,6 +193,7 @@ impl Endpoint {
             commit_index: status.commit_index,
             applied_index: status.applied_index,
             health: status.health,
+            automatic_checks: status.automatic_checks,
             unheard_voter: unheard_voter(id),
             logged_version: status.configuration.as_ref().map_or(0, |configuration| configuration.versions.host),
             has_vacancies: status

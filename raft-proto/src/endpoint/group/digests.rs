@@ -18,17 +18,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::apply::{OnMismatch, Work, consistency_check};
+use super::digest_cost::{DigestCost, TIMING};
+use crate::apply::{DigestKind, DigestTiming, OnMismatch, Work, consistency_check};
 use crate::codec;
 use crate::endpoint::context::Context;
 use crate::endpoint::event::HostEvent;
 use crate::endpoint::event_throttle::Topic;
 use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId, Unknown};
+use crate::endpoint::settings::Settings;
 use crate::raft::Raft;
 use crate::transport::PeerMessage;
 use crate::types::{
-    CheckResult, ConsistencyCheck, DigestAnswer, Divergence, Entry, EntryKind, Index, NewEntry, OnDivergence, Reached, ServerId,
-    StateDigest, Term, Time,
+    AutomaticChecks, CheckResult, ConsistencyCheck, DigestAnswer, Divergence, Entry, EntryKind, Index, NewEntry,
+    OnDivergence, Reached, ServerId, StateDigest, Term, Time,
 };
 
 /// Interval for polling unresponsive replicas after a check has concluded without a majority.
@@ -54,6 +56,9 @@ pub(crate) struct Digests {
     last_command: Index,
     /// When this leader starts the next automatic check.
     due_at: Option<Time>,
+    cost: DigestCost,
+    /// The value of `last_command` when the digest was found to be slow or missing. Only a later command can change that.
+    unchecked_through: Option<Index>,
     /// How the executor currently handles a mismatch.
     on_mismatch: OnMismatch,
     /// Whether `on_divergence` has already caused a resynchronization since the group started.
@@ -157,14 +162,20 @@ impl Digests {
         chosen: Option<ServerId>,
         abort_after: Duration,
     ) {
-        match cx.check_open().and_then(|()| self.begin(cx, chosen, abort_after)) {
+        match cx.check_open().and_then(|()| self.begin(cx, DigestKind::Full, chosen, abort_after)) {
             Ok(check) => self.check = Some(Check { request_id: Some(request_id), ..check }),
             Err(refusal) => cx.refuse([request_id], refusal),
         }
     }
 
     /// Appends a digest request.
-    fn begin(&self, cx: &mut Context<'_>, chosen: Option<ServerId>, wait: Duration) -> Result<Check, NotApplied> {
+    fn begin(
+        &self,
+        cx: &mut Context<'_>,
+        kind: DigestKind,
+        chosen: Option<ServerId>,
+        wait: Duration,
+    ) -> Result<Check, NotApplied> {
         let raft = cx.common.raft().ok_or(NotApplied::Stopped)?;
         if !raft.is_leader() {
             return Err(NotApplied::NotLeader { leader: raft.leader() });
@@ -185,8 +196,9 @@ impl Digests {
         }
 
         let term = raft.hard_state().term;
+        let (kind, payload) = kind.request();
         Ok(Check {
-            index: append(cx, EntryKind::DigestRequest, Vec::new())?,
+            index: append(cx, kind, payload)?,
             term,
             request_id: None,
             chosen,
@@ -199,7 +211,17 @@ impl Digests {
     }
 
     /// Handles a replica's digest report.
-    pub(crate) fn on_report(&mut self, from: ServerId, index: Index, digest: Option<StateDigest>) {
+    pub(crate) fn on_report(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: ServerId,
+        index: Index,
+        digest: Option<StateDigest>,
+    ) {
+        let was_cheap = self.cost.cheap_kind().is_some();
+        if index == TIMING && self.cost.on_report(cx.now, from, digest) {
+            self.measured(cx, was_cheap);
+        }
         if let Some(check) = self.check.as_mut().filter(|check| check.index == index) {
             check.answer(from, digest);
         }
@@ -219,19 +241,44 @@ impl Digests {
         self.schedule(cx);
         let is_busy = self.check.as_ref().is_some_and(|check| check.conclusion.is_none() || check.request_id.is_some());
         if !is_busy && self.due_at.take_if(|due_at| *due_at <= cx.now).is_some() {
-            if let Ok(check) = self.begin(cx, None, cx.settings.election_timeout) {
-                self.check = Some(check);
-            }
+            self.begin_automatic(cx);
             self.schedule(cx);
         }
     }
 
+    /// Starts an automatic check, or first finds out whether the group can afford one.
+    fn begin_automatic(&mut self, cx: &mut Context<'_>) {
+        let kind = cx.settings.consistency_check_interval.map(|_| DigestKind::Full).or(self.cost.cheap_kind());
+        let Some(kind) = kind else { return self.cost.measure(cx, false) };
+        if let Ok(check) = self.begin(cx, kind, None, cx.settings.election_timeout) {
+            self.check = Some(check);
+        }
+    }
+
+    /// Adjusts the schedule of default checks to a new measurement of the digest's cost.
+    fn measured(&mut self, cx: &mut Context<'_>, was_cheap: bool) {
+        if cx.settings.consistency_check_interval.is_some() {
+            return;
+        }
+
+        let is_cheap = self.cost.cheap_kind().is_some();
+        self.unchecked_through = (!is_cheap && !self.cost.is_in_doubt()).then_some(self.last_command);
+        if !is_cheap {
+            self.due_at = None;
+        } else if !was_cheap {
+            self.due_at = Some(cx.now);
+        }
+        self.schedule(cx);
+    }
+
     /// Schedules an automatic check if one is needed.
     fn schedule(&mut self, cx: &Context<'_>) {
-        let Some(interval) = cx.settings.consistency_check_interval else {
+        let interval = cx.settings.consistency_check_interval;
+        let has_changed = self.unchecked_through.is_none_or(|through| self.last_command > through);
+        if interval.is_none() && !(cx.settings.default_consistency_checks && has_changed) {
             self.due_at = None;
             return;
-        };
+        }
 
         let is_needed = match (&self.check, &self.latest) {
             (Some(check), _) => self.last_command > check.index,
@@ -241,7 +288,8 @@ impl Digests {
         };
         let leads = cx.common.raft().is_some_and(|raft| raft.is_leader() && !raft.is_witness() && !raft.is_suspended());
         let may_check = leads && cx.common.machine.accepted_at.is_none();
-        self.due_at = (is_needed && may_check).then(|| self.due_at.unwrap_or(cx.now + interval));
+        let next = || cx.now + interval.unwrap_or_else(|| self.cost.interval(cx));
+        self.due_at = (is_needed && may_check).then(|| self.due_at.unwrap_or_else(next));
     }
 
     /// Compares the responses if it is time to, and appends a check result if the conclusion is new.
@@ -321,6 +369,27 @@ impl Digests {
         self.dispute.as_ref().or(self.latest.as_ref()).cloned()
     }
 
+    /// Whether checks run automatically, as far as this server knows.
+    pub(crate) fn automatic_checks(&self, settings: &Settings) -> Option<AutomaticChecks> {
+        match (settings.consistency_check_interval, self.cost.status()) {
+            (None, _) if !settings.default_consistency_checks => Some(AutomaticChecks::Off),
+            (Some(_), Some(AutomaticChecks::SlowDigest)) => Some(AutomaticChecks::On),
+            (_, status) => status,
+        }
+    }
+
+    /// Handles the timing of a digest. `snapshot` is the index of the latest snapshot. Returns whether default checks
+    /// call for a new one.
+    pub(crate) fn timed(&mut self, cx: &mut Context<'_>, timing: Option<DigestTiming>, snapshot: Index) -> bool {
+        let was_cheap = self.cost.cheap_kind().is_some();
+        self.cost.timed(cx, timing);
+        self.measured(cx, was_cheap);
+
+        let is_default = cx.settings.default_consistency_checks && cx.settings.consistency_check_interval.is_none();
+        let took = timing.filter(|_| is_default && self.cost.cheap_kind().is_some()).map(|timing| timing.took);
+        took.is_some_and(|took| self.cost.prolongs_replay(snapshot, took))
+    }
+
     /// Called when the command, tick or upgrade at `index` is being delivered to the state machine.
     pub(crate) fn command_delivered(&mut self, cx: &Context<'_>, index: Index) {
         self.last_command = index;
@@ -329,7 +398,7 @@ impl Digests {
 
     /// Called just before a batch that ends with a digest request or a check result is delivered to the state machine.
     pub(crate) fn delivered(&mut self, cx: &mut Context<'_>, entry: &Entry) {
-        if entry.kind == EntryKind::DigestRequest {
+        if DigestKind::requested_by(entry).is_some() {
             return self.keep_own(entry.index, DigestAnswer::Missing);
         }
 
@@ -386,7 +455,8 @@ impl Digests {
     /// Handles the digest that the state machine computed for the request at `index`.
     pub(crate) fn digested(&mut self, cx: &mut Context<'_>, index: Index, digest: Result<Option<StateDigest>, String>) {
         let is_automatic = self.check.as_ref().is_some_and(|check| check.index == index && check.request_id.is_none());
-        if is_automatic && digest == Ok(None) && !std::mem::replace(&mut self.is_warned, true) {
+        let is_configured = is_automatic && cx.settings.consistency_check_interval.is_some();
+        if is_configured && digest == Ok(None) && !std::mem::replace(&mut self.is_warned, true) {
             cx.warn(
                 "consistency_check_interval_ms is set, but the state machine has no `digest`, so nothing is checked",
             );
@@ -413,7 +483,14 @@ impl Digests {
     }
 
     /// Handles a leader's request for this replica's digest.
-    pub(crate) fn on_query(&self, cx: &mut Context<'_>, from: ServerId, index: Index) {
+    pub(crate) fn on_query(&mut self, cx: &mut Context<'_>, from: ServerId, index: Index) {
+        if index == TIMING && !cx.settings.is_witness && cx.common.leader() == Some(from) {
+            self.cost.time_for(cx, from);
+        }
+        if index == TIMING {
+            return;
+        }
+
         let digest = match self.own.get(&index) {
             Some(answer @ (DigestAnswer::Given(_) | DigestAnswer::Unable)) => answer.given(),
             // The state machine moved past the entry without computing a digest.
@@ -473,6 +550,7 @@ impl Digests {
     /// a different state.
     pub(crate) fn restored(&mut self, cx: &mut Context<'_>, index: Index) {
         self.own.retain(|&at, _| at > index);
+        self.cost.forget();
         // The snapshot records whether a split is still unresolved.
         self.latest.take_if(|latest| latest.result() == CheckResult::Split);
         // It is unknown whether a check has covered the last commands in the snapshot.

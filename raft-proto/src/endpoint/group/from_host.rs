@@ -6,6 +6,7 @@ use super::{Group, check_version, forwarding, prospect};
 use crate::apply::{Report, Stop, resynchronizing};
 use crate::endpoint::context::Context;
 use crate::endpoint::event::{Consistency, Request};
+use crate::endpoint::multi::snapshot_permits::Urgency;
 use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId, SessionHandle};
 use crate::endpoint::requests::table::{Asked, Queue};
 use crate::types::{GroupSettings, NewEntry, Time};
@@ -271,6 +272,11 @@ impl Group {
                 unreachable!("the endpoint handles reports for clients")
             }
             Report::Digested { index, digest } => self.digests.digested(cx, index, digest),
+            Report::DigestTimed(timing) => {
+                if self.digests.timed(cx, timing, self.snapshots.recorded()) {
+                    self.snapshots.take(cx, Urgency::Routine);
+                }
+            }
             Report::Stopped(stop) => {
                 let reason = stop.to_string();
                 if let Stop::Diverged { divergence, .. } = stop {

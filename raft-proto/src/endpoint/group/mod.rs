@@ -13,7 +13,7 @@
 //! | `apply` | Delivers committed entries to the state machine |
 //! | `health` | Determines this member's health, using the measurements in `apply_speed` |
 //! | `membership` | Changes the membership and transfers leadership |
-//! | `digests` | Compares replicas |
+//! | `digests` | Compares replicas, by default as far as `digest_cost` allows |
 //! | `elections` | Records why this server started an election |
 //! | `end` | Stops or deletes the group, and fails its pending requests |
 //! | `repair` | Fetches intact copies of corrupt entries, and serves copies to other members |
@@ -28,6 +28,7 @@
 
 mod apply;
 mod apply_speed;
+mod digest_cost;
 mod digests;
 mod elections;
 mod end;

@@ -2,6 +2,7 @@
 //! and controls the clock.
 
 mod backups;
+mod default_checks;
 mod deletion;
 mod digests;
 mod disk;
@@ -155,6 +156,10 @@ struct Cluster {
     held: BTreeSet<(u64, u64)>,
     /// The digest that each server's application returns for every digest request, if any.
     digests: BTreeMap<u64, Option<u64>>,
+    /// The running digest of each server's application that has one.
+    running_digests: BTreeMap<u64, u64>,
+    /// The digests that have been computed, and their servers.
+    digested: Vec<(u64, apply::DigestKind)>,
     /// The last command in the state that each server's application has on disk when it next starts a group.
     included: BTreeMap<u64, u64>,
     /// The servers whose application state has been restored from a snapshot, in order.
@@ -406,6 +411,9 @@ impl Cluster {
         let included = self.included.get(&id).copied().unwrap_or(0);
         let mut executor = server.executors.remove(&group).unwrap_or_else(|| Executor::new(included, 0));
         executor.set_deadline(server.timers.first().map_or(Deadline::NEVER, |&at| at.into()));
+        if self.running_digests.contains_key(&id) {
+            executor.use_running_digest();
+        }
         executor.push(work);
         while let Some(task) = executor.next(self.now, self.server(id)) {
             self.deliver_reports(id, group);
@@ -457,7 +465,15 @@ impl Cluster {
                     let stored = self.stored_sessions.get(&(group, meta.position.index));
                     TaskResult::Restore(Ok(stored.map(|bytes| read_sessions(bytes)).unwrap_or_default()))
                 }
-                Task::Digest { .. } => TaskResult::Digest(Ok(self.digests.get(&id).copied().flatten().map(Into::into))),
+                Task::Digest { kind, .. } => {
+                    self.digested.push((id, kind));
+                    executor.set_digest_time(Duration::from_millis(self.delays.get(&id).map_or(0, |it| it.digest_ms)));
+                    let digest = match kind {
+                        apply::DigestKind::Full => self.digests.get(&id).copied().flatten(),
+                        apply::DigestKind::Running => self.running_digests.get(&id).copied(),
+                    };
+                    TaskResult::Digest(Ok(digest.map(Into::into)))
+                }
             };
             executor.complete(result, self.server(id));
         }

@@ -14,8 +14,8 @@ use super::salvage::patched;
 use crate::storage::error::{corrupt, missing, undecodable};
 use crate::storage::format::manifest::Manifest;
 use crate::storage::format::names::{
-    divergence_mark, incoming, is_ours, is_segment, is_snapshot, is_spare, manifest_name, new_manifest_name, retired, segment_name,
-    snapshot_name, stored_snapshot,
+    divergence_mark, incoming, is_ours, is_segment, is_snapshot, is_spare, manifest_name, new_manifest_name, retired,
+    segment_name, snapshot_name, stored_snapshot,
 };
 use crate::storage::format::segment::{BLOCK_BYTES, PIECE_BYTES, read_header};
 use crate::storage::format::stamps::are_all_tagged;
@@ -101,7 +101,18 @@ pub(crate) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Re
     let marks = listed.iter().map(|(file, _)| file).filter(|file| divergence_mark(file).is_some()).cloned().collect();
     let is_incoming = |(file, _): &(FileName, u64)| incoming(file).is_some();
     let incoming = listed.into_iter().filter(is_incoming).collect();
-    Ok(Directory::Known(Box::new(Found { manifest, log, end, torn_tail, tail, spares, leftovers, incoming, marks, old })))
+    Ok(Directory::Known(Box::new(Found {
+        manifest,
+        log,
+        end,
+        torn_tail,
+        tail,
+        spares,
+        leftovers,
+        incoming,
+        marks,
+        old,
+    })))
 }
 
 /// Replays the live segments, and adds the segments and tombstones that `manifest` does not list yet.

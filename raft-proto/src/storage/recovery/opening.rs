@@ -171,7 +171,8 @@ impl Storage {
             }
         };
 
-        let Found { manifest, log, end, torn_tail, tail, spares, mut leftovers, incoming: received, marks, old } = *found;
+        let Found { manifest, log, end, torn_tail, tail, spares, mut leftovers, incoming: received, marks, old } =
+            *found;
         let mut storage = Self::new(options, random, manifest);
         storage.state = log.state;
         storage.live = log.live;

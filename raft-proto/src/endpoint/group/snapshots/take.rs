@@ -158,9 +158,11 @@ impl Snapshots {
     fn waits_for_replay(&self, cx: &Context<'_>, raft: &Raft) -> bool {
         // Uncommitted entries depend on other servers, which may in turn depend on this snapshot.
         let is_urgent = !cx.log.storage.has_capacity() || is_damaged(cx) || self.to_cover.is_some();
-        let end = if is_urgent { raft.commit_index() } else { raft.last().index };
+        // Default checks must not make a group without a digest wait for other servers.
+        let has_interval = cx.settings.consistency_check_interval.is_some();
+        let end = if is_urgent || !has_interval { raft.commit_index() } else { raft.last().index };
 
-        cx.settings.consistency_check_interval.is_some()
+        (has_interval || cx.settings.default_consistency_checks)
             && raft.delivered_index() < end.min(self.replay_end)
             && raft.blocked_at().is_none()
     }
