@@ -87,7 +87,7 @@ fn numbers(groups: &[GroupId]) -> Vec<u64> {
 
 /// Describes the contents of a backup as JSON and as text.
 fn describe(path: &Path, report: &BackupReport) -> (Value, String) {
-    let BackupReport { release, cluster, bytes, groups, omitted, deleted, unchecked, .. } = report;
+    let BackupReport { release, cluster, bytes, groups, omitted, deleted, unchecked, unconfirmed, .. } = report;
     let mut rows = vec![heading("GROUP REVISION VERSION FORMAT BYTES")];
     let mut json = Vec::new();
     for group in groups {
@@ -117,6 +117,9 @@ fn describe(path: &Path, report: &BackupReport) -> (Value, String) {
             text += &format!("{label}: {}\n", list(groups));
         }
     }
+    if !unconfirmed.is_empty() {
+        text += &format!("Unconfirmed groups, whose state too few replicas could check: {}\n", list(unconfirmed));
+    }
     if !unchecked.is_empty() {
         text += &format!("It is unknown whether other groups exist only on these servers: {}\n", list(unchecked));
     }
@@ -124,6 +127,7 @@ fn describe(path: &Path, report: &BackupReport) -> (Value, String) {
     let json = json!({
         "file": file, "cluster": cluster.as_str(), "began": began, "release": release, "bytes": bytes, "groups": json,
         "omitted": numbers(omitted), "deleted": numbers(&deleted), "unchecked": unchecked,
+        "unconfirmed": numbers(unconfirmed),
     });
     (json, text)
 }
@@ -142,7 +146,8 @@ fn remedy(error: &IncompleteBackup, options: &BackupOptions) -> String {
                 _ => "do not select it".into(),
             };
             format!(
-                "The group must be running on a full member that can reach its leader; see `raftctl status --group \
+                "The group must be running on a full member that can reach its leader, and its replicas must agree; \
+                 see `raftctl status --group \
                  {group}`. If its snapshots are slow, raise --timeout. For a partial backup without it, {omit}."
             )
         }
@@ -279,12 +284,16 @@ pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> R
             list(groups)
         ),
     };
+    let unconfirmed = match &backup.unconfirmed[..] {
+        [] => String::new(),
+        groups => format!("\n  The state of these groups was unconfirmed when the backup was taken: {}.", list(groups)),
+    };
     let text = format!(
         "Restored {} as the data directory of server {} in cluster {cluster}, with the state as of {}. \
          Revisions continue after {revision}.\n  What to do:\n    \
          1. {old}.\n    \
          2. Start this server without any application-managed state on disk, and check your data.\n    \
-         3. {others}{commands}{locks}{omitted}{}",
+         3. {others}{commands}{locks}{omitted}{unconfirmed}{}",
         quoted(directory.display()),
         name.as_ref().map_or(server.to_string(), plain),
         began(&backup),
@@ -296,7 +305,7 @@ pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> R
     );
     let json = json!({
         "cluster": cluster.as_str(), "server": server.0, "groups": groups.collect::<Value>(),
-        "omitted": numbers(&backup.omitted),
+        "omitted": numbers(&backup.omitted), "unconfirmed": numbers(&backup.unconfirmed),
     });
     output.finish(&json, &text)
 }

@@ -23,6 +23,9 @@ fn visit(reply: &mut Reply, fields: &mut impl Fields) {
         fields.field("may_have_old_holders", &mut status.may_have_old_holders);
         fields.field("automatic_checks", &mut status.automatic_checks);
     }
+    if let OperatorAnswer::Held { is_unconfirmed, .. } = &mut **answer {
+        fields.field("is_unconfirmed", is_unconfirmed);
+    }
     if let OperatorAnswer::ServerStatus { groups, .. } = &mut **answer {
         for group in groups {
             fields.field("automatic_checks", &mut group.automatic_checks);

@@ -82,6 +82,7 @@ pub enum OperatorRequest {
         timeout: Duration,
     },
     /// Holds the latest snapshot for a backup if it includes the entry `through`, and otherwise prepares one that does.
+    /// If the group is checked, the snapshot is one that a consistency check has covered.
     /// The snapshot is retained for as long as it is being read.
     HoldSnapshot { through: Index },
     /// Reads `bytes` bytes of the held snapshot with this CRC, but at most [`OperatorRequest::PIECE_BYTES`].
@@ -148,8 +149,16 @@ pub enum OperatorAnswer {
     /// Setting names and values.
     Settings(Vec<(String, String)>),
     /// Describes the held snapshot: its group's lineage, and the size and CRC32C of its file. `is_disputed` is true
-    /// if the replicas have diverged and no state has a majority.
-    Held { lineage: Lineage, bytes: u64, crc: u32, is_disputed: bool },
+    /// if the replicas have diverged and no state has a majority. `is_unconfirmed` is true if the group is checked, but
+    /// too few replicas have confirmed this state.
+    Held {
+        lineage: Lineage,
+        bytes: u64,
+        crc: u32,
+        is_disputed: bool,
+        #[serde(skip)]
+        is_unconfirmed: bool,
+    },
     /// A chunk of the held snapshot's file.
     Piece(Bytes),
     /// The server is catching up, or is taking or checking a snapshot. It is making progress for as long as the pair

@@ -303,7 +303,9 @@ pub(crate) mod tests {
         }
 
         let (omitted, deleted) = (vec![GroupId(100)], vec![(GroupId(101), LINEAGE)]);
-        writer.finish(AbsentGroups { omitted, deleted, unchecked: vec!["c:3".into()] }).unwrap();
+        writer
+            .finish(AbsentGroups { omitted, deleted, unchecked: vec!["c:3".into()], unconfirmed: Vec::new() })
+            .unwrap();
         writer.output.concat()
     }
 

@@ -16,6 +16,7 @@ use crate::checkers::violation::Violation;
 use crate::cluster::host::State;
 use crate::cluster::{Checked, World, group_at, group_id};
 use crate::exemptions::Exemption;
+use crate::scenarios::digests;
 
 /// The server onto which every backup is restored, and its address. It is not part of the simulated cluster.
 const SPARE_SERVER: usize = crate::network::MAX_SERVERS;
@@ -49,6 +50,7 @@ impl Expected {
         world.coverage.backups_restored += 1;
         world.coverage.backups_with_omissions += u64::from(!report.omitted.is_empty());
         world.coverage.backups_with_deletions += u64::from(!report.deleted.is_empty());
+        world.coverage.backups_unconfirmed += u64::from(!report.unconfirmed.is_empty());
         let restored = restore(report, output, (SPARE_SERVER, ADDRESS.into()), WallTime::default());
         let checked = restored.and_then(|mut disk| check_restored(world, report, &mut disk));
         checked.map_err(|error| Violation::new("a restore reproduces the backup", error.to_string()))
@@ -149,9 +151,11 @@ fn check_restored(world: &World, report: &BackupReport, disk: &mut Disk) -> Resu
         let state =
             read_state(disk, group, file.ok_or_else(|| format!("group {group} is not restored: {effects:?}"))?)?;
 
-        // A replica whose state the simulator has corrupted provides that state until a check finds it.
+        // Only a snapshot that no majority has confirmed may have a state that the simulator has corrupted.
+        let may_be_wrong = world.states[group_at(group)].is_corrupted
+            && (report.unconfirmed.contains(&group) || !digests::rules_out(world, group_at(group), &state));
         let is_correct = world.invariants[group_at(group)].known_state(position.index) == Some(state.digest());
-        if state.applied != position.index || !is_correct && !world.states[group_at(group)].is_corrupted {
+        if state.applied != position.index || !is_correct && !may_be_wrong {
             return Err(format!("group {group} does not have the state at index {}", position.index).into());
         }
     }

@@ -230,6 +230,7 @@ counters! {
     backups_restored = "backups taken and restored",
     backups_with_omissions = "of these, with omitted groups",
     backups_with_deletions = "of these, with deleted groups",
+    backups_unconfirmed = "of these, with unconfirmed groups",
     backups_with_failover = "of these, for which a server failed",
     clusters_restored = "clusters replaced by their latest backup",
     backups_failed = "backups that failed",

@@ -21,6 +21,7 @@ use crate::checkers::invariants::at as server_at;
 use crate::checkers::violation::Violation;
 use crate::checkers::witnesses;
 use crate::cluster::extensions::{Extension, Key, Notice, Output};
+use crate::cluster::host::State;
 use crate::cluster::request_ids::request_id;
 use crate::cluster::scheduled::Scheduled;
 use crate::cluster::{Checked, World, group_at, group_id};
@@ -57,6 +58,8 @@ struct GroupDigests {
     last_command: [Index; MAX_SERVERS],
     /// The latest request whose result a replica has passed.
     checked: Index,
+    /// The application's digest in each result with a majority, by the index of its request.
+    majorities: BTreeMap<Index, HostDigest>,
     /// The entry that a default check must cover before the final check begins.
     awaited: Option<Index>,
     last: FinalCheck,
@@ -165,6 +168,7 @@ impl Digests {
         if DigestKind::requested_by(entry).is_some() {
             return check_default_request(world);
         }
+        self.groups[group].majorities.extend(check.majority.map(|majority| (check.index, majority.host)));
         self.groups[group].checked = self.groups[group].checked.max(check.index);
         if world.profile.settings.consistency_check_interval.is_some() {
             world.coverage.automatic_checks += 1;
@@ -382,6 +386,14 @@ pub(crate) fn last_comparison(world: &mut World, leader: usize, group: usize) ->
         }
     }
     Ok(Err(format!("group {group}: the final consistency check has not completed yet")))
+}
+
+/// Whether a backup must not contain this state, because the group is checked and no majority had the state.
+pub(crate) fn rules_out(world: &World, group: usize, state: &State) -> bool {
+    let settings = &world.profile.settings;
+    let is_affordable = settings.default_consistency_checks && world.profile.digest_time < Duration::from_millis(100);
+    let majority = world.extensions[DIGESTS].groups[group].majorities.get(&state.applied);
+    (settings.consistency_check_interval.is_some() || is_affordable) && majority != Some(&state.digest().into())
 }
 
 /// Whether a leader knows what its digest costs, or has a follower that can find out.

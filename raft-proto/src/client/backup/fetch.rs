@@ -72,11 +72,21 @@ pub(super) struct Fetch {
     /// When the next query is due, or `None` before the first one.
     ask_at: Option<Time>,
     poll_delay: Duration,
+    /// Whether too few replicas have confirmed the snapshot that is being read.
+    pub(super) is_unconfirmed: bool,
 }
 
 impl Fetch {
     pub(super) fn new(group: GroupId, sources: Vec<Source>) -> Self {
-        Self { group, sources, attempts: 0, stage: Stage::Preparing, ask_at: None, poll_delay: Duration::ZERO }
+        Self {
+            group,
+            sources,
+            attempts: 0,
+            stage: Stage::Preparing,
+            ask_at: None,
+            poll_delay: Duration::ZERO,
+            is_unconfirmed: false,
+        }
     }
 
     /// Whether the group was not running on any of its sources during the survey.
@@ -172,13 +182,6 @@ impl Fetch {
                 Err(reason) => reason,
             },
             (Stage::Preparing | Stage::Redirected { .. }, Ok(mut answers)) => {
-                if let Some(OperatorAnswer::Held { is_disputed: true, .. }) = answers.last() {
-                    warnings.push(format!(
-                        "the replicas of group {group} have diverged, and no state has a majority. This backup \
-                         contains the state of server {}. Run `raftctl status` for next steps.",
-                        server.id
-                    ));
-                }
                 self.on_prepared(now, plan, answers.pop(), writer).err()?
             }
         };
@@ -227,7 +230,11 @@ impl Fetch {
             (Some(OperatorAnswer::Held { lineage, .. }), Some(_)) if lineage != source.lineage => {
                 return Err("the group was recovered or restored during the backup".into());
             }
-            (Some(OperatorAnswer::Held { lineage, bytes: bytes @ 1.., crc, .. }), Some(_)) => {
+            (Some(OperatorAnswer::Held { is_disputed: true, .. }), Some(_)) => {
+                return Err("the replicas have diverged, and no state has a majority: choose one first".into());
+            }
+            (Some(OperatorAnswer::Held { lineage, bytes: bytes @ 1.., crc, is_unconfirmed, .. }), Some(_)) => {
+                self.is_unconfirmed = is_unconfirmed;
                 let file = BackupFile { group: self.group, lineage, bytes, crc };
                 self.stage = Stage::Reading { file, offset: writer.begin(file) };
             }

@@ -189,6 +189,11 @@ impl Backup {
         let group = fetch.group;
         match fetch.answered(now, &self.plan, answers, (&mut self.survey, &mut self.writer, &mut self.warnings)) {
             None => return,
+            Some(Fetched::Copied) if fetch.is_unconfirmed => {
+                self.absent.unconfirmed.push(group);
+                self.warnings
+                    .push(format!("the state of group {group} is unconfirmed: too few replicas reported a digest"));
+            }
             Some(Fetched::Copied) => {}
             Some(Fetched::Deleted(lineage)) => {
                 let at = self.absent.deleted.partition_point(|(other, _)| *other < group);

@@ -271,7 +271,16 @@ pub(crate) fn answers() -> Vec<(&'static str, OperatorAnswer)> {
         ("answer: events", OperatorAnswer::Events(vec![event(99, "no")])),
         ("answer: metrics", OperatorAnswer::Metrics(vec!["a 1".into()])),
         ("answer: settings", OperatorAnswer::Settings(vec![("a".into(), "1".into())])),
-        ("answer: held", OperatorAnswer::Held { lineage: Lineage([0xaa; 32]), bytes: 9, crc: 7, is_disputed: true }),
+        (
+            "answer: held",
+            OperatorAnswer::Held {
+                lineage: Lineage([0xaa; 32]),
+                bytes: 9,
+                crc: 7,
+                is_disputed: true,
+                is_unconfirmed: false,
+            },
+        ),
         ("answer: preparing", OperatorAnswer::Preparing { index, bytes: 9 }),
         ("answer: inventory", OperatorAnswer::Inventory(inventory())),
         ("answer: piece", OperatorAnswer::Piece("ab".into())),

@@ -16,7 +16,7 @@ use crate::client::{OperatorAnswer, OperatorRequest};
 use crate::endpoint::Endpoint;
 use crate::endpoint::event::{AdminQuery, Effect, Request};
 use crate::storage::ReadError;
-use crate::types::{CheckResult, ConnectionId, GroupId, GroupSummary, NotApplied, Outcome, RequestId, Time};
+use crate::types::{ConnectionId, GroupId, GroupSummary, NotApplied, Outcome, RequestId, Time};
 
 /// The maximum number of operator requests in progress, including those from connections that have since closed.
 const MAX_REQUESTS: usize = 16;
@@ -131,10 +131,7 @@ impl Endpoint {
             OperatorRequest::Delete { .. } if self.is_deleted(group) => OperatorAnswer::Ended(Outcome::GroupDeleted),
             _ if self.is_deleted(group) => refused(NotApplied::Deleted),
             OperatorRequest::HoldSnapshot { through } => {
-                let held = self.enter(now, group).map(|(group, mut cx)| {
-                    let is_disputed = group.digests.status().is_some_and(|check| check.result() == CheckResult::Split);
-                    group.snapshots.hold(&mut cx, through, is_disputed)
-                });
+                let held = self.enter(now, group).map(|(group, mut cx)| group.hold_snapshot(&mut cx, through));
                 held.unwrap_or_else(|| Err(not_started())).unwrap_or_else(refused)
             }
             OperatorRequest::ReadSnapshot { crc, offset, bytes } => {

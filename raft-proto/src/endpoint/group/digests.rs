@@ -29,12 +29,16 @@ use crate::endpoint::settings::Settings;
 use crate::raft::Raft;
 use crate::transport::PeerMessage;
 use crate::types::{
-    AutomaticChecks, CheckResult, ConsistencyCheck, DigestAnswer, Divergence, Entry, EntryKind, Index, NewEntry,
-    OnDivergence, Reached, ServerId, StateDigest, Term, Time,
+    AutomaticChecks, CheckResult, ConsistencyCheck, DigestAnswer, Divergence, Entry, EntryKind, FIRST_INDEX, Index,
+    NewEntry, OnDivergence, Reached, ServerId, StateDigest, Term, Time,
 };
 
 /// Interval for polling unresponsive replicas after a check has concluded without a majority.
 const LATE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The index of a digest query that asks the leader for a check, and of the report that declines. That entry is never a
+/// digest request.
+pub(super) const WANTED: Index = FIRST_INDEX;
 
 /// Maximum number of recent digests that a replica retains.
 const MAX_OWN_DIGESTS: usize = 8;
@@ -59,6 +63,8 @@ pub(crate) struct Digests {
     cost: DigestCost,
     /// The value of `last_command` when the digest was found to be slow or missing. Only a later command can change that.
     unchecked_through: Option<Index>,
+    /// The members that need a check for a backup, until this leader has started one or has declined.
+    wanted_by: BTreeSet<ServerId>,
     /// How the executor currently handles a mismatch.
     on_mismatch: OnMismatch,
     /// Whether `on_divergence` has already caused a resynchronization since the group started.
@@ -249,7 +255,11 @@ impl Digests {
     /// Starts an automatic check, or first finds out whether the group can afford one.
     fn begin_automatic(&mut self, cx: &mut Context<'_>) {
         let kind = cx.settings.consistency_check_interval.map(|_| DigestKind::Full).or(self.cost.cheap_kind());
-        let Some(kind) = kind else { return self.cost.measure(cx, false) };
+        let is_wanted = !self.wanted_by.is_empty();
+        let kind = kind.or(self.cost.tolerable_kind().filter(|_| is_wanted));
+        let Some(kind) = kind else { return self.cost.measure(cx, is_wanted) };
+
+        self.wanted_by.clear();
         if let Ok(check) = self.begin(cx, kind, None, cx.settings.election_timeout) {
             self.check = Some(check);
         }
@@ -263,7 +273,15 @@ impl Digests {
 
         let is_cheap = self.cost.cheap_kind().is_some();
         self.unchecked_through = (!is_cheap && !self.cost.is_in_doubt()).then_some(self.last_command);
-        if !is_cheap {
+        if self.declines_checks(cx) {
+            for to in std::mem::take(&mut self.wanted_by).into_iter().filter(|to| *to != cx.me()).collect::<Vec<_>>() {
+                cx.send(to, &PeerMessage::DigestReport { index: WANTED, digest: None });
+            }
+        }
+
+        if !self.wanted_by.is_empty() {
+            self.due_at = Some(cx.now);
+        } else if !is_cheap {
             self.due_at = None;
         } else if !was_cheap {
             self.due_at = Some(cx.now);
@@ -271,10 +289,28 @@ impl Digests {
         self.schedule(cx);
     }
 
+    /// Whether this leader does not run checks, even for a backup.
+    fn declines_checks(&self, cx: &Context<'_>) -> bool {
+        let is_too_costly = self.cost.is_ruled_out(cx.now) && self.cost.tolerable_kind().is_none();
+        cx.settings.consistency_check_interval.is_none() && (!cx.settings.default_consistency_checks || is_too_costly)
+    }
+
+    /// Schedules an immediate check for a member's backup. Returns false if the group is not checked.
+    fn want_check(&mut self, cx: &Context<'_>, member: ServerId) -> bool {
+        let has_no_digest = self.cost.status() == Some(AutomaticChecks::NoDigest) && self.cost.is_ruled_out(cx.now);
+        if has_no_digest || self.declines_checks(cx) {
+            return false;
+        }
+        self.wanted_by.insert(member);
+        self.due_at = Some(cx.now);
+        true
+    }
+
     /// Schedules an automatic check if one is needed.
     fn schedule(&mut self, cx: &Context<'_>) {
         let interval = cx.settings.consistency_check_interval;
-        let has_changed = self.unchecked_through.is_none_or(|through| self.last_command > through);
+        let is_wanted = !self.wanted_by.is_empty();
+        let has_changed = is_wanted || self.unchecked_through.is_none_or(|through| self.last_command > through);
         if interval.is_none() && !(cx.settings.default_consistency_checks && has_changed) {
             self.due_at = None;
             return;
@@ -289,7 +325,10 @@ impl Digests {
         let leads = cx.common.raft().is_some_and(|raft| raft.is_leader() && !raft.is_witness() && !raft.is_suspended());
         let may_check = leads && cx.common.machine.accepted_at.is_none();
         let next = || cx.now + interval.unwrap_or_else(|| self.cost.interval(cx));
-        self.due_at = (is_needed && may_check).then(|| self.due_at.unwrap_or_else(next));
+        if !may_check {
+            self.wanted_by.clear();
+        }
+        self.due_at = ((is_needed || is_wanted) && may_check).then(|| self.due_at.unwrap_or_else(next));
     }
 
     /// Compares the responses if it is time to, and appends a check result if the conclusion is new.
@@ -376,6 +415,26 @@ impl Digests {
             (Some(_), Some(AutomaticChecks::SlowDigest)) => Some(AutomaticChecks::On),
             (_, status) => status,
         }
+    }
+
+    /// Asks the leader for a check. Returns false if this server is the leader, and does not check the group.
+    pub(super) fn ask_for_check(&mut self, cx: &mut Context<'_>) -> bool {
+        match cx.common.leader() {
+            Some(leader) if leader == cx.me() => return self.want_check(cx, leader),
+            Some(leader) => _ = cx.send(leader, &PeerMessage::DigestQuery { index: WANTED }),
+            None => {}
+        }
+        true
+    }
+
+    /// Whether this server is the leader, and has found since [`Digests::ask_for_check`] that it cannot run a check.
+    pub(super) fn has_declined_own_request(&self, cx: &Context<'_>) -> bool {
+        cx.common.leader() == Some(cx.me()) && self.declines_checks(cx)
+    }
+
+    /// Whether the group's replicas are known to provide digests for checks.
+    pub(super) fn are_provided(&self) -> bool {
+        self.cost.cheap_kind().is_some() || self.latest.as_ref().is_some_and(|it| it.digests().next().is_some())
     }
 
     /// Handles the timing of a digest. `snapshot` is the index of the latest snapshot. Returns whether default checks
@@ -487,7 +546,11 @@ impl Digests {
         if index == TIMING && !cx.settings.is_witness && cx.common.leader() == Some(from) {
             self.cost.time_for(cx, from);
         }
-        if index == TIMING {
+        let is_member = cx.common.raft().is_some_and(|raft| raft.configuration().member(from).is_some());
+        if index == WANTED && is_member && cx.common.leader() == Some(cx.me()) && !self.want_check(cx, from) {
+            cx.send(from, &PeerMessage::DigestReport { index, digest: None });
+        }
+        if matches!(index, TIMING | WANTED) {
             return;
         }
 

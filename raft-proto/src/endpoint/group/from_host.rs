@@ -271,7 +271,10 @@ impl Group {
             Report::Answered(_) | Report::Checked { .. } | Report::SessionsEvicted { .. } => {
                 unreachable!("the endpoint handles reports for clients")
             }
-            Report::Digested { index, digest } => self.digests.digested(cx, index, digest),
+            Report::Digested { index, digest } => {
+                self.confirmation.digested(cx.now, index, matches!(digest, Ok(Some(_))));
+                self.digests.digested(cx, index, digest);
+            }
             Report::DigestTimed(timing) => {
                 if self.digests.timed(cx, timing, self.snapshots.recorded()) {
                     self.snapshots.take(cx, Urgency::Routine);
@@ -300,6 +303,7 @@ impl Group {
             Report::Restored { index } => {
                 self.health.speed.progressed(cx, None);
                 self.digests.restored(cx, index);
+                self.confirmation.reset();
                 self.apply.restored(cx, index);
                 cx.release_reads();
             }

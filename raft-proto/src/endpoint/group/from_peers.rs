@@ -180,6 +180,7 @@ impl Group {
             }
             PeerMessage::RepairReply { from: first, entries } => self.repair.on_reply(cx, from, first, entries),
             PeerMessage::DigestQuery { index } => self.digests.on_query(cx, from, index),
+            PeerMessage::DigestReport { index: super::digests::WANTED, .. } => self.confirmation.declined(),
             PeerMessage::DigestReport { index, digest } => self.digests.on_report(cx, from, index, digest),
             _ => {}
         }

@@ -14,6 +14,7 @@
 //! | `health` | Determines this member's health, using the measurements in `apply_speed` |
 //! | `membership` | Changes the membership and transfers leadership |
 //! | `digests` | Compares replicas, by default as far as `digest_cost` allows |
+//! | `confirmation` | Has a majority confirm the snapshot for a backup |
 //! | `elections` | Records why this server started an election |
 //! | `end` | Stops or deletes the group, and fails its pending requests |
 //! | `repair` | Fetches intact copies of corrupt entries, and serves copies to other members |
@@ -28,6 +29,7 @@
 
 mod apply;
 mod apply_speed;
+mod confirmation;
 mod digest_cost;
 mod digests;
 mod elections;
@@ -49,6 +51,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::apply::Apply;
+use self::confirmation::Confirmation;
 use self::digests::Digests;
 use self::elections::Elections;
 use self::forwarding::Forwarding;
@@ -115,6 +118,7 @@ pub(super) struct Group {
     pub(super) health: Health,
     pub(super) membership: Membership,
     pub(super) digests: Digests,
+    confirmation: Confirmation,
     pub(super) snapshots: Snapshots,
     pub(super) repair: Repair,
     pub(super) quiescence: Quiescence,
@@ -332,7 +336,8 @@ impl Group {
             self.digests.command_delivered(cx, index);
             self.snapshots.command_delivered(cx, index);
         }
-        if let Some(last) = entries.last().filter(|entry| entry.kind.ends_batch()) {
+        let digest_entry = entries.last().filter(|entry| entry.kind.ends_batch()).cloned();
+        if let Some(last) = &digest_entry {
             self.digests.delivered(cx, last);
             if self.digests.may_suspend_at(last) {
                 self.apply.barrier = last.index;
@@ -341,6 +346,9 @@ impl Group {
 
         let proposed = self.proposals.take_delivered(cx, &entries);
         cx.execute(Work::Apply { me: cx.me(), entries, proposed });
+        if let Some(last) = &digest_entry {
+            self.confirm_at(cx, last);
+        }
         self.snapshots.cover_accepted_state(cx);
     }
 

@@ -447,3 +447,84 @@ fn a_backup_warns_about_servers_that_still_run_the_group_from_before_a_recovery(
     assert_eq!(taken.included(), [GROUP]);
     assert!(taken.has_warned("server 2 is still running group") && !taken.has_warned("server 1 is"));
 }
+
+// ---- confirmation ----
+
+impl Taken {
+    /// The version of the manifest.
+    fn format(&self) -> u8 {
+        self.output[self.output.windows(8).rposition(|magic| magic == b"raftlist").expect("a manifest") + 8]
+    }
+}
+
+fn pair_with_digests(digests: [u64; 2]) -> Cluster {
+    let mut cluster = Cluster::with_witness(1, |settings| settings.log_target_bytes = 8 << 20);
+    cluster.digests = [(1, Some(digests[0])), (2, Some(digests[1]))].into();
+    cluster.assert_applies(1, b"command", 100);
+    cluster
+}
+
+#[test]
+fn a_backup_does_not_take_the_state_of_a_faulty_member() {
+    for is_leader_faulty in [false, true] {
+        let mut cluster = Cluster::with_digest_time(3, 0);
+        let (leader, follower, other) = cluster.roles();
+        let faulty = if is_leader_faulty { leader } else { follower };
+        cluster.digests.insert(faulty, Some(8));
+        cluster.assert_applies(leader, b"command", 100);
+
+        let taken = cluster.back_up(plan(&[faulty, other]));
+        assert!(taken.has_warned(&format!("server {faulty} did not provide")), "{:?}", taken.warnings);
+        assert_eq!((taken.included(), taken.report().unconfirmed, taken.format()), (vec![GROUP], vec![], 2));
+    }
+}
+
+#[test]
+fn a_backup_fails_if_the_replicas_disagree_without_a_majority() {
+    let error = pair_with_digests([7, 8]).back_up(plan(&[1, 2])).error();
+    assert!(error.to_string().contains("no state has a majority"), "{error}");
+}
+
+#[test]
+fn a_backup_that_too_few_replicas_confirm_is_marked_and_can_be_restored() {
+    let mut cluster = pair_with_digests([7, 7]);
+    cluster.kill(2);
+    cluster.advance(1_000);
+
+    let taken = cluster.back_up(plan(&[1, 3]));
+    assert!(taken.has_warned("unconfirmed"));
+    assert_eq!((taken.report().unconfirmed, taken.format()), (vec![GROUP], 3));
+
+    cluster.start(2);
+    cluster.advance(1_000);
+    assert_eq!(cluster.back_up(plan(&[1, 3])).report().unconfirmed, []);
+    cluster.restore(&taken);
+}
+
+#[test]
+fn repeated_backups_of_an_idle_group_write_nothing() {
+    let mut cluster = Cluster::with_digest_time(3, 0);
+    let (leader, follower, _) = cluster.roles();
+    cluster.assert_applies(leader, b"command", 100);
+    let first = cluster.back_up(plan(&[follower])).report();
+    let last = cluster.status(leader).last_index;
+
+    cluster.advance(60_000);
+    assert_eq!(cluster.back_up(plan(&[follower])).report().groups, first.groups);
+    assert_eq!(cluster.status(leader).last_index, last);
+}
+
+#[test]
+fn a_backup_does_not_start_a_check_without_a_cheap_digest() {
+    for digest in [None, Some(7)] {
+        let mut cluster = Cluster::with_digest_time(3, 200);
+        cluster.digests = (1..=3).map(|id| (id, digest)).collect();
+        let (leader, follower, _) = cluster.roles();
+        let last = cluster.status(leader).last_index;
+        for source in [follower, leader] {
+            let taken = cluster.back_up(plan(&[source]));
+            assert_eq!((taken.format(), taken.warnings), (2, vec![]));
+        }
+        assert_eq!((cluster.status(leader).last_index, cluster.digested.len()), (last, 1));
+    }
+}

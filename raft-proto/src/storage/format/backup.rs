@@ -24,6 +24,10 @@ const GROUP_MAGIC: [u8; 8] = *b"raftgrup";
 const CHUNK_MAGIC: [u8; 8] = *b"raftpart";
 const MANIFEST_MAGIC: [u8; 8] = *b"raftlist";
 
+/// The version of a manifest that is followed by the unconfirmed groups. It is written only if there are any, because
+/// earlier releases cannot read it.
+const UNCONFIRMED_VERSION: u32 = 3;
+
 /// The maximum size of a header body, in bytes.
 const MAX_BODY_BYTES: u64 = 4 << 10;
 /// The maximum size of the manifest, in bytes, which is enough for millions of deleted groups.
@@ -81,6 +85,9 @@ pub(crate) struct AbsentGroups {
     pub(crate) omitted: Vec<GroupId>,
     pub(crate) deleted: Vec<(GroupId, Lineage)>,
     pub(crate) unchecked: Vec<String>,
+    /// The included groups that lack a confirmation. See [`UNCONFIRMED_VERSION`].
+    #[serde(skip)]
+    pub(crate) unconfirmed: Vec<GroupId>,
 }
 
 /// A summary of a backup's contents.
@@ -105,13 +112,16 @@ pub struct BackupReport {
     /// The addresses of the servers that did not respond or were not asked for their groups. A group that exists only
     /// on these servers is missing from all of the lists above.
     pub unchecked: Vec<String>,
+    /// The included groups that have consistency checks, but whose state too few replicas confirmed, ordered by ID.
+    pub unconfirmed: Vec<GroupId>,
 }
 
 impl BackupReport {
     fn new(head: BackupHead, bytes: u64, groups: Vec<BackupGroup>, absent: AbsentGroups) -> Self {
-        let (BackupHead { release, cluster, began_at }, AbsentGroups { omitted, deleted, unchecked }) = (head, absent);
+        let BackupHead { release, cluster, began_at } = head;
+        let AbsentGroups { omitted, deleted, unchecked, unconfirmed } = absent;
         let (release, unchecked) = (received(release), unchecked.into_iter().map(received).collect());
-        Self { release, cluster, began_at, bytes, groups, omitted, deleted, unchecked }
+        Self { release, cluster, began_at, bytes, groups, omitted, deleted, unchecked, unconfirmed }
     }
 }
 
@@ -279,7 +289,10 @@ impl BackupWriter {
             return None;
         }
         let manifest = Manifest { included: self.groups.iter().map(|it| it.group).collect(), absent };
-        self.put(encode(MANIFEST_MAGIC, &manifest));
+        self.put(match &manifest.absent.unconfirmed[..] {
+            [] => encode(MANIFEST_MAGIC, &manifest),
+            groups => with_file_header(MANIFEST_MAGIC, UNCONFIRMED_VERSION, &codec::encode(&(&manifest, groups))),
+        });
         Some(BackupReport::new(self.head.clone(), self.output_bytes, self.groups.clone(), manifest.absent))
     }
 
@@ -366,6 +379,12 @@ impl BackupReader {
         if self.current.take().is_some_and(|incomplete| incomplete.summary.is_some()) {
             parts.push(BackupPart::Abandon);
         }
+        if header.starts_with(&MANIFEST_MAGIC) && u32_at(header, 8) == UNCONFIRMED_VERSION {
+            let decoded = codec::decode_own::<(Manifest, _)>(&header[FILE_HEADER_BYTES..]);
+            let (mut manifest, unconfirmed) = decoded.map_err(|_| self.unsupported())?;
+            manifest.absent.unconfirmed = unconfirmed;
+            return self.on_manifest(manifest);
+        }
         if header.starts_with(&MANIFEST_MAGIC) {
             return self.on_manifest(self.decode(header)?);
         }
@@ -380,7 +399,9 @@ impl BackupReader {
     }
 
     fn on_manifest(&mut self, Manifest { included, absent }: Manifest) -> Result<(), InvalidBackup> {
-        let is_accurate = !included.is_empty() && included.iter().eq(self.groups.iter().map(|it| &it.group));
+        let is_accurate = !included.is_empty()
+            && included.iter().eq(self.groups.iter().map(|it| &it.group))
+            && absent.unconfirmed.iter().all(|group| included.binary_search(group).is_ok());
 
         let mut listed = BTreeSet::from([GroupId(0)]);
         let mut ids = included.iter().chain(&absent.omitted).chain(absent.deleted.iter().map(|(group, _)| group));

@@ -30,6 +30,7 @@ impl Snapshots {
         cx: &mut Context<'_>,
         through: Index,
         is_disputed: bool,
+        is_unconfirmed: bool,
     ) -> Result<OperatorAnswer, NotApplied> {
         cx.check_open()?;
         let (id, bootstrapped) = (cx.id(), cx.common.active().ok_or(NotApplied::Stopped)?);
@@ -39,7 +40,13 @@ impl Snapshots {
         match cx.log.storage.snapshot(id).filter(is_suitable).cloned() {
             Some(_) if cx.log.storage.is_checking_snapshot(id) => {}
             Some(meta) => {
-                let answer = OperatorAnswer::Held { lineage, bytes: meta.file_bytes, crc: meta.file_crc, is_disputed };
+                let answer = OperatorAnswer::Held {
+                    lineage,
+                    bytes: meta.file_bytes,
+                    crc: meta.file_crc,
+                    is_disputed,
+                    is_unconfirmed,
+                };
                 self.keep_for_backup(cx.now, meta);
                 return Ok(answer);
             }
@@ -49,9 +56,31 @@ impl Snapshots {
             }
         }
 
+        Ok(self.progress(cx, through))
+    }
+
+    /// Reports the progress toward a snapshot that includes the entry at `through`, without starting one.
+    pub(crate) fn wait(&mut self, cx: &mut Context<'_>, through: Index) -> Result<OperatorAnswer, NotApplied> {
+        self.take_for_backup(cx, false)?;
+        Ok(self.progress(cx, through))
+    }
+
+    fn progress(&self, cx: &Context<'_>, through: Index) -> OperatorAnswer {
         // Applying entries counts as progress only until the state machine reaches the snapshot.
         let index = cx.common.machine.applied.index.min(self.taking.index().unwrap_or(through));
-        Ok(OperatorAnswer::Preparing { index, bytes: cx.log.storage.snapshot_progress(id) })
+        OperatorAnswer::Preparing { index, bytes: cx.log.storage.snapshot_progress(cx.id()) }
+    }
+
+    /// Whether the state machine has reached `through`, and nothing is known to delay a snapshot.
+    pub(crate) fn can_take(&self, cx: &Context<'_>, through: Index) -> bool {
+        let machine = &cx.common.machine;
+        machine.applied.index >= through && !machine.is_restoring && !self.is_in_progress() && !self.has_failed()
+    }
+
+    /// Whether the snapshot at `index` is being taken, or is the latest one and is intact.
+    pub(crate) fn has_or_takes(&self, cx: &Context<'_>, index: Index) -> bool {
+        let latest = cx.log.storage.snapshot(cx.id()).map_or(0, |meta| meta.position.index);
+        (latest == index && is_fit_to_send(cx)) || (latest < index && self.taking.is_in_progress())
     }
 
     /// Reads a chunk of the snapshot with this CRC. Returns false if no such snapshot is retained.

@@ -133,6 +133,13 @@ impl Snapshots {
         Ok(())
     }
 
+    /// Starts a snapshot for a backup at the last delivered entry, and returns whether it did.
+    pub(crate) fn take_now_for_backup(&mut self, cx: &mut Context<'_>) -> bool {
+        let has_started = self.start(cx, None);
+        self.taking.is_for_backup |= has_started;
+        has_started
+    }
+
     /// Schedules a snapshot according to `snapshot_interval`, because the command at `index` is being delivered.
     pub(crate) fn command_delivered(&mut self, cx: &mut Context<'_>, index: Index) {
         let Some(interval) = cx.settings.snapshot_interval else { return };
