@@ -26,7 +26,7 @@ class Hashed(Journal):
 
 @pytest.fixture
 def group(cluster):
-    return Replicas(cluster, Hashed)
+    return Replicas(cluster, Hashed, consistency_check_interval_ms="off")
 
 
 def check_consistency(group, timeout=60.0):
