@@ -15,7 +15,8 @@ fn check_consistency(cluster: &Cluster) -> Arc<ConsistencyCheck> {
 
 /// A replica whose state differs from the majority's stops, and the others continue.
 fn assert_diverged_replica_stops(dispatch: Dispatch) {
-    let mut cluster = Cluster::with(3, &[("consistency_check_interval_ms", "off")], |cluster| cluster.dispatch = dispatch);
+    let mut cluster =
+        Cluster::with(3, &[("consistency_check_interval_ms", "off")], |cluster| cluster.dispatch = dispatch);
     let mut items = vec!["first".to_owned()];
     cluster.propose("first");
 

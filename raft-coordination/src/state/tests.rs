@@ -511,7 +511,7 @@ fn command_and_snapshot_encodings_are_stable() {
 
 #[test]
 fn the_running_digest_covers_values_and_leases() {
-    let digest = |value: &str, ttl: Duration| {
+    let digest = |value: &'static str, ttl: Duration| {
         let mut state = new();
         state.at(0, Command::Grant(Grant { ttl, ..request(1, None) })).unwrap();
         state.run_txn(&[put("k", value, 0)]).unwrap();

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use raft_proto::endpoint::{GroupStatus, HostEvent, MemberHealth, Role};
-use raft_proto::types::{GroupId, Index, ServerId, Time};
+use raft_proto::types::{AutomaticChecks, GroupId, Index, ServerId, Time};
 
 use super::status::ServerStatus;
 use crate::os::sync::{Mutex, lock};
@@ -130,6 +130,8 @@ impl GroupCounters {
             id,
             role: status.role,
             health: status.health,
+            is_unchecked: status.role == Role::Leader
+                && status.automatic_checks.is_some_and(|it| it != AutomaticChecks::On),
             term: status.term,
             proposals: load(&self.proposals),
             proposals_overloaded: load(&self.overloaded),
@@ -197,6 +199,8 @@ pub struct GroupMetrics {
     pub role: Role,
     /// The health of this member.
     pub health: MemberHealth,
+    /// Whether this server leads the group and does not run automatic consistency checks.
+    pub is_unchecked: bool,
     /// The term.
     pub term: u64,
     /// Commands that were proposed at this server.
@@ -298,9 +302,10 @@ impl fmt::Display for Metrics {
         page.head("log_sync_seconds", "histogram", "Time to complete a durable log write.")?;
         page.histogram("log_sync_seconds", None, sync)?;
 
-        let rows: [Row; 12] = [
+        let rows: [Row; 13] = [
             ("ready", "gauge", "1 if this member can serve requests.", |group| u64::from(group.health.is_ready())),
             ("leader", "gauge", "1 if this server leads the group.", |group| u64::from(group.role == Role::Leader)),
+            ("unchecked", "gauge", "1 if this leader runs no automatic checks.", |group| u64::from(group.is_unchecked)),
             ("term", "gauge", "The group's current term.", |group| group.term),
             ("proposals_total", "counter", "Commands proposed on this server.", |group| group.proposals),
             ("proposals_overloaded_total", "counter", "Proposed commands rejected due to overload.", |group| {

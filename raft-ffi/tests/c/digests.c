@@ -25,7 +25,12 @@ static void set_skew(uint64_t id, uint64_t skew) {
 }
 
 int main(void) {
-    for (uint64_t id = 1; id <= 3; id++) start_server(id);
+    for (uint64_t id = 1; id <= 3; id++) {
+        start_server(id);
+        /* An automatic check could find a skew before the requested one does. */
+        const raft_setting setting = {"consistency_check_interval_ms", "off"};
+        OK(raft_server_set(servers[id], &setting, 1, &error));
+    }
     uint64_t leader = find_leader();
     propose_text(groups[leader], "some state");
     raft_consistency_check *none = NULL;

@@ -35,7 +35,7 @@ class database : public raft::state_machine {
 };
 
 int main() {
-    raft::options options = options_of(1);
+    raft::options options = options_of(1, {{"consistency_check_interval_ms", "off"}});
     options.log = [](raft::log_level, std::uint64_t, std::string_view message) {
         warnings += message.find("`digest`") != message.npos;
     };

@@ -445,7 +445,7 @@ fn hung_application_is_reported() {
 
 #[test]
 fn diverged_replica_is_reported_even_after_it_exits() {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::without_automatic_checks();
     cluster.change(1, "check-consistency").says(0, &["agreed"]);
     cluster.seen(3).change(|state| state.skew = 100);
     cluster.until_says(1, "check-consistency", "will stop on server 3").says(1, &[]);
@@ -473,7 +473,7 @@ fn a_consistency_check_fails_if_a_replica_was_not_checked() {
 
 #[test]
 fn quorum_lost_after_a_consistency_check_can_be_recovered() {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::without_automatic_checks();
     cluster.seen(3).change(|state| state.skew = 100);
     cluster.until_says(1, "check-consistency", "will stop on server 3");
     cluster.until_problems(1, &[("diverged", Some(3))]);
@@ -492,7 +492,7 @@ fn quorum_lost_after_a_consistency_check_can_be_recovered() {
 
 #[test]
 fn a_group_in_which_every_replica_waits_for_a_snapshot_is_unavailable() {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::without_automatic_checks();
     for id in 1..=3 {
         cluster.seen(id).change(|state| state.skew = 100);
     }
@@ -523,7 +523,7 @@ fn a_group_in_which_every_replica_waits_for_a_snapshot_is_unavailable() {
 
 #[test]
 fn replicas_without_a_majority_are_a_split_until_one_is_kept() {
-    let cluster = Cluster::new();
+    let cluster = Cluster::without_automatic_checks();
     for id in 1..=3 {
         cluster.seen(id).change(|state| state.skew = 100 * id as u32);
     }
@@ -532,7 +532,7 @@ fn replicas_without_a_majority_are_a_split_until_one_is_kept() {
     let keep = advised(status.says(1, &["choose the correct one"]), "check-consistency --keep").replace("ID", "2");
     cluster.propose(1, 1);
     let backup = format!("backup {}", cluster.path("split.backup").display());
-    cluster.ask(2, &backup).says(0, &["This backup contains the state of server 2"]);
+    cluster.ask(2, &backup).says(1, &["no state has a majority"]);
 
     cluster.until_says(1, &keep, "server 1, server 3 is being replaced").says(0, &[]);
     cluster.until_healthy(2);

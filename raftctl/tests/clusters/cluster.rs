@@ -76,6 +76,13 @@ impl Cluster {
         Self::stopped().started()
     }
 
+    /// Starts a healthy cluster in which only a requested check can find a skewed digest.
+    pub(crate) fn without_automatic_checks() -> Self {
+        let mut cluster = Self::stopped();
+        cluster.0.set(&[("consistency_check_interval_ms", "off")]);
+        cluster.started()
+    }
+
     /// Starts a healthy cluster and then stops the given servers.
     pub(crate) fn without(stopped: &[u64]) -> Self {
         let mut cluster = Self::new();

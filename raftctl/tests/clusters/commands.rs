@@ -124,7 +124,7 @@ fn events_metrics_and_settings_come_from_the_servers() {
 
 #[test]
 fn bundle_contains_no_secrets_or_application_data() {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::without_automatic_checks();
     let secret = fs::read_to_string(cluster.path("secret")).unwrap();
     cluster.stop(1);
     let mut config = cluster.config(1);

@@ -7,14 +7,14 @@
 use std::time::Duration;
 
 use super::Group;
-use crate::apply::{DigestKind, consistency_check};
+use crate::apply::{DigestKind, consistency_check, resynchronizing};
 use crate::client::OperatorAnswer;
 use crate::endpoint::context::Context;
 use crate::types::{CheckResult, Entry, Index, NotApplied, Time};
 
 /// A backup has gone away if it has not polled for this long.
 const ABANDONED_AFTER: Duration = Duration::from_secs(5);
-/// How many election timeouts to wait for a digest request, and then for a majority.
+/// How many election timeouts to wait for a majority.
 const PATIENCE: u32 = 3;
 /// How many checks a snapshot may need. Leader changes and newer snapshots can make an attempt fail.
 const MAX_ATTEMPTS: u32 = 3;
@@ -36,6 +36,8 @@ enum Stage {
     Idle,
     /// Waiting for a digest request. `asked_at` is when the leader was asked, if it has been.
     Asking { asked_at: Option<Time> },
+    /// The request has not been delivered in time, but may be among the entries through `last`.
+    CatchingUp { last: Index },
     /// A snapshot has begun at the digest request at `index`.
     Taken(Taken),
     /// No check will confirm a snapshot, so any will do.
@@ -73,7 +75,7 @@ pub(super) struct Confirmation {
 impl Confirmation {
     /// Handles the leader's response that the group is not checked.
     pub(super) fn declined(&mut self) {
-        if matches!(self.stage, Stage::Asking { .. }) {
+        if matches!(self.stage, Stage::Asking { .. } | Stage::CatchingUp { .. }) {
             self.stage = Stage::Skipped(Verdict::Unchecked);
         }
     }
@@ -87,7 +89,7 @@ impl Confirmation {
         }
     }
 
-    /// Starts over, because the state has been replaced.
+    /// Makes the next backup start over.
     pub(super) fn reset(&mut self) {
         self.stage = Stage::Idle;
     }
@@ -97,7 +99,7 @@ impl Confirmation {
         let is_abandoned = cx.now.since(std::mem::replace(&mut self.polled_at, cx.now)) > ABANDONED_AFTER;
         let serves = match self.stage {
             Stage::Idle => false,
-            Stage::Asking { .. } => !is_abandoned,
+            Stage::Asking { .. } | Stage::CatchingUp { .. } => !is_abandoned,
             Stage::Skipped(_) => !is_abandoned && through <= self.through,
             Stage::Taken(taken) => match taken.confirmed_at(cx) {
                 // The result itself changes nothing, so further backups of an idle group do not write anything.
@@ -117,11 +119,21 @@ impl Group {
     /// Handles a backup's repeated request for a snapshot that includes the entry at `through`.
     pub(crate) fn hold_snapshot(&mut self, cx: &mut Context<'_>, through: Index) -> Result<OperatorAnswer, NotApplied> {
         cx.check_open()?;
+        if cx.is_suspended() {
+            return Err(resynchronizing());
+        }
         self.confirmation.want(cx, through);
         let Some((through, verdict)) = self.confirm(cx, through) else { return self.snapshots.wait(cx, through) };
 
         let is_disputed = self.digests.status().is_some_and(|check| check.result() == CheckResult::Split);
-        self.snapshots.hold(cx, through, is_disputed, verdict == Verdict::Unconfirmed)
+        let answer = self.snapshots.hold(cx, through, is_disputed, verdict == Verdict::Unconfirmed)?;
+        if matches!(answer, OperatorAnswer::Held { .. }) {
+            self.confirmation.attempts = 0;
+            if matches!(self.confirmation.stage, Stage::Skipped(_)) {
+                self.confirmation.reset();
+            }
+        }
+        Ok(answer)
     }
 
     /// Advances the confirmation. Once it has ended, returns the entry that the snapshot must include.
@@ -148,6 +160,12 @@ impl Group {
                 if self.digests.has_declined_own_request(cx) {
                     self.confirmation.declined();
                 } else if cx.now >= asked_at + cx.settings.election_timeout {
+                    self.confirmation.stage = Stage::CatchingUp { last: cx.common.raft()?.commit_index() };
+                }
+                None
+            }
+            Stage::CatchingUp { last } => {
+                if cx.common.machine.applied.index >= last {
                     self.try_confirming_again();
                 }
                 None
@@ -190,7 +208,9 @@ impl Group {
     pub(super) fn confirm_at(&mut self, cx: &mut Context<'_>, entry: &Entry) {
         let Confirmation { stage, through, polled_at, .. } = &mut self.confirmation;
         match stage {
-            Stage::Asking { .. } if entry.index >= *through && cx.now.since(*polled_at) <= ABANDONED_AFTER => {
+            Stage::Asking { .. } | Stage::CatchingUp { .. }
+                if entry.index >= *through && cx.now.since(*polled_at) <= ABANDONED_AFTER =>
+            {
                 if DigestKind::requested_by(entry).is_some() && self.snapshots.take_now_for_backup(cx) {
                     *stage = Stage::Taken(Taken { index: entry.index, digested: None, result: None });
                 }
