@@ -123,7 +123,11 @@ impl Group {
             return Err(resynchronizing());
         }
         self.confirmation.want(cx, through);
-        let Some((through, verdict)) = self.confirm(cx, through) else { return self.snapshots.wait(cx, through) };
+        let Some((through, verdict)) = self.confirm(cx, through) else {
+            // Beginning the snapshot counts as progress.
+            let is_taken = matches!(self.confirmation.stage, Stage::Taken(_));
+            return self.snapshots.wait(cx, through.saturating_sub(u64::from(!is_taken)));
+        };
 
         let is_disputed = self.digests.status().is_some_and(|check| check.result() == CheckResult::Split);
         let answer = self.snapshots.hold(cx, through, is_disputed, verdict == Verdict::Unconfirmed)?;
@@ -159,7 +163,9 @@ impl Group {
             Stage::Asking { asked_at: Some(asked_at) } => {
                 if self.digests.has_declined_own_request(cx) {
                     self.confirmation.declined();
-                } else if cx.now >= asked_at + cx.settings.election_timeout {
+                    return Some((through, Verdict::Unchecked));
+                }
+                if cx.now >= asked_at + cx.settings.election_timeout {
                     self.confirmation.stage = Stage::CatchingUp { last: cx.common.raft()?.commit_index() };
                 }
                 None

@@ -376,6 +376,8 @@ fn a_failed_snapshot_is_reported_to_the_backup() {
     cluster.snapshot_not_ready = Some(0);
     let requests = vec![OperatorRequest::HoldSnapshot { through: 1 }];
     let query = Query { address: "host:1".into(), server: None, group: GROUP, requests, timeout: TIMEOUT };
+    // The first request finds out that the group is not checked.
+    cluster.execute_query(query.clone()).unwrap();
     cluster.execute_query(query).unwrap();
     cluster.handle(1, Event::Report { group: GROUP, report: Report::SnapshotFailed { message: "no memory".into() } });
 
