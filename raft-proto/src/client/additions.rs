@@ -48,6 +48,15 @@ fn visit_answer(answer: &mut OperatorAnswer, fields: &mut impl Fields) {
     if let OperatorAnswer::GroupStatus(status) = answer {
         fields.field("awaits_init", &mut status.awaits_init);
         fields.field("may_have_old_holders", &mut status.may_have_old_holders);
+        fields.field("automatic_checks", &mut status.automatic_checks);
+    }
+    if let OperatorAnswer::Held { is_unconfirmed, .. } = &mut **answer {
+        fields.field("is_unconfirmed", is_unconfirmed);
+    }
+    if let OperatorAnswer::ServerStatus { groups, .. } = &mut **answer {
+        for group in groups {
+            fields.field("automatic_checks", &mut group.automatic_checks);
+        }
     }
 }
 

@@ -147,7 +147,7 @@ impl Sweep {
             None if now < self.interval_s.1 => self.interval_s.0,
             None => {
                 // This visits every group, so it is not done at every poll.
-                let group_bytes = storage.group_ids().count() as u64 * GROUP_BYTES;
+                let group_bytes = storage.group_count() as u64 * GROUP_BYTES;
                 let bytes = group_bytes + storage.snapshot_bytes() + storage.live_bytes();
                 self.interval_s = ((min_s + bytes / BYTES_PER_SECOND).min(max_s), now + Duration::from_secs(min_s));
                 self.interval_s.0

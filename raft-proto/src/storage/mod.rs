@@ -25,9 +25,12 @@
 //! | `purge`, `unswept` | Removing dead entries from all files, and remembering since when that is owed |
 //! | `conversion` | Converting a directory of 1.0.0-rc.1 |
 //! | `outsider` | Marking an empty directory whose cluster exists elsewhere |
+//! | `revocations` | Storing the names of revoked clients |
+//! | `divergence` | Marking the groups whose replica has diverged |
 //! | `group`, `work` | Tracking each group's durable index and the purpose of each disk submission |
 
 mod conversion;
+mod divergence;
 mod error;
 mod events;
 mod format;
@@ -85,7 +88,7 @@ use self::write::closing::Closing;
 use self::write::retries::Retries;
 use self::write::rotation::{ActiveSegment, Rotation};
 use crate::types::{
-    DiskDone, DiskError, DiskWork, DiskWorkId, FileName, Format, GroupId, GroupMap, HardState, Index, Lineage,
+    DiskDone, DiskError, DiskWork, DiskWorkId, FileName, Format, GroupId, GroupMap, HardState, Index, Lineage, Reached,
 };
 
 /// The log and the snapshots of one server.
@@ -102,6 +105,8 @@ pub struct Storage {
     groups: GroupMap<GroupLog>,
     /// The groups whose data is discarded by a record that is not durable yet, with the lineage if it is a tombstone.
     deleting: BTreeMap<GroupId, Option<Lineage>>,
+    /// See [`Storage::divergence`].
+    divergences: BTreeMap<GroupId, Reached>,
     live: LiveEntries,
     /// Records that have been appended but not yet included in a write.
     pending: VecDeque<Pending>,
@@ -152,6 +157,7 @@ impl Storage {
             state: State::default(),
             groups: GroupMap::default(),
             deleting: BTreeMap::new(),
+            divergences: BTreeMap::new(),
             live: LiveEntries::default(),
             pending: VecDeque::new(),
             pending_bytes: 0,
@@ -227,8 +233,8 @@ impl Storage {
             Purpose::Fill => self.complete_fill(result.map(drop)),
             Purpose::Recycle(files) => self.complete_recycle(&files, result.map(drop)),
             Purpose::Retire { number, original } if result.is_err() => self.keep_original_name(number, original),
-            Purpose::CleanUp | Purpose::Retire { .. } => {}
             Purpose::CheckFreeSpace => self.complete_space_check(None),
+            Purpose::CleanUp | Purpose::MarkDivergence | Purpose::Retire { .. } => {}
             Purpose::CheckRoomForSnapshots => self.complete_room_check(result.map(drop)),
             Purpose::Revocations(overridden) => {
                 self.work.remove(overridden.into_iter().filter(|_| result.is_ok()));
@@ -274,6 +280,11 @@ impl Storage {
     /// The groups that the log holds.
     pub(crate) fn group_ids(&self) -> impl Iterator<Item = GroupId> {
         self.state.groups.keys().copied()
+    }
+
+    /// The number of groups that the log holds.
+    pub fn group_count(&self) -> usize {
+        self.state.groups.len()
     }
 
     /// The format that a release must support to open the directory.

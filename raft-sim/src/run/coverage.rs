@@ -232,6 +232,7 @@ counters! {
     backups_restored = "backups taken and restored",
     backups_with_omissions = "of these, with omitted groups",
     backups_with_deletions = "of these, with deleted groups",
+    backups_unconfirmed = "of these, with unconfirmed groups",
     backups_with_failover = "of these, for which a server failed",
     clusters_restored = "clusters replaced by their latest backup",
     backups_failed = "backups that failed",
@@ -254,6 +255,8 @@ counters! {
     replicas_kept = "splits that the operator resolved by choosing a replica",
     automatic_checks = "check results applied in runs with automatic checks",
     automatic_checks_unconfirmed = "of these, unconfirmed",
+    default_checks = "requests for running digests applied, which only default checks and backups make",
+    default_checks_awaited = "groups whose last command was checked without any setting or operator",
     witness_outages_with_checks = "snapshots that witnesses stored during a long outage, in runs with automatic checks",
 }
 

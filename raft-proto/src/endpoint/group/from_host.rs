@@ -6,6 +6,7 @@ use super::{Group, check_version, forwarding, prospect};
 use crate::apply::{Report, Stop, resynchronizing};
 use crate::endpoint::context::Context;
 use crate::endpoint::event::{Consistency, Request};
+use crate::endpoint::multi::snapshot_permits::Urgency;
 use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId, SessionHandle};
 use crate::endpoint::requests::table::{Asked, Queue};
 use crate::types::{GroupSettings, NewEntry, Time};
@@ -271,7 +272,15 @@ impl Group {
             Report::Answered(_) | Report::Checked { .. } | Report::SessionsEvicted { .. } => {
                 unreachable!("the endpoint handles reports for clients")
             }
-            Report::Digested { index, digest } => self.digests.digested(cx, index, digest),
+            Report::Digested { index, digest } => {
+                self.confirmation.digested(cx.now, index, matches!(digest, Ok(Some(_))));
+                self.digests.digested(cx, index, digest);
+            }
+            Report::DigestTimed(timing) => {
+                if self.digests.timed(cx, timing, self.snapshots.recorded()) {
+                    self.snapshots.take(cx, Urgency::Routine);
+                }
+            }
             Report::Stopped(stop) => {
                 let reason = stop.to_string();
                 if let Stop::Diverged { divergence, .. } = stop {
@@ -287,8 +296,7 @@ impl Group {
                 self.snapshots.request_replacement(cx);
                 cx.end_waiting_reads(resynchronizing());
             }
-            // After a restart, the server must reach the result even without a quorum, or it could serve a wrong state.
-            Report::CheckPassed => cx.log.record_commits(),
+            Report::CheckPassed => self.digests.passed(cx),
             Report::Disputed(dispute) => self.digests.disputed(cx, dispute),
             Report::SnapshotCallback { is_running } => self.snapshots.note_callback(cx, is_running),
             Report::SnapshotChunk { section, bytes, is_last } => self.snapshots.on_chunk(cx, section, bytes, is_last),
@@ -296,6 +304,7 @@ impl Group {
             Report::Restored { index } => {
                 self.health.speed.progressed(cx, None);
                 self.digests.restored(cx, index);
+                self.confirmation.reset();
                 self.apply.restored(cx, index);
                 cx.release_reads();
             }

@@ -14,8 +14,8 @@ use super::salvage::patched;
 use crate::storage::error::{corrupt, missing, undecodable};
 use crate::storage::format::manifest::Manifest;
 use crate::storage::format::names::{
-    incoming, is_ours, is_segment, is_snapshot, is_spare, manifest_name, new_manifest_name, retired, segment_name,
-    snapshot_name, stored_snapshot, unswept_since,
+    divergence_mark, incoming, is_ours, is_segment, is_snapshot, is_spare, manifest_name, new_manifest_name, retired,
+    segment_name, snapshot_name, stored_snapshot, unswept_since,
 };
 use crate::storage::format::segment::{BLOCK_BYTES, PIECE_BYTES, read_header};
 use crate::storage::format::stamps::are_all_tagged;
@@ -49,6 +49,8 @@ pub(crate) struct Found {
     pub(crate) leftovers: Vec<FileName>,
     /// Partially received snapshots and their current lengths. A leader may resume these transfers.
     pub(crate) incoming: Vec<(FileName, u64)>,
+    /// The marks of diverged replicas.
+    pub(crate) marks: Vec<FileName>,
     /// The files that are in the history or have yet to be retired, and their lengths. Snapshots precede segments.
     pub(crate) old: Vec<(FileName, u64)>,
     /// The files that record since when a sweep is owed.
@@ -99,6 +101,7 @@ pub(crate) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Re
 
     let (spares, leftovers) = classify_unused_files(files, &manifest, &log.state, &listed, options);
     let unswept = listed.iter().map(|(file, _)| file).filter(|file| unswept_since(file).is_some()).cloned().collect();
+    let marks = listed.iter().map(|(file, _)| file).filter(|file| divergence_mark(file).is_some()).cloned().collect();
     let is_incoming = |(file, _): &(FileName, u64)| incoming(file).is_some();
     let incoming = listed.into_iter().filter(is_incoming).collect();
     Ok(Directory::Known(Box::new(Found {
@@ -112,6 +115,7 @@ pub(crate) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Re
         incoming,
         old,
         unswept,
+        marks,
     })))
 }
 
@@ -206,7 +210,11 @@ pub(super) fn new_directory(
                 return Err(lost(file));
             }
             leftovers.push(file.clone());
-        } else if is_spare(file) || *file == new_manifest_name() || unswept_since(file).is_some() {
+        } else if is_spare(file)
+            || *file == new_manifest_name()
+            || unswept_since(file).is_some()
+            || divergence_mark(file).is_some()
+        {
             leftovers.push(file.clone());
         }
     }

@@ -171,12 +171,24 @@ impl Storage {
             }
         };
 
-        let Found { manifest, log, end, torn_tail, tail, spares, mut leftovers, incoming: received, old, unswept } =
-            *found;
+        let Found {
+            manifest,
+            log,
+            end,
+            torn_tail,
+            tail,
+            spares,
+            mut leftovers,
+            incoming: received,
+            marks,
+            old,
+            unswept,
+        } = *found;
         let mut storage = Self::new(options, random, manifest);
         storage.state = log.state;
         storage.live = log.live;
         storage.next_sequence = log.next_sequence;
+        leftovers.extend(storage.found_divergences(marks));
 
         let mut locations = log.locations;
         for (&group, state) in &storage.state.groups {

@@ -133,6 +133,13 @@ impl Snapshots {
         Ok(())
     }
 
+    /// Starts a snapshot for a backup at the last delivered entry, and returns whether it did.
+    pub(crate) fn take_now_for_backup(&mut self, cx: &mut Context<'_>) -> bool {
+        let has_started = self.start(cx, None);
+        self.taking.is_for_backup |= has_started;
+        has_started
+    }
+
     /// Schedules a snapshot according to `snapshot_interval`, because the command at `index` is being delivered.
     pub(crate) fn command_delivered(&mut self, cx: &mut Context<'_>, index: Index) {
         self.last_change = index;
@@ -159,9 +166,11 @@ impl Snapshots {
     fn waits_for_replay(&self, cx: &Context<'_>, raft: &Raft) -> bool {
         // Uncommitted entries depend on other servers, which may in turn depend on this snapshot.
         let is_urgent = !cx.log.storage.has_capacity() || is_damaged(cx) || self.to_cover.is_some();
-        let end = if is_urgent { raft.commit_index() } else { raft.last().index };
+        // Default checks must not make a group without a digest wait for other servers.
+        let has_interval = cx.settings.consistency_check_interval.is_some();
+        let end = if is_urgent || !has_interval { raft.commit_index() } else { raft.last().index };
 
-        cx.settings.consistency_check_interval.is_some()
+        (has_interval || cx.settings.default_consistency_checks)
             && raft.delivered_index() < end.min(self.replay_end)
             && raft.blocked_at().is_none()
     }
