@@ -264,7 +264,7 @@ class Client(ProcessLocal):
         return self._connection.requester().submit(call, timeout)
 
     def close(self) -> None:
-        """Close the client.
+        """Close the client and release its file descriptors.
 
         Pending calls raise `ClosedError`, or `ClosedWhilePendingError` if their commands were already sent.
         """

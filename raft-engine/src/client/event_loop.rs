@@ -8,7 +8,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::Arc;
+use std::os::fd::BorrowedFd;
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -44,8 +45,8 @@ const INTERRUPT_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) struct EventLoop {
     state: Mutex<State>,
     pub(super) clock: Clock,
-    pub(super) signal: Signal,
-    waker: Arc<Waker>,
+    /// Set once the application has borrowed the descriptor, which must then stay open even if the client is closed.
+    lent_signal: OnceLock<Arc<Signal>>,
     /// Signaled when completions are available or the loop needs a thread to run it.
     polling: Condvar,
     /// Signaled when the background thread has work to do.
@@ -59,8 +60,12 @@ pub(super) struct State {
     sockets: Option<Sockets>,
     config: ClientConfig,
     expiry: Expiry,
-    /// `None` while a thread is blocked in the poll.
+    /// `None` while a thread is blocked in the poll, and once the client is closed.
     poll: Option<(Poll, Events)>,
+    /// `None` once the client is closed and no thread is blocked in the poll.
+    waker: Option<Arc<Waker>>,
+    /// `None` once the client is closed.
+    signal: Option<Arc<Signal>>,
     /// When that thread's poll times out.
     sleeps_until: Time,
     polled_at: Time,
@@ -128,12 +133,15 @@ impl EventLoop {
             .try_clone()
             .and_then(|registry| Sockets::new(registry, None, resolver, Limits::CLIENT, security));
 
+        let signal = Signal::new().map_err(OpenError::system("creating a file descriptor"))?;
         let state = State {
             client: client::Client::new(options, seed),
             sockets: Some(sockets.map_err(OpenError::system("creating a poller"))?),
             config: config.clone(),
             expiry: Expiry::new(clock),
             poll: Some((poll, Events::with_capacity(8))),
+            waker: Some(waker),
+            signal: Some(Arc::new(signal)),
             sleeps_until: Time(0),
             polled_at: Time(0),
             needs_step: true,
@@ -152,9 +160,26 @@ impl EventLoop {
             pollers: 0,
         };
 
-        let signal = Signal::new().map_err(OpenError::system("creating a file descriptor"))?;
         let (state, (polling, background, thread)) = (Mutex::new(state), Default::default());
-        Ok(Self { state, clock, signal, waker, polling, background, thread })
+        Ok(Self { state, clock, lent_signal: OnceLock::new(), polling, background, thread })
+    }
+
+    /// Returns the descriptor that is readable while there are completions, and after the client is closed.
+    pub(super) fn descriptor(&self) -> Result<BorrowedFd<'_>, Refused> {
+        if let Some(signal) = self.lent_signal.get() {
+            return Ok(signal.descriptor());
+        }
+
+        let state = self.state();
+        let signal = match &state.signal {
+            Some(signal) => signal.clone(),
+            None => {
+                let signal = Signal::new().map_err(|_| Refused::Closed)?;
+                signal.set(Reason::Closed, true);
+                Arc::new(signal)
+            }
+        };
+        Ok(self.lent_signal.get_or_init(|| signal).descriptor())
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
@@ -307,20 +332,22 @@ impl EventLoop {
             state = self.run_until(state, deadline, &self.polling, |state| !state.completions.is_empty());
             state.pollers -= 1;
         }
-        self.signal.set(Reason::Poll, false);
+        state.announce(Reason::Poll, false);
         state.completion_bytes = 0;
         Some(std::mem::take(&mut state.completions)).filter(|taken| !taken.is_empty() || !state.is_closed())
     }
 
-    /// Completes all calls, closes the connections and stops the background thread.
+    /// Completes all calls, closes the file descriptors and stops the background thread.
     pub(super) fn close(&self) {
         let mut state = self.state();
         if !state.is_closed() {
             state.client.close();
             self.step(&mut state);
             state.sockets = None;
-            self.signal.set(Reason::Closed, true);
-            let _ = self.waker.wake();
+            state.announce(Reason::Closed, true);
+            state.signal = None;
+            state.interrupt_poll();
+            state.release_poller_if_closed();
             self.polling.notify_all();
             self.background.notify_all();
         }
@@ -340,7 +367,7 @@ impl EventLoop {
         if state.poll.is_some() {
             self.background.notify_one();
         } else if std::mem::take(&mut state.sleeps_until) != Time(0) {
-            let _ = self.waker.wake();
+            state.interrupt_poll();
         }
     }
 
@@ -410,6 +437,7 @@ impl EventLoop {
 
         (state.poll, state.polled_at) = (Some((poll, polled)), now);
         self.step(state);
+        state.release_poller_if_closed();
         guard
     }
 
@@ -440,7 +468,7 @@ impl EventLoop {
         }
 
         if any_completed && !state.completions.is_empty() {
-            self.signal.set(Reason::Poll, true);
+            state.announce(Reason::Poll, true);
         }
         if any_completed && !state.to_wake.is_empty() {
             self.background.notify_one();
@@ -458,6 +486,25 @@ impl EventLoop {
 impl State {
     pub(super) fn is_closed(&self) -> bool {
         self.sockets.is_none()
+    }
+
+    fn announce(&self, reason: Reason, holds: bool) {
+        if let Some(signal) = &self.signal {
+            signal.set(reason, holds);
+        }
+    }
+
+    fn interrupt_poll(&self) {
+        if let Some(waker) = &self.waker {
+            let _ = waker.wake();
+        }
+    }
+
+    /// The waker must outlive a poll in progress, because closing it would discard the wakeup.
+    fn release_poller_if_closed(&mut self) {
+        if self.is_closed() && self.poll.take().is_some() {
+            self.waker = None;
+        }
     }
 
     /// A call that exceeds the limit is still accepted if no other call of its kind is pending.
@@ -553,6 +600,26 @@ mod tests {
             assert!(!woken.wait_timeout(state, Duration::from_secs(30)).unwrap().1.timed_out());
             assert!(matches!(call.join().unwrap(), Err(Refused::Full { .. })));
         });
+    }
+
+    #[test]
+    fn a_closed_client_keeps_only_the_descriptor_that_was_borrowed() {
+        use std::os::fd::AsRawFd;
+
+        let config = ClientConfig::new("test", ["127.0.0.1:1"]);
+        for is_borrowed in [false, true] {
+            let event_loop = EventLoop::start(&config, config.options().unwrap()).unwrap();
+            let signal = Arc::downgrade(event_loop.state().signal.as_ref().unwrap());
+            let borrowed = is_borrowed.then(|| event_loop.descriptor().unwrap().as_raw_fd());
+            event_loop.close();
+
+            let state = event_loop.state();
+            assert!(state.poll.is_none() && state.waker.is_none());
+            drop(state);
+            assert_eq!(signal.upgrade().is_some(), is_borrowed);
+            let afterward = event_loop.descriptor().unwrap().as_raw_fd();
+            assert!(borrowed.is_none_or(|borrowed| borrowed == afterward));
+        }
     }
 
     #[test]

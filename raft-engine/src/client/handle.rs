@@ -318,7 +318,7 @@ impl Client {
     /// # Errors
     /// Returns [`Refused::Forked`] if the client could not be started in this forked child.
     pub fn descriptor(&self) -> Result<BorrowedFd<'_>, Refused> {
-        Ok(self.event_loop()?.signal.descriptor())
+        self.event_loop()?.descriptor()
     }
 
     /// Returns the group's lineage, or `None` until a member has responded. Never blocks.
