@@ -6,7 +6,7 @@
 use std::cell::OnceCell;
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{self, Cursor, Read};
+use std::io::{self, Cursor, Read, Seek};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -522,6 +522,8 @@ pub struct SnapshotReader {
     /// Application bytes that have been decoded but not read yet.
     ready: VecDeque<Bytes>,
     is_at_end: bool,
+    /// All application bytes. Used only if `file` is `None`.
+    in_memory: VecDeque<Bytes>,
     /// The sections that contain the application's files. Used only if `file` is `None`.
     packed: Vec<(SnapshotSection, Bytes)>,
     /// Where to extract the application's files, or `None` if the snapshot has none.
@@ -552,6 +554,7 @@ impl SnapshotReader {
             sessions: SessionsReader::default(),
             ready: VecDeque::new(),
             is_at_end: false,
+            in_memory: VecDeque::new(),
             packed: Vec::new(),
             extract_path: (meta.hashes_end > 0).then_some(extract_path),
             extracted: None,
@@ -588,8 +591,9 @@ impl SnapshotReader {
             file: None,
             decoder: endpoint::SnapshotReader::new(group),
             sessions: SessionsReader::default(),
-            ready,
+            ready: ready.clone(),
             is_at_end: true,
+            in_memory: ready,
             extract_path: (!packed.is_empty()).then(temporary),
             packed,
             extracted: None,
@@ -689,6 +693,22 @@ impl SnapshotReader {
     /// because older members may have to restore them.
     pub fn version(&self) -> Version {
         self.version
+    }
+
+    /// Starts reading again from the first byte, for language bindings whose readers are seekable.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be repositioned.
+    #[doc(hidden)]
+    pub fn rewind(&mut self) -> io::Result<()> {
+        if let Some(file) = &mut self.file {
+            file.rewind()?;
+            self.decoder = endpoint::SnapshotReader::new(self.group);
+            self.sessions = SessionsReader::default();
+            self.is_at_end = false;
+        }
+        self.ready = self.in_memory.clone();
+        Ok(())
     }
 
     /// Reads the sessions, which precede the application's bytes.
