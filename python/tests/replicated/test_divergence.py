@@ -108,9 +108,9 @@ def test_the_digest_does_not_read_the_state(monkeypatch):
     assert shop._core.machine.digest()
 
 
-def test_a_snapshot_from_before_the_running_digest_is_rejected(monkeypatch):
+def test_a_snapshot_in_an_unknown_format_is_rejected(monkeypatch):
     shop, header = Shop(), msgspec.msgpack.encode(("", (5, 6)))
-    monkeypatch.setattr(shop._core.machine, "snapshot", lambda: [b"raftobj1", bytes([len(header), 0, 0, 0]), header])
+    monkeypatch.setattr(shop._core.machine, "snapshot", lambda: [b"raftobj0", bytes([len(header), 0, 0, 0]), header])
     with pytest.raises(ValueError, match="Start the server with the release that wrote it"):
         copy_of(shop)
 
