@@ -46,6 +46,7 @@ from .machine import Command as Command
 from .machine import Request as Request
 from .machine import SnapshotReader as SnapshotReader
 from .machine import StateMachine as StateMachine
+from .machine import StreamedSnapshot as StreamedSnapshot
 from .machine import Wait as Wait
 from .replicated import Changed as Changed
 from .replicated import Counter as Counter

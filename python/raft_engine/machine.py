@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import io
 import threading
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple, Optional, Union
+from typing import Any, NamedTuple, Optional, Union
 
 from ._native import Command
-from ._native import SnapshotReader as _NativeReader
+from ._snapshots import SnapshotReader, StreamedSnapshot
 from .errors import Rejected
 from .types import Deadline, Event
 
-__all__ = ["Command", "Request", "SnapshotReader", "StateMachine", "Wait"]
+__all__ = ["Command", "Request", "SnapshotReader", "StateMachine", "StreamedSnapshot", "Wait"]
 
 
 class Request(bytes):
@@ -50,39 +49,6 @@ class _Applying(threading.local):
 
 
 applying = _Applying()
-
-
-class SnapshotReader(io.BufferedReader):
-    """A binary file object for reading a complete, verified snapshot from the local disk.
-
-    It is not seekable, and can be read only until `StateMachine.restore` returns.
-
-    Attributes:
-        revision: The group's revision as of the snapshot. It can be higher than the revision of the last command,
-            because session entries also consume revisions.
-        term: The term of the last entry that the snapshot covers.
-        version: The group's version at that entry.
-    """
-
-    def __init__(self, reader: _NativeReader) -> None:
-        super().__init__(_RawReader(reader), 256 << 10)
-        self.revision: int = reader.revision
-        self.term: int = reader.term
-        self.version: int = reader.version
-
-
-class _RawReader(io.RawIOBase):
-    def __init__(self, reader: _NativeReader) -> None:
-        super().__init__()
-        self._reader = reader
-
-    def readable(self) -> bool:
-        return True
-
-    def readinto(self, buffer) -> int:  # type: ignore[no-untyped-def]
-        data = self._reader.read(len(buffer))
-        buffer[: len(data)] = data
-        return len(data)
 
 
 class StateMachine:
@@ -224,15 +190,20 @@ class StateMachine:
         """
         raise NotImplementedError(f"{type(self).__qualname__} does not implement `query`")
 
-    def snapshot(self) -> Union[bytes, Iterable[bytes]]:
-        """Return a snapshot of the current state, as bytes or as an iterable of byte chunks.
+    def snapshot(self, *args: Any, **kwargs: Any) -> Any:
+        """Save the current state. Override this in either of two forms:
 
-        The engine consumes an iterable *while it continues to apply commands*. Start by making the cheapest possible
-        copy of anything that later commands may modify, such as `copy = dict(self.values)`. A generator runs up to its
-        first `yield` before the next command is applied. Equal states do not need to produce identical snapshots.
+            def snapshot(self):
+                return json.dumps(self.values).encode()
 
-        An empty chunk means "not ready yet", which is useful while another process is writing the state. The engine
-        requests the next chunk a few milliseconds later.
+            def snapshot(self, writer):
+                pickle.dump(self.values, writer)
+
+        The first form returns bytes, chunks of bytes (for example as a generator), or a binary file, all of which is
+        saved. The second form writes to a seekable binary file. Equal states do not need to produce identical bytes.
+
+        No command is applied until the whole snapshot has been produced. Beyond 64 MiB, the output waits for the engine
+        in a temporary file in the data directory. To avoid both the pause and the file, return a `StreamedSnapshot`.
 
         If this method raises an exception, the engine abandons the snapshot and tries again later.
         """

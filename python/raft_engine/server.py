@@ -14,12 +14,13 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Generic, Optional, Protocol, TypeVar, Union
 
 from . import _native
-from ._edge.bridge import Bridge, is_in_callback, refuse_in_callback
+from ._edge.bridge import Bridge, is_in_callback, refuse_in_callback, refuse_lazy_methods
 from ._edge.requester import Requester
 from ._edge.requests import running_loop
 from ._edge.rows import start_row
-from ._log import write_log
+from ._log import report_unraisable, write_log
 from ._process import ProcessLocal, refuse_greenlets
+from ._recovery import abandonment, wait_until_applied
 from .aio import AsyncGroup
 from .config import Config, Settings, to_members
 from .errors import ClosedError, ConfigError, InCallbackError, StoppedError
@@ -97,6 +98,7 @@ class Server(ProcessLocal):
         is_threaded = dispatch == "threaded"
         native = _native.Server.open(cluster, id, os.fsdecode(data_dir), listen, list(values.items()), is_threaded)
         self._native = native
+        self._directory = os.path.abspath(os.fsdecode(data_dir))
         self._running = _Running(native, native.status()["id"], is_threaded)
         self._finalizer = weakref.finalize(self, self._running.finalize)
 
@@ -122,7 +124,8 @@ class Server(ProcessLocal):
         you pass neither `members` nor `join`, the directory must contain the group or the server must have the
         `initial_members` setting.
 
-        Blocks until the engine has started the group, which may not be bootstrapped yet. See `Group.wait_for_leader`.
+        Blocks until the state machine has restored this server's latest snapshot, unless that has to be repaired first.
+        The group may not be bootstrapped yet. See `Group.wait_for_leader`.
 
         Args:
             state_machine: The state machine that the group replicates.
@@ -140,6 +143,7 @@ class Server(ProcessLocal):
 
         Raises:
             StartError: The group failed to start.
+            StoppedError: `restore` raised an exception, which is the `__cause__`. The group can be started again.
             DeletedError: The group has been deleted.
             ClosedError: The server is closed.
         """
@@ -155,14 +159,24 @@ class Server(ProcessLocal):
         if (adopt or restore is not None) and kind.restore is StateMachine.restore:
             raise TypeError(f"{kind.__qualname__} must override `snapshot` and `restore` to start from existing data")
 
+        refuse_lazy_methods(state_machine)
+
         applied = state_machine.applied_revision()
         initial = None if members is None else to_members(members)
         start = start_row(initial, group_settings, join, adopt, restore)
-        bridge = Bridge(state_machine, initial or (), is_joining=join is not None)
+        bridge = Bridge(state_machine, initial or (), is_joining=join is not None, directory=self._directory)
 
         native = self._native.start_group(group, bridge, (applied, bridge.deadline(), bridge.versions()), start)
         self._running.add(group, bridge)
-        return Group(native, Requester(bridge, self), group)
+        started = Group(native, Requester(bridge, self), group)
+        status = started.status()
+        bridge.recovered_index = min(status.commit_index, status.durable_index)
+        try:
+            wait_until_applied(started, status.snapshot_index)
+        except StoppedError:
+            started.stop()  # The caller has no other way to release the group.
+            raise
+        return started
 
     def status(self) -> ServerStatus:
         """Return the server's status. Never blocks, and works even after `close`."""
@@ -278,8 +292,7 @@ class Opening(Generic[_Opened]):
     task, it finishes only after the server has been closed again.
     """
 
-    def __init__(self, open: Callable[[threading.Event], _Opened]) -> None:
-        """`open` receives an event that is set if the caller stops waiting."""
+    def __init__(self, open: Callable[[], _Opened]) -> None:
         self._open = open
         self._opened: Optional[_Opened] = None
 
@@ -293,10 +306,10 @@ class Opening(Generic[_Opened]):
 
     async def _open_async(self) -> _Opened:
         loop = running_loop()  # Check first, because without an event loop nothing could close the server.
-        # Use a dedicated executor, because the default one may be full of calls waiting for this server.
-        executor = ThreadPoolExecutor(1, "raft-open")
         is_abandoned = threading.Event()
-        opening = executor.submit(self._open, is_abandoned)
+        # Use a dedicated executor, because the default one may be full of calls waiting for this server.
+        executor = ThreadPoolExecutor(1, "raft-open", abandonment.set, (is_abandoned,))
+        opening = executor.submit(self._open)
         try:
             return await asyncio.wrap_future(opening, loop=loop)
         except asyncio.CancelledError:
@@ -309,7 +322,7 @@ class Opening(Generic[_Opened]):
             executor.shutdown(wait=False)
 
     def __enter__(self) -> _Opened:
-        self._opened = self._open(threading.Event())
+        self._opened = self._open()
         return self._opened
 
     def __exit__(self, *error: object) -> None:
@@ -345,7 +358,11 @@ class Node(Group):
     """
 
     def __init__(self, state_machine: StateMachine, config: Config) -> None:
-        """Open the server, recover its log and start the group. Raises `ConfigError`, `OpenError` or `StartError`.
+        """Open the server, start the group and recover its state. Raises `ConfigError`, `OpenError` or `StartError`.
+
+        Blocks until the state machine has restored the latest snapshot and applied the commands that this server knows
+        to be committed, unless they have to be repaired first. If the state machine raises an exception, this raises
+        `StoppedError` with that exception as its `__cause__`.
 
         The group may not be bootstrapped yet, because that requires all initial members. Requests wait until it is.
         """
@@ -372,6 +389,7 @@ class Node(Group):
                 adopt=config.adopt,
                 restore=config.restore,
             )
+            self._after_start(started)
         except BaseException:
             server.close()
             raise
@@ -382,6 +400,10 @@ class Node(Group):
     def _before_start(self, server: Server) -> None:
         """Let a subclass configure the open server before the group starts."""
 
+    def _after_start(self, group: Group) -> None:
+        """Wait for the replay of the log."""
+        wait_until_applied(group, group._requester.bridge.recovered_index)
+
     @classmethod
     def open(cls, state_machine: StateMachine, config: Config) -> Opening[Node]:
         """Open a node without blocking the event loop.
@@ -391,7 +413,7 @@ class Node(Group):
             async with raft_engine.Node.open(Total(), config) as node:
                 print((await node.aio.propose(b"5")).result)
         """
-        return Opening(lambda _: cls(state_machine, config))
+        return Opening(lambda: cls(state_machine, config))
 
     def close(self) -> None:
         """Close the node's server. See `Server.close`."""
@@ -469,7 +491,7 @@ class _Running:
         try:
             self.before_close()
         except Exception as error:
-            _native.report_unraisable(error, self.before_close)
+            report_unraisable(error, self.before_close)
 
         try:
             self._native.close()

@@ -31,10 +31,11 @@ from dataclasses import dataclass
 from typing import Any, Optional, TypeVar, Union
 
 from . import _native, recover
-from ._edge.bridge import Bridge, refuse_in_callback
+from ._edge.bridge import Bridge, refuse_in_callback, refuse_lazy_methods
+from ._snapshots import take_snapshot
 from .config import Config
 from .errors import ClosedError, Rejected, StoppedError, StoppedWhilePendingError
-from .machine import Command, Request, SnapshotReader, StateMachine, Wait
+from .machine import Command, Request, SnapshotReader, StateMachine, StreamedSnapshot, Wait
 from .replicated import Replicated
 from .replicated._command import Version
 from .replicated._core import Core
@@ -205,6 +206,7 @@ class _Subject:
         if isinstance(self.instance, Replicated):
             self.machine: StateMachine = self.instance._core.machine
         elif isinstance(self.instance, StateMachine):
+            refuse_lazy_methods(self.instance)
             self.machine = self.instance
         else:
             raise TypeError(f"expected {_EXPECTED_FACTORY}, but calling it returned {self.instance!r}")
@@ -223,8 +225,7 @@ class _Subject:
         digest = self.digest()
         if digest is not None:
             return digest
-        snapshot = self.machine.snapshot()
-        return hashlib.blake2b(snapshot if isinstance(snapshot, bytes) else b"".join(snapshot)).digest()
+        return hashlib.blake2b(b"".join(take_snapshot(self.machine.snapshot))).digest()
 
 
 class _Checked(StateMachine):
@@ -273,8 +274,8 @@ class _Checked(StateMachine):
     def query(self, request: Request) -> Union[bytes, Wait]:
         return self._subject.machine.query(request)
 
-    def snapshot(self) -> Union[bytes, Iterable[bytes]]:
-        return self._subject.machine.snapshot()
+    def snapshot(self) -> StreamedSnapshot:
+        return StreamedSnapshot(take_snapshot(self._subject.machine.snapshot))
 
     def restore(self, reader: SnapshotReader) -> None:
         self._subject.machine.restore(reader)
@@ -322,7 +323,12 @@ def _replay(directory: Union[str, os.PathLike[str]], machine: StateMachine, subj
         # The upgrades are performed below, because the engine would wait for any learners to support them.
         settings = {"version_limit": 0}
         config = Config(found.cluster, found.server, copy, listen="127.0.0.1:0", settings=settings, group=group.group)
-        with Node(machine, config) as node:
+        try:
+            node = Node(machine, config)
+        except StoppedError as error:
+            failure = error.__cause__ or error
+            raise failure from failure.__cause__
+        with node:
             with contextlib.suppress(ClosedError, StoppedWhilePendingError):
                 revision = node.read_barrier()
             status = node.status()

@@ -1,6 +1,6 @@
 //! The snapshot reader passed to `restore`. It is borrowed from the engine for the duration of that call.
 
-use std::io::Read;
+use std::io::{self, Read};
 use std::ptr::NonNull;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -34,6 +34,25 @@ impl SnapshotReader {
     fn lock(&self) -> MutexGuard<'_, Option<Lent>> {
         self.lent.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    /// Uses the engine's reader without the GIL.
+    fn with<R: Send>(
+        &self,
+        py: Python<'_>,
+        call: impl FnOnce(&mut raft_engine::SnapshotReader) -> io::Result<R> + Send,
+    ) -> PyResult<R> {
+        let result = py.detach(|| {
+            let lent = self.lock();
+            let lent = lent.as_ref()?;
+            // SAFETY: the pointer is used only under this lock, and `lend` clears it before it becomes invalid.
+            Some(call(unsafe { &mut *lent.0.as_ptr() }))
+        });
+
+        match result {
+            Some(result) => result.map_err(|error| PyOSError::new_err(error.to_string())),
+            None => Err(PyValueError::new_err("the snapshot can no longer be read: `restore` has returned")),
+        }
+    }
 }
 
 /// Lends the engine's reader to Python for as long as `call` runs.
@@ -63,22 +82,17 @@ pub(crate) fn lend<R>(
 impl SnapshotReader {
     /// Reads up to `size` bytes. The result is empty only at the end of the snapshot.
     fn read<'py>(&self, py: Python<'py>, size: usize) -> PyResult<Bound<'py, PyBytes>> {
-        let result = py.detach(|| {
-            let lent = self.lock();
-            let lent = lent.as_ref()?;
-            // SAFETY: the pointer is used only under this lock, and `lend` clears it before it becomes invalid.
-            let reader = unsafe { &mut *lent.0.as_ptr() };
+        let bytes = self.with(py, |reader| {
             let mut buffer = vec![0; size];
-            Some(reader.read(&mut buffer).map(|count| {
-                buffer.truncate(count);
-                buffer
-            }))
-        });
+            let count = reader.read(&mut buffer)?;
+            buffer.truncate(count);
+            Ok(buffer)
+        })?;
+        Ok(PyBytes::new(py, &bytes))
+    }
 
-        match result {
-            Some(Ok(bytes)) => Ok(PyBytes::new(py, &bytes)),
-            Some(Err(error)) => Err(PyOSError::new_err(error.to_string())),
-            None => Err(PyValueError::new_err("the snapshot can no longer be read: `restore` has returned")),
-        }
+    /// Starts reading again from the first byte.
+    fn rewind(&self, py: Python<'_>) -> PyResult<()> {
+        self.with(py, raft_engine::SnapshotReader::rewind)
     }
 }

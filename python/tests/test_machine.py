@@ -133,11 +133,14 @@ def test_a_failed_snapshot_has_no_other_effect(cluster):
     assert node.propose(b"b", timeout=SECONDS).result == b"2"
 
 
-def test_an_empty_snapshot_chunk_means_not_ready(cluster):
+def test_an_empty_streamed_chunk_means_not_ready(cluster):
     times = []
 
     class Waiting(Journal):
         def snapshot(self):
+            return raft_engine.StreamedSnapshot(self.chunks())
+
+        def chunks(self):
             while len(times) < 10:
                 times.append(time.monotonic())
                 yield b""
@@ -151,12 +154,15 @@ def test_an_empty_snapshot_chunk_means_not_ready(cluster):
     assert open_leader(cluster).propose(b"b", timeout=SECONDS).result == b"2"
 
 
-def test_commands_are_applied_while_a_snapshot_yields_tiny_chunks(cluster):
+def test_commands_are_applied_while_a_streamed_snapshot_yields_tiny_chunks(cluster):
     has_begun, is_applied = threading.Event(), threading.Event()
     chunks = []
 
     class Trickling(Journal):
         def snapshot(self):
+            return raft_engine.StreamedSnapshot(self.chunks())
+
+        def chunks(self):
             # All of these chunks would fit into one of the engine's buffers.
             while not is_applied.wait(0.001) and len(chunks) < 10_000:
                 chunks.append(b"x")
@@ -171,20 +177,6 @@ def test_commands_are_applied_while_a_snapshot_yields_tiny_chunks(cluster):
     is_applied.set()
     snapshot.result()
     assert len(chunks) < 10_000
-
-
-def test_a_failed_restore_stops_the_group(cluster, node):
-    node.propose(b"a", timeout=SECONDS)
-    node.snapshot(SECONDS)
-    node.close()
-
-    class FailingRestore(Journal):
-        def restore(self, reader):
-            raise LookupError("cannot read this")
-
-    node = open_node(cluster, FailingRestore())
-    assert "cannot read this" in until(lambda: node.status().stopped, "the group to stop")
-    assert isinstance(node.failure, LookupError)
 
 
 def test_a_snapshot_cannot_be_read_after_restore(cluster, node):

@@ -154,6 +154,9 @@ def test_a_snapshot_captures_the_state_when_it_started(cluster):
             self.node = None
 
         def snapshot(self):
+            return raft_engine.StreamedSnapshot(self.chunks())
+
+        def chunks(self):
             taken = list(self.applied)
             yield from (len(data).to_bytes(4, "big") + data for data in taken)
             # Entries are applied between the steps of a snapshot.

@@ -60,8 +60,8 @@ def test_an_exception_in_set_group_version_stops_the_group(cluster):
     with_snapshot_of_version_1(cluster)
     machine = Versioned(0, 1)
     machine.set_group_version = lambda version: 1 // 0
-    node = open_node(cluster, machine)
-    until(lambda: "ZeroDivisionError" in (node.status().stopped or ""), "the group to stop")
+    with pytest.raises(raft_engine.StoppedError, match="ZeroDivisionError"):
+        open_node(cluster, machine)
 
 
 def test_a_command_can_specify_a_min_version(cluster):
@@ -88,7 +88,8 @@ def test_an_upgrade_that_fails_stops_the_group(cluster):
     with_snapshot_of_version_1(cluster)
     machine = Versioned(0, 2)
     machine.upgrade = lambda to, revision: 1 // 0
-    node = open_node(cluster, machine)
+    node = open_node(cluster, machine, version_limit=1)
+    node.server.set({"version_limit": "off"})
     until(lambda: "ZeroDivisionError" in (node.status().stopped or ""), "the group to stop")
 
 

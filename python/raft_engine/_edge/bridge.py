@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import copy
+import inspect
 import os
 import threading
 import time
@@ -19,9 +20,12 @@ from functools import wraps
 from typing import Any, Optional, TypeVar, Union
 
 from .. import errors
-from .._native import Command, report_unraisable
+from .._log import report_unraisable
+from .._native import Command
 from .._native import SnapshotReader as NativeReader
-from ..machine import Request, SnapshotReader, StateMachine, Wait, applying
+from .._snapshots import SnapshotReader, take_snapshot
+from .._text import encodable, printable
+from ..machine import Request, StateMachine, Wait, applying
 from ..types import Applied, Deadline, EventKind, Member
 from .requests import Requests, Waiter, Wakeups
 from .rows import event_of
@@ -51,6 +55,18 @@ def refuse_in_callback(call: str) -> None:
         raise errors.InCallbackError(
             f"cannot call `{call}` from a callback because it blocks: use another thread or a `_submit` method"
         )
+
+
+def refuse_lazy_methods(machine: StateMachine) -> None:
+    """Raise `TypeError` if calling a method would not run its body, and nothing would report that."""
+    for name in ("restore", "validate", "upgrade", "set_group_version", "event"):
+        method = getattr(machine, name)
+        if (
+            inspect.iscoroutinefunction(method)
+            or inspect.isasyncgenfunction(method)
+            or inspect.isgeneratorfunction(method)
+        ):
+            raise TypeError(f"{type(machine).__qualname__}.{name} would never run: remove `async` and `yield` from it")
 
 
 def is_in_callback() -> bool:
@@ -92,31 +108,42 @@ def describe(error: BaseException) -> str:
     The directory is omitted from the location because clients may see the text.
     """
     if isinstance(error, errors.Rejected):
-        return error.reason
+        return encodable(error.reason)
     text = "".join(traceback.format_exception_only(type(error), error)).strip().replace("\n", "; ")
     frames = traceback.extract_tb(error.__traceback__)
     if not frames:
-        return text
-    return f"{text} ({os.path.basename(frames[-1].filename)}:{frames[-1].lineno})"
+        return printable(text)
+    return printable(f"{text} ({os.path.basename(frames[-1].filename)}:{frames[-1].lineno})")
 
 
 class Bridge:
     """Receives the callbacks for one group. `members` are the initial members, which are known before bootstrap.
 
+    `directory` holds the temporary copies of large snapshots.
+
     Attributes:
         at_end: Called when the group is closed or stops, possibly more than once.
+        recovered_index: The last entry that was committed and on this server's disk when the group started.
         released: Completes after the engine has made its last callback.
     """
 
     snapshot_step_seconds = 0.01
     """How long one step of a snapshot collects chunks. Commands may have to wait for the step."""
 
-    def __init__(self, machine: StateMachine, members: Iterable[Member] = (), is_joining: bool = False) -> None:
+    def __init__(
+        self,
+        machine: StateMachine,
+        members: Iterable[Member] = (),
+        is_joining: bool = False,
+        directory: Optional[str] = None,
+    ) -> None:
+        self._directory = directory
         self._machine = machine
         self._members = tuple(members)
         self._is_joining = is_joining
         self.is_bootstrapped = False
         self.has_task = False
+        self.recovered_index = 0
         self._last_problem: Optional[str] = None  # The most recent problem. Cleared once a leader is known.
         self.requests = Requests(lambda: self.failure, self.grace)
         self.failure: Optional[BaseException] = None
@@ -148,7 +175,7 @@ class Bridge:
                 if result is None or type(result) is bytes:
                     converted = result
                 elif isinstance(result, errors.Rejected):
-                    converted = (result.reason, result.rejection_code)
+                    converted = (encodable(result.reason), result.rejection_code)
                 elif isinstance(result, (bytes, bytearray, memoryview)):
                     converted = bytes(result)
                 else:
@@ -211,7 +238,7 @@ class Bridge:
             try:
                 self._machine.validate(client, data)
             except errors.Rejected as rejected:
-                rejections.append((position, rejected.reason, rejected.rejection_code))
+                rejections.append((position, encodable(rejected.reason), rejected.rejection_code))
         return rejections
 
     @_task
@@ -228,16 +255,13 @@ class Bridge:
     @_task
     def snapshot(self) -> Pieces:
         """Begin a snapshot."""
-        taken = self._machine.snapshot()
-        if isinstance(taken, (bytes, bytearray, memoryview)):
-            taken = (bytes(taken),)
-        return Pieces(iter(taken), self.snapshot_step_seconds)
+        return Pieces(take_snapshot(self._machine.snapshot, self._directory), self.snapshot_step_seconds)
 
     @_task
     def restore(self, native: NativeReader) -> tuple[Deadline, Optional[str]]:
         """Restore a snapshot. Return the new deadline and an error message, which is None on success."""
         try:
-            with SnapshotReader(native) as reader:
+            with SnapshotReader(native, self._directory) as reader:
                 self._machine.restore(reader)
             return self.deadline(), None
         except BaseException as error:
@@ -370,8 +394,7 @@ class Pieces:
         self._offset = 0
 
     def _pull(self) -> Optional[bytes]:
-        piece = next(self._pieces, None)
-        return piece if piece is None or type(piece) is bytes else _as_bytes(piece, "snapshot")
+        return next(self._pieces, None)
 
     @_callback
     def read(self, size: int) -> tuple[bytes, bool]:

@@ -21,7 +21,7 @@ from concurrent.futures import Future
 from typing import Any, Optional, Protocol, TypeVar
 
 from .. import errors
-from .._native import report_unraisable
+from .._log import report_unraisable
 from ..types import Applied, Completion
 
 _Result = TypeVar("_Result")

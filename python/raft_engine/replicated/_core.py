@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import functools
 import os
-import threading
 import time
 import weakref
 from collections.abc import Callable, Mapping, MutableMapping
@@ -168,7 +167,7 @@ class Core:
 
     # ---- Opening and closing ----
 
-    def connect(self, config: Config, is_abandoned: threading.Event) -> None:
+    def connect(self, config: Config) -> None:
         """Open a server, so that commands are replicated to its group, and wait for it to recover the state."""
         self.forget_version()
         self.transactions.version = FIRST_VERSION
@@ -183,7 +182,7 @@ class Core:
             self._connected.add(self)
             node._requester.bridge.at_end = self.end_watches
             self._session = node.session()
-            node.recover(is_abandoned)
+            node.recover()
             self.restart_missing_digest()
         except BaseException:
             node.close()

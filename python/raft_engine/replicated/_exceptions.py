@@ -17,6 +17,7 @@ from typing import Any
 
 import msgspec
 
+from .._text import encodable
 from ..errors import ApplicationError, InCallbackError, NotInCommandError, RaftError, Rejected
 
 FAILED = b"\xc1"
@@ -78,7 +79,7 @@ class Exceptions:
 
 def plain_rejection(rejected: Rejected) -> Rejected:
     """Return a rejection as its caller receives it, with a reason that the engine can always store."""
-    return Rejected(_escaped(rejected.reason), rejected.rejection_code)
+    return Rejected(encodable(rejected.reason), rejected.rejection_code)
 
 
 def _contents(namespace: object) -> list[Any]:
@@ -107,12 +108,7 @@ def _message_of(error: BaseException) -> str:
 
 
 def _printable(text: str) -> str:
-    return _escaped(text if len(text) <= MAX_MESSAGE_CHARACTERS else text[:MAX_MESSAGE_CHARACTERS] + "...")
-
-
-def _escaped(text: str) -> str:
-    """Escape the characters that UTF-8 cannot encode."""
-    return text.encode(errors="backslashreplace").decode()
+    return encodable(text if len(text) <= MAX_MESSAGE_CHARACTERS else text[:MAX_MESSAGE_CHARACTERS] + "...")
 
 
 def _create(kind: type, message: str) -> ApplicationError:

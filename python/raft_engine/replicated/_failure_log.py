@@ -6,8 +6,7 @@ import logging
 import time
 from collections import Counter, deque
 
-from .._log import logger
-from .._native import report_unraisable
+from .._log import logger, report_unraisable
 
 _INTERVAL_SECONDS = 60.0
 

@@ -19,7 +19,7 @@ from typing import Any, Optional, Protocol, Union
 
 from .._edge.bridge import describe
 from ..errors import Rejected
-from ..machine import Command, Request, SnapshotReader, StateMachine, Wait
+from ..machine import Command, Request, SnapshotReader, StateMachine, StreamedSnapshot, Wait
 from ..types import Deadline, GroupTime
 from . import _snapshot
 from ._command import FIRST_VERSION, Version, decode_envelope
@@ -278,8 +278,8 @@ class Machine(StateMachine):
 
     # ---- Snapshots ----
 
-    def snapshot(self) -> Iterable[bytes]:
-        return self._write_snapshot(self._earlier_fields)
+    def snapshot(self) -> StreamedSnapshot:
+        return StreamedSnapshot(self._write_snapshot(self._earlier_fields))
 
     def _write_snapshot(self, earlier_fields: list[list[str]]) -> Iterable[bytes]:
         with self._transactions.lock:

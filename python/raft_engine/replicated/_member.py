@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, Optional
 
 from .._edge.deadline import Deadline
 from .._log import logger
-from ..errors import BusyError, ClosedError, RemovedError, RequestError, StoppedError
+from .._recovery import running_status, wait_until
+from ..errors import BusyError, ClosedError, RemovedError, RequestError
 from ..server import Node, Server
 from ..types import GroupStatus, Role
 from ._command import FIRST_VERSION
@@ -19,6 +20,7 @@ from ._field import Transactions
 
 if TYPE_CHECKING:
     from ..config import Config
+    from ..group import Group
     from ..machine import StateMachine
 
 DEFAULT_SETTINGS = {"consistency_check_interval_ms": 1_000, "snapshot_interval_ms": 600_000}
@@ -52,22 +54,22 @@ class MemberNode(Node):
             server.set({"version_limit": FIRST_VERSION})
             self._is_holding_version = True
 
+    def _after_start(self, group: Group) -> None:
+        """Leave the wait to `recover`, which runs once the object is connected to this node."""
+
     # ---- Startup ----
 
-    def recover(self, is_abandoned: threading.Event) -> None:
-        """Block until the state includes every command that this server knows to be committed.
+    def recover(self) -> None:
+        """Block until the state includes every command that this server knows to be committed, even after a repair.
 
-        Raises `StoppedError` if the group stops first, and `ClosedError` once `is_abandoned` is set.
+        Raises `StoppedError` if the group stops first, and `ClosedError` if the opening is abandoned.
         """
 
         def wait(condition: Callable[[GroupStatus], bool], timeout: Optional[float] = None) -> None:
-            deadline = Deadline(timeout)
-            while not condition(self._running_status()) and not deadline.is_over():
-                if is_abandoned.wait(_POLL_SECONDS):
-                    raise ClosedError("the server was closed while it was replaying its log")
+            wait_until(lambda: condition(running_status(self)), timeout)
 
         def apply_committed() -> None:
-            committed = self._running_status().commit_index
+            committed = running_status(self).commit_index
             wait(lambda status: status.applied_index >= committed)
 
         at_start = self.status()
@@ -86,15 +88,6 @@ class MemberNode(Node):
             threading.Thread(target=self._allow_upgrade_once_caught_up, name="raft-upgrade", daemon=True).start()
 
         self.server._running.before_close = functools.partial(self._take_final_snapshot, at_start.last_index)
-
-    def _running_status(self) -> GroupStatus:
-        """Return the status, or raise the error that stopped the group."""
-        status = self.status()
-        if status.stopped is not None:
-            raise StoppedError(status.stopped) from self.failure
-        if (ended := self._requester.bridge.ended()) is not None:
-            raise ended from self.failure
-        return status
 
     def _allow_upgrade(self) -> None:
         if self._is_holding_version:
@@ -123,8 +116,8 @@ class MemberNode(Node):
 
         deadline = Deadline(_DISK_SECONDS)
         try:
-            applied = self._running_status().applied_index
-            while self._running_status().snapshot_index < applied:
+            applied = running_status(self).applied_index
+            while running_status(self).snapshot_index < applied:
                 try:
                     self.snapshot(deadline.left())
                     return

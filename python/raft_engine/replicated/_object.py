@@ -6,7 +6,6 @@ import contextlib
 import datetime
 import inspect
 import random
-import threading
 import typing
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple, Optional, TypeVar, Union
@@ -391,9 +390,9 @@ def open(kind: type[_Object], config: Config) -> Opening[_Object]:
     is ten minutes.
     """
 
-    def make(is_abandoned: threading.Event) -> _Object:
+    def make() -> _Object:
         instance = kind()
-        instance._core.connect(config, is_abandoned)
+        instance._core.connect(config)
         return instance
 
     return Opening(make)

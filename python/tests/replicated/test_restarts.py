@@ -114,7 +114,7 @@ def test_a_stopped_group_does_not_take_a_snapshot(cluster):
 
 @pytest.mark.parametrize("problem", ["fails", "never ends"])
 def test_a_problem_with_the_snapshot_does_not_prevent_the_close(cluster, monkeypatch, caplog, problem):
-    def snapshot():
+    def chunks():
         while problem == "never ends":
             yield b""
         raise OSError("no space")
@@ -123,7 +123,7 @@ def test_a_problem_with_the_snapshot_does_not_prevent_the_close(cluster, monkeyp
     site = open_shop(cluster, Site, 1, addresses)
     site.ban("mallory", timeout=SECONDS)
     with monkeypatch.context() as patch:
-        patch.setattr(site._core.machine, "snapshot", snapshot)
+        patch.setattr(site._core.machine, "snapshot", lambda: raft_engine.StreamedSnapshot(chunks()))
         patch.setattr("raft_engine.replicated._member._DISK_SECONDS", 0.1)
         site.close()
 
