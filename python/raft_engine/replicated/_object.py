@@ -15,6 +15,7 @@ from ..client import Client
 from ..errors import NotInCommandError, RaftError, Rejected
 from ..server import Node, Opening
 from ._command import BoundCommand, Command, Version, checked_version
+from ._constants import refuse_mutable_attributes
 from ._core import Core
 from ._field import Field, Transactions
 from ._locks import Election, Lock
@@ -72,7 +73,8 @@ class _Schema:
     def __init__(self, kind: type[Replicated]) -> None:
         self.kind = kind
         self.defaults: dict[str, Any] = {}
-        self.hints = {name: hint for name, hint in hints_of(kind).items() if _is_field(name, hint)}
+        annotations = hints_of(kind)
+        self.hints = {name: hint for name, hint in annotations.items() if _is_field(name, hint)}
         self.commands = {name: found for name, found in inspect.getmembers(kind) if isinstance(found, Command)}
         self.queries = {name: found.function for name, found in inspect.getmembers(kind) if isinstance(found, Query)}
 
@@ -81,9 +83,15 @@ class _Schema:
         for name in (*self.hints, *self.commands, *self.queries):
             if hasattr(Replicated, name):
                 raise TypeError(f"{kind.__qualname__}.{name}: this name is reserved by Replicated; choose another")
+        refuse_mutable_attributes(kind, annotations, Replicated)
 
         for name, hint in self.hints.items():
             if (typing.get_origin(hint) or hint) in _FIELDS:
+                if hasattr(kind, name) and not isinstance(getattr(kind, name), _Added):
+                    raise TypeError(
+                        f"{kind.__qualname__}.{name} cannot have an initial value, because it always starts empty or "
+                        "at 0: remove the value, and set the contents in a command"
+                    )
                 continue
             instead = {dict: "Dict", list: "List", set: "Set"}.get(typing.get_origin(hint) or hint)
             if instead is not None:
@@ -159,7 +167,7 @@ class Replicated(ProcessLocal):
 
     Class annotations declare the state. Use `Dict`, `List`, `Set`, `Counter`, `Queue`, `PriorityQueue`, `Lock`,
     `Election`, or a plain attribute with an initial value. Only commands can modify the state, and all stored values
-    must be immutable.
+    must be immutable. A class attribute without an annotation must be an immutable constant.
 
     Any thread can read the state directly, as in `shop.stock["a"]`. Reads reflect the commands that this server has
     applied, and never a partially applied command. To see every write acknowledged by any server, call `read_barrier`
@@ -194,7 +202,7 @@ class Replicated(ProcessLocal):
     def __setattr__(self, name: str, value: object) -> None:
         if name in self._core.values:
             self._core.values[name].write(value)
-        elif self._core.fields.get(name) is not value:
+        elif name not in self._core.fields or self._core.fields[name] is not value:
             place = f"{type(self).__qualname__}.{name}"
             if name in self._core.fields:
                 raise AttributeError(f"{place} cannot be replaced: modify it in place, for example with `clear`")

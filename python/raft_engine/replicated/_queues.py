@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import heapq
+from collections import deque
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Generic, Optional, TypeVar
 
@@ -31,6 +32,14 @@ class _Queue(SequenceField[_Item], Generic[_Item]):
     _queries = ("filled",)
     take: BoundCommand[..., list[Any]]
     filled: BoundQuery[..., None]
+
+    def __iter__(self) -> Iterator[_Item]:
+        raise NotImplementedError
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, (list, deque, _Queue)):
+            return NotImplemented
+        return len(self) == len(other) and list(self) == list(other)
 
     def get(self, *, timeout: Optional[float] = _NOW) -> _Item:
         """Remove and return the next item. In a command, an empty queue raises IndexError.

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Iterable, Mapping
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar, Union
 
 from ._field import Field, Transactions
 from ._values import Codec
@@ -58,6 +59,7 @@ class Value(Field[_Value], Generic[_Value]):
         self._notify({None: None})
 
 
+@functools.total_ordering
 class Counter(Value[int]):
     """A replicated integer counter that starts at 0.
 
@@ -68,7 +70,7 @@ class Counter(Value[int]):
             def visit(self) -> int:
                 return self.visits.add()
 
-    `watch` yields the value after each change.
+    A counter compares like its value, and is false if that is 0. `watch` yields the value after each change.
     """
 
     def __init__(self, transactions: Transactions, name: str) -> None:
@@ -84,6 +86,15 @@ class Counter(Value[int]):
 
     def __int__(self) -> int:
         return self.read()
+
+    def __bool__(self) -> bool:
+        return self.read() != 0
+
+    def __eq__(self, other: object) -> bool:
+        return self.read() == other
+
+    def __lt__(self, other: Union[float, Counter]) -> bool:
+        return self.read() < (other.read() if isinstance(other, Counter) else other)
 
     def add(self, count: int = 1) -> int:
         """Add `count`, which may be negative, and return the new value."""
