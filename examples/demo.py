@@ -171,6 +171,7 @@ def sell_tickets(cluster):
 
     def start(id):
         command = ["serve", "tickets:Theater", "--id", id, "--members", members, "--client-listen", for_clients[id]]
+        command += ["--data-dir", f"theater-{id}"]
         servers[id] = Process(cluster, f"theater-{id}", sys.executable, "-m", "raft_engine", *command)
 
     def buy(name):

@@ -1,9 +1,8 @@
 """Orders in a replicated SQLite database, with a change feed that keeps an external index up to date.
 
-Create a secret, and start three servers named a, b and c, each with its own peer and client addresses:
+Start three servers named a, b and c, each with its own peer and client addresses:
 
-    raftctl secret secret
-    python orders.py serve shop-a 127.0.0.1:7601 name=a client_listen=127.0.0.1:7701 secret_file=secret \\
+    python orders.py serve shop-a 127.0.0.1:7601 name=a client_listen=127.0.0.1:7701 \\
         initial_members=a=127.0.0.1:7601,b=127.0.0.1:7602,c=127.0.0.1:7603
 
 Then follow the feed into the table `orders` of index.db, and place and cancel orders:
@@ -175,7 +174,10 @@ class Shop(raft_engine.StateMachine):
             return raft_engine.Wait(b"outbox")
         return json.encode(Page(changes[-1][0] if changes else after, [change[1:] for change in changes]))
 
-    def snapshot(self) -> Iterator[bytes]:
+    def snapshot(self) -> raft_engine.StreamedSnapshot:
+        return raft_engine.StreamedSnapshot(self.dump_current_state())
+
+    def dump_current_state(self) -> Iterator[bytes]:
         # This runs up to the first `yield` before the next command. The read transaction then preserves that state.
         with contextlib.closing(open_database(self.path)) as reader:
             reader.execute("BEGIN")

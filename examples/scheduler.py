@@ -2,10 +2,10 @@
 
 A job is assigned to a worker when it is due, never earlier, and is reassigned if that worker dies.
 
-Start three members, each with its own ID and client address. Then start workers and add jobs:
+Start three members, each with its own ID, directory and client address. Then start workers and add jobs:
 
     python -m raft_engine serve scheduler:Scheduler --id 1 --client-listen 127.0.0.1:7201 \\
-        --members 127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103
+        --data-dir scheduler-1 --members 127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103
     python scheduler.py 127.0.0.1:7201,127.0.0.1:7202
     python scheduler.py 127.0.0.1:7201,127.0.0.1:7202 2.5 "water the plants"
 """

@@ -28,13 +28,10 @@ class Service:
         self.peers = {server: cluster.address() for server in "abc"}
         self.client_addresses = {server: cluster.address() for server in "abc"}
         self.processes = {}
-        self.raftctl("secret", "secret")
         self.client = cluster.enter_context(raft_engine.Client(name, list(self.client_addresses.values())))
 
     def raftctl(self, *words, check=True):
         environment = {"RAFT_CLUSTER": self.name, "RAFT_ADDRESS": ",".join(self.peers.values())}
-        if words[0] != "secret":
-            environment["RAFT_SECRET_FILE"] = "secret"
         command = [BUILT / "raftctl", *words]
         ended = subprocess.run(command, cwd=self.cluster.directory, env=environment, capture_output=True, text=True)
         assert ended.returncode == 0 or not check, ended.stdout + ended.stderr
@@ -44,7 +41,6 @@ class Service:
         settings = {
             "name": server,
             "initial_members": ",".join(f"{name}={address}" for name, address in self.peers.items()),
-            "secret_file": "secret",
             "client_listen": self.client_addresses[server],
             "snapshot_log_bytes": 20_000,
         }
@@ -56,8 +52,7 @@ class Service:
 
     def leader(self):
         def is_leader(server):
-            secret = {"secret_file": str(self.cluster.directory / "secret")}
-            operator = Operator(self.peers[server], cluster=self.name, settings=secret)
+            operator = Operator(self.peers[server], cluster=self.name)
             return operator.group_status().role == raft_engine.Role.LEADER
 
         return until(lambda: next(filter(is_leader, self.peers), None), "a leader", despite=raft_engine.RaftError)

@@ -73,6 +73,8 @@ class Machine:
             "shop:Shop",
             "--id",
             self.id,
+            "--data-dir",
+            f"shop-{self.id}",
             "--members",
             self.members,
             "--client-listen",

@@ -47,6 +47,7 @@ class Service:
 
     def start(self, id):
         words = ["--id", id, "--members", ",".join(self.addresses.values()), "--client-listen", self.for_clients[id]]
+        words += ["--data-dir", f"scheduler-{id}"]
         member = Process(
             self.cluster,
             f"member-{id}",

@@ -1,9 +1,9 @@
 """Sell theater seats from three replicated servers. A seat is never sold twice, and a sale is never lost.
 
-Start three members, each with its own ID and client address, and with the peer addresses of all three:
+Start three members, each with its own ID, directory and client address, and with the peer addresses of all three:
 
     python -m raft_engine serve tickets:Theater --id 1 --client-listen 127.0.0.1:7201 \\
-        --members 127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103
+        --data-dir theater-1 --members 127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103
 
 The web application is a client of the group, so it can run in any number of processes under any WSGI server:
 

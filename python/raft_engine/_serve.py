@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import contextlib
 import dataclasses
+import glob
 import importlib
 import logging
 import os
@@ -14,26 +15,31 @@ import threading
 from collections.abc import Sequence
 from typing import Any, NoReturn, Optional
 
-from . import replicated
+from . import recover, replicated
+from ._log import escape_record
 from ._monitor import Monitor
+from ._text import printable, printable_traceback
 from .config import Config
-from .errors import ConfigError, RaftError
+from .errors import ConfigError, OpenError, RaftError
 from .machine import StateMachine
 from .server import Node
 from .types import GroupSettings
 
 _EXAMPLE = """\
 run a single member on this machine:
-  python -m raft_engine serve shop:Shop
+  python -m raft_engine serve shop:Shop --data-dir shop-data
 
 run the second of three members:
   python -m raft_engine serve shop:Shop --id 2 --members 10.0.0.1:7101,10.0.0.2:7101,10.0.0.3:7101 \\
-      --client-listen 10.0.0.2:7201 --secret-file members.secret --client-secret-file clients.secret
+      --data-dir /var/lib/shop --client-listen 10.0.0.2:7201 \\
+      --secret-file members.secret --client-secret-file clients.secret
 
 run a named member, which rejoins automatically if it loses its data directory:
   python -m raft_engine serve shop:Shop --name b --initial-members a=10.0.0.1:7101,b=10.0.0.2:7101,c=10.0.0.3:7101 \\
-      --client-listen 10.0.0.2:7201 --secret-file members.secret --client-secret-file clients.secret \\
-      --http-listen 10.0.0.2:9100"""
+      --data-dir /var/lib/shop --client-listen 10.0.0.2:7201 --http-listen 10.0.0.2:9100 \\
+      --secret-file members.secret --client-secret-file clients.secret"""
+
+_DEFAULT_CLIENT_LISTEN = "127.0.0.1:7201"
 
 
 def _id(text: str) -> int:
@@ -81,12 +87,12 @@ def _parser() -> argparse.ArgumentParser:
     add(
         "--client-listen",
         metavar="HOST:PORT",
-        default="127.0.0.1:7201",
-        help="the address for client connections (default: %(default)s)",
+        help=f"the address for client connections (default: {_DEFAULT_CLIENT_LISTEN}, or none if the members have "
+        "credentials and the clients do not)",
     )
     add("--http-listen", metavar="HOST:PORT", help="serve /metrics, /ready and /live here, without authentication")
     add("--cluster", help="the cluster name (default: the class name in lowercase)")
-    add("--data-dir", metavar="DIRECTORY", help="the data directory (default: CLUSTER-ID or CLUSTER-NAME)")
+    add("--data-dir", metavar="DIRECTORY", help="the data directory (required)")
     add("--secret-file", metavar="FILE", help="the secret shared by the members, created with `raftctl secret`")
     add("--client-secret-file", metavar="FILE", help="a separate secret for client credentials")
     add(
@@ -137,6 +143,39 @@ def _own_address(name: str, initial_members: str) -> Optional[str]:
     return None
 
 
+def _has_only_member_credentials(settings: dict[str, str]) -> bool:
+    """Return whether a client port would let in anyone, although the peer port does not."""
+    has_own = any(key.startswith(("secret", "tls_")) for key in settings)
+    return has_own and not any(key.startswith(("client_secret", "client_tls_", "client_plaintext")) for key in settings)
+
+
+def _missing_data_dir(cluster: str, member: str) -> ConfigError:
+    """Return the error that leads a member of 1.0.0-rc.2, which had a default directory, back to its data."""
+    former = os.path.abspath(f"{cluster}-{member}")
+    if os.path.isdir(former):
+        return ConfigError(f"--data-dir is required. To keep using the former default, pass --data-dir {former}")
+
+    others = [os.path.abspath(path) for path in sorted(glob.glob(f"*-{glob.escape(member)}/"))]
+    return ConfigError(
+        f"--data-dir is required. The former default, {former}, does not exist. If this member has run before, pass "
+        "the directory that was named after its class in the working directory of that run"
+        + (f", which may be {' or '.join(others)}" if others else "")
+    )
+
+
+def _refuse_renamed_class(config: Config) -> None:
+    """Explain a directory of another cluster. The engine would advise a new directory, which would be empty."""
+    try:
+        stored = recover.inspect(config.data_dir).cluster
+    except RaftError:
+        return
+    if stored != config.cluster:
+        raise ConfigError(
+            f"{config.data_dir} belongs to cluster {stored}, but the class name implies {config.cluster}. If you "
+            f'renamed the class, pass --cluster {stored} here and cluster="{stored}" to `connect`'
+        )
+
+
 def _config(options: argparse.Namespace, kind: type) -> Config:
     cluster = options.cluster or kind.__name__.lower()
     keys = ("client_listen", "secret_file", "client_secret_file", "name", "initial_members")
@@ -144,6 +183,8 @@ def _config(options: argparse.Namespace, kind: type) -> Config:
     if issubclass(kind, replicated.Replicated):
         settings["dispatch"] = "threaded"  # Saves a thread switch per call. A replicated object works on any thread.
     settings.update(options.set)
+    if not _has_only_member_credentials(settings):
+        settings.setdefault("client_listen", _DEFAULT_CLIENT_LISTEN)
     group_settings = _take_group_settings(settings)
 
     name = settings.get("name")
@@ -156,10 +197,13 @@ def _config(options: argparse.Namespace, kind: type) -> Config:
         if listen is None:
             raise ConfigError(f"no listen address: pass --listen, or add {name} to --initial-members")
 
+    if not options.data_dir:
+        raise _missing_data_dir(cluster, name or str(id))
+
     return Config(
         cluster=cluster,
         id=id,
-        data_dir=options.data_dir or f"{cluster}-{name or id}",
+        data_dir=options.data_dir,
         members=members and dict(enumerate(members, 1)),
         listen=listen,
         join=options.join,
@@ -197,7 +241,11 @@ def _run(kind: Any, config: Config, http_listen: Optional[str]) -> NoReturn:
         bridge.at_end = has_stopped.set
         status = node.server.status()
         name = config.settings.get("name", status.id)
-        print(f"member {name} of {config.cluster} is listening for clients on {status.client_listen}", flush=True)
+        if status.client_listen:
+            state = f"is listening for clients on {status.client_listen}"
+        else:
+            state = "is running without a client port: pass --client-secret-file to open one"
+        print(f"member {name} of {config.cluster} {state}", flush=True)
 
         if bridge.ended() is None:
             has_stopped.wait()
@@ -210,13 +258,24 @@ def serve(arguments: Sequence[str]) -> int:
     options = parser.parse_args(arguments)
     kind = _load(parser, options.kind)
 
-    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(message)s")
+    handler = logging.StreamHandler()
+    handler.addFilter(escape_record)  # The application's commands may log their arguments too.
+    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(message)s", handlers=[handler])
     signal.signal(signal.SIGTERM, signal.default_int_handler)
 
     try:
-        _run(kind, _config(options, kind), options.http_listen)
+        config = _config(options, kind)
+        try:
+            _run(kind, config, options.http_listen)
+        except OpenError:
+            if not options.cluster:
+                _refuse_renamed_class(config)
+            raise
     except KeyboardInterrupt:
         return 0
     except RaftError as error:
-        print(f"error: {error}", file=sys.stderr)
+        print(f"error: {printable(str(error))}", file=sys.stderr)
+        return 1
+    except Exception as error:
+        print(printable_traceback(error), file=sys.stderr)
         return 1

@@ -50,7 +50,8 @@ class Config:
     - `max_entry_bytes` (default 8 MiB): the maximum command size.
     - `snapshot_log_bytes` (default 128 MiB): how much the group's log grows between snapshots.
     - `segment_bytes` (default 64 MiB): the size to which each log file grows.
-    - `client_listen`: the address on which to accept client connections.
+    - `client_listen`: the address on which to accept client connections. A server that has a secret also needs
+      `client_secret_file` for this port.
 
     Attributes:
         cluster: The cluster name, shared by all servers. Must be 1 to 64 bytes without control characters.

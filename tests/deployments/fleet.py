@@ -56,6 +56,7 @@ class Fleet:
         command = [python, "-m", "raft_engine", "serve", f"{release.__module__}:{release.__name__}"]
         command += ["--cluster", NAME, "--id", id, "--members", ",".join(self.peer_addresses.values())]
         command += ["--client-listen", self.client_addresses[id], "--http-listen", self.http_addresses[id]]
+        command += ["--data-dir", f"{NAME}-{id}"]
         for setting in ("segment_bytes=1048576", *settings):
             command += ["--set", setting]
 

@@ -289,7 +289,7 @@ def test_serve_runs_a_member_until_a_signal(cluster):
     )
     members, port = cluster.address(), cluster.address()
     command = [sys.executable, "-m", "raft_engine", "serve", "shop:Shop", "--members", members, "--client-listen", port]
-    command += ["--set", "max_sessions=9"]
+    command += ["--data-dir", "data", "--set", "max_sessions=9"]
 
     with raft_engine.connect(Shop, [port]) as shop:
         for total in (1, 2):

@@ -197,7 +197,8 @@ def test_an_unversioned_edit_is_detected_after_sigkill_and_can_be_rolled_back(cl
     def start(kind: str) -> list[Process]:
         common = [sys.executable, "-m", "raft_engine", "serve", f"shop:{kind}", "--cluster", "shop"]
         common += ["--members", ",".join(addresses.values()), "--set", "segment_bytes=1048576"]
-        return [Process(cluster, f"{kind}-{id}", *common, "--id", id, "--client-listen", ports[id]) for id in ports]
+        own = {id: ["--id", id, "--data-dir", f"shop-{id}", "--client-listen", ports[id]] for id in ports}
+        return [Process(cluster, f"{kind}-{id}", *common, *own[id]) for id in ports]
 
     members = start("Shop")
     with raft_engine.connect(Shop, ports.values()) as shop:

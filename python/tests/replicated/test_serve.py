@@ -10,6 +10,7 @@ import sys
 import pytest
 import raft_engine
 from cluster import SECONDS, Process, until
+from raft_engine import _serve
 
 from .test_clients import connect, open_member
 from .test_exceptions import Faulty
@@ -20,7 +21,7 @@ def serve(cluster, name: str, *arguments: object) -> Process:
         f"import sys\nsys.path[:0] = {sys.path!r}\nfrom {Faulty.__module__} import Faulty\n"
     )
     command = [sys.executable, "-m", "raft_engine", "serve", "app:Faulty", "--set", "segment_bytes=1048576"]
-    return Process(cluster, name, *command, *arguments, talks=True)
+    return Process(cluster, name, *command, "--data-dir", f"faulty-{name}", *arguments, talks=True)
 
 
 def get(address: str, path: str) -> tuple[int, str]:
@@ -81,6 +82,61 @@ def test_an_unusable_http_address_is_explained(cluster):
     member = serve(cluster, "1", "--http-listen", "9100")
     assert member.wait(SECONDS) == 1
     assert "must be HOST:PORT" in member.log()
+
+
+def test_the_data_directory_is_required_and_a_renamed_class_leads_back_to_it(cluster):
+    def start(name: str, kind: str, *arguments: str) -> Process:
+        return Process(
+            cluster, name, sys.executable, "-m", "raft_engine", "serve", f"app:{kind}", *common, *arguments, talks=True
+        )
+
+    common = ["--members", cluster.address(), "--client-listen", port := cluster.address()]
+    member = serve(cluster, "1", *common)
+    with raft_engine.connect(Faulty, [port]) as shop:
+        shop.deliver(timeout=SECONDS)
+    assert member.end(signal.SIGTERM) == 0
+    with (cluster.directory / "app.py").open("a") as file:
+        file.write("class Renamed(Faulty): ...\n")
+
+    directory = cluster.directory.resolve() / "faulty-1"
+    for name, arguments, advice in (
+        ("same", ["Faulty"], f"pass --data-dir {directory}"),
+        ("renamed", ["Renamed"], f"may be {directory}"),
+        ("other-cluster", ["Renamed", "--data-dir", "faulty-1"], "pass --cluster faulty"),
+    ):
+        member = start(name, *arguments)
+        assert member.wait(SECONDS) == 1 and advice in member.log(), member.log()
+    assert not (cluster.directory / "renamed-1").exists()
+
+    member = start("advised", "Renamed", "--data-dir", "faulty-1", "--cluster", "faulty")
+    member.line()
+    assert member.end(signal.SIGTERM) == 0
+    assert raft_engine.testing.replay(directory, Faulty).left == 1
+
+
+@pytest.mark.parametrize(
+    ("words", "port"),
+    [
+        ("", "127.0.0.1:7201"),
+        ("--secret-file s", None),
+        ("--set secret=s", None),
+        ("--set tls_key=k", None),
+        ("--secret-file s --client-secret-file c", "127.0.0.1:7201"),
+        ("--secret-file s --set client_tls_key=k", "127.0.0.1:7201"),
+        ("--secret-file s --client-secret-file c --client-listen 127.0.0.1:9", "127.0.0.1:9"),
+    ],
+)
+def test_the_default_client_port_is_never_less_protected_than_the_peer_port(words, port):
+    options = _serve._parser().parse_args(["app:Faulty", "--data-dir", "data", *words.split()])
+    assert _serve._config(options, Faulty).settings.get("client_listen") == port
+
+
+def test_a_member_with_only_a_secret_runs_without_a_client_port(cluster):
+    (secret := cluster.directory / "secret").touch(0o600)
+    secret.write_text(raft_engine.generate_secret())
+    member = serve(cluster, "1", "--members", cluster.address(), "--secret-file", secret)
+    assert "without a client port" in member.line()
+    assert member.end(signal.SIGTERM) == 0
 
 
 def test_members_and_clients_see_the_lineage_change(cluster):
