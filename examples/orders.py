@@ -178,7 +178,10 @@ class Shop(raft_engine.StateMachine):
             return raft_engine.Wait(b"outbox")
         return json.encode(Page(changes[-1][0] if changes else after, [change[1:] for change in changes]))
 
-    def snapshot(self) -> Iterator[bytes]:
+    def snapshot(self) -> raft_engine.StreamedSnapshot:
+        return raft_engine.StreamedSnapshot(self.dump_current_state())
+
+    def dump_current_state(self) -> Iterator[bytes]:
         # This runs up to the first `yield` before the next command. The read transaction then preserves that state.
         with contextlib.closing(open_database(self.path)) as reader:
             reader.execute("BEGIN")

@@ -108,9 +108,9 @@ def test_the_digest_does_not_read_the_state(monkeypatch):
     assert shop._core.machine.digest()
 
 
-def test_a_snapshot_from_before_the_running_digest_is_rejected(monkeypatch):
+def test_a_snapshot_in_an_unknown_format_is_rejected(monkeypatch):
     shop, header = Shop(), msgspec.msgpack.encode(("", (5, 6)))
-    monkeypatch.setattr(shop._core.machine, "snapshot", lambda: [b"raftobj1", bytes([len(header), 0, 0, 0]), header])
+    monkeypatch.setattr(shop._core.machine, "snapshot", lambda: [b"raftobj0", bytes([len(header), 0, 0, 0]), header])
     with pytest.raises(ValueError, match="Start the server with the release that wrote it"):
         copy_of(shop)
 
@@ -197,7 +197,8 @@ def test_an_unversioned_edit_is_detected_after_sigkill_and_can_be_rolled_back(cl
     def start(kind: str) -> list[Process]:
         common = [sys.executable, "-m", "raft_engine", "serve", f"shop:{kind}", "--cluster", "shop"]
         common += ["--members", ",".join(addresses.values()), "--set", "segment_bytes=1048576"]
-        return [Process(cluster, f"{kind}-{id}", *common, "--id", id, "--client-listen", ports[id]) for id in ports]
+        own = {id: ["--id", id, "--data-dir", f"shop-{id}", "--client-listen", ports[id]] for id in ports}
+        return [Process(cluster, f"{kind}-{id}", *common, *own[id]) for id in ports]
 
     members = start("Shop")
     with raft_engine.connect(Shop, ports.values()) as shop:

@@ -50,10 +50,10 @@ fn visit_answer(answer: &mut OperatorAnswer, fields: &mut impl Fields) {
         fields.field("may_have_old_holders", &mut status.may_have_old_holders);
         fields.field("automatic_checks", &mut status.automatic_checks);
     }
-    if let OperatorAnswer::Held { is_unconfirmed, .. } = &mut **answer {
+    if let OperatorAnswer::Held { is_unconfirmed, .. } = answer {
         fields.field("is_unconfirmed", is_unconfirmed);
     }
-    if let OperatorAnswer::ServerStatus { groups, .. } = &mut **answer {
+    if let OperatorAnswer::ServerStatus { groups, .. } = answer {
         for group in groups {
             fields.field("automatic_checks", &mut group.automatic_checks);
         }
