@@ -1,13 +1,5 @@
 """Lists the previous release's documented programs that deliberately no longer work with the current build.
 
-An entry looks like this:
-
-    Break(
-        program="examples/test_tickets.py",
-        step="Pass `--data-dir` to `serve`",
-        edits=(Edit("examples/demo.py", '"--id", id,', '"--id", id, "--data-dir", f"theater-{id}",'),),
-    )
-
 Empty the list after each release.
 """
 
@@ -41,7 +33,19 @@ class Break:
     """Whether the program's existing binary must fail too."""
 
 
+DATA_DIR = "Pass `--data-dir` to `serve`"
+
 BREAKS: list[Break] = [
+    Break(
+        program="examples/test_tickets.py",
+        step=DATA_DIR,
+        edits=(Edit("examples/demo.py", '"--id", id,', '"--id", id, "--data-dir", f"theater-{id}",'),),
+    ),
+    Break(
+        program="examples/test_scheduler.py::test_each_job_is_handed_out_once_while_leaders_are_killed",
+        step=DATA_DIR,
+        edits=(Edit("examples/test_scheduler.py", '"--id", id,', '"--id", id, "--data-dir", f"scheduler-{id}",'),),
+    ),
     Break(
         program="examples/test_databases.py::test_sqlite_replicas_and_the_consumer_stay_equal",
         step="`client_plaintext=anywhere` for the client port",
