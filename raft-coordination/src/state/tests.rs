@@ -506,7 +506,7 @@ fn command_and_snapshot_encodings_are_stable() {
 
     let hash = |bytes: Vec<u8>| u64::from_be_bytes(Sha256::digest(bytes)[..8].try_into().unwrap());
     assert_eq!([hash(encode(&commands)), hash(encode(&state))], [10390553836974534584, 10341583375731519077]);
-    assert_eq!(state.running_digest().unwrap().to_string()[..16], *"XXXX");
+    assert_eq!(state.running_digest().unwrap().to_string()[..16], *"565aa6fae16a67df");
 }
 
 #[test]
