@@ -249,7 +249,8 @@ impl Scenario for FinalBackup {
         liveness::check_after(world, Duration::from_millis(100));
         let Backups { running, result, .. } = &world.extensions[BACKUPS];
         let is_leaderless = |group: &usize| world.leader(*group).is_none_or(|leader| !world.is_up(leader, *group));
-        let except = Vec::from_iter((0..world.profile.groups).filter(is_leaderless));
+        let is_unavailable = |group: &usize| is_leaderless(group) || super::digests::is_split(world, *group);
+        let except = Vec::from_iter((0..world.profile.groups).filter(is_unavailable));
         if running.is_none() && (*result == Some(Ok(())) || except.len() == world.profile.groups) {
             return Ok(Progress::Finished);
         }

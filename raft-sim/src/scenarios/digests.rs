@@ -340,7 +340,8 @@ pub(crate) fn last_comparison(world: &mut World, leader: usize, group: usize) ->
 
     let settings = &world.profile.settings;
     let is_default = settings.default_consistency_checks && settings.consistency_check_interval.is_none();
-    if is_default && world.profile.digest_time <= Duration::from_millis(10) {
+    // The interval is one second as long as the digests of all groups take 10 ms together.
+    if is_default && world.profile.digest_time * world.profile.groups as u32 <= Duration::from_millis(10) {
         let digests = &mut world.extensions[DIGESTS].groups[group];
         let is_first = digests.awaited.is_none();
         let awaited = *digests.awaited.get_or_insert(digests.last_command[leader]);
@@ -394,6 +395,12 @@ pub(crate) fn rules_out(world: &World, group: usize, state: &State) -> bool {
     let is_affordable = settings.default_consistency_checks && world.profile.digest_time < Duration::from_millis(100);
     let majority = world.extensions[DIGESTS].groups[group].majorities.get(&state.applied);
     (settings.consistency_check_interval.is_some() || is_affordable) && majority != Some(&state.digest().into())
+}
+
+/// Whether a server reports that the replicas differ without a majority, in which case a backup must fail.
+pub(crate) fn is_split(world: &World, group: usize) -> bool {
+    let mut checks = (0..world.profile.servers).filter_map(|server| world.status_of(server, group)?.consistency_check);
+    checks.any(|check| check.result() == CheckResult::Split)
 }
 
 /// Whether a leader knows what its digest costs, or has a follower that can find out.
