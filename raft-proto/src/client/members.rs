@@ -123,11 +123,12 @@ impl Members {
         self.view.as_ref()?.members.iter().find(|(id, _)| *id == server).map(|(_, address)| address)
     }
 
-    /// Returns the leader's address, unless the leader is `current` or has failed recently.
-    pub(super) fn other_leader(&self, now: Time, current: ServerId) -> Option<String> {
+    /// Returns the leader's address, unless the leader is `current` or has failed recently. `is_needed` indicates that
+    /// the current member does not forward calls.
+    pub(super) fn other_leader(&self, now: Time, current: ServerId, is_needed: bool) -> Option<String> {
         let address = self.address_of(self.view.as_ref()?.leader.filter(|leader| *leader != current)?)?;
         // Staying with a slow member costs more than another failed dial.
-        let avoided_for = if self.is_slow() { DIAL_TIME } else { AVOIDED_FOR };
+        let avoided_for = if is_needed || self.is_slow() { DIAL_TIME } else { AVOIDED_FOR };
         self.failed_at.get(address).is_none_or(|at| now >= *at + avoided_for).then(|| address.clone())
     }
 

@@ -500,7 +500,8 @@ impl Client {
 
     /// Returns whether the current member is slow, and the client can move to the leader instead.
     fn has_faster_leader(&self, now: Time) -> bool {
-        let other_leader = |current: &CurrentConnection| self.members.other_leader(now, current.server);
+        let other_leader =
+            |current: &CurrentConnection| self.members.other_leader(now, current.server, self.needs_leader);
         self.members.is_slow() && self.current.as_ref().and_then(other_leader).is_some()
     }
 
@@ -539,7 +540,7 @@ impl Client {
                 let wants_leader = self.needs_leader || !self.commands.is_empty() || is_delayed;
                 let is_refused = self.needs_leader && self.queries.is_empty();
                 (is_refused || wants_leader && !self.progress.is_busy(now))
-                    .then(|| self.members.other_leader(now, current.server))
+                    .then(|| self.members.other_leader(now, current.server, self.needs_leader))
                     .flatten()
             }
             _ if now < self.members.dial_at(self.has_calls()) => None,
