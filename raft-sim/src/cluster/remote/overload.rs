@@ -5,12 +5,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raft_proto::apply::Work;
+use raft_proto::apply::{Report, Work};
+use raft_proto::endpoint::Event;
 use raft_proto::types::{Commands, EntryKind, SessionId, Time};
 
 use super::{REMOTE, RemoteClients, broken, client_proposes, running_clients, start_client};
 use crate::checkers::liveness;
-use crate::cluster::{Checked, World};
+use crate::cluster::{Checked, World, group_id};
 use crate::random::Rng;
 use crate::run::features::Feature;
 use crate::scenarios::{Progress, Scenario, leader_and_voters};
@@ -18,6 +19,8 @@ use crate::scenarios::{Progress, Scenario, leader_and_voters};
 const GROUP: usize = 0;
 /// The time that a state machine needs per command.
 const COMMAND_TIME: Duration = Duration::from_millis(40);
+/// A call of `apply` takes about a second at most.
+const STEPS_PER_CALL: u64 = 25;
 /// The duration of the overload, without the pause.
 const LENGTH: Duration = Duration::from_secs(24);
 /// A session must outlast the longest pause and the backlog after it, or its commands fail for that reason.
@@ -82,7 +85,7 @@ impl Overload {
         let total = if self.rng.bool() { 150 } else { 300 };
         let has_room = world.extensions[REMOTE].limits.0 > 3 && max_sessions >= 16;
         match self.rng.u8(..3) {
-            0 if has_room => vec![total, 10],
+            0 if has_room => vec![total, 11],
             1 if has_room => vec![total / 3; 3],
             _ => vec![total],
         }
@@ -129,6 +132,7 @@ impl Scenario for Overload {
         let case = self.case.as_mut().expect("the scenario has begun");
         if world.queue.now() < case.ends_at {
             case.inject_faults(world);
+            case.report_progress(world)?;
             return case.offer(world).map(|()| Progress::Running);
         }
 
@@ -152,6 +156,20 @@ impl Case {
                 server.hosts_stalled_until = now + self.pause;
             }
         }
+    }
+
+    /// A real executor applies a long batch in several calls, and reports its progress between them. The simulated
+    /// apply thread takes the whole time before a single call.
+    fn report_progress(&self, world: &mut World) -> Checked {
+        for server in (0..world.servers.len()).filter(|_| self.steps.is_multiple_of(STEPS_PER_CALL)) {
+            let this = &world.servers[server];
+            let next = this.process.as_ref().and_then(|process| process.hosts.get(GROUP)?.work.front());
+            if matches!(next, Some(Work::Apply { .. })) && this.hosts_stalled_until <= world.queue.now() {
+                let report = Report::Progressed(Duration::ZERO);
+                world.feed(server, Event::Report { group: group_id(GROUP), report })?;
+            }
+        }
+        Ok(())
     }
 
     fn offer(&mut self, world: &mut World) -> Checked {
