@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use raft_proto::apply::{Report, Work};
 use raft_proto::endpoint::Event;
-use raft_proto::types::{Commands, EntryKind, SessionId, Time};
+use raft_proto::types::{Commands, EntryKind, Index, SessionId, Time};
 
 use super::{REMOTE, RemoteClients, broken, client_proposes, running_clients, start_client};
 use crate::checkers::liveness;
@@ -29,8 +29,9 @@ const MIN_SESSION_EXPIRY: Duration = Duration::from_secs(15);
 const GOAL_PERCENT: u128 = 80;
 
 /// Makes a server's state machine take time for the commands of sessions.
-#[derive(Default)]
 pub(crate) struct CommandCost {
+    /// The last entry from before the overload. A server that restarts replays those entries for free.
+    after: Index,
     /// The highest sequence number of each session that has been charged for. A duplicate is free, as is a replay.
     charged: BTreeMap<SessionId, u64>,
 }
@@ -40,7 +41,7 @@ impl CommandCost {
     pub(crate) fn charge(&mut self, work: &Work) -> Duration {
         let Work::Apply { entries, .. } = work else { return Duration::ZERO };
         let mut time = Duration::ZERO;
-        for entry in entries.iter().filter(|entry| entry.kind == EntryKind::Commands) {
+        for entry in entries.iter().filter(|entry| entry.kind == EntryKind::Commands && entry.index > self.after) {
             for key in Commands::read(&entry.payload).iter().flat_map(|it| it.iter()).filter_map(|it| it.key) {
                 let highest = self.charged.entry(key.session).or_default();
                 if key.sequence > *highest {
@@ -109,8 +110,10 @@ impl Scenario for Overload {
         world.coverage.overloads += 1;
         // The state machines must be the bottleneck.
         world.network.profile.slow_permille = 0;
+        let leader = world.leader(GROUP).and_then(|leader| world.observed(leader, GROUP));
+        let after = leader.map_or(0, |leader| leader.last.index);
         for server in &mut world.servers {
-            server.command_cost = Some(CommandCost::default());
+            server.command_cost = Some(CommandCost { after, charged: BTreeMap::new() });
         }
 
         let percents = self.draw_loads(world, configuration.settings.max_sessions);
