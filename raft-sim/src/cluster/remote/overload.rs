@@ -5,12 +5,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raft_proto::apply::Work;
-use raft_proto::types::{Commands, EntryKind, SessionId, Time};
+use raft_proto::apply::{Report, Work};
+use raft_proto::endpoint::Event;
+use raft_proto::types::{Commands, EntryKind, Index, SessionId, Time};
 
 use super::{REMOTE, RemoteClients, broken, client_proposes, running_clients, start_client};
 use crate::checkers::liveness;
-use crate::cluster::{Checked, World};
+use crate::cluster::{Checked, World, group_id};
 use crate::random::Rng;
 use crate::run::features::Feature;
 use crate::scenarios::{Progress, Scenario, leader_and_voters};
@@ -18,6 +19,8 @@ use crate::scenarios::{Progress, Scenario, leader_and_voters};
 const GROUP: usize = 0;
 /// The time that a state machine needs per command.
 const COMMAND_TIME: Duration = Duration::from_millis(40);
+/// A call of `apply` takes about a second at most.
+const STEPS_PER_CALL: u64 = 25;
 /// The duration of the overload, without the pause.
 const LENGTH: Duration = Duration::from_secs(24);
 /// A session must outlast the longest pause and the backlog after it, or its commands fail for that reason.
@@ -26,8 +29,9 @@ const MIN_SESSION_EXPIRY: Duration = Duration::from_secs(15);
 const GOAL_PERCENT: u128 = 80;
 
 /// Makes a server's state machine take time for the commands of sessions.
-#[derive(Default)]
 pub(crate) struct CommandCost {
+    /// The last entry from before the overload. A server that restarts replays those entries for free.
+    after: Index,
     /// The highest sequence number of each session that has been charged for. A duplicate is free, as is a replay.
     charged: BTreeMap<SessionId, u64>,
 }
@@ -37,7 +41,7 @@ impl CommandCost {
     pub(crate) fn charge(&mut self, work: &Work) -> Duration {
         let Work::Apply { entries, .. } = work else { return Duration::ZERO };
         let mut time = Duration::ZERO;
-        for entry in entries.iter().filter(|entry| entry.kind == EntryKind::Commands) {
+        for entry in entries.iter().filter(|entry| entry.kind == EntryKind::Commands && entry.index > self.after) {
             for key in Commands::read(&entry.payload).iter().flat_map(|it| it.iter()).filter_map(|it| it.key) {
                 let highest = self.charged.entry(key.session).or_default();
                 if key.sequence > *highest {
@@ -82,7 +86,7 @@ impl Overload {
         let total = if self.rng.bool() { 150 } else { 300 };
         let has_room = world.extensions[REMOTE].limits.0 > 3 && max_sessions >= 16;
         match self.rng.u8(..3) {
-            0 if has_room => vec![total, 10],
+            0 if has_room => vec![total, 11],
             1 if has_room => vec![total / 3; 3],
             _ => vec![total],
         }
@@ -106,8 +110,10 @@ impl Scenario for Overload {
         world.coverage.overloads += 1;
         // The state machines must be the bottleneck.
         world.network.profile.slow_permille = 0;
+        let leader = world.leader(GROUP).and_then(|leader| world.observed(leader, GROUP));
+        let after = leader.map_or(0, |leader| leader.last.index);
         for server in &mut world.servers {
-            server.command_cost = Some(CommandCost::default());
+            server.command_cost = Some(CommandCost { after, charged: BTreeMap::new() });
         }
 
         let percents = self.draw_loads(world, configuration.settings.max_sessions);
@@ -129,6 +135,7 @@ impl Scenario for Overload {
         let case = self.case.as_mut().expect("the scenario has begun");
         if world.queue.now() < case.ends_at {
             case.inject_faults(world);
+            case.report_progress(world)?;
             return case.offer(world).map(|()| Progress::Running);
         }
 
@@ -152,6 +159,20 @@ impl Case {
                 server.hosts_stalled_until = now + self.pause;
             }
         }
+    }
+
+    /// A real executor applies a long batch in several calls, and reports its progress between them. The simulated
+    /// apply thread takes the whole time before a single call.
+    fn report_progress(&self, world: &mut World) -> Checked {
+        for server in (0..world.servers.len()).filter(|_| self.steps.is_multiple_of(STEPS_PER_CALL)) {
+            let this = &world.servers[server];
+            let next = this.process.as_ref().and_then(|process| process.hosts.get(GROUP)?.work.front());
+            if matches!(next, Some(Work::Apply { .. })) && this.hosts_stalled_until <= world.queue.now() {
+                let report = Report::Progressed(Duration::ZERO);
+                world.feed(server, Event::Report { group: group_id(GROUP), report })?;
+            }
+        }
+        Ok(())
     }
 
     fn offer(&mut self, world: &mut World) -> Checked {
