@@ -104,7 +104,8 @@ pub struct Settings {
     /// deleted files.
     pub scrub_interval: Option<Duration>,
     /// How long after applying an unchecked command this server, as leader, starts a consistency check. A check writes
-    /// two log entries, and commands wait while every replica computes its `digest`. An idle group is not checked again.
+    /// two log entries, and commands wait while every replica computes its `digest`. An idle group is not checked
+    /// again.
     ///
     /// With `auto`, a group is checked about once a second, but only while its digest takes less than about 10 ms. With
     /// an interval, it is checked however long its digest takes. Python's replicated objects default to 1000.
