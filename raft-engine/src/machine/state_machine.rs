@@ -204,8 +204,8 @@ pub trait StateMachine: Send {
     /// Computes a digest of the state for [consistency checks](crate::Group::check_consistency).
     ///
     /// Equal states must produce equal digests, and different states should produce different digests. This method is
-    /// called between batches, at the same log entry on every server. It delays later entries but not heartbeats. A group
-    /// is checked automatically while this method takes less than about 10 ms, and it may be called on a single server
+    /// called between batches, at the same log entry on every server. It delays later entries but not heartbeats. A
+    /// group is checked automatically while this method takes less than about 10 ms, and a single server may call it
     /// to measure that. The default returns `None`, which excludes this server from the comparison.
     ///
     /// Digests are recorded in the log, so change how they are computed only together with the version.

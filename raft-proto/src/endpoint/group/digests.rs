@@ -61,7 +61,7 @@ pub(crate) struct Digests {
     /// When this leader starts the next automatic check.
     due_at: Option<Time>,
     cost: DigestCost,
-    /// The value of `last_command` when the digest was found to be slow or missing. Only a later command can change that.
+    /// The value of `last_command` when the digest was found to be slow or missing. Only later commands change that.
     unchecked_through: Option<Index>,
     /// The members that need a check for a backup, until this leader has started one or has declined.
     wanted_by: BTreeSet<ServerId>,
