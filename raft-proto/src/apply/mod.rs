@@ -240,7 +240,9 @@ impl Applier {
 
         // Application-managed state that contains later commands has already passed this check result.
         let check = consistency_check(entry).filter(|_| entry.last_revision >= self.included)?;
-        let divergence = if self.diverged_at == Some(entry.index) && !self.sessions.has_digest(check.index) {
+        // Without application-managed state, the replay has already replaced the state that diverged.
+        let is_marked = self.diverged_at == Some(entry.index) && self.included > 0;
+        let divergence = if is_marked && !self.sessions.has_digest(check.index) {
             self.sessions.divergence(check, entry.last_revision)
         } else {
             *self.sessions.check_state(check, me, entry.last_revision).err()?
