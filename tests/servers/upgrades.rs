@@ -85,6 +85,7 @@ fn each_upgrade_step_runs_once_at_the_same_revision_and_prevents_a_downgrade() {
         start(&mut cluster, slot, 2, calls);
     }
     let first = cluster.propose("held back");
+    until("all servers to apply it", || cluster.nodes.iter().all(|node| node.status().applied_revision == first));
 
     for node in &cluster.nodes {
         node.server().set([("version_limit", "off")]).unwrap();

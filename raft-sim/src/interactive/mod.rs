@@ -80,6 +80,7 @@ impl InteractiveRun {
         let (options, rng) = (Options { seed, ..Options::default() }, Rng::with_seed(seed));
         let mut world = World::new(&options, Profile::by_hand(servers), [rng.clone(), rng], TAIL_LINES);
         world.wall_clocks.set_right();
+        world.extensions.add(crate::scenarios::creation::Creation::default());
         world.extensions.add(WallTimes::default());
         world.invariants[0].waits_for_harm = true;
         let mut interactive = Self::new(world, 0, true);

@@ -213,9 +213,13 @@ fn new_secret_file_is_readable_only_by_its_owner() {
 fn manual_and_completions_list_the_commands() {
     RunResult::of(&mut raftctl("manual"))
         .says(0, &[".TH raftctl 1", ".SS recover", r"\-\-replace", r"\-\-secret\-file"]);
-    let script = RunResult::of(&mut raftctl("completions bash")).text;
+    let script = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&script, RunResult::of(&mut raftctl("completions bash")).text).unwrap();
     let complete = "COMP_WORDS=(raftctl ver); COMP_CWORD=1; _raftctl raftctl ver raftctl; echo ${COMPREPLY[@]}";
-    assert_eq!(RunResult::of(Command::new("bash").args(["-c", &format!("{script}\n{complete}")])).text, "verify\n");
+    assert_eq!(
+        RunResult::of(Command::new("bash").args(["-c", &format!(". $0; {complete}")]).arg(script.path())).text,
+        "verify\n"
+    );
 }
 
 #[test]

@@ -21,7 +21,7 @@ fn start(cluster: &mut Cluster, slot: u64, directory: &str) {
 fn until_all_wait(cluster: &Cluster) {
     for slot in 1..=3 {
         until("advice to run `raftctl init`", || cluster.ask(slot, "health").text.contains("raftctl init"));
-        cluster.ask(slot, "health").says(1, &["the volume is mounted", "restore a backup"]);
+        cluster.ask(slot, "health").says(3, &["the volume is mounted", "restore a backup"]);
     }
 }
 
