@@ -182,13 +182,14 @@ impl Machine {
     }
 }
 
-/// Returns the command's entry, preceded by a no-op whose clock reading reproduces the command's original wall time.
-fn entries_of(command: &Logged) -> [Entry; 2] {
+/// Returns the command's entry, preceded by no-ops that reset the clock to the command's original wall time.
+fn entries_of(command: &Logged) -> [Entry; 3] {
     // Indexes may have gaps and duplicates here, so each command can use its revision as its index.
     let position = Position { term: command.term, index: command.revision };
     let reading = Reading { earliest: command.wall_time, latest: command.wall_time };
     let entry = command.data.as_ref().map_or_else(NewEntry::tick, |data| NewEntry::command(None, data));
-    let entries = [NewEntry::of_engine(EntryKind::NoOp, reading.payload()), entry];
+    let reset = NewEntry::of_engine(EntryKind::NoOp, Reading::RESET.into());
+    let entries = [reset, NewEntry::of_engine(EntryKind::NoOp, reading.payload()), entry];
     entries.map(|new| Entry::numbered(position, command.log_time, command.revision - 1, new))
 }
 
