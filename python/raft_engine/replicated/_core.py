@@ -176,6 +176,9 @@ class Core:
         known = KnownCommands(config.data_dir)
         self._unversioned = known.unversioned(self.commands.values(), self.version)
 
+        if os.path.isdir(os.path.join(os.fsdecode(config.data_dir), "original-1.0.0-rc.1")):
+            self.machine.start_in_rc_1()
+
         self.node = node = MemberNode(self.machine, self.transactions, config)
         try:
             self._check_new_commands(known, node)

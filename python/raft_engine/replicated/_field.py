@@ -240,6 +240,7 @@ class Transactions:
         has_ended: True once no more commands will run.
         client: The client that sent the running command or query.
         is_querying: Whether a query is running.
+        replays_rc_1: Whether commands must have the effect that they had in 1.0.0-rc.1.
     """
 
     def __init__(self) -> None:
@@ -250,7 +251,7 @@ class Transactions:
         self.time = GroupTime(0, 0)
         self.has_ended = False
         self.client: Optional[str] = None
-        self.is_querying = False
+        self.is_querying = self.replays_rc_1 = False
         self._held_by: Optional[int] = None  # The thread that is running a command or has frozen the state.
 
     def run(self, running: Running, function: Callable[[Any], _Result], argument: object) -> Optional[_Result]:

@@ -35,7 +35,7 @@ Outcome = Union[bytes, BaseException]
 """The encoded result of a command, or the exception that it raised."""
 
 RESTART_DIGEST = encode((".restart_digest", FIRST_VERSION, ()))
-"""The command at which every replica starts a new hash chain."""
+"""The command that ends the part of a log that 1.0.0-rc.1 wrote. Every replica starts a new hash chain there."""
 
 _DIGEST_BYTES = 32
 # Records are hashed once this many bytes have accumulated, which is cheaper than hashing each one.
@@ -139,7 +139,7 @@ class Machine(StateMachine):
                 yield b""
                 continue
             if command.data == RESTART_DIGEST:
-                self._chain = bytearray()
+                self._restart_digest()
                 yield b""
                 continue
 
@@ -304,7 +304,7 @@ class Machine(StateMachine):
             transactions.settle()
             transactions.revision, transactions.version = reader.revision, reader.version or FIRST_VERSION
             transactions.time = GroupTime(header.log_time, header.wall_time)
-            self._chain = None if header.chain is None else bytearray(header.chain)
+            self._set_chain(header.chain)
             self.timer_failures = header.timer_failures
 
             for name, field in core.state.items():
@@ -335,6 +335,25 @@ class Machine(StateMachine):
             )
 
     # ---- Digests ----
+
+    def start_in_rc_1(self) -> None:
+        """Assume that 1.0.0-rc.1 wrote the beginning of the log, unless a snapshot says otherwise."""
+        self._set_chain(None)
+
+    def _set_chain(self, chain: Optional[bytes]) -> None:
+        self._chain = None if chain is None else bytearray(chain)
+        self._transactions.replays_rc_1 = chain is None
+
+    def _restart_digest(self) -> None:
+        """Start the chain from the whole state, so that the next check reveals any earlier difference."""
+        total = hashlib.blake2b(digest_size=_DIGEST_BYTES)
+        with self._transactions.lock:
+            self._transactions.settle()
+            fields = {name: field._capture() for name, field in self._core.state.items()}
+            for name, parts in sorted({**fields, **self._foreign}.items()):
+                for part in parts:
+                    total.update(encode((name, part)))
+        self._set_chain(total.digest())
 
     def has_digest(self) -> bool:
         return self._chain is not None

@@ -49,6 +49,7 @@ class _Table(Collection[Changed[_Key, _Value]], Generic[_Key, _Value]):
         self._before: dict[_Key, _Value] = {}  # The previous values of the keys that the running command changed.
         self._appended: dict[_Key, None] = {}  # The keys that it added at the end and has not removed, in order.
         self._has_removed = self._is_cleared = False
+        self._places: dict[_Key, int] = {}  # See `_note_places`.
 
     def __len__(self) -> int:
         with self._lock:
@@ -74,6 +75,15 @@ class _Table(Collection[Changed[_Key, _Value]], Generic[_Key, _Value]):
         self._before.setdefault(key, old)
         if old is ABSENT:
             self._appended[key] = None
+            if key in self._places:
+                self._rebuild(sorted(self._map.pairs(), key=lambda pair: self._places[pair[0]]))
+            elif self._places:
+                self._places[key] = len(self._places)
+
+    def _note_places(self) -> None:
+        """Remember the order before a removal. In 1.0.0-rc.1, a key kept its place until the end of the command."""
+        if self._transactions.replays_rc_1 and not self._places:
+            self._places = {key: place for place, key in enumerate(self._map.keys())}
 
     def _remove(self, key: _Key) -> _Value:
         with self._lock:
@@ -81,6 +91,7 @@ class _Table(Collection[Changed[_Key, _Value]], Generic[_Key, _Value]):
             if key not in self._map:
                 raise MissingKeyError(f"{self.name} does not contain {key!r}")
 
+            self._note_places()
             key, old = self._map.remove(key)
             self._before.setdefault(key, old)
             self._appended.pop(key, None)
@@ -99,6 +110,7 @@ class _Table(Collection[Changed[_Key, _Value]], Generic[_Key, _Value]):
         """Remove everything."""
         with self._lock:
             self._change()
+            self._note_places()
             for key, old in self._map.pairs():
                 self._before.setdefault(key, old)
             self._appended, self._is_cleared = {}, True
