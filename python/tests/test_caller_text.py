@@ -68,7 +68,7 @@ def test_the_failure_of_a_state_machine_is_escaped(cluster, caplog):
         with pytest.raises(raft_engine.StoppedWhilePendingError):
             node.propose(HOSTILE.encode(), timeout=SECONDS)
         assert_escaped(until(lambda: node.status().stopped, "the group to stop"))
-    assert "Traceback" in caplog.text
+        until(lambda: "Traceback" in caplog.text, "the failure to be logged")
     assert_escaped(caplog.text)
 
 

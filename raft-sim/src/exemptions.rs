@@ -70,7 +70,7 @@ exemptions! {
     // ---- named servers ----
 
     /// One initial member always keeps its volume, and at most one loses its volume before all have bootstrapped.
-    AllInitialMembersLost: "internals/protocol.md", "If empty servers respond under the names of *all* initial members, they bootstrap a new group.";
+    AllInitialMembersLost: "internals/protocol.md", "If empty servers respond under the names of *all* initial members, they wait for an operator to create a new cluster.";
     /// The operator stops a server that is still running although its address now points to another server.
     PredecessorRuns: "operating/membership.md",
         "The old server remains a member for as long as it is running and can reach the leader, so make sure that it \

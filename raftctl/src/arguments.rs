@@ -357,7 +357,7 @@ pub(crate) enum Change {
         #[arg(long = "i-accept-that-its-data-is-lost")]
         is_accepted: bool,
     },
-    /// Change timeouts, limits or log_level on each server at --address, until it restarts
+    /// Change timeouts, limits or log_level on each server at --address until it restarts, or revoke clients
     ///
     /// The change is atomic on each server. When raising timeouts, change election_timeout_ms on all members before
     /// heartbeat_ms. When lowering them, change heartbeat_ms first.

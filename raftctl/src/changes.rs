@@ -175,10 +175,12 @@ fn set(target: &Target, settings: &[(String, String)], output: Output) -> Result
     credentials(target)?;
 
     let (mut servers, mut failures) = (Vec::new(), Vec::new());
+    let mut revoked = String::new();
     let mut is_lasting = settings.iter().all(|(name, _)| name == "revoked_clients");
     for address in &target.address {
         let set = connect(target, address).and_then(|mut operator| {
-            operator.set(settings.to_vec(), timeout(target)).map_err(explain)?;
+            let changed = operator.set(settings.to_vec(), timeout(target)).map_err(explain)?;
+            revoked = changed.into_iter().find(|(name, _)| name == "revoked_clients").unwrap_or_default().1;
             is_lasting &= operator.keeps_revocations();
             Ok(operator.server().0)
         });
@@ -190,8 +192,9 @@ fn set(target: &Target, settings: &[(String, String)], output: Output) -> Result
 
     if is_lasting && !servers.is_empty() {
         let text = format!(
-            "these servers have stored the change, and pass it on to every server that is or becomes reachable: {}",
-            list(&servers)
+            "these servers have stored the change, and pass it on to every server that is or becomes reachable: {}\nrevoked clients: {}",
+            list(&servers),
+            if revoked == "-" { "none" } else { &revoked }
         );
         failures.iter().for_each(|failure| output.note(failure));
         return output.finish(&json!({ "servers": servers, "warning": null }), &text);

@@ -100,7 +100,7 @@ impl Answer {
         self.group.as_ref().is_some_and(|group| group.lineage.is_none() && group.stopped.is_none())
     }
 
-    pub(crate) fn configuration(&self) -> Option<&Arc<Configuration>> {
+    fn configuration(&self) -> Option<&Arc<Configuration>> {
         self.group.as_ref()?.configuration.as_ref()
     }
 

@@ -215,6 +215,12 @@ async def test_a_64_bit_overflow_does_not_stop_a_member(cluster):
     assert results[0] == 2**63 and all(isinstance(result, Rejected) for result in results[1:])
 
 
+def recover(directory):
+    [group] = raft_engine.recover.inspect(directory).groups
+    last = group.last_term, group.last_index
+    raft_engine.recover.recover(directory, cluster="shop", server=1, group=1, last=last, accept_replayed_state=True)
+
+
 def test_a_client_uses_the_version_that_the_members_accept(cluster):
     port = cluster.address()
     member = open_member(cluster, port=port)
@@ -224,14 +230,16 @@ def test_a_client_uses_the_version_that_the_members_accept(cluster):
         new.deliver("a", 1, "urgent", timeout=0.1)
 
     member.close()
+    shutil.copytree(cluster.directory / "1", cluster.directory / "copy")
     member = open_member(cluster, NewShop, port)
     assert [new.deliver("a", 1, "waits for version 2", timeout=SECONDS), old.deliver("a", 1)] == [-1, 0]
 
     # Replace the group with one that has a lower version.
     member.close()
     shutil.rmtree(cluster.directory / "1")
+    recover((cluster.directory / "copy").rename(cluster.directory / "1"))
     open_member(cluster, port=port)
-    assert until(lambda: new.left("a") == 0 and new.deliver("a", 5, timeout=SECONDS), "the new group") == 5
+    assert until(lambda: new.left("a") == 2 and new.deliver("a", 5, timeout=SECONDS), "the recovered group") == 7
 
 
 class ClosingShop(Shop):

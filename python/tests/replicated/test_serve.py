@@ -12,7 +12,7 @@ import raft_engine
 from cluster import SECONDS, Process, until
 from raft_engine import _serve
 
-from .test_clients import connect, open_member
+from .test_clients import connect, open_member, recover
 from .test_exceptions import Faulty
 
 
@@ -148,10 +148,16 @@ def test_members_and_clients_see_the_lineage_change(cluster):
     assert before is not None and member.lineage == before and Faulty().lineage is None
 
     member.close()
-    shutil.rmtree(cluster.directory / "1")
+    recover(cluster.directory / "1")
     member = open_member(cluster, Faulty, port)
     client.changes(timeout=SECONDS)
     assert client.lineage == member.lineage != before
+
+    member.close()
+    shutil.rmtree(cluster.directory / "1")
+    open_member(cluster, Faulty, port)
+    with pytest.raises(raft_engine.AuthError, match="created separately"):
+        client.changes(timeout=SECONDS)
 
 
 def test_a_command_cannot_use_the_lineage():

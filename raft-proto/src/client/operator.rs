@@ -103,8 +103,8 @@ pub enum OperatorRequest {
         #[serde(with = "nanoseconds")]
         timeout: Duration,
     },
-    /// Lets this server create a cluster for the next few seconds. Requires protocol version 3.
-    Init,
+    /// Lets this server create a cluster for the next few seconds, or withdraws that. Requires protocol version 3.
+    Init { is_allowed: bool },
 }
 
 impl OperatorRequest {
@@ -116,7 +116,7 @@ impl OperatorRequest {
 
     /// Returns the first protocol version that has this request.
     pub fn first_version(&self) -> u16 {
-        if matches!(self, Self::Init) { 3 } else { super::wire::OLDEST_VERSION }
+        if matches!(self, Self::Init { .. }) { 3 } else { super::wire::OLDEST_VERSION }
     }
 
     /// Returns whether a backup client may send this request.

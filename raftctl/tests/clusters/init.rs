@@ -48,10 +48,12 @@ fn a_cluster_is_created_once_and_only_on_request() {
 fn init_names_the_member_that_is_missing() {
     let mut cluster = Cluster::stopped();
     (1..=2).for_each(|slot| start(&mut cluster, slot, "data"));
-    RunResult::of(&mut cluster.command(1, "init --timeout 2")).says(1, &["was not created", "s3"]);
+    let port = cluster.address(3).rsplit(':').next().unwrap().to_owned();
+    RunResult::of(&mut cluster.command(1, "init --timeout 2")).says(1, &["was not created", port.as_str()]);
 
     start(&mut cluster, 3, "data");
-    assert_eq!(cluster.ask(1, "init").code, 0);
+    until_all_wait(&cluster);
+    cluster.ask(1, "init").says(0, &["has been created"]);
     cluster.until_healthy(1);
 }
 
@@ -64,7 +66,8 @@ fn init_does_not_replace_a_cluster_that_has_lost_its_majority() {
 
     (1..=2).for_each(|slot| cluster.stop(slot));
     (1..=2).for_each(|slot| start(&mut cluster, slot, "empty"));
-    RunResult::of(&mut cluster.command(1, "init --timeout 2"));
+    cluster.ask(1, "init").says(0, &["already exists"]);
+    cluster.ask(1, "init --group 2").says(0, &["already exists"]);
     for slot in 1..=2 {
         assert_eq!(cluster.node(slot).group().status().unwrap().lineage, None);
     }

@@ -388,7 +388,9 @@ impl Operator {
     /// Whether the server stores revocations and passes them on to its peers, which 1.0.0-rc.2 does not.
     #[doc(hidden)]
     pub fn keeps_revocations(&self) -> bool {
-        self.connection.as_ref().is_some_and(|connection| connection.supports(&OperatorRequest::Init))
+        self.connection
+            .as_ref()
+            .is_some_and(|connection| connection.supports(&OperatorRequest::Init { is_allowed: false }))
     }
 
     /// Changes the server's settings until it is closed, like [`Server::set`](crate::Server::set), and returns the

@@ -7,10 +7,11 @@
 //! Two kinds of groups do not need the operator: one that starts from existing data, and one whose members are all on
 //! the loopback interface. Even for those, a server that has met a cluster that runs without it does not take part.
 
+use core::net::SocketAddr;
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::stages::Bootstrap;
 use crate::client::OperatorAnswer;
 use crate::endpoint::Endpoint;
 use crate::endpoint::context::Context;
@@ -133,12 +134,22 @@ impl Endpoint {
         }
     }
 
-    /// Handles an operator's request to create the cluster.
-    pub(in crate::endpoint) fn init(&mut self, now: Time) -> OperatorAnswer {
+    /// Handles an operator's request, which allows the creation or withdraws an earlier permission.
+    pub(in crate::endpoint) fn init(&mut self, now: Time, is_allowed: bool) -> OperatorAnswer {
         let is_member = self.shared.log.creation.standing == Standing::Member;
-        self.allow_creation(now, now + ALLOWED_FOR);
+        if is_allowed {
+            self.allow_creation(now, now + ALLOWED_FOR);
+        } else {
+            self.shared.log.creation.allowed_until = now;
+        }
 
-        let addresses = self.groups.iter().flat_map(|slot| slot.group.bootstrap.initial_addresses());
+        let overrides = &self.shared.settings.peer_addresses;
+        let addresses = self.groups.iter().flat_map(|slot| match &slot.group.bootstrap {
+            Bootstrap::Bootstrapping(fixed) => {
+                fixed.members.iter().map(|it| overrides.get(&it.id).unwrap_or(&it.address).as_str()).collect()
+            }
+            other => other.initial_addresses(),
+        });
         let initial_members = BTreeSet::from_iter(addresses).into_iter().take(MAX_ADDRESSES).map(String::from);
         OperatorAnswer::Creation { is_member, initial_members: initial_members.collect() }
     }

@@ -40,7 +40,7 @@ fn request_to_group(request: OperatorRequest) -> Option<(Request, Option<Duratio
         | OperatorRequest::ReadSnapshot { .. }
         | OperatorRequest::Inventory { .. }
         | OperatorRequest::CheckSnapshot
-        | OperatorRequest::Init
+        | OperatorRequest::Init { .. }
         | OperatorRequest::Set { .. } => return None,
         OperatorRequest::CommitIndex { timeout } => (Request::CommitIndex, Some(timeout)),
         OperatorRequest::Stop { timeout } => (Request::Stop, Some(timeout)),
@@ -128,7 +128,7 @@ impl Endpoint {
             OperatorRequest::Settings => return self.ask(caller, group, AdminQuery::Settings),
             OperatorRequest::Set { settings } => return self.ask(caller, group, AdminQuery::Set { settings }),
             OperatorRequest::ServerStatus { from } => self.status_for_operator(from),
-            OperatorRequest::Init => self.init(now),
+            OperatorRequest::Init { is_allowed } => self.init(now, is_allowed),
             OperatorRequest::Health => OperatorAnswer::Health(self.health()),
             OperatorRequest::Inventory { from } => OperatorAnswer::Inventory(self.inventory(from)),
             OperatorRequest::Delete { .. } if self.is_deleted(group) => OperatorAnswer::Ended(Outcome::GroupDeleted),

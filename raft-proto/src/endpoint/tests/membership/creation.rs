@@ -15,7 +15,14 @@ impl Cluster {
     }
 
     fn init(&mut self, id: u64) -> OperatorAnswer {
-        self.handle(id, Event::Operate { call: 1, group: GroupId(0), request: OperatorRequest::Init.into() });
+        self.permit(id, true)
+    }
+
+    fn permit(&mut self, id: u64, is_allowed: bool) -> OperatorAnswer {
+        self.handle(
+            id,
+            Event::Operate { call: 1, group: GroupId(0), request: OperatorRequest::Init { is_allowed }.into() },
+        );
         self.settle();
         self.server(id).operated.remove(&1).unwrap()
     }
@@ -75,6 +82,17 @@ fn the_operators_permission_expires() {
     cluster.start(1);
     cluster.init(1);
     cluster.advance(LONG_MS);
+
+    (2..=3).for_each(|id| cluster.start(id));
+    cluster.assert_all_wait("If the cluster is new");
+}
+
+#[test]
+fn the_operator_can_withdraw_the_permission() {
+    let mut cluster = Cluster::unattended(3, 1);
+    cluster.start(1);
+    cluster.init(1);
+    cluster.permit(1, false);
 
     (2..=3).for_each(|id| cluster.start(id));
     cluster.assert_all_wait("If the cluster is new");
