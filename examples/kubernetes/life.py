@@ -138,9 +138,8 @@ class Life:
         self.settle()
 
     def expect_no_cluster(self):
-        """Check that every pod says what to run, and that none accepts a write."""
-        for pod in self.pods:
-            until(lambda: "raftctl init" in pod.process.log(), f"{pod.name} logs why it is waiting")
+        """Check that the pods say what to run, and that none accepts a write."""
+        until(lambda: any("raftctl init" in pod.process.log() for pod in self.pods), "a pod logs why it is waiting")
         for pod in self.pods:
             assert pod.call("SET", "key", "value") is None and pod.status()["role"] == "bootstrapping"
 

@@ -29,8 +29,8 @@ const MAX_METADATA_BYTES: usize = 1024;
 
 /// Bootstrap a new group. Every initial member is a voter, and must start the group with the same members and settings.
 /// If the directory already contains a group bootstrapped with the same arguments, that group is resumed, so you can
-/// pass the same arguments on every start. The first group of a cluster waits for `raftctl init`, unless all its members
-/// have loopback addresses.
+/// pass the same arguments on every start. The first group of a cluster waits for `raftctl init`, unless all its
+/// members have loopback addresses.
 ///
 /// If the data directory has been lost, the start still succeeds, but the other members reject the server
 /// (RAFT_EVENT_REFUSED) and it stays in RAFT_ROLE_BOOTSTRAPPING. Add a server with a new ID instead, or use named

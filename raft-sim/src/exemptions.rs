@@ -123,7 +123,7 @@ exemptions! {
         "Recovery keeps the log before the first corrupt entry and **discards the rest**.";
     /// The operator deletes the application's on-disk state because it has diverged or includes discarded commands.
     OwnStateRemoved: "operating/monitoring.md",
-        "If the application keeps its own state on disk, remove that state first.";
+        "the server stays stopped until you remove that state";
 
     // ---- convergence is not required ----
 

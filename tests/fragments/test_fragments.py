@@ -311,7 +311,7 @@ def test_java_blocks_compile_and_the_program_runs(scratch: Scratch, cluster) -> 
 JS_CONTEXT = """
     const { Client, Kv } = require('raft-engine');
     const config = { cluster: 'demo', id: 1, dataDir: 'coordination', members: { 1: '10.0.0.2:7110' } };
-    const settings = { client_listen: '10.0.0.1:7210', client_secret_file: 'clients.secret', secret_file: 'secret' };
+    const settings = { client_listen: '10.0.0.1:7210', client_secret_file: 'clients.secret', plaintext: 'anywhere' };
     const leaderConfig = { ...config, dataDir: 'leader', members: { 1: '10.0.0.1:7110' }, settings };
     const leader = await Node.open(leaderConfig, new Counter());
     Counter.prototype.query = () => 'yes';
@@ -326,7 +326,6 @@ def test_js_blocks_run(scratch: Scratch, cluster) -> None:
     (tutorial := Tutorial("node")).save(cluster)
     tutorial.count(cluster, "node", tutorial.file)
 
-    scratch.check(BUILT / "raftctl", "secret", "secret")
     scratch.check(BUILT / "raftctl", "secret", "clients.secret")
     scratch.check(
         BUILT / "raftctl",

@@ -5,8 +5,8 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
 use raft_engine::generate_secret;
-use raft_proto::client::Link;
-use raft_proto::client::wire::{Greeting, Party, Urgency, read_frame};
+use raft_proto::client::wire::{Party, Urgency};
+use raft_proto::client::{Heard, Link};
 use raft_proto::types::{ClusterId, GroupId};
 use raft_tests::kv::{KvCluster, Setup};
 use raft_tests::resp::Connection;
@@ -98,15 +98,15 @@ fn open_descriptors(cluster: &KvCluster) -> usize {
 /// Connects as a read-only library client. Returns `None` if the server does not accept the client.
 fn welcomed_reader(port: SocketAddr) -> Option<TcpStream> {
     let party = Party::Client { group: GroupId(1), name: None, writes: false, urgency: Urgency::CanWait };
-    let hello = Link::new(&ClusterId::new("test").expect("invalid cluster name"), party, None)
-        .take_output()
-        .expect("a hello should be queued");
+    let mut link = Link::new(&ClusterId::new("test").expect("invalid cluster name"), party, None);
+    let hello = link.take_output().expect("a hello should be queued");
     let (mut stream, mut length) = (TcpStream::connect(port).expect("failed to connect"), [0; 4]);
     stream.set_read_timeout(Some(BOUND)).expect("failed to set the timeout");
     stream.write_all(&hello).and_then(|()| stream.read_exact(&mut length)).ok()?;
     let mut frame = vec![0; u32::from_le_bytes(length) as usize];
     stream.read_exact(&mut frame).expect("truncated greeting");
-    matches!(read_frame(&frame), Ok(Greeting::Welcome { .. })).then_some(stream)
+    let greeting = link.receive(&mut [&length[..], &frame].concat().into());
+    matches!(greeting, Ok(Some(Heard::Welcome { .. }))).then_some(stream)
 }
 
 #[test]

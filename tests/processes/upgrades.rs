@@ -211,5 +211,5 @@ fn a_server_that_missed_the_upgrade_is_reported_and_a_backup_needs_the_new_relea
     assert!(restore.env("RAFT_TRIAL_FORMAT", "1").status().expect("failed to run raftctl").success());
     rollout.launch(1, true);
     assert_eq!(rollout.cluster.client().repeat(&["GET", "key"]).text(), Some("kept"));
-    assert_eq!(rollout.status(1).versions.format.0, 3);
+    assert_eq!(rollout.status(1).versions.format.0, 4);
 }

@@ -16,7 +16,6 @@ from patroni.dcs import get_dcs
 from patroni.exceptions import DCSError, PatroniFatalException
 
 SECRET = raft_engine.generate_secret()
-MEMBERS_SECRET = raft_engine.generate_secret()
 README = Path(__file__).resolve().parent.parent / "README.md"
 
 
@@ -40,7 +39,7 @@ class Stores:
             "members": {each: self.addresses[each]["peers"] for each in range(1, count + 1)},
             "data_dir": str(self.directory / str(id)),
             "client_listen": self.addresses[id]["clients"],
-            "secret": MEMBERS_SECRET,
+            "plaintext": "anywhere",
             "client_secret": SECRET,
         }
         return self.open(section, f"db{id}", **config)

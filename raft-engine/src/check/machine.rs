@@ -82,7 +82,7 @@ impl Machine {
 
         // Mark every command as proposed locally so that its result is kept. No client is waiting for these results.
         let proposed = (0..commands.len()).map(|at| Proposed {
-            entry: 2 * at as u32 + 1,
+            entry: 3 * at as u32 + 2,
             request_id: RequestId(0),
             is_from_session_object: false,
         });

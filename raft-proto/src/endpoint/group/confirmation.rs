@@ -217,7 +217,8 @@ impl Group {
             Stage::Asking { .. } | Stage::CatchingUp { .. }
                 if entry.index >= *through && cx.now.since(*polled_at) <= ABANDONED_AFTER =>
             {
-                if DigestKind::requested_by(entry).is_some() && self.snapshots.take_now_for_backup(cx) {
+                let has_begun = DigestKind::requested_by(entry).is_some() && self.snapshots.take_now_for_backup(cx);
+                if has_begun {
                     *stage = Stage::Taken(Taken { index: entry.index, digested: None, result: None });
                 }
             }
