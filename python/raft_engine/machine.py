@@ -210,10 +210,11 @@ class StateMachine:
         raise NotImplementedError(f"{type(self).__qualname__} does not implement `snapshot`")
 
     def restore(self, reader: SnapshotReader) -> None:
-        """Replace the entire state with the snapshot in `reader`.
+        """Replace the entire state in `self` with the snapshot in `reader`.
 
         The engine calls this at startup if a snapshot exists, and when this server has fallen so far behind that the
-        other servers no longer have the entries it needs. An exception stops the group on this server.
+        other servers no longer have the entries it needs. An exception stops the group on this server, and so does
+        returning anything other than None.
         """
         raise NotImplementedError(f"{type(self).__qualname__} does not implement `restore`")
 

@@ -14,7 +14,8 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Generic, Optional, Protocol, TypeVar, Union
 
 from . import _native
-from ._edge.bridge import Bridge, is_in_callback, refuse_in_callback, refuse_lazy_methods
+from ._edge.bridge import Bridge, is_in_callback, refuse_in_callback
+from ._edge.methods import refuse_lazy_methods
 from ._edge.requester import Requester
 from ._edge.requests import running_loop
 from ._edge.rows import start_row

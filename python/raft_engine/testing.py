@@ -31,7 +31,8 @@ from dataclasses import dataclass
 from typing import Any, Optional, TypeVar, Union
 
 from . import _native, recover
-from ._edge.bridge import Bridge, refuse_in_callback, refuse_lazy_methods
+from ._edge.bridge import Bridge, refuse_in_callback
+from ._edge.methods import call_for_effect, refuse_lazy_methods
 from ._snapshots import take_snapshot
 from .config import Config
 from .errors import ClosedError, Rejected, StoppedError, StoppedWhilePendingError
@@ -266,10 +267,10 @@ class _Checked(StateMachine):
         return self._subject.machine.oldest_version()
 
     def set_group_version(self, version: int) -> None:
-        self._subject.machine.set_group_version(version)
+        call_for_effect(self._subject.machine, "set_group_version", version)
 
     def upgrade(self, to: int, revision: int) -> None:
-        self._subject.machine.upgrade(to, revision)
+        call_for_effect(self._subject.machine, "upgrade", to, revision)
 
     def query(self, request: Request) -> Union[bytes, Wait]:
         return self._subject.machine.query(request)
@@ -278,7 +279,7 @@ class _Checked(StateMachine):
         return StreamedSnapshot(take_snapshot(self._subject.machine.snapshot))
 
     def restore(self, reader: SnapshotReader) -> None:
-        self._subject.machine.restore(reader)
+        call_for_effect(self._subject.machine, "restore", reader)
 
     def digest(self) -> Optional[bytes]:
         return self._subject.digest()
@@ -342,8 +343,8 @@ def _replay(directory: Union[str, os.PathLike[str]], machine: StateMachine, subj
             raise TypeError(explain(unversioned, machine.version()))
         revision = subject.instance.revision  # Unlike the group's revision, this is not affected by the recovery.
     for step, to in enumerate(range(status.version + 1, machine.version() + 1), 1):
-        machine.set_group_version(to)
-        machine.upgrade(to, revision + step)
+        call_for_effect(machine, "set_group_version", to)
+        call_for_effect(machine, "upgrade", to, revision + step)
 
 
 def determinism_check(

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import contextlib
 import copy
-import inspect
 import os
 import threading
 import time
@@ -27,6 +26,7 @@ from .._snapshots import SnapshotReader, take_snapshot
 from .._text import encodable, printable
 from ..machine import Request, StateMachine, Wait, applying
 from ..types import Applied, Deadline, EventKind, Member
+from .methods import call_for_effect
 from .requests import Requests, Waiter, Wakeups
 from .rows import event_of
 
@@ -55,18 +55,6 @@ def refuse_in_callback(call: str) -> None:
         raise errors.InCallbackError(
             f"cannot call `{call}` from a callback because it blocks: use another thread or a `_submit` method"
         )
-
-
-def refuse_lazy_methods(machine: StateMachine) -> None:
-    """Raise `TypeError` if calling a method would not run its body, and nothing would report that."""
-    for name in ("restore", "validate", "upgrade", "set_group_version", "event"):
-        method = getattr(machine, name)
-        if (
-            inspect.iscoroutinefunction(method)
-            or inspect.isasyncgenfunction(method)
-            or inspect.isgeneratorfunction(method)
-        ):
-            raise TypeError(f"{type(machine).__qualname__}.{name} would never run: remove `async` and `yield` from it")
 
 
 def is_in_callback() -> bool:
@@ -236,7 +224,7 @@ class Bridge:
         rejections = []
         for position, (client, data) in enumerate(commands):
             try:
-                self._machine.validate(client, data)
+                call_for_effect(self._machine, "validate", client, data)
             except errors.Rejected as rejected:
                 rejections.append((position, encodable(rejected.reason), rejected.rejection_code))
         return rejections
@@ -262,7 +250,7 @@ class Bridge:
         """Restore a snapshot. Return the new deadline and an error message, which is None on success."""
         try:
             with SnapshotReader(native, self._directory) as reader:
-                self._machine.restore(reader)
+                call_for_effect(self._machine, "restore", reader)
             return self.deadline(), None
         except BaseException as error:
             self.failure = error
@@ -272,7 +260,7 @@ class Bridge:
     def set_group_version(self, version: int) -> Optional[str]:
         """Pass the group's version to the state machine. Return an error message, which is None on success."""
         try:
-            self._machine.set_group_version(version)
+            call_for_effect(self._machine, "set_group_version", version)
             return None
         except BaseException as error:
             self.failure = error
@@ -282,7 +270,7 @@ class Bridge:
     def upgrade(self, to: int, revision: int) -> tuple[Deadline, Optional[str]]:
         """Upgrade the state. Return the new deadline and an error message, which is None on success."""
         try:
-            self._machine.upgrade(to, revision)
+            call_for_effect(self._machine, "upgrade", to, revision)
             return self.deadline(), None
         except BaseException as error:
             self.failure = error
@@ -313,7 +301,7 @@ class Bridge:
             self.end(errors.DeletedError(event.message))
 
         try:
-            self._machine.event(event)
+            call_for_effect(self._machine, "event", event)
         except BaseException as error:
             report_unraisable(error, self._machine.event)
 
