@@ -15,7 +15,7 @@ from typing import Any, Generic, Optional, Protocol, TypeVar, Union
 
 from . import _native
 from ._edge.bridge import Bridge, is_in_callback, refuse_in_callback
-from ._edge.methods import refuse_lazy_methods
+from ._edge.methods import overrides, refuse_lazy_methods, refuse_unrestorable_snapshots
 from ._edge.requester import Requester
 from ._edge.requests import running_loop
 from ._edge.rows import start_row
@@ -157,10 +157,12 @@ class Server(ProcessLocal):
         kind = type(state_machine)
         if kind.apply is StateMachine.apply and kind.apply_command is StateMachine.apply_command:
             raise TypeError(f"{kind.__qualname__} must override `apply` or `apply_command`")
-        if (adopt or restore is not None) and kind.restore is StateMachine.restore:
+        lacks_restore = (adopt or restore is not None) and not overrides(state_machine, "restore")
+        if lacks_restore or (adopt and not overrides(state_machine, "snapshot")):
             raise TypeError(f"{kind.__qualname__} must override `snapshot` and `restore` to start from existing data")
 
         refuse_lazy_methods(state_machine)
+        refuse_unrestorable_snapshots(state_machine)
 
         applied = state_machine.applied_revision()
         initial = None if members is None else to_members(members)

@@ -110,3 +110,38 @@ def test_an_event_handler_that_did_not_run_is_reported(cluster, monkeypatch):
 def test_a_method_that_cannot_run_is_rejected_at_the_first_start(cluster, name, method):
     with pytest.raises(TypeError, match=f"{name} would never run"):
         open_node(cluster, journal_with(**{name: method}))
+
+
+@pytest.mark.parametrize(
+    "restore", [raft_engine.StateMachine.restore, None, lambda self: None, lambda self, reader, revision: None]
+)
+def test_snapshots_that_cannot_be_restored_are_rejected_at_the_first_start(cluster, restore):
+    with pytest.raises(TypeError, match=r"`restore\(self, reader\)`"):
+        open_node(cluster, journal_with(restore=restore))
+
+
+def test_snapshot_and_restore_may_be_attributes_of_the_instance(cluster):
+    machine = journal_with(snapshot=raft_engine.StateMachine.snapshot, restore=raft_engine.StateMachine.restore)
+    machine.snapshot = lambda: b""
+    with pytest.raises(TypeError, match=r"`restore\(self, reader\)`"):
+        open_node(cluster, machine)
+    machine.restore = lambda reader: None
+    open_leader(cluster, machine).snapshot(SECONDS)
+
+
+def test_restore_without_snapshot_loses_nothing(cluster):
+    with open_leader(cluster, journal_with(snapshot=raft_engine.StateMachine.snapshot)) as node:
+        node.propose(b"kept", timeout=SECONDS)
+        with pytest.raises(raft_engine.StateMachineError, match="does not implement `snapshot`"):
+            node.snapshot(SECONDS)
+    open_leader(cluster, machine := Journal()).read_barrier(timeout=SECONDS)
+    assert machine.applied == [b"kept"]
+
+
+def test_adopting_requires_snapshot(cluster):
+    machine = journal_with(
+        snapshot=raft_engine.StateMachine.snapshot, applied_revision=lambda self: raft_engine.EXISTING_DATA
+    )
+    config = raft_engine.Config("test", 1, cluster.directory / "1", cluster.addresses(1), adopt=True)
+    with pytest.raises(TypeError, match="must override `snapshot` and `restore`"):
+        cluster.enter_context(raft_engine.Node(machine, config))

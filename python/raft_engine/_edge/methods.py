@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+from collections.abc import Callable
 
 from ..machine import StateMachine
 
@@ -28,6 +29,32 @@ def refuse_lazy_methods(machine: StateMachine) -> None:
             raise TypeError(f"{full_name} would never run: remove `async` from it")
         if inspect.isgeneratorfunction(method) and name in _MUST_NOT_YIELD:
             raise TypeError(f"{full_name} would never run: remove `yield` from it")
+
+
+def overrides(machine: StateMachine, name: str) -> bool:
+    """Return whether the class or the instance replaces a method of `StateMachine`."""
+    method = getattr(machine, name)
+    return method is not None and getattr(method, "__func__", None) is not getattr(StateMachine, name)
+
+
+def refuse_unrestorable_snapshots(machine: StateMachine) -> None:
+    """Raise `TypeError` if the log would be replaced by snapshots that the state machine cannot restore."""
+    if overrides(machine, "snapshot") and not (overrides(machine, "restore") and _takes_one_argument(machine.restore)):
+        raise TypeError(
+            f"{type(machine).__qualname__} overrides `snapshot`, but could not restart from one: "
+            "define `restore(self, reader)`"
+        )
+
+
+def _takes_one_argument(method: Callable[..., object]) -> bool:
+    try:
+        # A decorator may supply further arguments to the function that it wraps.
+        inspect.signature(method, follow_wrapped=False).bind(None)
+    except TypeError:
+        return False
+    except ValueError:
+        pass  # A native function may have no signature.
+    return True
 
 
 def call_for_effect(machine: StateMachine, name: str, *arguments: object) -> None:
