@@ -35,6 +35,7 @@ import typing as _typing
 
 from . import errors as errors
 from ._native import __version__ as __version__
+from ._text import printable as printable
 from .aio import AsyncGroup as AsyncGroup
 from .client import AsyncClient as AsyncClient
 from .client import Client as Client

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from http import HTTPStatus
 from typing import Any, Optional
 
+from ._log import report_unraisable
 from .errors import ConfigError, OpenError, RaftError
 from .server import Node
 
@@ -83,8 +84,9 @@ class Monitor(socketserver.ThreadingTCPServer):
 
     def handle_error(self, request: Any, client_address: Any) -> None:
         """Report an error, unless the client has merely disconnected."""
-        if not isinstance(sys.exc_info()[1], OSError):
-            super().handle_error(request, client_address)
+        error = sys.exc_info()[1]
+        if error is not None and not isinstance(error, OSError):
+            report_unraisable(error, self)
 
 
 class _Handler(http.server.BaseHTTPRequestHandler):

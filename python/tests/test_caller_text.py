@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import http.client
 import io
 import logging
 import sys
@@ -11,6 +12,7 @@ from unittest import mock
 import pytest
 import raft_engine
 from cluster import SECONDS, Process, until
+from raft_engine._monitor import Monitor
 from support import Journal, open_leader
 
 HOSTILE = "\x1b[2J\x9b\u202e\r\nforged\u2028forged"
@@ -79,6 +81,20 @@ def test_an_ignored_exception_is_escaped(cluster):
 
     with mock.patch("sys.unraisablehook", sys.__unraisablehook__), contextlib.redirect_stderr(io.StringIO()) as output:
         open_leader(cluster, Failing()).close()
+    assert_escaped(output.getvalue())
+
+
+def test_the_failure_of_an_http_request_is_escaped():
+    with (
+        mock.patch.object(Monitor, "respond", side_effect=ValueError(HOSTILE)),
+        mock.patch("sys.unraisablehook", sys.__unraisablehook__),
+        contextlib.redirect_stderr(io.StringIO()) as output,
+        Monitor("127.0.0.1:0").running() as monitor,
+        contextlib.closing(http.client.HTTPConnection(*monitor.server_address, timeout=SECONDS)) as connection,
+    ):
+        connection.request("GET", "/metrics")
+        with pytest.raises(ConnectionError):
+            connection.getresponse()
     assert_escaped(output.getvalue())
 
 

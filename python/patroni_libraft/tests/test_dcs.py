@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import logging
 import re
 import subprocess
 import sys
 import time
 from pathlib import Path
+from unittest import mock
 
 import pytest
 import raft_engine
@@ -279,3 +281,32 @@ def test_configuration_errors_are_explained(stores):
     ):
         with pytest.raises(PatroniFatalException, match=message):
             stores.open(section)
+
+
+HOSTILE, ESCAPED = "\x1b[2J\u202e\nforged", r"\x1b[2J\u202e\nforged"
+
+
+def test_a_failed_call_is_logged_and_raised_with_its_text_escaped(stores, caplog):
+    store = stores.member(1, count=1, scope=HOSTILE)
+    store.close()
+    with pytest.raises(DCSError) as caught:
+        store.get_cluster()
+    [logged] = [record.getMessage() for record in caplog.records if "could not" in record.getMessage()]
+    for text in (logged, str(caught.value)):
+        assert ESCAPED in text and text.isprintable()
+
+
+def test_a_failed_watch_is_logged_with_its_text_escaped(stores, caplog):
+    caplog.set_level(logging.DEBUG, "patroni_libraft")
+    errors = [raft_engine.UnavailableError(HOSTILE), raft_engine.ClosedError("closed")]
+    with mock.patch("raft_engine.coordination.Kv.watch", side_effect=errors):
+        stores.member(1, count=1)
+        until(lambda: "restarting its watch" in caplog.text, "the log line")
+    assert f"restarting its watch: {ESCAPED}" in caplog.text
+
+
+def test_a_fatal_error_has_its_text_escaped(stores):
+    with pytest.raises(PatroniFatalException, match=re.escape(ESCAPED)):
+        stores.open(
+            {"id": 1, "members": {1: stores.addresses[1]["peers"]}, "data_dir": f"{stores.directory}/no/{HOSTILE}"}
+        )

@@ -22,7 +22,7 @@ from typing import Any, Optional, Union
 from patroni.dcs import AbstractDCS, Cluster, Leader
 from patroni.exceptions import DCSError, PatroniFatalException
 from patroni.postgresql.mpp import AbstractMPP
-from raft_engine import ClosedError, ConditionError, LeaseEndedError, RaftError, UnknownOutcomeError
+from raft_engine import ClosedError, ConditionError, LeaseEndedError, RaftError, UnknownOutcomeError, printable
 from raft_engine.coordination import (
     Delete,
     DeletePrefix,
@@ -88,7 +88,7 @@ class Libraft(AbstractDCS):
         try:
             self._client = open_client(config)
         except RaftError as error:
-            raise PatroniFatalException(f"libraft: {error}") from None
+            raise PatroniFatalException(printable(f"libraft: {error}")) from None
 
         self._leader_lease = _RenewedLease(self._client)
         self._member_lease = _RenewedLease(self._client)
@@ -124,8 +124,9 @@ class Libraft(AbstractDCS):
         try:
             yield lambda: max(end - time.monotonic(), 0.0)
         except RaftError as error:
-            logger.error("libraft could not %s: %s", what, error)
-            raise LibraftError(f"could not {what}: {error}") from error
+            message = printable(f"could not {what}: {error}")  # Patroni may log the exception too.
+            logger.error("libraft %s", message)
+            raise LibraftError(message) from error
 
     def _txn(self, left: TimeLeft, *ops: Op) -> Optional[int]:
         """Run conditions followed by one write. Return the revision, or None if a condition does not hold.
@@ -291,5 +292,5 @@ class Libraft(AbstractDCS):
             except ClosedError:
                 return
             except RaftError as error:
-                logger.debug("libraft is restarting its watch: %s", error)
+                logger.debug("libraft is restarting its watch: %s", printable(str(error)))
                 time.sleep(1)
