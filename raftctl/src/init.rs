@@ -1,17 +1,21 @@
 //! `raftctl init`, which creates a cluster from servers with empty directories.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use raft_engine::Role;
+use raft_engine::operator::ConnectFailure;
 use serde_json::json;
 
 use crate::arguments::Target;
 use crate::changes::{connect, explain};
 use crate::output::{Exit, Failure, Output};
 use crate::status::answered;
-use crate::survey::Scope;
+use crate::survey::{Absence, QueriedServer, Scope, Survey};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) fn init(target: &Target, limit: Duration, output: Output) -> Result<Exit, Failure> {
+    wait_for_a_listener(target, limit)?;
     let survey = answered(target, Scope::Reachable)?;
     let mut groups = survey.answers().flat_map(|(_, answer)| &answer.groups);
     let is_created = match survey.answers().next() {
@@ -25,4 +29,14 @@ pub(crate) fn init(target: &Target, limit: Duration, output: Output) -> Result<E
     let text =
         if is_created { "the cluster has been created" } else { "the cluster already exists, so nothing was changed" };
     output.finish(&json!({ "created": is_created }), text)
+}
+
+/// Waits while nothing listens at any of the addresses, because an installer may have started the servers a moment ago.
+fn wait_for_a_listener(target: &Target, limit: Duration) -> Result<(), Failure> {
+    let began = Instant::now();
+    let is_down = |it: &QueriedServer| matches!(it.result, Err(Absence { cause: ConnectFailure::NotListening, .. }));
+    while Survey::take(target, Scope::Named)?.servers.iter().all(is_down) && began.elapsed() < limit {
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
 }

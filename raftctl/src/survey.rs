@@ -396,7 +396,7 @@ impl Inquiry {
     fn ask(&self, address: &str) -> Result<Answer, OperatorError> {
         let began = Instant::now();
         let left = || self.timeout.saturating_sub(began.elapsed());
-        let mut operator = Operator::connect_once(address, &self.credentials, left())?;
+        let mut operator = Operator::connect(address, &self.credentials, left())?;
         let report = self.settled_status(&mut operator, left())?;
 
         let status = operator.group_status(self.group, left());

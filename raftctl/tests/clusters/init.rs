@@ -45,9 +45,19 @@ fn a_cluster_is_created_once_and_only_on_request() {
 }
 
 #[test]
+fn init_waits_for_servers_that_are_still_starting() {
+    let mut cluster = Cluster::stopped();
+    let mut init = cluster.command(1, "init --timeout 60");
+    let init = std::thread::spawn(move || RunResult::of(&mut init));
+    (1..=3).for_each(|slot| start(&mut cluster, slot, "data"));
+    init.join().unwrap().says(0, &["has been created"]);
+}
+
+#[test]
 fn init_names_the_member_that_is_missing() {
     let mut cluster = Cluster::stopped();
     (1..=2).for_each(|slot| start(&mut cluster, slot, "data"));
+    until("the first server", || cluster.ask(1, "health").text.contains("raftctl init"));
     let port = cluster.address(3).rsplit(':').next().unwrap().to_owned();
     RunResult::of(&mut cluster.command(1, "init --timeout 2")).says(1, &["was not created", port.as_str()]);
 

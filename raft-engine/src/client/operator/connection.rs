@@ -8,7 +8,7 @@ use bytes::Bytes;
 use raft_proto::apply::Unknown;
 use raft_proto::client::wire::{End, Party, Reply, Request};
 use raft_proto::client::{Heard, Link, OperatorAnswer, OperatorRequest};
-use raft_proto::types::{ClusterId, GroupId, NotApplied, ServerId};
+use raft_proto::types::{ClusterId, GroupId, NotApplied, Outcome, ServerId};
 
 use super::{ConnectFailure, OperatorError};
 use crate::callback::is_in_callback;
@@ -45,7 +45,7 @@ pub(super) struct Connector {
 
 impl Connector {
     /// Connects to server `to` at `address`, or to any server at that address if `to` is `None`. If the server closes
-    /// the connection, retries for up to `start_time`.
+    /// the connection, retries for `start_time` from then on.
     pub(super) fn dial(
         &self,
         start_time: Duration,
@@ -57,17 +57,17 @@ impl Connector {
             return Err(OperatorError::InCallback);
         }
 
-        let retry_until = Deadline::after(start_time);
-        let mut was_closed = false;
+        let mut retry_until: Option<Deadline> = None;
         loop {
+            let may_retry = retry_until.map_or(!start_time.is_zero(), |until| until.left().is_ok());
             let failure = match self.try_dial(address, to, deadline) {
                 // A server that has just started is not ready yet.
-                Err(Failure::Closed) if retry_until.left().is_ok() && deadline.left().is_ok() => {
-                    was_closed = true;
+                Err(Failure::Closed) if may_retry && deadline.left().is_ok() => {
+                    retry_until.get_or_insert_with(|| Deadline::after(start_time));
                     std::thread::park_timeout(RETRY_INTERVAL);
                     continue;
                 }
-                Err(Failure::TimedOut) if was_closed => Failure::Closed,
+                Err(Failure::TimedOut) if retry_until.is_some() => Failure::Closed,
                 Err(failure) => failure,
                 Ok(connection) => return Ok(connection),
             };
@@ -159,6 +159,11 @@ impl Connection {
         requests: &[OperatorRequest],
         timeout: Duration,
     ) -> Result<Vec<OperatorAnswer>, OperatorError> {
+        if !requests.iter().all(|request| self.supports(request)) {
+            let reason = NotApplied::InvalidState("the server's release does not have this request".into());
+            return Ok(vec![OperatorAnswer::Ended(Outcome::NotApplied(reason)); requests.len()]);
+        }
+
         let first = self.calls + 1;
         for request in requests {
             self.send(group, request, Deadline::after(timeout))?;
