@@ -213,7 +213,7 @@ class Server(ProcessLocal):
         self._native.set([(key, str(value)) for key, value in settings.items()])
 
     def close(self) -> None:
-        """Close the server, completing every pending request and stopping all threads.
+        """Close the server, completing every pending request and releasing its threads and file descriptors.
 
         Blocks until any running callback returns. Acknowledged writes are durable whether or not you call this method.
         Closing an already closed server has no effect.

@@ -290,6 +290,9 @@ impl Server {
     ///
     /// The descriptor is readable while there is work for [`Server::dispatch`] or [`Server::poll`], and after the
     /// server is closed. Use it only to wait for readiness; do not read from it or write to it.
+    ///
+    /// # Panics
+    /// Panics if it is first called after [`Server::close`] and the process has run out of file descriptors.
     pub fn descriptor(&self) -> BorrowedFd<'_> {
         self.shared().signal.descriptor()
     }
@@ -463,7 +466,7 @@ fn assemble(
 ) -> Result<EventLoop, OpenError> {
     let poll = Poll::new().map_err(OpenError::system("creating a poller"))?;
     let waker = mio::Waker::new(poll.registry(), WAKER).map_err(OpenError::system("creating a waker"))?;
-    let inbox = Arc::new(Inbox::new(LoopWaker(waker), config.settings.queue_bytes));
+    let inbox = Arc::new(Inbox::new(LoopWaker::new(waker), config.settings.queue_bytes));
 
     let for_disk = inbox.clone();
     let report = Arc::new(move |completed| for_disk.report(Input::Disk(completed)));

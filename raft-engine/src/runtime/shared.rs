@@ -1,8 +1,8 @@
 //! State shared by a server's threads: the event loop's inbox, the groups and the published statuses.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
 
 use raft_proto::apply::Completion;
 use raft_proto::endpoint::HostEvent;
@@ -11,7 +11,7 @@ use raft_proto::types::GroupId;
 use super::cell::GroupCell;
 use super::input::Input;
 use super::linger::Expected;
-use super::signal::{Reason, Signal};
+use super::signal::Signal;
 use super::submission::{Gate, Inbox, Rejection, Wake};
 use crate::config::{Config, ConfigError, Dispatch};
 use crate::error::Refused;
@@ -24,13 +24,26 @@ use crate::os::forks;
 use crate::os::sync::{Mutex, lock};
 use crate::requests::budget::{Budget, Charge};
 
-/// Wakes the loop's poll.
-pub(crate) struct LoopWaker(pub(crate) mio::Waker);
+/// Wakes the loop's poll, until the server is closed.
+pub(crate) struct LoopWaker(RwLock<Option<mio::Waker>>);
+
+impl LoopWaker {
+    pub(crate) fn new(waker: mio::Waker) -> Self {
+        Self(RwLock::new(Some(waker)))
+    }
+
+    /// The loop must have exited, because closing the descriptor discards a pending wakeup.
+    fn close(&self) {
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+}
 
 impl Wake for LoopWaker {
     fn wake(&self) {
-        // If the underlying counter is full, mio resets it and retries.
-        let _ = self.0.wake();
+        if let Some(waker) = &*self.0.read().unwrap_or_else(PoisonError::into_inner) {
+            // If the underlying counter is full, mio resets it and retries.
+            let _ = waker.wake();
+        }
     }
 }
 
@@ -229,10 +242,11 @@ impl Shared {
         })
     }
 
-    /// Marks the server as closed.
+    /// Marks the server as closed, and closes the descriptors that its handles would otherwise keep open.
     pub(crate) fn end(&self) {
         self.is_closed.store(true, Ordering::Release);
-        self.signal.set(Reason::Closed, true);
+        self.signal.close();
+        self.inbox.waker.close();
     }
 
     /// Counts completions that are queued for delivery to the application.

@@ -2,7 +2,7 @@
 //! is made only when readability changes, and only after the application has requested the descriptor.
 
 use std::os::fd::BorrowedFd;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use super::work_queue::Announce;
 use crate::os::sync::{Mutex, lock};
@@ -22,21 +22,22 @@ pub(crate) enum Reason {
 
 /// The descriptor and its reasons.
 pub(crate) struct Signal {
-    readiness: Readiness,
+    /// Set once the application has requested the descriptor, which must then stay open.
+    lent: OnceLock<Readiness>,
     state: Mutex<State>,
 }
 
 struct State {
     reasons: u8,
-    /// Whether the application has requested the descriptor.
-    is_wanted: bool,
+    /// The descriptor, until it is lent or closed.
+    reserved: Option<Readiness>,
     is_readable: bool,
 }
 
 impl Signal {
     pub(crate) fn new() -> std::io::Result<Self> {
-        let readiness = Readiness::new()?;
-        Ok(Self { readiness, state: Mutex::new(State { reasons: 0, is_wanted: false, is_readable: false }) })
+        let state = State { reasons: 0, reserved: Some(Readiness::new()?), is_readable: false };
+        Ok(Self { lent: OnceLock::new(), state: Mutex::new(state) })
     }
 
     /// Sets or clears a reason.
@@ -50,12 +51,19 @@ impl Signal {
         self.settle(&mut state);
     }
 
+    /// Sets [`Reason::Closed`], and closes the descriptor unless the application has requested it.
+    pub(crate) fn close(&self) {
+        self.set(Reason::Closed, true);
+        lock(&self.state).reserved = None;
+    }
+
     fn settle(&self, state: &mut State) {
-        let should_be_readable = state.is_wanted && state.reasons != 0;
+        let Some(readiness) = self.lent.get() else { return };
+        let should_be_readable = state.reasons != 0;
         if should_be_readable && !state.is_readable {
-            self.readiness.raise();
+            readiness.raise();
         } else if !should_be_readable && state.is_readable {
-            self.readiness.lower();
+            readiness.lower();
         }
         state.is_readable = should_be_readable;
     }
@@ -63,9 +71,10 @@ impl Signal {
     /// Returns the descriptor and keeps its readability up to date from now on.
     pub(crate) fn descriptor(&self) -> BorrowedFd<'_> {
         let mut state = lock(&self.state);
-        state.is_wanted = true;
+        let reopen = || Readiness::new().expect("cannot create a file descriptor for a closed server");
+        let readiness = self.lent.get_or_init(|| state.reserved.take().unwrap_or_else(reopen));
         self.settle(&mut state);
-        self.readiness.descriptor()
+        readiness.descriptor()
     }
 }
 
@@ -100,7 +109,15 @@ mod tests {
         assert!(is_readable(descriptor));
         signal.set(Reason::Poll, false);
         assert!(!is_readable(descriptor));
-        signal.set(Reason::Closed, true);
+        signal.close();
         assert!(is_readable(descriptor));
+    }
+
+    #[test]
+    fn closing_releases_a_descriptor_that_was_not_requested() {
+        let signal = Signal::new().unwrap();
+        signal.close();
+        assert!(lock(&signal.state).reserved.is_none() && signal.lent.get().is_none());
+        assert!(is_readable(signal.descriptor()));
     }
 }

@@ -37,7 +37,7 @@ pub(crate) type Gate = std::sync::OnceLock<Rejection>;
 /// The queue.
 pub(crate) struct Inbox<T, W> {
     state: Mutex<State<T>>,
-    waker: W,
+    pub(super) waker: W,
     limit_bytes: AtomicUsize,
 }
 
