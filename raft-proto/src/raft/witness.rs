@@ -183,7 +183,12 @@ impl Raft {
         self.hear_leader(now, from);
         let replica = &mut self.replica;
         if start.position.index >= replica.compacted {
-            replica.start_log_after(start);
+            match &replica.pending_restore {
+                None => replica.start_log_after(start),
+                Some((_, pending)) if *pending == start => {}
+                // Records would pile up behind a slow disk. The leader sends its latest log start again.
+                Some(_) => return,
+            }
         }
         replica.acknowledge(from, number, replica.commit);
     }

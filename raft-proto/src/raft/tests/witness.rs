@@ -86,6 +86,18 @@ fn a_log_start_waits_for_the_disk_of_the_leader() {
 }
 
 #[test]
+fn log_starts_do_not_pile_up_behind_the_disk_of_a_witness() {
+    let mut cluster = with_witness(3);
+    cluster.node(3).is_disk_stuck = true;
+    cluster.write_for(10_000, 3);
+    assert_eq!(cluster.nodes[&3].disk.len(), 1);
+
+    cluster.node(3).is_disk_stuck = false;
+    cluster.pass(3_000);
+    assert_eq!((cluster.log_start(3), cluster.nodes[&3].disk.len()), (cluster.last_index(1), 0));
+}
+
+#[test]
 fn a_witness_stays_active_while_a_full_voter_lags_intermittently() {
     let (mut cluster, _) = in_an_outage();
     cluster.heal();
