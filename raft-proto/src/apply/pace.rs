@@ -38,11 +38,13 @@ const MIN_MERGED_BATCHES: usize = 8;
 #[derive(Debug)]
 pub(super) struct Pace {
     commands: usize,
+    /// The number of batches that the last call took from the queue.
+    merged_batches: usize,
 }
 
 impl Default for Pace {
     fn default() -> Self {
-        Self { commands: FIRST_COMMANDS }
+        Self { commands: FIRST_COMMANDS, merged_batches: 0 }
     }
 }
 
@@ -64,14 +66,16 @@ impl Pace {
 
     /// Moves batches from the front of `queue` to the end of this batch. Only commands are merged, because other
     /// entries may have to end a batch.
-    pub(super) fn merge(&self, entries: &mut Vec<Entry>, proposed: &mut Vec<Proposed>, queue: &mut VecDeque<Work>) {
+    pub(super) fn merge(&mut self, entries: &mut Vec<Entry>, proposed: &mut Vec<Proposed>, queue: &mut VecDeque<Work>) {
         let is_command = |entry: &Entry| entry.kind == EntryKind::Commands;
         if !entries.last().is_some_and(is_command) {
             return;
         }
 
         let max_revision = entries[0].revision_before() + self.max_commands(true) as u64;
-        for _ in 0..(queue.len() / MERGE_DIVISOR).max(MIN_MERGED_BATCHES) {
+        // Calls do not get smaller as the queue drains, or its last batch would wait for many of them.
+        let at_least = std::mem::take(&mut self.merged_batches).max(MIN_MERGED_BATCHES);
+        for _ in 0..(queue.len() / MERGE_DIVISOR).max(at_least) {
             let Some(Work::Apply { entries: more, proposed: more_proposed, .. }) = queue.front_mut() else { return };
             if !more.iter().all(|entry| is_command(entry) && entry.last_revision <= max_revision) {
                 return;
@@ -81,6 +85,7 @@ impl Pace {
             proposed.extend(more_proposed.iter().map(|later| Proposed { entry: later.entry + offset, ..*later }));
             entries.append(more);
             queue.pop_front();
+            self.merged_batches += 1;
         }
     }
 
@@ -118,7 +123,7 @@ mod tests {
 
     #[test]
     fn expensive_commands_are_applied_a_second_at_a_time() {
-        let mut pace = Pace { commands: MAX_COMMANDS };
+        let mut pace = Pace { commands: MAX_COMMANDS, ..Pace::default() };
         pace.record(1, 0, Duration::from_millis(10));
         assert_eq!(pace.max_commands(false), 100);
         pace.record(1, 0, Duration::from_secs(10));

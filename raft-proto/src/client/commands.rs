@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::pacing::{Attempt, Pacing};
+use super::pacing::{Attempt, Pacing, time_needed};
 use super::window::Window;
 use super::wire::{End, Request, timeout_ms};
 use super::{Backoff, CALL_BYTES, CommandOptions, Ended, Explain, Link, Tag};
@@ -144,9 +144,9 @@ impl Commands {
         self.sent.0 > 0 || self.attachment == Attachment::Asked
     }
 
-    /// Returns the time at which the retry backoff ends.
+    /// Returns the time at which a command may be sent without a response having arrived.
     pub(super) fn deadline(&self, now: Time) -> Time {
-        self.backoff.end(now)
+        self.backoff.end(now).min(self.pacing.deadline(now))
     }
 
     /// Sends every command that can be sent now. If it sends anything, it returns how long the member may take to show
@@ -158,7 +158,7 @@ impl Commands {
         match self.open.last_key_value() {
             Some((&id, command)) if command.attempt.is_none() => self.waited_through = id,
             // No command is waiting, and the latest response says nothing about later ones.
-            _ => _ = self.pacing.take_needed(),
+            _ => _ = self.pacing.take_round_trip(),
         }
         timeout.map(|timeout| timeout / 2 + self.pacing.time_for(self.sent.0).min(timeout / 2))
     }
@@ -184,13 +184,15 @@ impl Commands {
             }
         }
 
-        let (needed, mut timeout, mut rejected) = (self.pacing.take_needed(), None, Vec::new());
+        let (round_trip, mut timeout, mut rejected) = (self.pacing.take_round_trip(), None, Vec::new());
         for (&id, command) in self.open.range_mut(self.next_id..) {
             // Rejecting a command that may have been applied would leave its outcome unknown.
             let is_paced = !command.is_urgent && !command.may_be_applied;
             let (left, has_waited) = (command.deadline.since(now), id <= self.waited_through);
-            let must_wait = is_paced && !self.pacing.has_room(self.sent.0, left);
-            if is_paced && has_waited && left < needed || must_wait && id < self.last_urgent {
+            let allowed = command.timeout.unwrap_or(left);
+            let limit = self.pacing.limit(self.sent.0, allowed, left);
+            let must_wait = is_paced && !self.pacing.has_room(now, self.sent.0, limit);
+            if is_paced && has_waited && left < time_needed(round_trip, allowed) || must_wait && id < self.last_urgent {
                 rejected.push(id);
                 continue;
             }
@@ -210,7 +212,7 @@ impl Commands {
             let timeout_ms = if is_paced { timeout_ms(now, command.deadline) } else { 0 };
             link.call(id, Request::Propose { sequence, lowest_outstanding, min_version, timeout_ms, command: data });
             (command.sequence, command.is_tied_to_lineage) = (Some(sequence), true);
-            command.attempt = Some(self.pacing.begin(now, has_waited));
+            command.attempt = Some(self.pacing.begin(now, self.sent.0, limit, has_waited));
             self.sent = (self.sent.0 + 1, self.sent.1 + command.data.len());
             (self.next_id, self.last_sent, self.last_sequence) =
                 (id + 1, Some(sequence), self.last_sequence.max(sequence));

@@ -1,6 +1,6 @@
 //! Decides whether a client's next command is sent, waits, or is rejected because it cannot finish in time.
 //!
-//! A command is sent if the commands in flight will complete within half of the time that it has left. Otherwise it
+//! A command is sent if the commands in flight will complete well within the time that it has left. Otherwise it
 //! waits, so a burst or a pause loses nothing. If more commands arrive than the group can apply, those that wait get
 //! older, until the group only works on commands that are about to expire. A waiting command is therefore rejected when
 //! a response shows that it has too little time left.
@@ -12,21 +12,33 @@ use std::time::Duration;
 
 use crate::types::{Revision, Time};
 
-/// The commands in flight may take this many sixths of a new command's time. A member admits commands by the same
-/// measure.
-const SIXTHS: u32 = 3;
-/// The same for a client that gets less than half of what the group applies. Other callers keep the backlog at their
-/// limit, so with the same limit, its pipeline could shrink but never grow.
-const SIXTHS_OF_MINORITY: u32 = 4;
-/// The higher limit applies only to this many commands, because clients that share a group equally are all minorities.
+/// The commands in flight take at most a command's timeout divided by this. They cannot be withdrawn, so their work is
+/// wasted if a pause makes them expire.
+const TIMEOUT_DIVISOR: u32 = 4;
+/// The lower bound of that limit, which keeps a group busy despite long links or a high cost per call of `apply`.
+const MIN_BACKLOG: Duration = Duration::from_millis(1_500);
+/// A client that gets less than half of what the group applies has a higher limit for this many commands. Other callers
+/// keep the backlog at their limit, so with the same one, its pipeline could shrink but never grow.
 const MINORITY_COMMANDS: usize = 8;
-/// A waiting command needs time for this many round trips. With only two, the pipeline could not grow.
-const ROUND_TRIPS: u32 = 3;
+
+/// Returns how long the commands in flight may take at most.
+fn max_backlog(timeout: Duration) -> Duration {
+    (timeout / TIMEOUT_DIVISOR).max(MIN_BACKLOG)
+}
+
+/// Returns the time that a waiting command must have left after a response with this round trip.
+///
+/// It needs two round trips. A third lets the pipeline grow, and is unnecessary if that has reached its maximum.
+pub(super) fn time_needed(round_trip: Duration, timeout: Duration) -> Duration {
+    max_backlog(timeout).saturating_mul(2).clamp(2 * round_trip, 3 * round_trip)
+}
 
 /// The circumstances in which a command was sent.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Attempt {
     at: Time,
+    /// When the group began the work that the responses during this attempt report.
+    busy_since: Time,
     applied: u64,
     revision: Revision,
     has_waited: bool,
@@ -40,11 +52,17 @@ pub(super) struct Pacing {
     revision: Revision,
     /// Whether most commands during the latest round trip were those of other callers.
     is_minority: bool,
-    /// The latest round trip, divided by the number of commands that were applied during it. This overestimates the
-    /// time if the group was not busy with them throughout.
+    /// When the latest response arrived, or when a command was sent while none was in flight.
+    busy_since: Time,
+    /// The time that the group took for each command during the latest round trip. This is too high if the group was not
+    /// busy with them throughout.
     time_per_command: Duration,
-    /// The time that waiting commands need, according to a response that they have not been compared with yet.
-    needed: Duration,
+    /// The round trip of a response that the waiting commands have not been compared with yet.
+    round_trip: Duration,
+    /// When commands were last sent, and how many.
+    burst: (Time, usize),
+    /// No command is sent before this time, unless a response arrives.
+    resume_at: Time,
 }
 
 impl Pacing {
@@ -53,31 +71,56 @@ impl Pacing {
         self.time_per_command.saturating_mul(commands as u32)
     }
 
-    /// Returns whether a command with this much time left may be sent behind those in flight.
-    pub(super) fn has_room(&self, in_flight: usize, left: Duration) -> bool {
-        let sixths = if self.is_minority && in_flight < MINORITY_COMMANDS { SIXTHS_OF_MINORITY } else { SIXTHS };
-        self.time_for(in_flight).saturating_mul(6) <= left.saturating_mul(sixths)
+    /// Returns how long the commands in flight may take, for a command with this timeout and this much of it left.
+    pub(super) fn limit(&self, in_flight: usize, timeout: Duration, left: Duration) -> Duration {
+        if self.is_minority && in_flight < MINORITY_COMMANDS {
+            return left / 3 * 2;
+        }
+        // A member also admits a command by half of the time that it has left.
+        max_backlog(timeout).min(left / 2)
     }
 
-    /// Returns the time that a waiting command must have left. This is zero unless a response has just arrived.
-    pub(super) fn take_needed(&mut self) -> Duration {
-        std::mem::take(&mut self.needed)
+    /// Returns whether a command with this limit may be sent behind those in flight.
+    pub(super) fn has_room(&self, now: Time, in_flight: usize, limit: Duration) -> bool {
+        in_flight == 0 || now >= self.resume_at && self.time_for(in_flight) <= limit
     }
 
-    pub(super) fn begin(&self, now: Time, has_waited: bool) -> Attempt {
-        Attempt { at: now, applied: self.applied, revision: self.revision, has_waited }
+    /// Returns when a command may find room without a response.
+    pub(super) fn deadline(&self, now: Time) -> Time {
+        if self.resume_at > now { self.resume_at } else { Time::NEVER }
+    }
+
+    /// Returns the round trip for [`time_needed`]. This is zero unless a response has just arrived.
+    pub(super) fn take_round_trip(&mut self) -> Duration {
+        std::mem::take(&mut self.round_trip)
+    }
+
+    /// Records that a command with this limit is sent.
+    ///
+    /// Commands that are sent together are also answered together. They get only half of the limit, so that the group
+    /// has the other half to work on while their responses and successors are under way.
+    pub(super) fn begin(&mut self, now: Time, in_flight: usize, limit: Duration, has_waited: bool) -> Attempt {
+        self.burst = (now, if self.burst.0 == now { self.burst.1 + 1 } else { 1 });
+        if self.time_for(self.burst.1) > limit / 2 {
+            self.resume_at = now + limit / 4;
+        }
+        if in_flight == 0 {
+            self.busy_since = now;
+        }
+        Attempt { at: now, busy_since: self.busy_since, applied: self.applied, revision: self.revision, has_waited }
     }
 
     /// Records that a command was applied. The response to a duplicate does not count, because it takes no work.
     pub(super) fn record_applied(&mut self, now: Time, attempt: Attempt, revision: Revision) {
         (self.applied, self.revision) = (self.applied + 1, revision);
         let (round_trip, own) = (now.since(attempt.at), self.applied - attempt.applied);
-        self.time_per_command = round_trip / own as u32;
+        self.time_per_command = now.since(attempt.busy_since) / own as u32;
+        (self.busy_since, self.resume_at) = (now, now);
         self.is_minority = attempt.revision > 0 && revision.saturating_sub(attempt.revision) > 2 * own;
 
         // If the command did not have to wait, a slow response may be the end of a pause rather than a standing queue.
         if attempt.has_waited {
-            self.needed = round_trip.saturating_mul(ROUND_TRIPS);
+            self.round_trip = round_trip;
         }
     }
 
@@ -86,5 +129,48 @@ impl Pacing {
     pub(super) fn record_unanswered(&mut self, now: Time, oldest: Attempt, in_flight: usize) {
         let commands = self.applied - oldest.applied + in_flight as u64;
         self.time_per_command = self.time_per_command.max(now.since(oldest.at) / commands as u32);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LIMIT: Duration = Duration::from_secs(1);
+
+    fn at(milliseconds: u64) -> Time {
+        Time(0) + Duration::from_millis(milliseconds)
+    }
+
+    /// Returns the state after a batch of 25 commands that took a second, and one more that was sent just before its end.
+    fn after_a_batch() -> Pacing {
+        let mut pacing = Pacing::default();
+        let batch = Vec::from_iter((0..25).map(|in_flight| pacing.begin(at(0), in_flight, LIMIT, false)));
+        let last = pacing.begin(at(990), 25, LIMIT, false);
+        for (revision, attempt) in (1..).zip(batch) {
+            pacing.record_applied(at(1_000), attempt, revision);
+        }
+        pacing.record_applied(at(1_040), last, 26);
+        pacing
+    }
+
+    #[test]
+    fn results_that_arrive_together_do_not_make_the_group_look_fast() {
+        assert_eq!(after_a_batch().time_for(1), Duration::from_millis(40));
+    }
+
+    #[test]
+    fn half_of_the_limit_is_sent_at_a_time() {
+        let (mut pacing, mut in_flight) = (after_a_batch(), 0);
+        let mut send_at = |pacing: &mut Pacing, now| {
+            while pacing.has_room(now, in_flight, LIMIT) {
+                pacing.begin(now, in_flight, LIMIT, true);
+                in_flight += 1;
+            }
+            in_flight
+        };
+        assert_eq!(send_at(&mut pacing, at(2_000)), 13);
+        assert_eq!(pacing.deadline(at(2_000)), at(2_250));
+        assert_eq!(send_at(&mut pacing, at(2_250)), 26);
     }
 }

@@ -25,6 +25,9 @@ const STEPS_PER_CALL: u64 = 25;
 const LENGTH: Duration = Duration::from_secs(24);
 /// A session must outlast the longest pause and the backlog after it, or its commands fail for that reason.
 const MIN_SESSION_EXPIRY: Duration = Duration::from_secs(15);
+/// A command takes up to 0.4 s through a follower on long links. A client keeps half of a timeout's work in flight, so
+/// with a shorter timeout, the links would limit its rate.
+const MIN_TIMEOUT_ON_LONG_LINKS: Duration = Duration::from_secs(2);
 /// The share of the capacity that must complete in time, in percent.
 const GOAL_PERCENT: u128 = 80;
 
@@ -68,6 +71,8 @@ struct Case {
     pause_at: Option<Time>,
     pause: Duration,
     ends_at: Time,
+    /// The number of commands that had succeeded at `ends_at`.
+    applied_at_end: u64,
 }
 
 /// The progress of the scenario.
@@ -122,10 +127,21 @@ impl Scenario for Overload {
         let loads = running_clients(world).into_iter().zip(percents).map(|(client, percent)| Load { client, percent });
 
         let timeout = Duration::from_secs([1, 2, 6][self.rng.usize(..3)]);
+        let has_long_links = world.profile.features.has(Feature::LongLinks);
+        let timeout = if has_long_links { timeout.max(MIN_TIMEOUT_ON_LONG_LINKS) } else { timeout };
         let (now, pause) = (world.queue.now(), timeout * self.rng.u32(50..=150) / 100);
         let [kill_at, pause_at] = [(); 2].map(|()| Some(now + self.rng.millis(2_000..12_000)));
         let ends_at = now + LENGTH + pause;
-        self.case = Some(Case { loads: loads.collect(), timeout, steps: 0, kill_at, pause_at, pause, ends_at });
+        self.case = Some(Case {
+            loads: loads.collect(),
+            timeout,
+            steps: 0,
+            kill_at,
+            pause_at,
+            pause,
+            ends_at,
+            applied_at_end: 0,
+        });
         liveness::check_after(world, COMMAND_TIME);
         Ok(Progress::Running)
     }
@@ -133,7 +149,7 @@ impl Scenario for Overload {
     fn advance(&mut self, world: &mut World) -> Checked<Progress> {
         liveness::check_after(world, COMMAND_TIME);
         let case = self.case.as_mut().expect("the scenario has begun");
-        if world.queue.now() < case.ends_at {
+        if !case.is_over(world) {
             case.inject_faults(world);
             case.report_progress(world)?;
             return case.offer(world).map(|()| Progress::Running);
@@ -147,6 +163,19 @@ impl Scenario for Overload {
 }
 
 impl Case {
+    fn applied(&self, world: &World) -> Vec<u64> {
+        self.loads.iter().map(|load| world.extensions[REMOTE].clients[load.client].applied).collect()
+    }
+
+    /// The measurement ends with a response, because a batch may take seconds and its results arrive together.
+    fn is_over(&mut self, world: &World) -> bool {
+        let (now, applied) = (world.queue.now(), self.applied(world).iter().sum());
+        if now < self.ends_at {
+            self.applied_at_end = applied;
+        }
+        applied > self.applied_at_end || now >= self.ends_at + self.timeout
+    }
+
     fn inject_faults(&mut self, world: &mut World) {
         let now = world.queue.now();
         if let Some(leader) = world.leader(GROUP)
@@ -186,8 +215,8 @@ impl Case {
     }
 
     fn check(&self, world: &World) -> Checked {
-        let applied = Vec::from_iter(self.loads.iter().map(|it| world.extensions[REMOTE].clients[it.client].applied));
-        let capacity = LENGTH.as_millis() / COMMAND_TIME.as_millis();
+        let applied = self.applied(world);
+        let capacity = (LENGTH + world.queue.now().since(self.ends_at)).as_millis() / COMMAND_TIME.as_millis();
         if 100 * u128::from(applied.iter().sum::<u64>()) >= GOAL_PERCENT * capacity && !applied.contains(&0) {
             return Ok(());
         }

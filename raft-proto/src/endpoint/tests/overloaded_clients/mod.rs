@@ -115,13 +115,26 @@ fn a_pause_below_the_capacity_costs_a_client_nothing() {
 }
 
 #[test]
+fn a_pause_wastes_only_a_small_part_of_a_long_timeout() {
+    let mut scene = Scene::new(40);
+    scene.add(client(75, 12_000));
+    scene.run(12_000);
+    scene.pause(13_000);
+    scene.run(13_000);
+    let applied = scene.run(12_000)[0].applied;
+    assert!(applied >= 210, "{applied} of 300");
+}
+
+#[test]
 fn a_high_cost_per_call_is_not_overload() {
-    let mut scene = Scene::new(0);
-    scene.call_time = Duration::from_millis(200);
-    scene.add(client(200, 3_000));
-    scene.run(5_000);
-    let Counts { overloaded, failed, .. } = scene.run(5_000)[0];
-    assert_eq!((overloaded, failed), (0, 0));
+    for (call_ms, timeout_ms) in [(200, 3_000), (300, 6_000), (400, 6_000), (500, 10_000)] {
+        let mut scene = Scene::new(0);
+        scene.call_time = Duration::from_millis(call_ms);
+        scene.add(client(200, timeout_ms));
+        scene.run(2 * timeout_ms);
+        let Counts { overloaded, failed, .. } = scene.run(2 * timeout_ms)[0];
+        assert_eq!((overloaded, failed), (0, 0), "{call_ms} ms per call");
+    }
 }
 
 #[test]
