@@ -8,8 +8,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::types::{
-    EventReport, GroupId, GroupStatus, GroupSummary, Identity, Index, Lineage, LogLevel, Member, MemberChange, Outcome,
-    Position, ServerHealth, ServerId, ServerStatus, cut, nanoseconds, received, to_plain,
+    ClientName, EventReport, GroupId, GroupStatus, GroupSummary, Identity, Index, Lineage, LogLevel, Member,
+    MemberChange, Outcome, Position, Revocation, ServerHealth, ServerId, ServerStatus, cut, nanoseconds, received,
+    to_plain,
 };
 
 /// The maximum size of the events, metrics or settings in one response, in bytes. The size is limited because they are
@@ -105,6 +106,8 @@ pub enum OperatorRequest {
     },
     /// Lets this server create a cluster for the next few seconds, or withdraws that. Requires protocol version 3.
     Init { is_allowed: bool },
+    /// Lists the server's decisions about the client names that follow `after`. Requires protocol version 3.
+    Revocations { after: Option<ClientName> },
 }
 
 impl OperatorRequest {
@@ -114,15 +117,18 @@ impl OperatorRequest {
     /// The maximum number of calls per connection whose responses the operator has not yet read.
     pub const MAX_CALLS: usize = 4;
 
+    /// The maximum number of revocations in a response. A response with fewer is the last one.
+    pub const REVOCATIONS_PER_ANSWER: usize = 1024;
+
     /// Returns the first protocol version that has this request.
     pub fn first_version(&self) -> u16 {
-        if matches!(self, Self::Init { .. }) { 3 } else { super::wire::OLDEST_VERSION }
+        if matches!(self, Self::Init { .. } | Self::Revocations { .. }) { 3 } else { super::wire::OLDEST_VERSION }
     }
 
     /// Returns whether a backup client may send this request.
     pub fn is_for_backup(&self) -> bool {
         self.reads_data()
-            || matches!(self, Self::Inventory { .. })
+            || matches!(self, Self::Inventory { .. } | Self::Revocations { .. })
             || matches!(self, Self::ServerStatus { .. } | Self::GroupStatus | Self::CommitIndex { .. } | Self::Snapshot)
     }
 
@@ -176,6 +182,8 @@ pub enum OperatorAnswer {
     /// Whether the server already belonged to a cluster, and the addresses of the initial members of the groups that
     /// it is waiting for.
     Creation { is_member: bool, initial_members: Vec<String> },
+    /// One page of the decisions about client names, ordered by name.
+    Revocations(Vec<Revocation>),
 }
 
 /// One page of the groups in a server's data directory.
@@ -245,7 +253,7 @@ impl OperatorAnswer {
             Self::Events(events) => events.iter_mut().map(|event| &mut event.text).collect(),
             Self::Metrics(lines) | Self::Creation { initial_members: lines, .. } => lines.iter_mut().collect(),
             Self::Settings(settings) => settings.iter_mut().flat_map(|(name, value)| [name, value]).collect(),
-            Self::Ended(_) | Self::AskLeader { .. } | Self::Health(_) => Vec::new(),
+            Self::Ended(_) | Self::AskLeader { .. } | Self::Health(_) | Self::Revocations(_) => Vec::new(),
             Self::Held { .. } | Self::Piece(_) | Self::Preparing { .. } | Self::Inventory(_) => Vec::new(),
         }
     }

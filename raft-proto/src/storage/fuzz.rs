@@ -304,9 +304,7 @@ pub(crate) mod tests {
         }
 
         let (omitted, deleted) = (vec![GroupId(100)], vec![(GroupId(101), LINEAGE)]);
-        writer
-            .finish(AbsentGroups { omitted, deleted, unchecked: vec!["c:3".into()], unconfirmed: Vec::new() })
-            .unwrap();
+        writer.finish(AbsentGroups { omitted, deleted, unchecked: vec!["c:3".into()], ..Default::default() }).unwrap();
         writer.output.concat()
     }
 

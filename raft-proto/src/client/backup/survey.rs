@@ -1,4 +1,5 @@
-//! Determines which groups exist, from the data directories of the given servers and of the members that they list.
+//! Determines which groups exist and which clients are revoked, from the data directories of the given servers and of
+//! the members that they list.
 //!
 //! No server has a list of all groups, so the result is the union of what the responding servers have. A group with a
 //! committed entry is on a majority of its voters. The union is therefore trusted only if the other servers are too few
@@ -10,7 +11,10 @@ use super::fetch::{Fetch, Source};
 use super::{Answers, IncompleteBackup, Plan, Query, describe};
 use crate::client::{Inventory, OperatorAnswer, OperatorRequest, Stored, StoredLog};
 use crate::storage::AbsentGroups;
-use crate::types::{FIRST_INDEX, GroupId, Identity, Lineage, Member, MemberRole, ServerId, TERMS_PER_AGE};
+use crate::types::{
+    ClientName, FIRST_INDEX, GroupId, Identity, Lineage, Member, MemberRole, NotApplied, Outcome, Revocation, ServerId,
+    TERMS_PER_AGE,
+};
 
 /// A server that has listed its groups.
 #[derive(Debug)]
@@ -54,6 +58,21 @@ fn is_current(log: &StoredLog, latest: &StoredLog) -> bool {
     log.lineage == latest.lineage || age(log) == age(latest)
 }
 
+/// What the current server is asked for next.
+#[derive(Debug)]
+enum Question {
+    /// The decisions about the client names that follow this one.
+    Revocations(Option<ClientName>),
+    /// The groups that follow the pages that the server has sent so far, which are combined into one.
+    Groups(Option<Inventory>),
+}
+
+impl Default for Question {
+    fn default() -> Self {
+        Self::Revocations(None)
+    }
+}
+
 /// Appends the addresses that are not in the list yet.
 fn extend<'a>(list: &mut Vec<String>, addresses: impl IntoIterator<Item = &'a String>) {
     for address in addresses {
@@ -69,12 +88,13 @@ pub(super) struct Survey {
     /// The addresses to ask. The first `asked` of them are done.
     addresses: Vec<String>,
     asked: usize,
-    /// The pages that the current server has sent so far, combined into one.
-    incomplete: Option<Inventory>,
+    question: Question,
     pub(super) servers: Vec<Server>,
     /// The addresses that did not respond, each with the reason.
     silent: Vec<(String, String)>,
     groups: BTreeMap<GroupId, Found>,
+    /// The latest decision about each client name.
+    revocations: BTreeMap<ClientName, Revocation>,
 }
 
 impl Survey {
@@ -91,38 +111,77 @@ impl Survey {
             extend(&mut self.addresses, &missing);
         }
 
-        let from = self.incomplete.as_ref().and_then(|pages| pages.next).unwrap_or(GroupId(0));
-        Some(Query {
-            address: self.addresses.get(self.asked)?.clone(),
-            server: self.incomplete.as_ref().map(|pages| pages.server),
-            group: GroupId(0),
-            requests: vec![OperatorRequest::Inventory { from }],
-            timeout: plan.timeout,
-        })
+        let (server, request) = match &self.question {
+            &Question::Revocations(after) => (None, OperatorRequest::Revocations { after }),
+            Question::Groups(None) => (None, OperatorRequest::Inventory { from: GroupId(0) }),
+            Question::Groups(Some(pages)) => {
+                (Some(pages.server), OperatorRequest::Inventory { from: pages.next.unwrap_or(GroupId(0)) })
+            }
+        };
+        let address = self.addresses.get(self.asked)?.clone();
+        Some(Query { address, server, group: GroupId(0), requests: vec![request], timeout: plan.timeout })
     }
 
     /// Handles the result of [`Survey::query`].
     pub(super) fn answered(&mut self, answers: Answers) {
-        let (address, earlier) = (self.addresses[self.asked].clone(), self.incomplete.take());
-        let from = earlier.as_ref().and_then(|pages| pages.next);
-        let page = answers.and_then(|mut answers| match answers.pop() {
-            Some(OperatorAnswer::Inventory(page)) if page.next.is_none() || page.next > from => Ok(page),
-            other => Err(describe(other)),
+        let address = self.addresses[self.asked].clone();
+        let next = answers.and_then(|mut answers| match std::mem::take(&mut self.question) {
+            Question::Revocations(after) => self.add_revocations(after, answers.pop()).map(Some),
+            Question::Groups(earlier) => self.add_page(&address, earlier, answers.pop()),
         });
 
-        match page {
-            Ok(mut page) => {
-                let mut groups = earlier.map(|pages| pages.groups).unwrap_or_default();
-                groups.append(&mut page.groups);
-                if page.next.is_some() {
-                    self.incomplete = Some(Inventory { groups, ..page });
-                    return;
-                }
-                self.add(address, Inventory { groups, ..page });
+        match next {
+            Ok(Some(question)) => self.question = question,
+            done => {
+                self.silent.extend(done.err().map(|reason| (address, reason)));
+                (self.asked, self.question) = (self.asked + 1, Question::default());
             }
-            Err(reason) => self.silent.push((address, reason)),
         }
-        self.asked += 1;
+    }
+
+    fn add_revocations(
+        &mut self,
+        after: Option<ClientName>,
+        answer: Option<OperatorAnswer>,
+    ) -> Result<Question, String> {
+        let page = match answer {
+            Some(OperatorAnswer::Revocations(page)) if page.iter().all(|it| Some(it.name) > after) => page,
+            // A release that lacks the request does not store revocations either.
+            Some(OperatorAnswer::Ended(Outcome::NotApplied(NotApplied::InvalidState(_)))) => Vec::new(),
+            other => return Err(describe(other)),
+        };
+
+        for &decision in &page {
+            let latest = self.revocations.entry(decision.name).or_insert(decision);
+            *latest = decision.max(*latest);
+        }
+        Ok(match page.get(OperatorRequest::REVOCATIONS_PER_ANSWER - 1) {
+            Some(last) => Question::Revocations(Some(last.name)),
+            None => Question::Groups(None),
+        })
+    }
+
+    /// Returns `None` if this was the server's last page of groups.
+    fn add_page(
+        &mut self,
+        address: &str,
+        earlier: Option<Inventory>,
+        answer: Option<OperatorAnswer>,
+    ) -> Result<Option<Question>, String> {
+        let from = earlier.as_ref().and_then(|pages| pages.next);
+        let mut page = match answer {
+            Some(OperatorAnswer::Inventory(page)) if page.next.is_none() || page.next > from => page,
+            other => return Err(describe(other)),
+        };
+
+        let mut groups = earlier.map(|pages| pages.groups).unwrap_or_default();
+        groups.append(&mut page.groups);
+        let pages = Inventory { groups, ..page };
+        if pages.next.is_some() {
+            return Ok(Some(Question::Groups(Some(pages))));
+        }
+        self.add(address.into(), pages);
+        Ok(None)
     }
 
     fn add(&mut self, address: String, Inventory { server: id, identity, is_witness, groups, .. }: Inventory) {
@@ -186,6 +245,7 @@ impl Survey {
             }
         }
 
+        absent.revocations = self.revocations.values().copied().collect();
         absent.unchecked = self.missing_members();
         extend(&mut absent.unchecked, self.silent.iter().map(|(address, _)| address));
         Ok((fetches, absent))

@@ -10,10 +10,10 @@ use crate::client::{Heard, Inventory, OperatorAnswer, OperatorRequest, Stored, S
 use crate::codec;
 use crate::transport::tests::samples::{hex, member};
 use crate::types::{
-    Certificates, Change, ClientCounts, Configuration, ConsistencyCheck, DigestAnswer, Divergence, Election,
-    ElectionReason, EventKind, EventReport, GroupId, GroupSettings, GroupStatus, GroupSummary, HostDigest, Identity,
-    Incarnation, Lineage, LogLevel, LogTime, Member, MemberChange, MemberRole, NotApplied, Outcome, PeerLink, Position,
-    Priority, Role, ServerHealth, ServerId, ServerStatus, StateDigest, Unknown,
+    Certificates, Change, ClientCounts, ClientName, Configuration, ConsistencyCheck, DigestAnswer, Divergence,
+    Election, ElectionReason, EventKind, EventReport, GroupId, GroupSettings, GroupStatus, GroupSummary, HostDigest,
+    Identity, Incarnation, Lineage, LogLevel, LogTime, Member, MemberChange, MemberRole, NotApplied, Outcome, PeerLink,
+    Position, Priority, Revocation, Role, ServerHealth, ServerId, ServerStatus, StateDigest, Unknown, WallTime,
 };
 
 /// The name and expected encoding of each sample value.
@@ -310,6 +310,18 @@ fn received(mut answer: OperatorAnswer) -> OperatorAnswer {
         Ok(Some(Heard::Reply(Reply::Answer { end: End::Operated(answer), .. }))) => *answer,
         other => panic!("{other:?}"),
     }
+}
+
+#[test]
+fn the_encoding_of_revocations_is_pinned() {
+    let name = ClientName::new("a").unwrap();
+    let request = OperatorRequest::Revocations { after: Some(name) };
+    assert_eq!(hex(&codec::encode(&request)), "18000000 01 0100000000000000 61".replace(' ', ""));
+
+    let answer = OperatorAnswer::Revocations(vec![Revocation { name, time: WallTime(9), is_revoked: true }]);
+    let pinned = "0d000000 0100000000000000 0100000000000000 61 0900000000000000 01";
+    assert_eq!(hex(&codec::encode(&answer)), pinned.replace(' ', ""));
+    assert_eq!(received(answer.clone()), answer);
 }
 
 #[test]

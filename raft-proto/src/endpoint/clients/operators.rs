@@ -41,6 +41,7 @@ fn request_to_group(request: OperatorRequest) -> Option<(Request, Option<Duratio
         | OperatorRequest::Inventory { .. }
         | OperatorRequest::CheckSnapshot
         | OperatorRequest::Init { .. }
+        | OperatorRequest::Revocations { .. }
         | OperatorRequest::Set { .. } => return None,
         OperatorRequest::CommitIndex { timeout } => (Request::CommitIndex, Some(timeout)),
         OperatorRequest::Stop { timeout } => (Request::Stop, Some(timeout)),
@@ -129,6 +130,7 @@ impl Endpoint {
             OperatorRequest::Set { settings } => return self.ask(caller, group, AdminQuery::Set { settings }),
             OperatorRequest::ServerStatus { from } => self.status_for_operator(from),
             OperatorRequest::Init { is_allowed } => self.init(now, is_allowed),
+            OperatorRequest::Revocations { after } => OperatorAnswer::Revocations(self.revocations.page(after)),
             OperatorRequest::Health => OperatorAnswer::Health(self.health()),
             OperatorRequest::Inventory { from } => OperatorAnswer::Inventory(self.inventory(from)),
             OperatorRequest::Delete { .. } if self.is_deleted(group) => OperatorAnswer::Ended(Outcome::GroupDeleted),

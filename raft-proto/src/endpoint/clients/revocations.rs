@@ -4,8 +4,9 @@
 //! the latest decision about each name, sends all of them on every new connection, and passes on what is new to it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
-use crate::client::OperatorAnswer;
+use crate::client::{OperatorAnswer, OperatorRequest};
 use crate::endpoint::{Endpoint, Settings};
 use crate::transport::{ALL_GROUPS, PeerMessage};
 use crate::types::{
@@ -45,6 +46,12 @@ impl Revocations {
 
     fn revoked(&self) -> impl Iterator<Item = ClientName> {
         self.latest.values().filter(|decision| decision.is_revoked).map(|decision| decision.name)
+    }
+
+    /// Returns the first decisions about the names that follow `after`.
+    pub(super) fn page(&self, after: Option<ClientName>) -> Vec<Revocation> {
+        let following = self.latest.range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
+        following.map(|(_, decision)| *decision).take(OperatorRequest::REVOCATIONS_PER_ANSWER).collect()
     }
 
     /// Holds back the response to this call until its change is durable.

@@ -155,7 +155,7 @@ impl<'a> Restore<'a> {
         self.settle()
     }
 
-    /// Records the groups that the backup does not contain, and closes the log. On success, the entire directory is
+    /// Records the revocations and the groups that the backup does not contain, and closes the log. On success, the entire directory is
     /// durable.
     ///
     /// # Errors
@@ -167,6 +167,7 @@ impl<'a> Restore<'a> {
         for &(group, lineage) in &backup.deleted {
             self.storage.append(Record::Tombstone { group, lineage });
         }
+        self.storage.store_revocations(&backup.revocations, Vec::new());
         self.settle()?;
 
         self.storage.close();
@@ -279,6 +280,9 @@ impl<'a> Restore<'a> {
                     StorageEvent::SnapshotFailed { error, .. } => return Err(RestoreRefusal::Disk(error.to_string())),
                     StorageEvent::Lacking { error, .. } => return Err(RestoreRefusal::Disk(error.to_string())),
                     StorageEvent::Failed { error } => return Err(RestoreRefusal::Disk(error.to_string())),
+                    StorageEvent::RevocationsStored { error: Some(error) } => {
+                        return Err(RestoreRefusal::Disk(error.to_string()));
+                    }
                     _ => {}
                 }
             }

@@ -16,7 +16,8 @@ use crate::codec;
 use crate::payload::format_1;
 use crate::storage::{SnapshotError, SnapshotHead};
 use crate::types::{
-    ClusterId, Format, GroupId, Lineage, Position, RELEASE, Revision, SnapshotSection, Versions, WallTime, received,
+    ClusterId, Format, GroupId, Lineage, Position, RELEASE, Revision, Revocation, SnapshotSection, Versions, WallTime,
+    received,
 };
 
 const MAGIC: [u8; 8] = *b"raftback";
@@ -24,9 +25,9 @@ const GROUP_MAGIC: [u8; 8] = *b"raftgrup";
 const CHUNK_MAGIC: [u8; 8] = *b"raftpart";
 const MANIFEST_MAGIC: [u8; 8] = *b"raftlist";
 
-/// The version of a manifest that is followed by the unconfirmed groups. It is written only if there are any, because
-/// earlier releases cannot read it.
-const UNCONFIRMED_VERSION: u32 = 3;
+/// The version of a manifest that is followed by the unconfirmed groups and the revocations. It is written only if there
+/// are any, because earlier releases cannot read it.
+const EXTENDED_VERSION: u32 = 3;
 
 /// The maximum size of a header body, in bytes.
 const MAX_BODY_BYTES: u64 = 4 << 10;
@@ -79,15 +80,18 @@ struct Manifest {
     absent: AbsentGroups,
 }
 
-/// What a backup does not contain. [`BackupReport`] describes the fields.
+/// What a backup records apart from the groups' snapshots. [`BackupReport`] describes the fields.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct AbsentGroups {
     pub(crate) omitted: Vec<GroupId>,
     pub(crate) deleted: Vec<(GroupId, Lineage)>,
     pub(crate) unchecked: Vec<String>,
-    /// The included groups that lack a confirmation. See [`UNCONFIRMED_VERSION`].
+    /// The included groups that lack a confirmation. See [`EXTENDED_VERSION`].
     #[serde(skip)]
     pub(crate) unconfirmed: Vec<GroupId>,
+    /// The decisions about client names, which belong to no group. See [`EXTENDED_VERSION`].
+    #[serde(skip)]
+    pub(crate) revocations: Vec<Revocation>,
 }
 
 /// A summary of a backup's contents.
@@ -114,14 +118,15 @@ pub struct BackupReport {
     pub unchecked: Vec<String>,
     /// The included groups that have consistency checks, but whose state too few replicas confirmed, ordered by ID.
     pub unconfirmed: Vec<GroupId>,
+    pub(crate) revocations: Vec<Revocation>,
 }
 
 impl BackupReport {
     fn new(head: BackupHead, bytes: u64, groups: Vec<BackupGroup>, absent: AbsentGroups) -> Self {
         let BackupHead { release, cluster, began_at } = head;
-        let AbsentGroups { omitted, deleted, unchecked, unconfirmed } = absent;
+        let AbsentGroups { omitted, deleted, unchecked, unconfirmed, revocations } = absent;
         let (release, unchecked) = (received(release), unchecked.into_iter().map(received).collect());
-        Self { release, cluster, began_at, bytes, groups, omitted, deleted, unchecked, unconfirmed }
+        Self { release, cluster, began_at, bytes, groups, omitted, deleted, unchecked, unconfirmed, revocations }
     }
 }
 
@@ -289,9 +294,9 @@ impl BackupWriter {
             return None;
         }
         let manifest = Manifest { included: self.groups.iter().map(|it| it.group).collect(), absent };
-        self.put(match &manifest.absent.unconfirmed[..] {
-            [] => encode(MANIFEST_MAGIC, &manifest),
-            groups => with_file_header(MANIFEST_MAGIC, UNCONFIRMED_VERSION, &codec::encode(&(&manifest, groups))),
+        self.put(match (&manifest.absent.unconfirmed[..], &manifest.absent.revocations[..]) {
+            ([], []) => encode(MANIFEST_MAGIC, &manifest),
+            more => with_file_header(MANIFEST_MAGIC, EXTENDED_VERSION, &codec::encode(&(&manifest, more))),
         });
         Some(BackupReport::new(self.head.clone(), self.output_bytes, self.groups.clone(), manifest.absent))
     }
@@ -379,10 +384,10 @@ impl BackupReader {
         if self.current.take().is_some_and(|incomplete| incomplete.summary.is_some()) {
             parts.push(BackupPart::Abandon);
         }
-        if header.starts_with(&MANIFEST_MAGIC) && u32_at(header, 8) == UNCONFIRMED_VERSION {
+        if header.starts_with(&MANIFEST_MAGIC) && u32_at(header, 8) == EXTENDED_VERSION {
             let decoded = codec::decode_own::<(Manifest, _)>(&header[FILE_HEADER_BYTES..]);
-            let (mut manifest, unconfirmed) = decoded.map_err(|_| self.unsupported())?;
-            manifest.absent.unconfirmed = unconfirmed;
+            let (mut manifest, more) = decoded.map_err(|_| self.unsupported())?;
+            (manifest.absent.unconfirmed, manifest.absent.revocations) = more;
             return self.on_manifest(manifest);
         }
         if header.starts_with(&MANIFEST_MAGIC) {

@@ -186,6 +186,18 @@ fn a_member_that_was_down_does_not_undo_a_later_decision() {
 }
 
 #[test]
+fn revocations_survive_the_loss_of_every_directory() {
+    let mut cluster = Cluster::new(3);
+    let many = Vec::from_iter((0..2 * OperatorRequest::REVOCATIONS_PER_ANSWER).map(|number| format!("c{number}")));
+    cluster.revoke(2, &Vec::from_iter(many.iter().map(String::as_str).chain(["web", "batch"])));
+    cluster.readmit(2, "batch");
+
+    cluster.back_up_and_restore();
+    cluster.try_start(1, GROUP, crate::endpoint::StartMode::Restart);
+    assert_eq!(["c0", "c999", "web", "batch"].map(|own| cluster.denies(own)), [true, true, true, false]);
+}
+
+#[test]
 fn the_configuration_adds_revocations_but_lifts_none() {
     let mut cluster = Cluster::new(1);
     cluster.revoke(1, &["web"]);
