@@ -28,6 +28,7 @@ const MIN_SESSION_EXPIRY: Duration = Duration::from_secs(15);
 /// A command takes up to 0.4 s through a follower on long links. A client keeps half of a timeout's work in flight, so
 /// with a shorter timeout, the links would limit its rate.
 const MIN_TIMEOUT_ON_LONG_LINKS: Duration = Duration::from_secs(2);
+const SLOW_DISK: Duration = Duration::from_millis(10);
 /// The share of the capacity that must complete in time, in percent.
 const GOAL_PERCENT: u128 = 80;
 
@@ -103,10 +104,6 @@ impl Scenario for Overload {
         if !world.profile.features.has(Feature::Overload) || self.case.is_some() {
             return Ok(Progress::Skipped);
         }
-        // A command that validation rejects empties the pipeline for a round trip, so long links would limit the rate.
-        if world.profile.features.has(Feature::LongLinks) && world.extensions[REMOTE].has_check {
-            return Ok(Progress::Skipped);
-        }
         let configuration = leader_and_voters(world).and_then(|(leader, _)| world.configuration_of(leader, GROUP));
         let Some(configuration) = configuration.filter(|it| it.settings.session_expiry >= MIN_SESSION_EXPIRY) else {
             return Ok(Progress::Skipped);
@@ -115,6 +112,11 @@ impl Scenario for Overload {
         world.coverage.overloads += 1;
         // The state machines must be the bottleneck.
         world.network.profile.slow_permille = 0;
+        // A command that validation rejects empties the pipeline, so the state machines then wait for a commit.
+        let has_long_links = world.profile.features.has(Feature::LongLinks);
+        if has_long_links || world.profile.disk_latency >= SLOW_DISK {
+            world.extensions[REMOTE].has_check = false;
+        }
         let leader = world.leader(GROUP).and_then(|leader| world.observed(leader, GROUP));
         let after = leader.map_or(0, |leader| leader.last.index);
         for server in &mut world.servers {
@@ -127,7 +129,6 @@ impl Scenario for Overload {
         let loads = running_clients(world).into_iter().zip(percents).map(|(client, percent)| Load { client, percent });
 
         let timeout = Duration::from_secs([1, 2, 6][self.rng.usize(..3)]);
-        let has_long_links = world.profile.features.has(Feature::LongLinks);
         let timeout = if has_long_links { timeout.max(MIN_TIMEOUT_ON_LONG_LINKS) } else { timeout };
         let (now, pause) = (world.queue.now(), timeout * self.rng.u32(50..=150) / 100);
         let [kill_at, pause_at] = [(); 2].map(|()| Some(now + self.rng.millis(2_000..12_000)));
