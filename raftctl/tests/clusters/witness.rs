@@ -44,6 +44,13 @@ impl Cluster {
 }
 
 #[test]
+fn init_asks_for_a_full_server_instead_of_a_witness() {
+    let (cluster, mut processes) = (Cluster::stopped(), processes::Cluster::default());
+    processes.spawn(3, raftctl("witness").arg(cluster.witness_file("witness")));
+    cluster.ask(3, "init").says(2, &["pass a full server to --address"]);
+}
+
+#[test]
 fn one_process_is_the_witness_of_many_clusters() {
     let mut clusters = [Cluster::stopped(), Cluster::stopped()];
     let files = clusters.each_ref().map(|cluster| cluster.witness_file("witness"));
