@@ -34,6 +34,8 @@ class DirectoryGroup:
         voters: The IDs of the voters, according to the last configuration in the log.
         lineage: Identifies the group's history. Groups with the same ID but different lineages reject each other.
         recovered: Whether the group has ever been recovered from a lost quorum.
+        entries_after_corruption: The number of entries from the first corrupt one onward, which a recovery discards.
+            If this is not 0, `last_term` and `last_index` describe the entry before them.
     """
 
     group: int
@@ -45,6 +47,7 @@ class DirectoryGroup:
     voters: tuple[int, ...]
     lineage: str
     recovered: bool
+    entries_after_corruption: int
 
 
 @dataclass(frozen=True)

@@ -37,6 +37,7 @@ fn of_group<'py>(py: Python<'py>, group: &GroupReport) -> PyResult<Bound<'py, Py
     fields.set_item("voters", voters)?;
     fields.set_item("lineage", group.lineage.to_string())?;
     fields.set_item("recovered", group.is_recovered)?;
+    fields.set_item("entries_after_corruption", group.entries_after_corruption)?;
     Ok(fields)
 }
 

@@ -307,7 +307,7 @@ pub mod offline {
     #[doc(inline)]
     pub use crate::api::conversion::convert;
     #[doc(inline)]
-    pub use crate::api::history::{History, read_history, recover_before};
+    pub use crate::api::history::{History, read_history, recover_before, verify_history};
     #[doc(inline)]
     pub use crate::api::offline::{OfflineError, RECOVERY_WARNING, inspect, recover_quorum};
     #[doc(inline)]

@@ -38,11 +38,21 @@ Other members may have more recent commands, which are discarded as well. This s
 struct Inspection<'a> {
     path: &'a Path,
     result: Result<DirectoryReport, OfflineError>,
+    /// The corrupt files of the history, which only `verify` reads.
+    corrupt_history: Vec<String>,
 }
 
 impl<'a> Inspection<'a> {
     fn all(paths: &'a [PathBuf]) -> Vec<Self> {
-        paths.iter().map(|path| Self { path, result: offline::inspect(path) }).collect()
+        paths.iter().map(|path| Self { path, result: offline::inspect(path), corrupt_history: Vec::new() }).collect()
+    }
+
+    fn with_history(self) -> Self {
+        let verified = self.result.and_then(|report| Ok((report, offline::verify_history(self.path)?)));
+        match verified {
+            Ok((report, corrupt_history)) => Self { result: Ok(report), corrupt_history, ..self },
+            Err(error) => Self { result: Err(error), ..self },
+        }
     }
 
     /// Returns the problem with this directory, if any.
@@ -51,7 +61,7 @@ impl<'a> Inspection<'a> {
         let error = match &self.result {
             Ok(report) if report.groups.iter().any(is_unfinished) => return Some(unfinished(self.path, report)),
             Ok(DirectoryReport { refused: Some(reason), .. }) => return Some(refused(&path, reason)),
-            Ok(report) if report.repairable.is_empty() => return None,
+            Ok(report) if report.repairable.is_empty() => return corrupt_history(&path, &self.corrupt_history),
             Ok(report) => return Some(repairable(&path, report)),
             Err(error) => error,
         };
@@ -148,6 +158,16 @@ fn repairable(path: &str, report: &DirectoryReport) -> Finding {
 
     let finding = finding.evidence(report.repairable.iter().map(plain));
     finding.step("Check the system log for disk errors. Do not change or delete files.")
+}
+
+/// Returns the finding for a directory whose history has these corrupt files, if there are any.
+fn corrupt_history(path: &str, files: &[String]) -> Option<Finding> {
+    let describe = |file| format!("{} is corrupt or truncated, or the file after it is missing", plain(file));
+    let finding = Finding::degraded("history-damaged", format!("the history in {path} is corrupt"))
+        .evidence(files.iter().map(describe))
+        .step("The server can start. To read or undo earlier commands, use the directory of another member.")
+        .step("Check the system log for disk errors.");
+    (!files.is_empty()).then_some(finding)
 }
 
 /// The command that recovers a group in this directory.
@@ -248,7 +268,7 @@ fn group_json(group: &GroupReport) -> Value {
         "snapshot_index": group.snapshot.index,
         "voters": voters(group),
         "lineage": group.lineage.to_string(),
-        "recovered": group.is_recovered && !is_unfinished(group),
+        "recovered": group.is_recovered,
         "superseded": is_superseded(group),
     })
 }
@@ -265,9 +285,9 @@ fn finish(directories: &[Inspection<'_>], mut text: String, output: Output) -> R
 }
 
 pub(crate) fn verify(paths: &[PathBuf], output: Output) -> Result<Exit, Failure> {
-    let directories = Inspection::all(paths);
+    let directories = Vec::from_iter(Inspection::all(paths).into_iter().map(Inspection::with_history));
     let mut text = String::new();
-    for Inspection { path, result } in directories.iter().filter(|directory| directory.problem().is_none()) {
+    for Inspection { path, result, .. } in directories.iter().filter(|directory| directory.problem().is_none()) {
         let Ok(DirectoryReport { server, cluster, groups, .. }) = result else { continue };
 
         let path = quoted(path.display());
@@ -338,6 +358,15 @@ pub(crate) fn inspect(paths: &[PathBuf], output: Output) -> Result<Exit, Failure
     if groups.iter().any(|(_, _, group)| is_superseded(group)) {
         text += "\nA superseded group has already been recovered or restored on another server. Recover it here only \
                  to discard that server's data. See \"If old servers return\" in docs/operating/disaster-recovery.md.\n";
+    }
+    let unread = Vec::from_iter(directories.iter().filter(|it| it.result.is_err()).map(|it| quoted(it.path.display())));
+    if !groups.is_empty() && !unread.is_empty() {
+        text += &format!(
+            "\nNo recovery is recommended, because these directories could not be read and may have more recent \
+             commands: {}. Fix the problems below. Leave a directory out of this command only if it is lost for good.\n",
+            list(unread)
+        );
+        groups.clear();
     }
     if !groups.is_empty() {
         text += "\nOnly if a group has permanently lost its majority or every copy of an entry: compare LAST \

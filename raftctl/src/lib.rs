@@ -29,6 +29,7 @@ mod abandon;
 mod arguments;
 mod backups;
 mod bundle;
+mod census;
 mod changes;
 mod convert;
 mod diagnosis;

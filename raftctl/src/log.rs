@@ -34,7 +34,9 @@ fn start_of_history(log: &offline::History) -> String {
 pub(crate) fn log(options: &LogOptions, group: GroupId, output: Output) -> Result<Exit, Failure> {
     let LogOptions { directory, from, to, since, until, last, decode } = options;
     let log = offline::read_history(directory, group, from.unwrap_or(0))?;
-    output.note(format_args!("the history of group {group} in this directory {}", start_of_history(&log)));
+    let start = format!("the history of group {group} in this directory {}", start_of_history(&log));
+    output.note(&start);
+    let wants_earlier = from.map_or(log.gap().is_some(), |from| from < log.earliest_revision() && !log.is_complete());
 
     let show = |record: &HistoryRecord| output.show(&record_json(record, *decode), &record_line(record, *decode));
     if !output.is_json {
@@ -58,7 +60,13 @@ pub(crate) fn log(options: &LogOptions, group: GroupId, output: Output) -> Resul
             }
         }
     }
-    latest.iter().try_for_each(show).map(|()| Exit::Done)
+    latest.iter().try_for_each(show)?;
+
+    // The gap is irrelevant if the requested number of commands follows it.
+    if wants_earlier && last.is_none_or(|count| latest.len() < count) {
+        return Err(Failure::new(format_args!("earlier commands are missing: {start}")));
+    }
+    Ok(Exit::Done)
 }
 
 /// Describes what a recovery to just before `revision` would discard, and what the server would replay.

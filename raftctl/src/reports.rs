@@ -74,7 +74,7 @@ pub(crate) fn settings(target: &Target, output: Output) -> Result<Exit, Failure>
     let mut rows = vec![heading("SETTING")];
     rows[0].extend(answers().map(|answer| format!("SERVER {}", answer.server.id)));
     let mut shown = std::collections::BTreeSet::new();
-    for (name, _) in answers().flat_map(|answer| &answer.settings) {
+    for (name, _) in answers().flat_map(|answer| answer.settings.iter()) {
         if shown.insert(name) {
             rows.push([name.clone()].into_iter().chain(answers().map(|answer| list(answer.setting(name)))).collect());
         }

@@ -11,18 +11,18 @@ use raft_engine::{
 use serde_json::{Value, json};
 
 use crate::arguments::Target;
-use crate::diagnosis::{Finding, Health, command, diagnose, latest_event, not_ready, spare_voters};
+use crate::diagnosis::{Finding, Health, command, diagnose, latest_event, spare_voters, without_spare_voters};
 use crate::output::{Exit, Failure, Output, check_result_name, heading, list, table, with_names};
 use crate::survey::{Answer, QueriedServer, Scope, Survey};
 use crate::versions;
 
 /// The problems that a healthy group appears to have if its leader changes during a survey.
-const LEADER_CHANGE_SYMPTOMS: [&str; 3] = ["no-leader", "cut-off", "behind"];
+const LEADER_CHANGE_SYMPTOMS: [&str; 4] = ["no-leader", "cut-off", "behind", "other-groups"];
 /// How long to wait for a leader change to complete. A transfer normally takes a few milliseconds.
 const LEADER_CHANGE_TIME: Duration = Duration::from_millis(250);
 
 pub(crate) fn status(target: &Target, output: Output) -> Result<Exit, Failure> {
-    let (json, text, health) = describe(&confirmed(|| Survey::take(target, Scope::Members), diagnose)?);
+    let (json, text, health) = describe(&confirmed(|| Survey::take(target, Scope::Groups), diagnose)?);
     output.show(&json, &text)?;
     Ok(health.exit())
 }
@@ -30,26 +30,31 @@ pub(crate) fn status(target: &Target, output: Output) -> Result<Exit, Failure> {
 pub(crate) fn watch(target: &Target, interval: Duration, output: Output) -> Result<Exit, Failure> {
     let clear_screen = if std::io::stdout().is_terminal() { "\x1b[H\x1b[2J" } else { "" };
     loop {
-        let (json, text, _) = describe(&confirmed(|| Survey::take(target, Scope::Members), diagnose)?);
+        let (json, text, _) = describe(&confirmed(|| Survey::take(target, Scope::Groups), diagnose)?);
         output.show(&json, &format!("{clear_screen}{text}"))?;
         std::thread::sleep(interval);
     }
 }
 
 pub(crate) fn health(target: &Target, is_local: bool, output: Output) -> Result<Exit, Failure> {
-    let scope = if is_local { Scope::Named } else { Scope::Members };
+    let scope = if is_local { Scope::Named } else { Scope::Groups };
     let survey = confirmed(|| Survey::take(target, scope), diagnose)?;
-    let mut findings = diagnose(&survey);
-    let is_ready = |findings: &[Finding]| is_local && findings.iter().all(|finding| finding.is_ready);
-    if is_ready(&findings) {
-        let members = confirmed(|| Survey::take(target, Scope::Members), |members| not_ready(&survey, members))?;
-        findings.extend(not_ready(&survey, &members));
-    }
+    let findings = diagnose(&survey);
 
     let text =
         headline(&survey, &findings) + &other_addresses(&survey) + &inactive_groups(&survey) + &problems(&findings);
     output.show(&summary(&survey, &findings), &with_names(&text, survey.configuration.as_deref()))?;
-    Ok(if is_ready(&findings) { Exit::Done } else { Health::of(&findings).exit() })
+    if !is_local {
+        return Ok(Health::of(&findings).exit());
+    }
+
+    let is_ready =
+        |asked: &QueriedServer| asked.answer().and_then(Answer::active).is_some_and(|it| it.health.is_ready());
+    Ok(if survey.servers.iter().all(is_ready) {
+        Exit::Done
+    } else {
+        Health::of(&findings).max(Health::Degraded).exit()
+    })
 }
 
 /// Takes a survey, and takes it again if a leader change could explain one of the problems from `find_problems`. The
@@ -115,6 +120,8 @@ pub(crate) fn describe(survey: &Survey) -> (Value, String, Health) {
         };
     }
 
+    text.extend(without_spare_voters(survey));
+
     let text = with_names(&text, survey.configuration.as_deref());
     (status_json(survey, &findings), text, Health::of(&findings))
 }
@@ -166,7 +173,7 @@ fn other_addresses(survey: &Survey) -> String {
 /// itself, because an application may start its groups on demand.
 fn inactive_groups(survey: &Survey) -> String {
     let answers = || survey.answers().map(|(_, answer)| answer);
-    let started = BTreeSet::from_iter(answers().flat_map(|answer| &answer.groups).map(|summary| summary.id));
+    let started = BTreeSet::from_iter(answers().flat_map(|answer| answer.groups.iter()).map(|summary| summary.id));
     let note = |what: &str, select: fn(&InactiveGroups) -> &[GroupId]| {
         let groups = answers().flat_map(|answer| select(&answer.inactive));
         let groups = BTreeSet::from_iter(groups.filter(|&&id| id != survey.group && !started.contains(&id)));
@@ -327,7 +334,7 @@ fn automatic_checks_name(checks: AutomaticChecks) -> &'static str {
 
 /// Returns a note about the groups whose leaders have found the digest too slow for automatic checks.
 fn unchecked(survey: &Survey) -> Option<String> {
-    let led = survey.answers().flat_map(|(_, answer)| &answer.groups).filter(|it| it.role == Role::Leader);
+    let led = survey.answers().flat_map(|(_, answer)| answer.groups.iter()).filter(|it| it.role == Role::Leader);
     let slow = led.filter(|summary| summary.automatic_checks == Some(AutomaticChecks::SlowDigest));
     let groups = BTreeSet::from_iter(slow.map(|summary| summary.id));
     let first = groups.first()?;

@@ -23,6 +23,7 @@ use raft_engine::{
 };
 
 use crate::arguments::Target;
+use crate::census;
 use crate::output::{Failure, quoted};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -33,7 +34,7 @@ const NAMED_GRACE_PERIOD: Duration = Duration::from_millis(500);
 /// How long a survey waits for a member that is loading its state, which takes only a moment if the state is small.
 const LOADING_TIME: Duration = Duration::from_millis(500);
 /// The number of addresses at which a survey ignores any more that servers supply, because each one requires a thread.
-const MAX_ADDRESSES: usize = 4 * Configuration::MAX_MEMBERS;
+pub(crate) const MAX_ADDRESSES: usize = 4 * Configuration::MAX_MEMBERS;
 
 /// The servers and the data that a survey covers.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -45,7 +46,9 @@ pub(crate) enum Scope {
     /// Like `Members`, but does not wait `--timeout` for a member that its peers have not heard from, because that
     /// timeout is meant for the operation that follows the survey.
     Reachable,
-    /// The state, events and metrics of all members.
+    /// Like `Members`, and the same for every other group on those servers.
+    Groups,
+    /// Like `Groups`, with the events and metrics of the surveyed group.
     Everything,
 }
 
@@ -54,13 +57,13 @@ pub(crate) enum Scope {
 pub(crate) struct Answer {
     pub(crate) server: EngineStatus,
     pub(crate) health: ServerHealth,
-    pub(crate) groups: Vec<GroupSummary>,
-    pub(crate) inactive: InactiveGroups,
+    pub(crate) groups: Arc<[GroupSummary]>,
+    pub(crate) inactive: Arc<InactiveGroups>,
     /// The status of the surveyed group, or `None` if it has not been started on this server.
     pub(crate) group: Option<GroupStatus>,
     /// Whether the server knows that the group has been deleted.
     pub(crate) is_deleted: bool,
-    pub(crate) settings: Vec<(String, String)>,
+    pub(crate) settings: Arc<[(String, String)]>,
     /// Oldest first. Only warnings and errors, except with [`Scope::Everything`].
     pub(crate) events: Vec<EventReport>,
     /// Empty unless the server is the leader or the scope is [`Scope::Everything`].
@@ -172,6 +175,8 @@ pub(crate) struct Survey {
     pub(crate) other_addresses: Vec<(String, Option<ServerId>)>,
     /// Whether the user specified a secret or certificates.
     pub(crate) has_credentials: bool,
+    /// The surveys of the other groups, if the scope includes them.
+    pub(crate) others: Vec<Survey>,
 }
 
 /// The result for each address, or `None` while the query is pending.
@@ -199,10 +204,29 @@ impl Survey {
         let message = format!("no response within {} ms", began.elapsed().as_millis());
         let silent = Absence { cause: ConnectFailure::Silent, message };
         let results = results.into_iter().map(|(address, result)| (address, result.unwrap_or(Err(silent.clone()))));
-        Ok(Self::of(cluster, target, scope, results.collect()))
+        let has_credentials = target.secret_file.is_some() || target.tls_certificate.is_some();
+        let survey = Self::of(cluster, inquiry.group, &target.address, scope, results.collect());
+        let mut survey = Self { has_credentials, ..survey };
+        if matches!(scope, Scope::Groups | Scope::Everything) {
+            survey.others = census::other_groups(&survey, &Inquiry { scope: Scope::Members, ..inquiry })?;
+        }
+        Ok(survey)
     }
 
-    fn of(cluster: String, target: &Target, scope: Scope, results: Vec<(String, Result<Answer, Absence>)>) -> Self {
+    /// Builds the survey of another group in the same cluster.
+    pub(crate) fn of_other_group(&self, group: GroupId, results: Vec<(String, Result<Answer, Absence>)>) -> Self {
+        let survey = Self::of(self.cluster.clone(), group, &[], Scope::Members, results);
+        Self { has_credentials: self.has_credentials, ..survey }
+    }
+
+    /// `named` lists the addresses that the user specified.
+    fn of(
+        cluster: String,
+        group: GroupId,
+        named: &[String],
+        scope: Scope,
+        results: Vec<(String, Result<Answer, Absence>)>,
+    ) -> Self {
         let answers = || results.iter().filter_map(|(address, result)| Some((address, result.as_ref().ok()?)));
         let bootstrapped = answers().filter_map(|(_, answer)| Some((answer.group.as_ref()?, answer.configuration()?)));
         let latest = bootstrapped
@@ -215,7 +239,7 @@ impl Survey {
         let mut servers: Vec<_> = members.map(|member| find(member, &results)).collect();
         let mut other_addresses = Vec::new();
         for (address, result) in &results {
-            let is_named = target.address.contains(address);
+            let is_named = named.contains(address);
             let is_listed = servers.iter().any(|asked| asked.address == *address);
             let mut listed = servers.iter().filter_map(QueriedServer::answer);
             match result {
@@ -230,16 +254,8 @@ impl Survey {
             }
         }
 
-        let has_credentials = target.secret_file.is_some() || target.tls_certificate.is_some();
-        Self {
-            cluster,
-            group: GroupId(target.group),
-            configuration,
-            lineage,
-            servers,
-            other_addresses,
-            has_credentials,
-        }
+        let (has_credentials, others) = Default::default();
+        Self { cluster, group, configuration, lineage, servers, other_addresses, has_credentials, others }
     }
 
     /// The servers that responded.
@@ -327,11 +343,11 @@ pub(crate) fn credentials(target: &Target) -> Result<(String, Credentials), Fail
 
 /// The parameters of the query sent to every server.
 #[derive(Clone)]
-struct Inquiry {
-    credentials: Credentials,
-    group: GroupId,
+pub(crate) struct Inquiry {
+    pub(crate) credentials: Credentials,
+    pub(crate) group: GroupId,
     scope: Scope,
-    timeout: Duration,
+    pub(crate) timeout: Duration,
 }
 
 impl Inquiry {
@@ -393,7 +409,7 @@ impl Inquiry {
         (target.timeout.is_none() && named.into_iter().all(is_of_member)).then_some(grace_period)
     }
 
-    fn ask(&self, address: &str) -> Result<Answer, OperatorError> {
+    pub(crate) fn ask(&self, address: &str) -> Result<Answer, OperatorError> {
         let began = Instant::now();
         let left = || self.timeout.saturating_sub(began.elapsed());
         let mut operator = Operator::connect(address, &self.credentials, left())?;
@@ -410,13 +426,13 @@ impl Inquiry {
         let leads = group.as_ref().is_some_and(|status| status.role == Role::Leader);
         Ok(Answer {
             server: report.server,
-            groups: report.groups,
+            groups: report.groups.into(),
             group,
             health: operator.health(left())?,
-            settings: operator.settings(left())?,
+            settings: operator.settings(left())?.into(),
             events: operator.events(self.group, if wants_all { LogLevel::Info } else { LogLevel::Warning }, left())?,
             metrics: if wants_all || leads { operator.metrics(self.group, left())? } else { Vec::new() },
-            inactive: operator.inactive_groups(left())?,
+            inactive: operator.inactive_groups(left())?.into(),
             is_deleted,
         })
     }
@@ -449,7 +465,7 @@ fn is_answer_likely(results: &Results) -> bool {
 }
 
 /// Converts an error to the reason for a server's absence. Fails if the user's credentials are unusable.
-fn absence(error: OperatorError) -> Result<Absence, Failure> {
+pub(crate) fn absence(error: OperatorError) -> Result<Absence, Failure> {
     Ok(match error {
         OperatorError::Credentials(error) => return Err(Failure::usage(error)),
         OperatorError::NoConnection { cause, message, .. } => Absence { cause, message },

@@ -62,8 +62,10 @@ fn downgrade(survey: &Survey, current: Versions, formats: Option<&Pending>, vers
     // A server's groups share its build and its directory.
     let answers = || members().filter_map(QueriedServer::answer);
     let format = answers().map(|answer| answer.health.directory_format).fold(current.format, Ord::max);
-    let host =
-        answers().flat_map(|answer| &answer.groups).map(|group| group.logged_version).fold(current.host, Ord::max);
+    let host = answers()
+        .flat_map(|answer| answer.groups.iter())
+        .map(|group| group.logged_version)
+        .fold(current.host, Ord::max);
     if (format, host) != (current.format, current.host) {
         return format!(
             "Because of other groups on the same servers, a downgraded build must support format {format} and, in \

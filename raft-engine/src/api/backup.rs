@@ -128,7 +128,11 @@ pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 }
 
 pub(super) fn sync_parent_directory(absolute: &Path) -> io::Result<()> {
-    absolute.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
+    match absolute.parent().map(File::open).transpose() {
+        // A user may be allowed to create files in a directory without being allowed to open it.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
+        parent => parent?.map_or(Ok(()), |parent| parent.sync_all()),
+    }
 }
 
 /// Reads the next chunk, which is empty at the end of the input.

@@ -7,16 +7,16 @@ use std::sync::{Arc, mpsc};
 use bytes::Bytes;
 use raft_proto::endpoint::{
     BlockingDisk, HistoryRecord, LogReader, Recovered, Rewind, RewindRequest, admit_group, is_file_of_log,
-    manifest_of_copy,
 };
 use raft_proto::types::{
     DiskDone, DiskError, DiskWork, DiskWorkId, FileName, GroupId, Index, ReadFiles, RecoveryOptions, Revision,
 };
 
 use super::offline::{
-    OfflineError, check_not_saved_copy, guarded, lock_directory, open_disk, remove_incomplete_copy, save_copy,
-    write_manifest,
+    OfflineError, check_not_saved_copy, guarded, lock_directory, lock_directory_with, open_disk,
+    remove_incomplete_copy, save_copy, write_manifest,
 };
+use crate::disk::lock::DirectoryLock;
 use crate::disk::{Completed, Directory, DirectoryFiles, Disk};
 use crate::error::OpenError;
 use crate::os::clock::Clock;
@@ -68,6 +68,11 @@ impl History {
         self.reader.earliest_revision()
     }
 
+    /// Whether the history goes back to the group's first entry, so that no command has expired.
+    pub fn is_complete(&self) -> bool {
+        self.reader.is_complete()
+    }
+
     /// The name of the file in or after which some of the log is missing, for example because the file was truncated.
     /// The history starts after that gap.
     pub fn gap(&self) -> Option<&str> {
@@ -80,12 +85,15 @@ impl History {
         loop {
             match guarded(&self.path, || self.reader.next_record(&mut self.files)) {
                 Ok(Some(record)) if attempts > 1 && Some((record.revision, record.position.index)) <= self.last => {}
-                Err(error) if attempts < MAX_ATTEMPTS && file_names(&mut self.files) != self.file_names => {
+                Err(_) if attempts < MAX_ATTEMPTS && file_names(&mut self.files) != self.file_names => {
                     let next = self.last.map_or(self.from.max(self.earliest_revision()), |(revision, _)| revision);
                     (self.reader, self.file_names) = open_reader(&self.path, &mut self.files, self.group, next)?;
                     if self.earliest_revision() > next + 1 {
-                        // The records that come next have expired in the meantime.
-                        return Err(error);
+                        let message = format!(
+                            "the commands after revision {next} expired from the history while they were being read. \
+                             Stop the server or copy its directory, and read the log again"
+                        );
+                        return Err(OpenError::Refused { message }.into());
                     }
                     attempts += 1;
                 }
@@ -119,6 +127,19 @@ pub fn read_history(directory: &Path, group: GroupId, from: Revision) -> Result<
     let mut files = DirectoryFiles::new(Directory::open(directory)?);
     let (reader, file_names) = open_reader(directory, &mut files, group, from)?;
     Ok(History { path: directory.into(), files, group, from, reader, file_names, last: None, has_failed: false })
+}
+
+/// Verifies the history of all groups in a data directory, which [`inspect`](crate::offline::inspect) does not read.
+/// Returns the names of the files that are corrupt or truncated, or after which a file is missing.
+///
+/// The server must not be running. Blocks while reading.
+///
+/// # Errors
+/// Fails if the server is running, or if the directory is not a data directory or cannot be read.
+pub fn verify_history(directory: &Path) -> Result<Vec<String>, OfflineError> {
+    let _guard = SurvivesFileLimit::new();
+    let (_lock, mut files) = lock_directory_with(directory, DirectoryLock::acquire_for_reading)?;
+    guarded(directory, || raft_proto::endpoint::verify_history(&mut files))
 }
 
 /// Recovers a group to the point just before a command, and **discards that command and everything after it**. Blocks
@@ -159,7 +180,6 @@ pub fn recover_before(
     let (clock, newest_format) = (Clock::new().wall().1, crate::config::default_settings().newest_format);
     let request = RewindRequest { group, before: revision, options, clock, newest_format };
     let rewind = guarded(directory, || Rewind::open(&mut files, &request, seed))?;
-    let manifest = guarded(directory, || manifest_of_copy(&mut files))?;
 
     let copy_name = data_before_recovery_name(group, revision);
     let copy = lock.directory().subdirectory(&FileName(copy_name.clone()));
@@ -170,7 +190,7 @@ pub fn recover_before(
     }
     remove_incomplete_copy(lock.directory(), &copy_name).map_err(OpenError::system("removing an incomplete copy"))?;
     check_free_space(lock.directory(), needs_copy)?;
-    save_copy(lock.directory(), &copy_name, Some(&manifest))?;
+    save_copy(lock.directory(), &mut files, &copy_name)?;
 
     let (disk, completions) = open_disk(&lock)?;
     let mut disk = OfflineDisk { files, disk, completions };

@@ -7,7 +7,6 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 
-use bytes::Bytes;
 use raft_proto::endpoint::{self, DirectoryReport, Recovered, Recovery, RecoveryRefusal, RecoveryRequest};
 use raft_proto::types::{DiskDone, DiskWork, DiskWorkId, FileName, GroupId, Position, RecoveryOptions, ServerId};
 
@@ -62,7 +61,7 @@ pub enum OfflineError {
 /// Fails if the server is running, or if the directory is not a data directory or cannot be read.
 pub fn inspect(directory: &Path) -> Result<DirectoryReport, OfflineError> {
     let _guard = SurvivesFileLimit::new();
-    let (_lock, mut files) = lock_directory(directory)?;
+    let (_lock, mut files) = lock_directory_with(directory, DirectoryLock::acquire_for_reading)?;
     guarded(directory, || endpoint::inspect(&mut files))
 }
 
@@ -110,7 +109,7 @@ pub fn recover_quorum(
 
     let recovery = guarded(directory, || Recovery::open(&mut files, &request, seed))?;
     if options.accept_replayed_state {
-        save_copy(lock.directory(), &original_data_name(group, last), None)?;
+        save_copy(lock.directory(), &mut files, &original_data_name(group, last))?;
     }
 
     let (disk, completions) = open_disk(&lock)?;
@@ -144,13 +143,10 @@ pub(super) fn check_not_saved_copy(directory: &Path) -> Result<(), OpenError> {
     Err(OpenError::Refused { message })
 }
 
-/// Durably copies the files of the log to a subdirectory, unless an earlier attempt has already done so. The copy gets
-/// `manifest` instead of the directory's, if that is set.
-pub(super) fn save_copy(
-    directory: &Directory,
-    name: &str,
-    manifest: Option<&(FileName, Bytes)>,
-) -> Result<(), OpenError> {
+/// Durably copies the files of the log to a subdirectory, unless an earlier attempt has already done so. The copy is
+/// marked, so that a group cannot start on it unless it has been recovered there.
+pub(super) fn save_copy(directory: &Directory, files: &mut DirectoryFiles, name: &str) -> Result<(), OfflineError> {
+    let (manifest_name, manifest) = guarded(directory.path(), || endpoint::manifest_of_copy(files))?;
     let (final_name, staging_name) = (FileName(name.into()), incomplete_copy_name(name));
 
     // Only a complete copy gets the final name.
@@ -160,9 +156,10 @@ pub(super) fn save_copy(
             let staging = directory.create_subdirectory(&staging_name)?;
             for (file, _) in directory.list()?.iter().filter(|(file, _)| endpoint::is_file_of_log(file)) {
                 let mut copy = staging.create(file)?;
-                match manifest.filter(|(name, _)| name == file) {
-                    Some((_, content)) => copy.write_all(content)?,
-                    None => _ = io::copy(&mut directory.file(file)?, &mut copy)?,
+                if *file == manifest_name {
+                    copy.write_all(&manifest)?;
+                } else {
+                    io::copy(&mut directory.file(file)?, &mut copy)?;
                 }
                 copy.sync_all()?;
             }
@@ -174,7 +171,7 @@ pub(super) fn save_copy(
 
     // An incomplete copy would keep the disk full.
     let copied = copy().inspect_err(|_| drop(remove_incomplete_copy(directory, name)));
-    copied.map_err(OpenError::system("saving a copy of the original data"))
+    Ok(copied.map_err(OpenError::system("saving a copy of the original data"))?)
 }
 
 fn incomplete_copy_name(name: &str) -> FileName {
@@ -205,9 +202,16 @@ pub(super) fn open_disk(lock: &DirectoryLock) -> Result<(Disk, mpsc::Receiver<Co
 
 /// Locks a data directory. Any other kind of directory is left untouched.
 pub(super) fn lock_directory(path: &Path) -> Result<(DirectoryLock, DirectoryFiles), OfflineError> {
+    lock_directory_with(path, DirectoryLock::acquire)
+}
+
+pub(super) fn lock_directory_with(
+    path: &Path,
+    acquire: fn(Arc<Directory>) -> Result<DirectoryLock, OpenError>,
+) -> Result<(DirectoryLock, DirectoryFiles), OfflineError> {
     let directory = Directory::open(path)?;
     guarded(path, || endpoint::check_directory(&mut DirectoryFiles::new(directory.clone())))?;
-    let lock = DirectoryLock::acquire(directory.clone())?;
+    let lock = acquire(directory.clone())?;
     Ok((lock, DirectoryFiles::new(directory)))
 }
 

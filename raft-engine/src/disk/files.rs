@@ -240,6 +240,8 @@ impl DirectoryFiles {
 
 impl ReadFiles for DirectoryFiles {
     fn list(&mut self) -> Result<Vec<(FileName, u64)>, DiskError> {
+        // The open file may have been replaced, in which case it would not match its listed length.
+        self.open_file = None;
         let listed = self.directory.list().map_err(|error| disk_error("list", &FileName(".".into()), &error))?;
         Ok(listed.into_iter().filter(|(file, _)| file.0 != LOCK_NAME && file.0 != PROBE_NAME).collect())
     }

@@ -5,7 +5,8 @@
 //! unable to lock.
 
 use std::fs::File;
-use std::io::{Read, Write};
+use std::io::{self, Read, Write};
+use std::os::fd::AsFd;
 use std::sync::Arc;
 
 use raft_proto::types::FileName;
@@ -33,12 +34,25 @@ impl Drop for DirectoryLock {
 impl DirectoryLock {
     /// Locks the directory.
     pub(crate) fn acquire(directory: Arc<Directory>) -> Result<Self, OpenError> {
+        let opened = directory.file_with(&FileName(LOCK_NAME.into()), OFlags::RDWR | OFlags::CREATE);
+        Self::acquire_through(opened, directory)
+    }
+
+    /// Locks a directory that may be read-only, as a file system is after a disk error.
+    pub(crate) fn acquire_for_reading(directory: Arc<Directory>) -> Result<Self, OpenError> {
+        let name = FileName(LOCK_NAME.into());
+        let opened = directory.file_with(&name, OFlags::RDWR | OFlags::CREATE).or_else(|_| directory.file(&name));
+        // Without a lock file, the lock on the directory itself still keeps servers out.
+        let opened = opened.or_else(|_| directory.as_fd().try_clone_to_owned().map(File::from));
+        Self::acquire_through(opened, directory)
+    }
+
+    fn acquire_through(opened: io::Result<File>, directory: Arc<Directory>) -> Result<Self, OpenError> {
         let failed = |action: &'static str, message: String| OpenError::Directory {
             action,
             path: directory.path().join(LOCK_NAME),
             message,
         };
-        let opened = directory.file_with(&FileName(LOCK_NAME.into()), OFlags::RDWR | OFlags::CREATE);
         let mut file = Unshared::new(opened.map_err(|error| failed("open", error.to_string()))?);
 
         match flock(&*file, FlockOperation::NonBlockingLockExclusive) {

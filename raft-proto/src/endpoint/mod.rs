@@ -78,7 +78,7 @@ pub use self::event::{
 };
 pub use self::event_throttle::{About, EventLimit, Topic};
 pub use self::observe::{Observed, ObservedEntry, answer_challenge, frame_of, raft_messages};
-pub use self::offline::log::{HistoryRecord, HistoryRecordKind, LogReader};
+pub use self::offline::log::{HistoryRecord, HistoryRecordKind, LogReader, verify_history};
 pub use self::offline::restore::{Restore, RestoreRefusal, RestoreRequest, RestoredGroup};
 pub use self::offline::rewind::{BlockingDisk, Rewind, RewindRequest};
 pub use self::offline::{

@@ -15,6 +15,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// The interval between checks for deleted files.
 const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// The minimum interval for each group while an operator is watching.
+const FILE_CHECK_INTERVAL_PER_GROUP: Duration = Duration::from_millis(1);
 
 /// The scrub schedule.
 #[derive(Debug, Default)]
@@ -25,6 +27,7 @@ pub(super) struct Scrub {
     step_at: Option<Time>,
     /// When to check for deleted files; `None` before the first iteration.
     file_check_at: Option<Time>,
+    files_checked_at: Time,
     /// The log's write count at the last step.
     log_writes: u64,
 }
@@ -39,11 +42,20 @@ impl Scrub {
         self.step_at.or(self.pass_at).unwrap_or(Time::NEVER)
     }
 
+    /// Brings the next check for deleted files forward, because an operator may be about to stop the server. Only a
+    /// running server can replace them.
+    pub(super) fn check_files_soon(&mut self, now: Time, groups: usize) {
+        if let Some(at) = &mut self.file_check_at {
+            *at = (*at).min(now.max(self.files_checked_at + FILE_CHECK_INTERVAL_PER_GROUP * groups as u32));
+        }
+    }
+
     /// Runs the next step if it is due.
     pub(super) fn advance(&mut self, now: Time, shared: &mut Shared) {
         let Some(interval) = shared.settings.scrub_interval else { return };
         if now >= *self.file_check_at.get_or_insert(now + FILE_CHECK_INTERVAL) {
             self.file_check_at = Some(now + FILE_CHECK_INTERVAL);
+            self.files_checked_at = now;
             shared.log.storage.check_files();
         }
 

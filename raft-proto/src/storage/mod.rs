@@ -68,6 +68,7 @@ pub use self::format::record::{Record, RecordNumber, WriteNumber};
 pub use self::format::snapshot_file::SnapshotReader;
 pub use self::history::HistoryLimits;
 pub(crate) use self::history::reader::{BaseSnapshot, GroupHistory};
+pub(crate) use self::history::verify::corrupt_history;
 pub use self::recovery::opening::Owner;
 
 use self::format::manifest::Manifest;

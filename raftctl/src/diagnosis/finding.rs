@@ -51,8 +51,6 @@ pub(crate) struct Finding {
     /// A machine-readable problem code. The codes are listed in docs/operating/troubleshooting.md.
     pub(crate) code: &'static str,
     pub(super) server: Option<ServerId>,
-    /// Whether the server can serve requests despite the problem, so that `health --local` succeeds.
-    pub(crate) is_ready: bool,
     pub(super) cause: String,
     /// Supporting messages reported by servers.
     evidence: Vec<String>,
@@ -63,15 +61,11 @@ pub(crate) struct Finding {
 impl Finding {
     pub(crate) fn degraded(code: &'static str, cause: impl Into<String>) -> Self {
         let (evidence, remedy) = (Vec::new(), Vec::new());
-        Self { severity: Health::Degraded, code, server: None, is_ready: false, cause: cause.into(), evidence, remedy }
+        Self { severity: Health::Degraded, code, server: None, cause: cause.into(), evidence, remedy }
     }
 
     pub(super) fn unavailable(code: &'static str, cause: impl Into<String>) -> Self {
         Self { severity: Health::Unavailable, ..Self::degraded(code, cause) }
-    }
-
-    pub(super) fn still_ready(self) -> Self {
-        Self { is_ready: true, ..self }
     }
 
     pub(super) fn with_severity(self, severity: Health) -> Self {

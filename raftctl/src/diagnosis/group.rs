@@ -1,9 +1,9 @@
-//! Diagnoses problems with the group as a whole, and with other groups on the same servers.
+//! Diagnoses problems with the group as a whole.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use raft_engine::operator::{Abandonment, ConnectFailure, EventKind};
-use raft_engine::{CheckResult, Configuration, GroupId, GroupStatus, MemberHealth, Role, ServerId};
+use raft_engine::{CheckResult, Configuration, GroupStatus, MemberHealth, ServerId};
 
 use super::{Finding, NOT_DETERMINISTIC, command, latest_event};
 use crate::abandon;
@@ -29,7 +29,6 @@ pub(super) fn findings(survey: &Survey) -> Vec<Finding> {
         .collect();
     findings.extend(split(survey));
     findings.extend(wall_time(survey));
-    findings.extend(other_groups(survey));
     findings
 }
 
@@ -54,6 +53,17 @@ fn works(survey: &Survey, asked: &QueriedServer) -> bool {
         Some(answer) => answer.active().is_some() && answer.server.identity == member.identity,
         None => survey.is_heard(member.id),
     })
+}
+
+/// Returns whether the group has a leader, and would keep a quorum that includes a full server without these servers.
+pub(super) fn survives_without(survey: &Survey, is_lost: impl Fn(&QueriedServer) -> bool) -> bool {
+    let Some(configuration) = survey.configuration.as_ref().filter(|_| survey.leader().is_some()) else { return false };
+    let remains = |asked: &QueriedServer| works(survey, asked) && !is_lost(asked);
+    let has_state = |asked: &QueriedServer| {
+        !asked.is_witness() && asked.answer().and_then(Answer::active).is_some_and(|it| it.health.is_ready())
+    };
+    lacks_majority(survey, configuration, remains).is_none()
+        && survey.servers.iter().any(|it| remains(it) && has_state(it))
 }
 
 fn has_disk_trouble(asked: &QueriedServer) -> bool {
@@ -178,13 +188,23 @@ fn no_quorum(survey: &Survey, configuration: &Configuration) -> Option<Finding> 
         ));
     }
 
+    let is_repairing = |answer: &Answer| answer.active().is_some_and(|status| status.damage.is_some());
+    let finding = match survey.answers().find(|(_, answer)| is_repairing(answer)) {
+        Some((asked, _)) => finding.step(format!(
+            "First keep the server running while {} repairs its directory, because its memory may hold the last copy \
+             of the data. See its problem below.",
+            asked.name()
+        )),
+        None => finding,
+    };
+
     let directories =
         remaining.map(|(asked, answer)| format!("`raftctl inspect {}` for {}", answer.directory(), asked.name()));
     Some(finding.step(format!(
         "Only if they and their disks are permanently lost: recover the group from one remaining server. This can \
-         lose data. Make sure that the lost servers cannot restart, stop the remaining servers, and copy their data \
-         directories. Then run the following on their machines: {}. The output includes the `raftctl recover` command \
-         to use.",
+         lose data. Make sure that the lost servers cannot restart, and that this command still shows no corrupt \
+         data. Then stop the remaining servers, copy their data directories, and run the following on their \
+         machines: {}. The output includes the `raftctl recover` command to use.",
         list(directories)
     )))
 }
@@ -299,48 +319,4 @@ fn wall_time(survey: &Survey) -> Option<Finding> {
                 command(survey, "reset-time")
             )),
     )
-}
-
-/// Reports problems in groups other than the surveyed one, based on each server's group summaries.
-fn other_groups(survey: &Survey) -> Vec<Finding> {
-    let mut is_led: BTreeMap<GroupId, bool> = BTreeMap::new();
-    let [mut stopped, mut unready, mut slow, mut lacking, mut vacant] = [const { BTreeSet::new() }; 5];
-    // Members of the surveyed group are reported separately.
-    let is_unknown = |id| survey.configuration.as_ref().is_some_and(|config| config.member(id).is_none());
-    let running = survey.answers().filter(|(_, answer)| answer.server.stopped.is_none());
-    for summary in running.flat_map(|(_, answer)| &answer.groups).filter(|summary| summary.id != survey.group) {
-        *is_led.entry(summary.id).or_default() |= summary.leader.is_some();
-        match summary.health {
-            MemberHealth::Stopped => _ = stopped.insert(summary.id),
-            MemberHealth::Restoring
-            | MemberHealth::CatchingUp
-            | MemberHealth::StateMachineStalled
-            | MemberHealth::Diverged
-            | MemberHealth::Outdated
-            | MemberHealth::Corrupt => _ = unready.insert(summary.id),
-            health if health.is_slow() => _ = slow.insert(summary.id),
-            // The other states are reported for the server or for the group as a whole.
-            _ => {}
-        }
-        lacking.extend(summary.unheard_voter.is_some_and(is_unknown).then_some(summary.id));
-        vacant.extend((summary.has_vacancies && summary.role == Role::Leader).then_some(summary.id));
-    }
-
-    let leaderless: BTreeSet<_> = is_led.into_iter().filter(|(_, is_led)| !is_led).map(|(id, _)| id).collect();
-    // Report only `degraded`, because these servers may have been removed from a group that works fine without them.
-    let finding = |(groups, what): (BTreeSet<GroupId>, &str)| {
-        let first = groups.first()?;
-        let cause = format!("other groups {what}: {} total, including {}", groups.len(), list(groups.iter().take(10)));
-        Some(Finding::degraded("other-groups", cause).step(format!("Run `raftctl status --group {first}`.")))
-    };
-    let kinds = [
-        (leaderless, "have no leader known to these servers"),
-        (stopped, "have stopped on at least one server"),
-        (unready, "cannot serve requests on at least one server"),
-        (lacking, "have an unresponsive voter (a membership change affects only one group)"),
-    ];
-    let serving =
-        [(vacant, "are missing voters after a restore or recovery"), (slow, "are slow on at least one server")];
-    let serving = serving.into_iter().filter_map(finding).map(Finding::still_ready);
-    kinds.into_iter().filter_map(finding).chain(serving).collect()
 }

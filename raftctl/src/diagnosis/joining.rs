@@ -2,7 +2,7 @@
 
 use raft_engine::{Configuration, ServerId, ServerName, Vacancy};
 
-use super::{Finding, command, free_id, replacement, replaces_automatically};
+use super::{Finding, command, free_id, others, replacement, replaces_automatically};
 use crate::output::{list, quoted};
 use crate::survey::{Answer, QueriedServer, Survey};
 
@@ -56,7 +56,11 @@ pub(super) fn steps(survey: &Survey, asked: &QueriedServer, answer: &Answer) -> 
              in join mode if necessary, then run {add}.",
             contact.address
         ),
-        Some(_) if configuration.removed.contains(&answer.server.id) => "Restart it with an empty directory.".into(),
+        Some(_) if configuration.removed.contains(&answer.server.id) => match others::dependence(survey, asked, answer)
+        {
+            Some(dependence) => format!("It needs an empty directory to join, but {dependence}."),
+            None => "Restart it with an empty directory.".into(),
+        },
         Some(_) if has_place && replaces_automatically(survey) => {
             "Wait for it to join automatically. The message above shows what it is waiting for.".into()
         }
@@ -68,6 +72,7 @@ pub(super) fn steps(survey: &Survey, asked: &QueriedServer, answer: &Answer) -> 
 /// The remedy for an empty server if no server that responded has the group.
 fn before_creation(survey: &Survey) -> Vec<String> {
     vec![
+        "Add the addresses of all members to --address, because the group may be running on the others.".into(),
         "If the cluster has had data, check that every server runs on its original data directory, and that the volume \
          is mounted. If all directories are lost, restore a backup (see docs/operating/backups.md)."
             .into(),
@@ -141,6 +146,11 @@ pub(super) fn missing_voters(survey: &Survey) -> Option<Finding> {
 fn fill(survey: &Survey, configuration: &Configuration, vacancy: &Vacancy, skipped: usize) -> String {
     let metadata = metadata(survey, vacancy.is_witness);
     if let Some(name) = vacancy.name {
+        let namesake = survey.answers().find(|(_, answer)| answer.setting("name") == Some(name.as_str()));
+        if let Some(dependence) = namesake.and_then(|(asked, answer)| others::dependence(survey, asked, answer)) {
+            return format!("Do not replace {name} yet: {dependence}.");
+        }
+
         let start = format!("Start {name} with its usual arguments and an empty directory, unless you already have");
         if replaces_automatically(survey) {
             return format!("{start}. It joins automatically.");

@@ -63,7 +63,7 @@ pub(super) fn slow(survey: &Survey, asked: &QueriedServer, status: &GroupStatus)
         "A slow leader hands over automatically once another voter is clearly faster. To hand over anyway, run {}.",
         command(survey, "transfer")
     );
-    Some(if survey.leader() == asked.id() { finding.step(leadership) } else { finding }.still_ready())
+    Some(if survey.leader() == asked.id() { finding.step(leadership) } else { finding })
 }
 
 fn unapplied(status: &GroupStatus) -> String {

@@ -2,14 +2,15 @@
 //!
 //! `absent` diagnoses servers that did not respond, `present` those that did, and `group` the group as a whole.
 //! `member` explains the health that a member reports for itself, and `outsiders` covers addresses and servers that are
-//! not known to be members. `joining` covers servers that have yet to join. The remedies match
-//! docs/operating/troubleshooting.md. A remedy that can lose data is always listed after the safe one.
+//! not known to be members. `joining` covers servers that have yet to join, and `others` the other groups. The remedies
+//! match docs/operating/troubleshooting.md. A remedy that can lose data is always listed after the safe one.
 
 mod absent;
 mod finding;
 mod group;
 mod joining;
 mod member;
+mod others;
 mod outsiders;
 mod present;
 
@@ -20,6 +21,7 @@ use raft_engine::operator::{EventKind, EventReport};
 
 pub(crate) use self::finding::{Finding, Health};
 pub(crate) use self::group::spare_voters;
+pub(crate) use self::others::without_spare_voters;
 use crate::survey::{QueriedServer, Survey};
 
 /// The maximum age of a relevant event. A server repeats an event at least every ten minutes while its cause persists.
@@ -57,23 +59,10 @@ pub(crate) fn diagnose(survey: &Survey) -> Vec<Finding> {
 
     findings.extend(outsiders::rival(survey));
     findings.extend(joining::missing_voters(survey));
+    findings.extend(others::findings(survey, &findings));
 
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     findings
-}
-
-/// Returns the reasons why the servers in `own` are not ready, based on the survey of all `members`. A server cannot
-/// determine locally that it is lagging or still waiting to become a voter.
-pub(crate) fn not_ready(own: &Survey, members: &Survey) -> Vec<Finding> {
-    let is_own =
-        |finding: &Finding| own.servers.iter().any(|asked| asked.id().is_some() && asked.id() == finding.server);
-    let is_placed = |finding: &Finding| {
-        finding.server.zip(members.configuration.as_ref()).is_none_or(|(id, all)| all.is_placed(id))
-    };
-    diagnose(members)
-        .into_iter()
-        .filter(|finding| is_own(finding) && (finding.code == "behind" || !is_placed(finding)))
-        .collect()
 }
 
 /// Returns the most important cause and the first step to fix it, or `None` if the group is healthy. If the group is
@@ -145,6 +134,13 @@ fn succession(survey: &Survey, old: ServerId) -> String {
 
 /// Describes how to replace a member, as a clause that completes a sentence.
 fn replacement(survey: &Survey, old: Option<ServerId>) -> String {
+    let found = survey.answers().find(|(asked, _)| asked.id() == old);
+    let dependence = found.and_then(|(asked, answer)| others::dependence(survey, asked, answer));
+    dependence.unwrap_or_else(|| replacement_of_lost(survey, old))
+}
+
+/// Like [`replacement`], for a server whose directory is of no use to any group.
+fn replacement_of_lost(survey: &Survey, old: Option<ServerId>) -> String {
     let (Some(configuration), Some(old), Some((contact, _))) = (&survey.configuration, old, survey.best_informed())
     else {
         let status = command(survey, "status");

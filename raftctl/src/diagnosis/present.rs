@@ -18,7 +18,7 @@ const EXPIRES_SOON_SECONDS: i64 = 14 * 24 * 3600;
 pub(super) fn finding(survey: &Survey, asked: &QueriedServer, answer: &Answer) -> Option<Finding> {
     let server = RespondingServer { survey, asked, answer, name: asked.name() };
     server.check_directory().or_else(|| server.check_disk()).or_else(|| match &answer.group {
-        None => Some(server.not_started()),
+        None => (!server.serves_only_other_groups()).then(|| server.not_started()),
         Some(GroupStatus { outdated: Some(reason), .. }) => Some(
             Finding::degraded(
                 "outdated",
@@ -33,7 +33,7 @@ pub(super) fn finding(survey: &Survey, asked: &QueriedServer, answer: &Answer) -
         Some(status) => (server.check_membership(status).or_else(|| server.check_connections(status)))
             .or_else(|| member::unready(survey, asked, status))
             .or_else(|| server.check_progress(status))
-            .or_else(|| server.check_promotion())
+            .or_else(|| server.check_promotion(status))
             .or_else(|| member::slow(survey, asked, status))
             .or_else(|| server.check_certificates()),
     })
@@ -150,6 +150,13 @@ impl RespondingServer<'_> {
         Some(finding.step(format!(
             "Write a new certificate to the file specified by {setting}; {name} reloads it within a second."
         )))
+    }
+
+    /// Whether the server has nothing to do with this group, which exists elsewhere.
+    fn serves_only_other_groups(&self) -> bool {
+        let Answer { groups, inactive, is_deleted, .. } = self.answer;
+        let is_outside = self.survey.configuration.is_some() && self.asked.member.is_none();
+        is_outside && !groups.is_empty() && !is_deleted && !inactive.stopped.contains(&self.survey.group)
     }
 
     fn not_started(&self) -> Finding {
@@ -310,8 +317,9 @@ impl RespondingServer<'_> {
 
     /// Reports a server that is waiting to become a voter. This is checked late, because another problem may be the
     /// reason for the wait.
-    fn check_promotion(&self) -> Option<Finding> {
-        let (id, members) = (self.answer.server.id, self.survey.configuration.as_ref()?);
+    fn check_promotion(&self, status: &GroupStatus) -> Option<Finding> {
+        let (id, members) =
+            (self.answer.server.id, self.survey.configuration.as_ref().or(status.configuration.as_ref())?);
         (members.member(id).is_some() && !members.is_placed(id)).then(|| {
             let cause = format!("{} is not yet a voter in group {}", self.name, self.survey.group);
             let has_witness = members.members.iter().any(|member| member.is_witness);

@@ -73,6 +73,25 @@ fn with_small_disk(test: impl FnOnce(&mut Cluster)) {
 }
 
 #[test]
+fn a_read_only_directory_can_be_inspected() {
+    with_small_disk(|cluster| {
+        cluster.stop(3);
+        let remount = |mode| RunResult::of(Command::new("mount").args(["-o", mode]).arg(cluster.path("disk-3")));
+        let directory = cluster.directory(3);
+        for has_lock_file in [true, false] {
+            if !has_lock_file {
+                fs::remove_file(format!("{directory}/LOCK")).unwrap();
+            }
+            remount("remount,bind,ro").says(0, &[]);
+            offline(&format!("inspect {directory}")).says(0, &["raftctl recover"]);
+            offline(&format!("verify {directory}")).says(0, &["is intact"]);
+            remount("remount,bind,rw").says(0, &[]);
+        }
+        cluster.start(3);
+    });
+}
+
+#[test]
 fn full_disk_is_reported_until_space_is_freed() {
     with_small_disk(|cluster| {
         let ballast = cluster.path("disk-3/ballast");
@@ -530,6 +549,7 @@ fn replicas_without_a_majority_are_a_split_until_one_is_kept() {
     cluster.ask_until(1, "check-consistency", |ran| ran.text.starts_with("split")).says(1, &[]);
     let status = cluster.until_problems(2, &[("split", None)]);
     let keep = advised(status.says(1, &["choose the correct one"]), "check-consistency --keep").replace("ID", "2");
+    cluster.ask_until(2, "health --local", |ran| ran.code == 0);
     cluster.propose(1, 1);
     let backup = format!("backup {}", cluster.path("split.backup").display());
     cluster.ask(2, &backup).says(1, &["no state has a majority"]);
@@ -634,7 +654,7 @@ fn other_groups_that_still_include_a_removed_server_are_reported() {
     cluster.until_says(3, "status --group 7", "is healthy");
     cluster.stop(3);
     cluster.change(1, "remove 3").says(0, &[]);
-    let status = cluster.until_says(1, "status", "other groups have an unresponsive voter");
+    let status = cluster.until_says(1, "status", "group 7 has a problem");
     let status = cluster.until_says(1, &advised(status.says(1, &[]), "status"), "--replace 3");
 
     cluster.join_group(4, 1, 7);
@@ -680,6 +700,7 @@ fn expired_certificate_is_reported_until_it_is_replaced() {
     cluster.start_with(config);
 
     let status = cluster.until_problems(2, &[("certificate-expires", Some(1))]);
+    cluster.ask_until(1, "health --local", |ran| ran.code == 0);
     status.says(1, &["for the client port has expired", "client_tls_certificate"]);
     company.issue("member", &["raft://test/1"], 3000);
     cluster.until_healthy(2);

@@ -6,7 +6,7 @@
 //! `addresses` covers wrong or additional addresses and credentials, `bootstraps` and `upgrades` cover stuck bootstraps
 //! and downgrades, `history` covers reading the log and point-in-time recovery, and `commands` covers everything else.
 //! `conversion` covers the data of 1.0.0-rc.1, and `init` the creation of a cluster. `advice` runs the commands that an
-//! output recommends.
+//! output recommends, `groups` covers servers with several groups, and `directories` covers corrupt directories.
 
 #![allow(clippy::disallowed_methods, reason = "these servers do not run in the simulator")]
 
@@ -20,7 +20,9 @@ mod commands;
 #[path = "../../../raft-engine/src/net/tls/tests/company.rs"]
 mod company;
 mod conversion;
+mod directories;
 mod faults;
+mod groups;
 mod history;
 mod init;
 mod keys;

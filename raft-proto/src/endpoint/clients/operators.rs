@@ -128,7 +128,10 @@ impl Endpoint {
             OperatorRequest::Metrics => return self.ask(caller, group, AdminQuery::Metrics),
             OperatorRequest::Settings => return self.ask(caller, group, AdminQuery::Settings),
             OperatorRequest::Set { settings } => return self.ask(caller, group, AdminQuery::Set { settings }),
-            OperatorRequest::ServerStatus { from } => self.status_for_operator(from),
+            OperatorRequest::ServerStatus { from } => {
+                self.scrub.check_files_soon(now, self.groups.len());
+                self.status_for_operator(from)
+            }
             OperatorRequest::Init { is_allowed } => self.init(now, is_allowed),
             OperatorRequest::Revocations { after } => OperatorAnswer::Revocations(self.revocations.page(after)),
             OperatorRequest::Health => OperatorAnswer::Health(self.health()),

@@ -124,7 +124,10 @@ pub(crate) struct Health {
 impl Health {
     /// The member's current health.
     pub(crate) fn get(&self, server: &ServerState, log: &Log, common: &GroupState) -> MemberHealth {
+        let awaits_vote = || common.raft().is_some_and(|raft| !raft.is_placed(raft.id()));
         match self.ignoring_leader(server, log, common) {
+            // Such a member cannot serve linearizable reads, and does not yet replace the voter that it succeeds.
+            health if health.is_ready() && awaits_vote() => MemberHealth::Starting,
             health if common.leader().is_some() => health,
             health if health.is_ready() || health == MemberHealth::CatchingUp => MemberHealth::NoLeader,
             health => health,

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::{RecoveryRefusal, owner};
 use crate::apply::sessions::{Decision, Sessions, SessionsReader};
-use crate::storage::{BaseSnapshot, GroupHistory};
+use crate::storage::{BaseSnapshot, GroupHistory, corrupt_history};
 use crate::types::{
     Commands, Entry, EntryKind, GroupId, Index, Position, ReadFiles, Revision, SnapshotSection, WallTime,
 };
@@ -87,6 +87,11 @@ impl LogReader {
         self.earliest_revision
     }
 
+    /// Whether the history goes back to the group's first entry.
+    pub fn is_complete(&self) -> bool {
+        self.history.bases().first().is_some_and(Option::is_none)
+    }
+
     /// The file after whose readable part some of the log is missing, if any. The history starts after that gap.
     pub fn gap(&self) -> Option<&str> {
         self.history.gap.as_ref().map(|file| file.0.as_str())
@@ -102,6 +107,9 @@ impl LogReader {
         {
             self.next_index += 1;
             self.replay(&entry);
+        }
+        if self.records.is_empty() {
+            self.history.check_end().map_err(RecoveryRefusal::Directory)?;
         }
         Ok(self.records.pop_front())
     }
@@ -141,6 +149,16 @@ impl LogReader {
             self.records.push_back(HistoryRecord { client, data, ..record(revision, kind) });
         }
     }
+}
+
+/// Verifies the history of all groups, and returns the names of its files that are corrupt or truncated, or after which
+/// a file is missing. Does not modify the directory.
+///
+/// # Errors
+/// Fails if the directory cannot be read.
+pub fn verify_history(files: &mut dyn ReadFiles) -> Result<Vec<String>, RecoveryRefusal> {
+    let corrupt = corrupt_history(files).map_err(RecoveryRefusal::Directory)?;
+    Ok(corrupt.into_iter().map(|file| file.0).collect())
 }
 
 /// Reads the history of a group on a full server.

@@ -50,8 +50,8 @@ pub struct DirectoryReport {
     /// The number of the last incarnation. This is how many times the directory has been opened, unless it is a copy
     /// that was accepted.
     pub incarnation: u64,
-    /// Why the directory is rejected and cannot be opened by a server, if that is the case. Recovering one of its
-    /// groups lifts the rejection.
+    /// Why a server cannot open the directory, if it is a copy or a point-in-time recovery was interrupted. Recovering
+    /// one of the groups of a copy lifts the rejection.
     pub refused: Option<String>,
     /// The groups in the directory, ordered by ID.
     pub groups: Vec<GroupReport>,
@@ -301,6 +301,10 @@ pub fn inspect_in(files: &mut dyn ReadFiles, newest: Format) -> Result<Directory
         Some(format!("{} at offset {offset}: entry {index} of group {group} ({count} corrupt in total)", file.0))
     });
 
+    let groups = bootstrapped.map(|group| report(&storage, group)).collect::<Result<Vec<_>, _>>()?;
+    let unfinished = groups.iter().find(|group| group.lineage == Lineage::UNFINISHED);
+    let refused = unfinished.map(|it| StorageError::Unfinished { group: it.group }.to_string()).or(refused);
+
     Ok(DirectoryReport {
         repairable: tables.chain(entries).collect(),
         cluster,
@@ -309,7 +313,7 @@ pub fn inspect_in(files: &mut dyn ReadFiles, newest: Format) -> Result<Directory
         identity: recovered.identity,
         incarnation: recovered.history.iter().rev().nth(1).map_or(0, |last| last.number),
         refused,
-        groups: bootstrapped.map(|group| report(&storage, group)).collect::<Result<_, _>>()?,
+        groups,
     })
 }
 
@@ -407,7 +411,7 @@ fn report(storage: &Storage, recovered: &RecoveredGroup) -> Result<GroupReport, 
         configuration_index,
         configuration,
         lineage,
-        is_recovered: lineage != original && lineage != Lineage::SUPERSEDED,
+        is_recovered: ![original, Lineage::SUPERSEDED, Lineage::UNFINISHED].contains(&lineage),
     })
 }
 

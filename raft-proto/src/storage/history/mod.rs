@@ -13,7 +13,9 @@
 //! Losing any of them only shortens the history.
 
 pub(super) mod reader;
+mod segments;
 mod space;
+pub(super) mod verify;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

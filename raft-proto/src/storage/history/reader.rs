@@ -7,18 +7,16 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use super::segments::{Found, Segment, find_segments, original_name};
 use crate::codec;
 use crate::payload::read_recovery;
 use crate::storage::error::{corrupt, missing, undecodable};
-use crate::storage::format::batch::{self, Batch, Row};
-use crate::storage::format::manifest::Manifest;
-use crate::storage::format::names::{is_ours, is_segment, manifest_name, retired, snapshot_name, stored_snapshot};
+use crate::storage::format::batch::{Batch, Row};
+use crate::storage::format::names::{is_ours, manifest_name, snapshot_name, stored_snapshot};
 use crate::storage::format::outline::LogOutline;
 use crate::storage::format::record::Control;
-use crate::storage::format::segment::{BLOCK_BYTES, PIECE_BYTES, SegmentId, read_header};
-use crate::storage::format::stamps::Stamp;
+use crate::storage::format::segment::{BLOCK_BYTES, PIECE_BYTES};
 use crate::storage::format::state::State;
-use crate::storage::recovery::torn_or_damaged::is_torn;
 use crate::storage::{SnapshotHead, SnapshotReader, Storage, StorageError};
 use crate::types::{
     DiskStep, Entry, EntryKind, FIRST_INDEX, FileName, GroupId, Index, Lineage, Position, ReadFiles, Revision,
@@ -29,7 +27,7 @@ use crate::types::{
 #[derive(Debug)]
 pub(crate) struct GroupHistory {
     group: GroupId,
-    segments: Vec<(SegmentId, FileName)>,
+    segments: Vec<Segment>,
     /// The entries, without gaps and up to the end of the log.
     entries: BTreeMap<Index, Located>,
     /// The outline of the log as a server would see it.
@@ -43,16 +41,25 @@ pub(crate) struct GroupHistory {
     restarts_at: Index,
     /// The last segment after whose readable batches a part of the log is missing.
     pub(crate) gap: Option<FileName>,
+    /// The file and offset of a corrupt batch at which the log ends early.
+    corrupt_end: Option<(FileName, u64)>,
     /// The most recently read batch and its location.
-    cached: Option<((usize, u64), Batch)>,
+    cached: Option<(BatchLocation, Batch)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct BatchLocation {
+    /// The position in `segments`.
+    segment: usize,
+    offset: u64,
+    sequence: u64,
 }
 
 /// An entry's row, and where to find its payload.
 #[derive(Clone, Debug)]
 struct Located {
     row: Row,
-    /// The position in `segments`, and the offset of the batch.
-    batch: (usize, u64),
+    batch: BatchLocation,
     payload: std::ops::Range<usize>,
 }
 
@@ -70,13 +77,22 @@ impl GroupHistory {
     /// Fails if a file cannot be read, or was written by a newer release.
     pub(crate) fn read(files: &mut dyn ReadFiles, group: GroupId) -> Result<Self, StorageError> {
         let manifest = Storage::manifest(files)?.ok_or_else(|| missing(&manifest_name(), "it is missing"))?;
-        let listed: Vec<_> = files.list()?.into_iter().map(|(file, _)| file).filter(is_ours).collect();
-        let original = |file: &FileName| retired(file).map_or_else(|| file.clone(), |(_, _, original)| original);
-
+        let listed = files.list()?;
         let (entries, outline, commit, snapshots, corrupt_snapshots, restarts_at, gap, cached) = Default::default();
-        let segments = find_segments(files, listed.iter().filter(|file| is_segment(&original(file))), &manifest)?;
-        let mut history =
-            Self { group, segments, entries, outline, commit, snapshots, corrupt_snapshots, restarts_at, gap, cached };
+        let (segments, corrupt_end) = (find_segments(files, &listed, &manifest)?, None);
+        let mut history = Self {
+            group,
+            segments,
+            entries,
+            outline,
+            commit,
+            snapshots,
+            corrupt_snapshots,
+            restarts_at,
+            gap,
+            corrupt_end,
+            cached,
+        };
 
         let mut next_sequence = 0;
         for segment in 0..history.segments.len() {
@@ -85,8 +101,10 @@ impl GroupHistory {
         history.drop_entries_before_gap();
         let restored = history.restored_position(files);
 
-        for file in listed {
-            let Some((_, index)) = stored_snapshot(&original(&file)).filter(|(of, _)| *of == group) else { continue };
+        for (file, _) in listed.into_iter().filter(|(file, _)| is_ours(file)) {
+            let Some((_, index)) = stored_snapshot(&original_name(&file)).filter(|(of, _)| *of == group) else {
+                continue;
+            };
             match read_head(files, &file, group)? {
                 Some(head) if Some(head.position) == restored || history.continues(&head) => {
                     let at = history.snapshots.partition_point(|other| other.head.position < head.position);
@@ -138,16 +156,28 @@ impl GroupHistory {
     /// Fails if the entry is unreadable or corrupt.
     pub(crate) fn entry(&mut self, files: &mut dyn ReadFiles, index: Index) -> Result<Option<Entry>, StorageError> {
         let Some(Located { row, batch: location, payload }) = self.entries.get(&index) else { return Ok(None) };
-        let ((id, file), offset) = (&self.segments[location.0], location.1);
+        let segment = &self.segments[location.segment];
         if self.cached.as_ref().is_none_or(|(cached, _)| cached != location) {
-            self.cached = read_batch(files, file, *id, offset)?.map(|batch| (*location, batch));
+            self.cached = match segment.batch(files, location.offset, location.sequence)? {
+                Found::Batch(batch) => Some((*location, batch)),
+                Found::End | Found::Corrupt => None,
+            };
         }
 
         // Copy the payload, so that a small entry does not keep the whole batch in memory.
         let payload = self.cached.as_ref().map(|(_, batch)| Bytes::copy_from_slice(&batch.payload(payload.clone())));
         let entry = payload.map(|payload| row.entry(payload)).filter(Entry::is_intact);
         let what = || format!("entry {index} of group {} is corrupt", self.group);
-        entry.map(Some).ok_or_else(|| corrupt(file, offset, what()))
+        entry.map(Some).ok_or_else(|| corrupt(&segment.file, location.offset, what()))
+    }
+
+    /// Checks that the last entry is the end of the log.
+    ///
+    /// # Errors
+    /// Fails if a batch that follows it is corrupt.
+    pub(crate) fn check_end(&self) -> Result<(), StorageError> {
+        let Some((file, offset)) = &self.corrupt_end else { return Ok(()) };
+        Err(corrupt(file, *offset, "the rest of the log cannot be read"))
     }
 
     /// Applies a segment's batches. `next_sequence` is the sequence number that would continue the log so far.
@@ -157,8 +187,12 @@ impl GroupHistory {
         segment: usize,
         next_sequence: &mut u64,
     ) -> Result<(), StorageError> {
-        let (id, file) = self.segments[segment].clone();
-        let Some(checkpoint) = read_batch(files, &file, id, BLOCK_BYTES)? else { return Ok(()) };
+        let source = self.segments[segment].clone();
+        let file = &source.file;
+        let Found::Batch(checkpoint) = source.checkpoint(files)? else {
+            self.corrupt_end.get_or_insert((file.clone(), BLOCK_BYTES));
+            return Ok(());
+        };
         // An interrupted rotation leaves a segment in which the log did not continue.
         if checkpoint.head.sequence < *next_sequence {
             return Ok(());
@@ -166,24 +200,33 @@ impl GroupHistory {
 
         if checkpoint.head.sequence > *next_sequence {
             let state = checkpoint.frames().and_then(|all| State::from_frames(all.into_iter().map(|(_, body)| body)));
-            let mut state = state.map_err(|what| undecodable(&file, BLOCK_BYTES, what))?;
+            let mut state = state.map_err(|what| undecodable(file, BLOCK_BYTES, what))?;
             let state = state.groups.remove(&self.group).unwrap_or_default();
             (self.commit, self.outline) = (state.known_commit(), state.outline);
             self.entries.clear();
-            self.gap = self.segments[..segment].last().map(|(_, previous)| previous.clone());
+            self.gap = self.segments[..segment].last().map(|previous| previous.file.clone());
         }
 
         let mut offset = BLOCK_BYTES + checkpoint.total_bytes;
         *next_sequence = checkpoint.head.sequence + 1;
-        while let Some(batch) = read_batch(files, &file, id, offset)?.filter(|it| it.head.sequence == *next_sequence) {
-            self.apply_batch(&batch, (segment, offset)).map_err(|what| undecodable(&file, offset, what))?;
-            offset += batch.total_bytes;
-            *next_sequence += 1;
+        loop {
+            match source.batch(files, offset, *next_sequence)? {
+                Found::Batch(batch) => {
+                    let location = BatchLocation { segment, offset, sequence: *next_sequence };
+                    self.apply_batch(&batch, location).map_err(|what| undecodable(file, offset, what))?;
+                    offset += batch.total_bytes;
+                    *next_sequence += 1;
+                }
+                // If a later segment continues the log, it decides where the log ends.
+                end => {
+                    self.corrupt_end = matches!(end, Found::Corrupt).then(|| (file.clone(), offset));
+                    return Ok(());
+                }
+            }
         }
-        Ok(())
     }
 
-    fn apply_batch(&mut self, batch: &Batch, location: (usize, u64)) -> Result<(), String> {
+    fn apply_batch(&mut self, batch: &Batch, location: BatchLocation) -> Result<(), String> {
         let mut frames = batch.frames()?.into_iter().peekable();
         for (at, (row, payload)) in (0_u32..).zip(batch.entries()) {
             while let Some((_, body)) = frames.next_if(|(rows_before, _)| *rows_before <= at) {
@@ -283,20 +326,9 @@ impl BaseSnapshot {
         &self,
         files: &mut dyn ReadFiles,
         group: GroupId,
-        mut visit: impl FnMut(SnapshotSection, Bytes) -> bool,
+        visit: impl FnMut(SnapshotSection, Bytes) -> bool,
     ) -> Result<Option<SnapshotMeta>, StorageError> {
-        let (mut reader, mut offset, mut crc) = (SnapshotReader::new(group), 0, 0);
-        while let piece = files.read(&self.file, offset, PIECE_BYTES)?
-            && !piece.is_empty()
-        {
-            let blocks = reader.push(piece.clone()).map_err(|error| corrupt(&self.file, offset, error))?;
-            (offset, crc) = (offset + piece.len() as u64, crc32c::crc32c_append(crc, &piece));
-            if !blocks.into_iter().all(|(section, block)| visit(section, block)) {
-                return Ok(None);
-            }
-        }
-        reader.finish().map_err(|error| corrupt(&self.file, offset, error))?;
-        Ok(reader.meta(offset, crc))
+        read_snapshot(files, &self.file, group, visit)
     }
 
     /// Returns the steps that take the file out of the history, so that a snapshot mark can refer to it.
@@ -306,34 +338,26 @@ impl BaseSnapshot {
     }
 }
 
-/// Identifies the segments by their headers, and sorts them. The manifest supplies the identity of a live segment.
-fn find_segments<'a>(
-    files: &mut dyn ReadFiles,
-    candidates: impl Iterator<Item = &'a FileName>,
-    manifest: &Manifest,
-) -> Result<Vec<(SegmentId, FileName)>, StorageError> {
-    let mut segments: Vec<(SegmentId, FileName)> = Vec::new();
-    for file in candidates {
-        let live = manifest.segments.iter().find(|live| live.file() == *file).map(|live| live.id());
-        let header = read_header(&files.read(file, 0, BLOCK_BYTES as usize)?, manifest.identity);
-        if let Some(id) = live.or(header.map(|(id, _)| id)) {
-            segments.insert(segments.partition_point(|(other, _)| other.number < id.number), (id, file.clone()));
-        }
-    }
-    Ok(segments)
-}
-
-/// Reads the batch at `offset`, unless it is missing or torn, or its tables are corrupt.
-fn read_batch(
+/// Reads and verifies a snapshot file, and passes each block to `visit` until that returns false. Returns the snapshot's
+/// metadata if the whole file was read.
+pub(super) fn read_snapshot(
     files: &mut dyn ReadFiles,
     file: &FileName,
-    id: SegmentId,
-    offset: u64,
-) -> Result<Option<Batch>, StorageError> {
-    let Ok(header) = batch::header(&files.read(file, offset, batch::HEADER_BYTES)?, id) else { return Ok(None) };
-    let bytes = files.read(file, offset, header.total_bytes as usize)?;
-    let was_interrupted = is_torn(&bytes, Stamp::new(id, header.head.sequence));
-    Ok(batch::parse(bytes, id).ok().filter(|batch| !was_interrupted || batch.verify_payloads().is_ok()))
+    group: GroupId,
+    mut visit: impl FnMut(SnapshotSection, Bytes) -> bool,
+) -> Result<Option<SnapshotMeta>, StorageError> {
+    let (mut reader, mut offset, mut crc) = (SnapshotReader::new(group), 0, 0);
+    while let piece = files.read(file, offset, PIECE_BYTES)?
+        && !piece.is_empty()
+    {
+        let blocks = reader.push(piece.clone()).map_err(|error| corrupt(file, offset, error))?;
+        (offset, crc) = (offset + piece.len() as u64, crc32c::crc32c_append(crc, &piece));
+        if !blocks.into_iter().all(|(section, block)| visit(section, block)) {
+            return Ok(None);
+        }
+    }
+    reader.finish().map_err(|error| corrupt(file, offset, error))?;
+    Ok(reader.meta(offset, crc))
 }
 
 /// Reads the header of a snapshot file, or returns `None` if it is corrupt.

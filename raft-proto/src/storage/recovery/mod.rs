@@ -7,5 +7,5 @@ pub(super) mod directory;
 mod lost_names;
 pub(super) mod opening;
 pub(super) mod replay;
-mod salvage;
+pub(super) mod salvage;
 pub(super) mod torn_or_damaged;

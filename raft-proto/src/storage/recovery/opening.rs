@@ -112,7 +112,7 @@ impl Storage {
     /// Fails if the manifest cannot be read.
     pub fn manifest_of_copy(files: &mut dyn ReadFiles) -> Result<Option<(FileName, Bytes)>, StorageError> {
         let Some(mut manifest) = Self::manifest(files)? else { return Ok(None) };
-        let reason = "it is a copy that a point-in-time recovery saved, and lacks the votes and entries since then";
+        let reason = "it is a copy that a recovery saved, and lacks the votes and entries since then";
         manifest.refused.get_or_insert(Refused { reason: reason.into(), incarnation: 0 });
         Ok(Some((manifest_name(), manifest.encode())))
     }

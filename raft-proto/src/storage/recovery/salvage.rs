@@ -56,15 +56,24 @@ pub(crate) fn salvage(
     offset: u64,
     sequence: u64,
 ) -> Result<Option<Salvaged>, DiskError> {
-    let (id, file) = (segment.id(), segment_name(segment.number));
-    let own = batch::header(&files.read(&file, offset, batch::HEADER_BYTES)?, id).ok();
+    salvage_in(files, (&segment_name(segment.number), segment.id(), segment.bytes), offset, sequence)
+}
+
+/// Like [`salvage`], for the segment with this file, identity and length.
+pub(crate) fn salvage_in(
+    files: &mut dyn ReadFiles,
+    (file, id, length): (&FileName, SegmentId, u64),
+    offset: u64,
+    sequence: u64,
+) -> Result<Option<Salvaged>, DiskError> {
+    let own = batch::header(&files.read(file, offset, batch::HEADER_BYTES)?, id).ok();
     let header = match own.filter(|own| own.head.sequence == sequence) {
-        None => find_copy(files, &file, id, offset..segment.bytes)?.filter(|copy| copy.head.sequence == sequence),
+        None => find_copy(files, file, id, offset..length)?.filter(|copy| copy.head.sequence == sequence),
         own => own,
     };
-    let Some(header) = header.filter(|header| offset + header.total_bytes <= segment.bytes) else { return Ok(None) };
+    let Some(header) = header.filter(|header| offset + header.total_bytes <= length) else { return Ok(None) };
 
-    let found = files.read(&file, offset, header.total_bytes as usize)?;
+    let found = files.read(file, offset, header.total_bytes as usize)?;
     if found.len() as u64 != header.total_bytes {
         return Ok(None);
     }

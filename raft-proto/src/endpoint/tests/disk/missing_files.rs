@@ -1,5 +1,6 @@
 //! Tests a server whose files are deleted while it is running.
 
+use crate::client::OperatorRequest;
 use crate::endpoint::tests::*;
 use crate::types::FileName;
 
@@ -60,6 +61,21 @@ fn a_server_can_restart_after_its_older_segments_were_deleted() {
         }
         let leader = cluster.wait_for_leader();
         cluster.assert_applies(leader, b"after", 100);
+    }
+}
+
+#[test]
+fn an_operator_who_asks_for_the_status_has_the_files_checked_first() {
+    let mut cluster = with_segments(1, 1);
+    for _ in 0..3 {
+        let file = files(&mut cluster, 1, "snapshot-").remove(0);
+        cluster.disk(1).remove(&file);
+
+        let request = OperatorRequest::ServerStatus { from: GROUP }.into();
+        cluster.handle(1, Event::Operate { call: 1, group: GROUP, request });
+        cluster.advance(1_000);
+        let latest = cluster.endpoint(1).shared.log.storage.snapshot_file(GROUP).unwrap();
+        assert!(cluster.disk(1).names().contains(&latest));
     }
 }
 
