@@ -54,8 +54,8 @@ pub(super) struct Pacing {
     is_minority: bool,
     /// When the latest response arrived, or when a command was sent while none was in flight.
     busy_since: Time,
-    /// The time that the group took for each command during the latest round trip. This is too high if the group was not
-    /// busy with them throughout.
+    /// The time that the group took for each command during the latest round trip. This is too high if the group was
+    /// not busy with them throughout.
     time_per_command: Duration,
     /// The round trip of a response that the waiting commands have not been compared with yet.
     round_trip: Duration,
@@ -142,7 +142,8 @@ mod tests {
         Time(0) + Duration::from_millis(milliseconds)
     }
 
-    /// Returns the state after a batch of 25 commands that took a second, and one more that was sent just before its end.
+    /// Returns the state after a batch of 25 commands that took a second, and one more that was sent just before its
+    /// end.
     fn after_a_batch() -> Pacing {
         let mut pacing = Pacing::default();
         let batch = Vec::from_iter((0..25).map(|in_flight| pacing.begin(at(0), in_flight, LIMIT, false)));

@@ -155,8 +155,8 @@ impl<'a> Restore<'a> {
         self.settle()
     }
 
-    /// Records the revocations and the groups that the backup does not contain, and closes the log. On success, the entire directory is
-    /// durable.
+    /// Records the revocations and the groups that the backup does not contain, and closes the log. On success, the
+    /// entire directory is durable.
     ///
     /// # Errors
     /// Fails if a disk operation fails.

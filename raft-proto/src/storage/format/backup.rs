@@ -25,8 +25,8 @@ const GROUP_MAGIC: [u8; 8] = *b"raftgrup";
 const CHUNK_MAGIC: [u8; 8] = *b"raftpart";
 const MANIFEST_MAGIC: [u8; 8] = *b"raftlist";
 
-/// The version of a manifest that is followed by the unconfirmed groups and the revocations. It is written only if there
-/// are any, because earlier releases cannot read it.
+/// The version of a manifest that is followed by the unconfirmed groups and the revocations. It is written only if
+/// there are any, because earlier releases cannot read it.
 const EXTENDED_VERSION: u32 = 3;
 
 /// The maximum size of a header body, in bytes.

@@ -338,8 +338,8 @@ impl BaseSnapshot {
     }
 }
 
-/// Reads and verifies a snapshot file, and passes each block to `visit` until that returns false. Returns the snapshot's
-/// metadata if the whole file was read.
+/// Reads and verifies a snapshot file, and passes each block to `visit` until that returns false. Returns the
+/// snapshot's metadata if the whole file was read.
 pub(super) fn read_snapshot(
     files: &mut dyn ReadFiles,
     file: &FileName,
