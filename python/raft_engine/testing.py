@@ -317,7 +317,7 @@ def _replay(directory: Union[str, os.PathLike[str]], machine: StateMachine, subj
             raise ValueError(f"{copy} has {len(found.groups)} groups: only directories with one group can be replayed")
 
         [group] = found.groups
-        if group.voters != (found.server,):
+        if group.voters != (found.server,) or found.refused is not None:
             last = (group.last_term, group.last_index)
             recover.recover(copy, cluster=found.cluster, server=found.server, group=group.group, last=last)
 

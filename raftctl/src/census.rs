@@ -29,8 +29,8 @@ impl Listing {
 
 type Listings = BTreeMap<String, Result<Listing, Absence>>;
 
-/// Surveys every group that one of the survey's servers has started, except the survey's own.
-pub(crate) fn other_groups(survey: &Survey, inquiry: &Inquiry) -> Result<Vec<Survey>, Failure> {
+/// Adds a survey of every other group that one of the survey's servers has started.
+pub(crate) fn add_other_groups(survey: &mut Survey, inquiry: &Inquiry) -> Result<(), Failure> {
     let mut listings = Listings::new();
     let mut to_ask = BTreeMap::new();
     for asked in &survey.servers {
@@ -60,7 +60,11 @@ pub(crate) fn other_groups(survey: &Survey, inquiry: &Inquiry) -> Result<Vec<Sur
         };
         survey.of_other_group(group, addresses.into_iter().filter_map(result_of).collect())
     };
-    Ok(servers.into_iter().map(survey_of).collect())
+    survey.others = servers.into_iter().map(survey_of).collect();
+
+    let failure = |address: &String| Some((address.clone(), listings.get(address)?.as_ref().err()?.clone()));
+    survey.unlisted = survey.answers().filter_map(|(asked, _)| failure(&asked.address)).collect();
+    Ok(())
 }
 
 fn addresses(status: &GroupStatus) -> impl Iterator<Item = &String> {

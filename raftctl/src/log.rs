@@ -36,7 +36,12 @@ pub(crate) fn log(options: &LogOptions, group: GroupId, output: Output) -> Resul
     let log = offline::read_history(directory, group, from.unwrap_or(0))?;
     let start = format!("the history of group {group} in this directory {}", start_of_history(&log));
     output.note(&start);
-    let wants_earlier = from.map_or(log.gap().is_some(), |from| from < log.earliest_revision() && !log.is_complete());
+    let (is_complete, earliest) = (log.is_complete(), log.earliest_revision());
+    let mut wants_earlier = match from {
+        Some(from) => *from < earliest,
+        None => to.is_some_and(|to| to < earliest) || since.is_none() && log.gap().is_some(),
+    };
+    let mut unchecked_since = since.filter(|_| from.is_none());
 
     let show = |record: &HistoryRecord| output.show(&record_json(record, *decode), &record_line(record, *decode));
     if !output.is_json {
@@ -46,6 +51,7 @@ pub(crate) fn log(options: &LogOptions, group: GroupId, output: Output) -> Resul
     let mut latest = VecDeque::new();
     for record in log {
         let record = record?;
+        wants_earlier |= unchecked_since.take().is_some_and(|since| since < time(&record));
         if to.is_some_and(|to| record.revision > to) {
             break;
         }
@@ -63,7 +69,7 @@ pub(crate) fn log(options: &LogOptions, group: GroupId, output: Output) -> Resul
     latest.iter().try_for_each(show)?;
 
     // The gap is irrelevant if the requested number of commands follows it.
-    if wants_earlier && last.is_none_or(|count| latest.len() < count) {
+    if wants_earlier && !is_complete && last.is_none_or(|count| latest.len() < count) {
         return Err(Failure::new(format_args!("earlier commands are missing: {start}")));
     }
     Ok(Exit::Done)

@@ -44,7 +44,7 @@ pub(crate) fn members(target: &Target, output: Output) -> Result<Exit, Failure> 
 }
 
 pub(crate) fn events(target: &Target, only_warnings: bool, last: usize, output: Output) -> Result<Exit, Failure> {
-    let survey = answered(target, if only_warnings { Scope::Members } else { Scope::Everything })?;
+    let survey = answered(target, if only_warnings { Scope::Members } else { Scope::Events })?;
     let of_all = survey.answers().flat_map(|(_, answer)| answer.events.iter().map(|event| (answer.server.id, event)));
     let mut events: Vec<_> = of_all.collect();
     events.sort_by_key(|(_, event)| event.at_ms);

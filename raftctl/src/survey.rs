@@ -46,9 +46,11 @@ pub(crate) enum Scope {
     /// Like `Members`, but does not wait `--timeout` for a member that its peers have not heard from, because that
     /// timeout is meant for the operation that follows the survey.
     Reachable,
+    /// Like `Members`, with all events and metrics.
+    Events,
     /// Like `Members`, and the same for every other group on those servers.
     Groups,
-    /// Like `Groups`, with the events and metrics of the surveyed group.
+    /// Both `Events` and `Groups`.
     Everything,
 }
 
@@ -64,9 +66,9 @@ pub(crate) struct Answer {
     /// Whether the server knows that the group has been deleted.
     pub(crate) is_deleted: bool,
     pub(crate) settings: Arc<[(String, String)]>,
-    /// Oldest first. Only warnings and errors, except with [`Scope::Everything`].
+    /// Oldest first. Only warnings and errors, unless the scope includes all events.
     pub(crate) events: Vec<EventReport>,
-    /// Empty unless the server is the leader or the scope is [`Scope::Everything`].
+    /// Empty unless the server is the leader or the scope includes all metrics.
     pub(crate) metrics: Vec<String>,
 }
 
@@ -177,6 +179,8 @@ pub(crate) struct Survey {
     pub(crate) has_credentials: bool,
     /// The surveys of the other groups, if the scope includes them.
     pub(crate) others: Vec<Survey>,
+    /// The addresses of the servers that responded about this group, but not about their others.
+    pub(crate) unlisted: Vec<(String, Absence)>,
 }
 
 /// The result for each address, or `None` while the query is pending.
@@ -208,7 +212,7 @@ impl Survey {
         let survey = Self::of(cluster, inquiry.group, &target.address, scope, results.collect());
         let mut survey = Self { has_credentials, ..survey };
         if matches!(scope, Scope::Groups | Scope::Everything) {
-            survey.others = census::other_groups(&survey, &Inquiry { scope: Scope::Members, ..inquiry })?;
+            census::add_other_groups(&mut survey, &Inquiry { scope: Scope::Members, ..inquiry })?;
         }
         Ok(survey)
     }
@@ -254,8 +258,8 @@ impl Survey {
             }
         }
 
-        let (has_credentials, others) = Default::default();
-        Self { cluster, group, configuration, lineage, servers, other_addresses, has_credentials, others }
+        let (has_credentials, others, unlisted) = Default::default();
+        Self { cluster, group, configuration, lineage, servers, other_addresses, has_credentials, others, unlisted }
     }
 
     /// The servers that responded.
@@ -422,7 +426,7 @@ impl Inquiry {
             status => Some(status?),
         };
 
-        let wants_all = self.scope == Scope::Everything;
+        let wants_all = matches!(self.scope, Scope::Events | Scope::Everything);
         let leads = group.as_ref().is_some_and(|status| status.role == Role::Leader);
         Ok(Answer {
             server: report.server,

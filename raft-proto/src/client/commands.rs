@@ -244,8 +244,12 @@ impl Commands {
             return self.attachment == Attachment::Asked && self.session_answered(now, end, ended);
         }
 
+        let is_oldest = self.open.first_key_value().is_some_and(|(first, _)| *first == id);
         let Some(command) = self.open.get_mut(&id) else { return false };
         let Some(attempt) = command.attempt else { return false };
+        if is_oldest {
+            self.pacing.record_oldest_answered(attempt);
+        }
         self.window.record(&end);
         let (may_be_applied, has_session_ended) = (command.may_be_applied, end == End::SessionEnded);
         let completion = match end {

@@ -124,6 +124,12 @@ impl Pacing {
         }
     }
 
+    /// Records the response to the oldest attempt in flight, even if it was not applied. The group's work on the others
+    /// cannot have begun before that attempt.
+    pub(super) fn record_oldest_answered(&mut self, oldest: Attempt) {
+        self.busy_since = self.busy_since.max(oldest.at);
+    }
+
     /// Records that the connection ended while this attempt was the oldest of those in flight. If the group is too slow
     /// to answer before the client gives up on a member, this is all that the client learns about its speed.
     pub(super) fn record_unanswered(&mut self, now: Time, oldest: Attempt, in_flight: usize) {
@@ -158,6 +164,18 @@ mod tests {
     #[test]
     fn results_that_arrive_together_do_not_make_the_group_look_fast() {
         assert_eq!(after_a_batch().time_for(1), Duration::from_millis(40));
+    }
+
+    #[test]
+    fn a_long_series_of_rejections_does_not_make_the_group_look_slow() {
+        let mut pacing = Pacing::default();
+        let mut oldest = pacing.begin(at(0), 0, LIMIT, false);
+        for ms in 1..=5_000 {
+            let next = pacing.begin(at(ms), 1, LIMIT, false);
+            pacing.record_oldest_answered(std::mem::replace(&mut oldest, next));
+        }
+        pacing.record_applied(at(5_001), oldest, 1);
+        assert_eq!(pacing.time_for(1), Duration::from_millis(3));
     }
 
     #[test]

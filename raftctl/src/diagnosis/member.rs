@@ -15,12 +15,12 @@ pub(super) fn unready(survey: &Survey, asked: &QueriedServer, status: &GroupStat
         command(survey, "health")
     );
 
-    let restoring = asked.answer()?.groups.iter().find(|group| group.health == MemberHealth::Restoring);
+    let restoring = || asked.answer()?.groups.iter().find(|group| group.health == MemberHealth::Restoring);
 
     Some(match status.health {
         // Groups usually share a thread, and a restart would only repeat the restore.
-        MemberHealth::StateMachineStalled if restoring.is_some() => {
-            let cause = format!("{name} is busy restoring a snapshot of group {}; {unapplied}", restoring?.id);
+        MemberHealth::StateMachineStalled if restoring().is_some() => {
+            let cause = format!("{name} is busy restoring a snapshot of group {}; {unapplied}", restoring()?.id);
             Finding::degraded("restoring", cause).step(wait)
         }
         MemberHealth::Restoring => {

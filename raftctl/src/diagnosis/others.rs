@@ -1,12 +1,12 @@
 //! Relates the surveyed group to the other groups on its servers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use raft_engine::{GroupId, ServerId};
+use raft_engine::GroupId;
 
 use super::{Finding, diagnose, group, spare_voters};
 use crate::output::list;
-use crate::survey::{Answer, QueriedServer, Survey};
+use crate::survey::{Absence, Answer, QueriedServer, Survey};
 
 /// The maximum number of groups that a message lists.
 const MAX_LISTED: usize = 10;
@@ -18,7 +18,7 @@ pub(super) fn findings(survey: &Survey, reported: &[Finding]) -> Vec<Finding> {
     };
 
     // The groups whose most severe problem is the same, with the description of it for the first of them.
-    let mut problems: BTreeMap<(&str, Option<ServerId>), (String, Vec<GroupId>)> = BTreeMap::new();
+    let mut problems = BTreeMap::new();
     for other in &survey.others {
         // A group is judged by its members. A server that has left it may keep running for the sake of other groups.
         let mut findings = diagnose(other).into_iter().filter(|it| it.code != "not-a-member" && !is_reported(it));
@@ -35,7 +35,11 @@ pub(super) fn findings(survey: &Survey, reported: &[Finding]) -> Vec<Finding> {
         };
         Finding::degraded("other-groups", cause).step(format!("Run `raftctl status --group {first}`."))
     };
-    problems.into_values().map(summarize).collect()
+    let unlisted = survey.unlisted.iter().map(|(address, Absence { message, .. })| {
+        Finding::degraded("other-groups", format!("the other groups at {address} could not be checked: {message}"))
+            .step("Try again. If that server is slow to respond, increase --timeout.")
+    });
+    problems.into_values().map(summarize).chain(unlisted).collect()
 }
 
 /// Returns a warning about the other groups that would stop if they lost one more voter.
@@ -56,9 +60,12 @@ pub(super) fn dependence(survey: &Survey, asked: &QueriedServer, answer: &Answer
     };
     let mut groups = Vec::from_iter(survey.others.iter().filter(needs_it).map(|other| other.group));
 
-    // Nothing is known about the copies of a group that does not run anywhere.
-    let is_unknown = |id: &&GroupId| **id != survey.group && survey.others.iter().all(|other| other.group != **id);
-    groups.extend(answer.inactive.stopped.iter().filter(is_unknown));
+    // Nothing is known about the copies of a group that does not run anywhere, or that this server did not describe.
+    let surveyed = BTreeSet::from_iter(survey.others.iter().map(|other| other.group).chain([survey.group]));
+    groups.extend(answer.inactive.stopped.iter().filter(|id| !surveyed.contains(id)));
+    if survey.unlisted.iter().any(|(address, _)| *address == asked.address) {
+        groups.extend(answer.groups.iter().map(|summary| summary.id).filter(|id| *id != survey.group));
+    }
 
     let (name, first) = (asked.name(), groups.first()?);
     Some(format!(

@@ -80,6 +80,11 @@ fn log_reads_past_a_corrupt_batch_or_fails() {
     change_file(&segment, |bytes| bytes[second + 20] ^= 1);
     run(&format!("log {directory}")).says(0, &["first", "second", "third"]);
 
+    let intact = fs::read(&segment).unwrap();
+    change_file(&segment, |bytes| bytes.truncate(third));
+    run(&format!("log {directory}")).says(1, &["second", "the rest of the log cannot be read"]);
+    fs::write(&segment, intact).unwrap();
+
     // Now the copy of the header is lost too.
     change_file(&segment, |bytes| bytes[second..third].fill(0));
     run(&format!("log {directory}")).says(1, &["first", "the rest of the log cannot be read"]);
@@ -111,5 +116,6 @@ fn a_gap_in_the_history_is_reported() {
     change_file(&retired, |bytes| bytes.truncate(batch_with(bytes, "first")));
     let name = retired.file_name().unwrap().to_str().unwrap();
     run(&log).says(1, &["earlier commands are missing", name]);
+    run(&format!("log {directory} --to {first}")).says(1, &["earlier commands are missing"]);
     run(&format!("verify {directory}")).says(1, &["the history in", name]);
 }

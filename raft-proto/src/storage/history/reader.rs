@@ -41,7 +41,7 @@ pub(crate) struct GroupHistory {
     restarts_at: Index,
     /// The last segment after whose readable batches a part of the log is missing.
     pub(crate) gap: Option<FileName>,
-    /// The file and offset of a corrupt batch at which the log ends early.
+    /// The file and offset at which the log ends early, because the rest is corrupt or missing.
     corrupt_end: Option<(FileName, u64)>,
     /// The most recently read batch and its location.
     cached: Option<(BatchLocation, Batch)>,
@@ -97,6 +97,10 @@ impl GroupHistory {
         let mut next_sequence = 0;
         for segment in 0..history.segments.len() {
             history.read_segment(files, segment, &mut next_sequence)?;
+        }
+        let found = history.segments.last().map(|segment| segment.id.number);
+        if let Some(lost) = manifest.segments.last().filter(|live| Some(live.number) > found) {
+            history.corrupt_end.get_or_insert((lost.file(), 0));
         }
         history.drop_entries_before_gap();
         let restored = history.restored_position(files);
@@ -174,7 +178,7 @@ impl GroupHistory {
     /// Checks that the last entry is the end of the log.
     ///
     /// # Errors
-    /// Fails if a batch that follows it is corrupt.
+    /// Fails if what follows it is corrupt or missing.
     pub(crate) fn check_end(&self) -> Result<(), StorageError> {
         let Some((file, offset)) = &self.corrupt_end else { return Ok(()) };
         Err(corrupt(file, *offset, "the rest of the log cannot be read"))

@@ -15,10 +15,12 @@ use crate::types::{FileName, ReadFiles};
 /// A segment file.
 #[derive(Clone, Debug)]
 pub(super) struct Segment {
-    id: SegmentId,
+    pub(super) id: SegmentId,
     pub(super) file: FileName,
-    /// Where its batches end at the latest.
+    /// The length of the file.
     end: u64,
+    /// Whether the manifest records a greater length.
+    is_truncated: bool,
 }
 
 /// What a segment contains at an offset.
@@ -47,7 +49,8 @@ pub(super) fn find_segments(
         let live = manifest.segments.iter().find(|live| live.file() == *file);
         let header = read_header(&files.read(file, 0, BLOCK_BYTES as usize)?, manifest.identity);
         if let Some(id) = live.map(|live| live.id()).or(header.map(|(id, _)| id)) {
-            segments.push(Segment { id, file: file.clone(), end: *length });
+            let is_truncated = live.is_some_and(|live| *length < live.bytes);
+            segments.push(Segment { id, file: file.clone(), end: *length, is_truncated });
         }
     }
     segments.sort_by_key(|segment| segment.id.number);
@@ -67,7 +70,7 @@ impl Segment {
     /// Reads the batch with this sequence number at `offset`.
     pub(super) fn batch(&self, files: &mut dyn ReadFiles, offset: u64, sequence: u64) -> Result<Found, StorageError> {
         if offset + batch::MIN_BYTES > self.end {
-            return Ok(Found::End);
+            return Ok(if self.is_truncated { Found::Corrupt } else { Found::End });
         }
 
         // Read only once unless there is a header, because a running server may write here at any moment.
