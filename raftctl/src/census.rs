@@ -32,10 +32,11 @@ type Listings = BTreeMap<String, Result<Listing, Absence>>;
 /// Adds a survey of every other group that one of the survey's servers has started.
 pub(crate) fn add_other_groups(survey: &mut Survey, inquiry: &Inquiry) -> Result<(), Failure> {
     let mut listings = Listings::new();
+    // If another server has taken a member's address, that address has both an absence and a response.
+    let (absent, present) = survey.servers.iter().partition::<Vec<_>, _>(|asked| asked.result.is_err());
+    let known = absent.into_iter().chain(present).map(|asked| (asked.address.clone(), Some(asked.result.clone())));
     let mut to_ask = BTreeMap::new();
-    for asked in &survey.servers {
-        to_ask.entry(asked.address.clone()).or_insert(Some(asked.result.clone()));
-    }
+    to_ask.extend(known);
 
     while !to_ask.is_empty() && listings.len() < survey.servers.len() + MAX_ADDRESSES {
         listings.extend(list_all(inquiry, to_ask)?);

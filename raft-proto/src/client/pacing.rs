@@ -98,10 +98,11 @@ impl Pacing {
     /// Records that a command with this limit is sent.
     ///
     /// Commands that are sent together are also answered together. They get only half of the limit, so that the group
-    /// has the other half to work on while their responses and successors are under way.
+    /// has the other half to work on while their responses and successors are under way. Other callers do
+    /// that for a client in the minority.
     pub(super) fn begin(&mut self, now: Time, in_flight: usize, limit: Duration, has_waited: bool) -> Attempt {
         self.burst = (now, if self.burst.0 == now { self.burst.1 + 1 } else { 1 });
-        if self.time_for(self.burst.1) > limit / 2 {
+        if self.burst.1 > 1 && !self.is_minority && self.time_for(self.burst.1) > limit / 2 {
             self.resume_at = now + limit / 4;
         }
         if in_flight == 0 {
