@@ -112,8 +112,7 @@ pub(crate) enum Command {
     Status,
     /// Show only problems. Suitable for probes: exits with 0 (healthy), 1 (degraded) or 3 (unavailable)
     Health {
-        /// Check only that the server at --address is ready (even if it is slow), is not lagging, and is not waiting to
-        /// become a voter
+        /// Check only that the server at --address is ready, which it is even if it is slow
         #[arg(long)]
         local: bool,
     },

@@ -29,7 +29,6 @@ mod abandon;
 mod arguments;
 mod backups;
 mod bundle;
-mod census;
 mod changes;
 mod convert;
 mod diagnosis;

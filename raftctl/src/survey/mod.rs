@@ -8,6 +8,8 @@
 //! The cluster knows nothing about an address that is not a member's, although it may lead to the other half of a split
 //! brain. Such an address gets the full timeout if the user specified it, and every specified address is reported.
 
+mod other_groups;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, mpsc};
 use std::thread;
@@ -23,7 +25,6 @@ use raft_engine::{
 };
 
 use crate::arguments::Target;
-use crate::census;
 use crate::output::{Failure, quoted};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -34,7 +35,7 @@ const NAMED_GRACE_PERIOD: Duration = Duration::from_millis(500);
 /// How long a survey waits for a member that is loading its state, which takes only a moment if the state is small.
 const LOADING_TIME: Duration = Duration::from_millis(500);
 /// The number of addresses at which a survey ignores any more that servers supply, because each one requires a thread.
-pub(crate) const MAX_ADDRESSES: usize = 4 * Configuration::MAX_MEMBERS;
+const MAX_ADDRESSES: usize = 4 * Configuration::MAX_MEMBERS;
 
 /// The servers and the data that a survey covers.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -212,13 +213,13 @@ impl Survey {
         let survey = Self::of(cluster, inquiry.group, &target.address, scope, results.collect());
         let mut survey = Self { has_credentials, ..survey };
         if matches!(scope, Scope::Groups | Scope::Everything) {
-            census::add_other_groups(&mut survey, &Inquiry { scope: Scope::Members, ..inquiry })?;
+            other_groups::add(&mut survey, &Inquiry { scope: Scope::Members, ..inquiry })?;
         }
         Ok(survey)
     }
 
     /// Builds the survey of another group in the same cluster.
-    pub(crate) fn of_other_group(&self, group: GroupId, results: Vec<(String, Result<Answer, Absence>)>) -> Self {
+    fn of_other_group(&self, group: GroupId, results: Vec<(String, Result<Answer, Absence>)>) -> Self {
         let survey = Self::of(self.cluster.clone(), group, &[], Scope::Members, results);
         Self { has_credentials: self.has_credentials, ..survey }
     }
@@ -347,11 +348,11 @@ pub(crate) fn credentials(target: &Target) -> Result<(String, Credentials), Fail
 
 /// The parameters of the query sent to every server.
 #[derive(Clone)]
-pub(crate) struct Inquiry {
-    pub(crate) credentials: Credentials,
-    pub(crate) group: GroupId,
+struct Inquiry {
+    credentials: Credentials,
+    group: GroupId,
     scope: Scope,
-    pub(crate) timeout: Duration,
+    timeout: Duration,
 }
 
 impl Inquiry {
@@ -413,7 +414,7 @@ impl Inquiry {
         (target.timeout.is_none() && named.into_iter().all(is_of_member)).then_some(grace_period)
     }
 
-    pub(crate) fn ask(&self, address: &str) -> Result<Answer, OperatorError> {
+    fn ask(&self, address: &str) -> Result<Answer, OperatorError> {
         let began = Instant::now();
         let left = || self.timeout.saturating_sub(began.elapsed());
         let mut operator = Operator::connect(address, &self.credentials, left())?;
@@ -469,7 +470,7 @@ fn is_answer_likely(results: &Results) -> bool {
 }
 
 /// Converts an error to the reason for a server's absence. Fails if the user's credentials are unusable.
-pub(crate) fn absence(error: OperatorError) -> Result<Absence, Failure> {
+fn absence(error: OperatorError) -> Result<Absence, Failure> {
     Ok(match error {
         OperatorError::Credentials(error) => return Err(Failure::usage(error)),
         OperatorError::NoConnection { cause, message, .. } => Absence { cause, message },

@@ -9,8 +9,8 @@ use std::time::Duration;
 use raft_engine::operator::{Operator, OperatorError};
 use raft_engine::{GroupId, GroupStatus, NotApplied, Role};
 
+use super::{Absence, Answer, Inquiry, MAX_ADDRESSES, Survey, absence};
 use crate::output::Failure;
-use crate::survey::{Absence, Answer, Inquiry, MAX_ADDRESSES, Survey, absence};
 
 /// A server's response about each of its other groups.
 struct Listing {
@@ -30,7 +30,7 @@ impl Listing {
 type Listings = BTreeMap<String, Result<Listing, Absence>>;
 
 /// Adds a survey of every other group that one of the survey's servers has started.
-pub(crate) fn add_other_groups(survey: &mut Survey, inquiry: &Inquiry) -> Result<(), Failure> {
+pub(super) fn add(survey: &mut Survey, inquiry: &Inquiry) -> Result<(), Failure> {
     let mut listings = Listings::new();
     // If another server has taken a member's address, that address has both an absence and a response.
     let (absent, present) = survey.servers.iter().partition::<Vec<_>, _>(|asked| asked.result.is_err());
