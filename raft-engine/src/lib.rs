@@ -315,5 +315,7 @@ pub mod offline {
         DirectoryReport, GroupReport, HistoryRecord, HistoryRecordKind, Recovered, RecoveryRefusal,
     };
     #[doc(inline)]
+    pub use raft_proto::stored::Standing;
+    #[doc(inline)]
     pub use raft_proto::types::{QuorumRecovery, RecoveryOptions, ResourceShortage};
 }

@@ -9,6 +9,7 @@
 //! |---|---|---|
 //! | [`endpoint`] | A complete server: groups, peers, requests and limits | all below |
 //! | [`client`] | The protocol for clients, which are not group members | `apply`, `codec`, `types` |
+//! | [`stored`] | A group in a data directory, decoded, and whether it can start | `raft`, `storage` and below |
 //! | [`raft`] | Raft for one group: elections, replication, commitment, membership, reads | `payload` and below |
 //! | [`storage`] | On-disk layout and crash recovery | `payload` and below |
 //! | [`transport`] | The wire protocol between peers | `codec`, `types` |
@@ -29,5 +30,6 @@ pub mod memory_disk;
 mod payload;
 pub mod raft;
 pub mod storage;
+pub mod stored;
 pub mod transport;
 pub mod types;

@@ -7,9 +7,9 @@ use std::time::{Duration, SystemTime};
 
 use raft_engine::offline::{
     self, DirectoryReport, GroupReport, HistoryRecordKind, OfflineError, QuorumRecovery, RECOVERY_WARNING,
-    RecoveryRefusal,
+    RecoveryRefusal, Standing,
 };
-use raft_engine::{GroupId, Lineage, OpenError};
+use raft_engine::{GroupId, OpenError};
 use serde_json::{Value, json};
 
 use crate::arguments::{Recovery, Target};
@@ -186,12 +186,12 @@ fn describe_loss(kept: u64, dropped: u64, commit: u64) -> String {
 }
 
 fn is_unfinished(group: &GroupReport) -> bool {
-    group.lineage == Lineage::UNFINISHED
+    group.standing == Standing::RewindUnfinished
 }
 
 /// Whether the group has been recovered or restored on another server, and therefore does not start in this directory.
 fn is_superseded(group: &GroupReport) -> bool {
-    group.lineage == Lineage::SUPERSEDED
+    group.standing == Standing::Superseded
 }
 
 /// Returns the finding for a directory in which a point-in-time recovery was interrupted.

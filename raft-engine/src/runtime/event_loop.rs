@@ -12,7 +12,7 @@ use std::time::Duration;
 use mio::{Events, Poll, Token};
 use raft_proto::apply::{self, Completion, PendingQuery, Report, Unknown};
 use raft_proto::client::{CommandOptions, OperatorAnswer};
-use raft_proto::endpoint::{self, Effect, Endpoint, Event, HostEvent, NotApplied, Request, RequestId};
+use raft_proto::endpoint::{self, Effect, Endpoint, Event, HostEvent, NotApplied, Request, RequestId, StartRefusal};
 use raft_proto::types::{GroupId, GroupMap, NewEntry, Time, Trim};
 
 use super::cell::GroupCell;
@@ -594,7 +594,7 @@ impl EventLoop {
     }
 
     /// Handles the result of starting a group.
-    fn started(&mut self, group: GroupId, result: Result<(), String>) {
+    fn started(&mut self, group: GroupId, result: Result<(), StartRefusal>) {
         let Some(index) = self.starting.iter().position(|(id, _)| *id == group) else { return };
         let (_, answer) = self.starting.swap_remove(index);
 
@@ -604,13 +604,11 @@ impl EventLoop {
                 self.publish();
                 answer.complete(self.cells.get(&group).cloned().ok_or(Refused::Closed.into()));
             }
-            Err(reason) => {
+            Err(refusal) => {
                 self.forget(group);
-                let is_deleted = self.endpoint.is_deleted(group);
-                answer.complete(Err(if is_deleted {
-                    StartError::Deleted(group)
-                } else {
-                    StartError::Stopped { group, reason }
+                answer.complete(Err(match refusal {
+                    StartRefusal::Deleted => StartError::Deleted(group),
+                    other => StartError::Stopped { group, reason: other.to_string() },
                 }));
             }
         }

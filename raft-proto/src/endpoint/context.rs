@@ -8,22 +8,23 @@ use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use super::bootstrap::bootstrap_entry::{BootstrapEntry, lineage_of};
 use super::counts::Counts;
-use super::deletion::DeletionReports;
 use super::event::{ConnectionId, Effect, HostEvent};
 use super::event_throttle::{About, Topic};
+use super::life::{Life, StopCause};
 use super::log::Log;
 use super::multi::campaigns::Campaigns;
 use super::multi::snapshot_permits::SnapshotPermits;
 use super::multi::stalls::Stalls;
 use super::peers::Peers;
+use super::peers::deletion_reports::DeletionReports;
 use super::requests::outcome::{NotApplied, Outcome, RaftRefusal, RequestId};
 use super::requests::table::Requests;
 use super::settings::Settings;
 use crate::apply::{Beginning, Work, resynchronizing};
 use crate::raft::Raft;
 use crate::storage::Record;
+use crate::stored::{BootstrapEntry, lineage_of};
 use crate::transport::{Peer, PeerMessage};
 use crate::types::{
     ClusterId, Entry, FileName, FirstState, Format, GroupId, Identity, Incarnation, Index, LeaderContact, Lineage,
@@ -167,19 +168,12 @@ pub(super) struct GroupState {
     /// `None` until the bootstrap entry is durable. Retained after the group stops so that its status can still be
     /// reported.
     pub(super) bootstrapped: Option<Box<Bootstrapped>>,
-    /// Why the group stopped, if it did. A stopped group does no further work.
-    pub(super) stopped: Option<String>,
-    /// Whether the group stopped because it was deleted.
-    pub(super) is_deleted: bool,
-    /// Whether the group has been recovered or restored without this server (`superseded.rs`).
-    pub(super) is_superseded: bool,
+    pub(super) life: Life,
     pub(super) deletion_reports: DeletionReports,
     /// Pending requests to delete the group. They all succeed, regardless of which request caused the deletion.
     pub(super) deletions: Vec<RequestId>,
     /// Pending reads that only need the commit index.
     pub(super) commit_queries: Vec<RequestId>,
-    /// Pending requests to stop the group. They complete when the group has shut down.
-    pub(super) stops: Vec<RequestId>,
     /// Describes what this named server is waiting for, after a member reported that the group does not count it as a
     /// member. Contact with a leader ends the wait.
     pub(super) left_out: Option<String>,
@@ -196,13 +190,10 @@ impl GroupState {
         Self {
             id,
             bootstrapped: bootstrapped.map(Box::new),
-            stopped: None,
-            is_deleted: false,
-            is_superseded: false,
+            life: Life::default(),
             deletion_reports: DeletionReports::default(),
             deletions: Vec::new(),
             commit_queries: Vec::new(),
-            stops: Vec::new(),
             left_out: None,
             offer: None,
             outdated: None,
@@ -214,7 +205,7 @@ impl GroupState {
 
     /// The bootstrapped group, unless it stopped.
     pub(super) fn active(&self) -> Option<&Bootstrapped> {
-        self.bootstrapped.as_deref().filter(|_| self.stopped.is_none())
+        self.bootstrapped.as_deref().filter(|_| !self.life.is_stopped())
     }
 
     /// The Raft instance, unless the group stopped.
@@ -244,7 +235,7 @@ impl GroupState {
     /// A panic means that an invariant was violated. The group then stops immediately and sends nothing further to the
     /// disk or to peers.
     pub(super) fn run<R>(&mut self, step: impl FnOnce(&mut Raft) -> R) -> Option<R> {
-        if self.stopped.is_some() {
+        if self.life.is_stopped() {
             return None;
         }
 
@@ -255,7 +246,7 @@ impl GroupState {
                 Some(result)
             }
             Err(panic) => {
-                self.stopped = Some(format!("a Raft invariant was violated: {}", panic_message(&*panic)));
+                self.life.stop(StopCause::InvariantViolated(panic_message(&*panic).into()));
                 None
             }
         }
@@ -393,10 +384,10 @@ impl Context<'_> {
         if self.server.is_closed {
             return Err(NotApplied::Closed);
         }
-        if self.common.is_deleted {
+        if self.common.life.is_deleted() {
             return Err(NotApplied::Deleted);
         }
-        if !self.server.is_running() || self.common.stopped.is_some() {
+        if !self.server.is_running() || self.common.life.is_stopped() {
             return Err(NotApplied::Stopped);
         }
         self.common.bootstrapped.as_ref().map(|_| ()).ok_or(NotApplied::Bootstrapping)
@@ -452,7 +443,7 @@ impl Context<'_> {
         request_ids.retain(|request_id| !request_id.has_no_caller());
         self.common.commit_queries.retain(|id| !request_ids.contains(id));
         let deletions: Vec<_> = self.common.deletions.extract_if(.., |id| request_ids.contains(id)).collect();
-        if self.common.is_deleted && !deletions.is_empty() {
+        if self.common.life.is_deleted() && !deletions.is_empty() {
             request_ids.retain(|request_id| !deletions.contains(request_id));
             self.end(deletions, Outcome::GroupDeleted);
         }
@@ -600,7 +591,7 @@ impl Context<'_> {
         }
         let other = self.substitute_for(message, to);
         let message = other.as_ref().unwrap_or(message);
-        self.common.stopped.is_none() && self.peers.send(self.common.id, lineage, (to, identity), message)
+        !self.common.life.is_stopped() && self.peers.send(self.common.id, lineage, (to, identity), message)
     }
 
     /// Sends a group message on a specific connection. Returns false if the message was not sent.

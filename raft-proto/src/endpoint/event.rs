@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use super::requests::outcome::{Outcome, RequestId, SessionHandle};
 use super::settings::{MemberSpec, Settings};
+use super::start_refusal::StartRefusal;
 use crate::apply::{Report, Work};
 use crate::client::{OperatorAnswer, OperatorRequest};
 use crate::transport::Frame;
@@ -224,7 +225,7 @@ pub enum Effect {
     Complete { group: GroupId, request_ids: Vec<RequestId>, outcome: Outcome },
     /// The response to [`Event::StartGroup`]. An `Err` explains why the group was not started and how to fix the
     /// problem.
-    Started { group: GroupId, result: Result<(), String> },
+    Started { group: GroupId, result: Result<(), StartRefusal> },
     /// The group has shut down, and `status` is its final status. Close its executor after the queued work. The group
     /// may be started again once the executor's last report has arrived.
     Ended { group: GroupId, status: Box<GroupStatus>, is_deleted: bool },

@@ -4,10 +4,10 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::bootstrap::bootstrap_entry::BootstrapEntry;
 use super::peers::validation::{Before, check_entry};
 use crate::apply::Sessions;
 use crate::codec;
+use crate::stored::BootstrapEntry;
 use crate::types::{
     Commands, CommandsBuilder, Configuration, ConsistencyCheck, Entry, EntryKind, LogTime, NewEntry, Position,
     QuorumRecovery,

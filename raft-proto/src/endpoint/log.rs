@@ -7,12 +7,14 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use super::bootstrap::creation::Creation;
+use super::creation::Creation;
 use super::latencies::Latencies;
 use super::requests::outcome::NotApplied;
 use super::settings::Settings;
+use super::start_refusal::StartRefusal;
 use crate::raft::WriteId;
 use crate::storage::{ReadToken, Record, RecordNumber, Storage};
+use crate::stored::Omissions;
 use crate::types::{
     DiskDone, DiskError, DiskWorkId, Entry, GroupId, GroupMap, Index, Lineage, RequestId, ServerId, SnapshotMeta,
     TakeIf, Time, Trim,
@@ -73,8 +75,8 @@ struct Commit {
 /// The log of a server.
 pub(super) struct Log {
     pub(super) storage: Storage,
-    /// The groups that are marked as omitted from a restored backup (`omitted.rs`).
-    pub(super) omitted: BTreeSet<GroupId>,
+    /// The groups that are marked as omitted from a restored backup (`lifecycle/omitted.rs`).
+    pub(super) omitted: Omissions,
     /// Whether the directory belongs to a cluster.
     pub(super) creation: Creation,
     /// Pending Raft write IDs, in record order.
@@ -112,7 +114,7 @@ pub(super) struct Log {
 }
 
 impl Log {
-    pub(super) fn new(storage: Storage, omitted: BTreeSet<GroupId>, creation: Creation) -> Self {
+    pub(super) fn new(storage: Storage, omitted: Omissions, creation: Creation) -> Self {
         Self {
             storage,
             omitted,
@@ -138,6 +140,12 @@ impl Log {
         }
     }
 
+    /// Checks that no mark prevents a group from being bootstrapped.
+    pub(super) fn check_not_omitted(&self, settings: &Settings, id: GroupId) -> Result<(), StartRefusal> {
+        let is_refused = self.omitted.contains(id) && !settings.start_empty_groups.contains(&id);
+        if is_refused { Err(StartRefusal::Omitted(id)) } else { Ok(()) }
+    }
+
     // ---- writing ----
 
     /// Appends a record for a Raft instance. Raft is notified when `write_id` is durable.
@@ -151,7 +159,7 @@ impl Log {
     /// The order matters. If a crash loses only the bootstrap entry, the group is bootstrapped again. If it could lose
     /// only the lineage, the next start would assume the lineage of a new group.
     pub(super) fn bootstrap(&mut self, group: GroupId, bootstrap_entry: Entry, lineage: Lineage) {
-        self.omitted.remove(&group);
+        self.omitted.remove(group);
         self.creation.joined(&mut self.storage);
         self.storage.append(Record::Lineage { group, lineage });
         let number = self.storage.append(Record::Entries { group, entries: vec![bootstrap_entry] });
@@ -331,7 +339,7 @@ impl Log {
 
     /// Appends a group's tombstone. The group is unloaded once the tombstone is durable.
     pub(super) fn delete(&mut self, group: GroupId, lineage: Lineage) {
-        self.omitted.remove(&group);
+        self.omitted.remove(group);
         self.discard(group, Record::Tombstone { group, lineage });
     }
 

@@ -14,10 +14,9 @@
 //! | `requests/` | Pending requests: deadlines, retries and session objects |
 //! | `group/` | The components of a group and the data flow between them |
 //! | `context` | The state that a group component may access |
-//! | `bootstrap/` | Creating or joining a group, and replacing a lost named server |
-//! | `stop`, `deletion` | Stopping a group on this server, and deleting it on all servers |
-//! | `omitted` | Keeping the groups that a restored backup omitted from starting empty |
-//! | `superseded` | Stopping a group that was recovered or restored without this server |
+//! | `lifecycle/` | Starting, unloading, deleting and superseding groups |
+//! | `life`, `start_refusal` | Why a group has stopped, or does not start |
+//! | `bootstrap/`, `creation` | Obtaining a group's bootstrap entry, and deciding when a cluster may be created |
 //! | `multi/` | Group scheduling, the limits on concurrent campaigns and snapshots, and leader balancing |
 //! | `log` | Storage, and the actions that wait for a record to become durable |
 //! | `latencies` | The latest latencies of log writes and `apply` calls |
@@ -41,7 +40,7 @@ mod budgets;
 mod clients;
 mod context;
 mod counts;
-mod deletion;
+mod creation;
 mod disk_events;
 mod entropy;
 mod event;
@@ -49,25 +48,25 @@ mod event_throttle;
 pub mod fuzz;
 mod group;
 mod latencies;
+mod life;
+mod lifecycle;
 mod log;
 mod multi;
 mod observe;
 mod offline;
-mod omitted;
 mod peer_events;
 mod peers;
 mod requests;
 mod scrub;
 mod settings;
+mod start_refusal;
 mod status;
-mod stop;
-mod superseded;
 mod sweep;
 #[cfg(test)]
 mod tests;
 mod versions;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 pub use self::bootstrap::abandon::Abandonment;
 pub use self::clients::SLOTS_WHILE_SCARCE;
@@ -87,6 +86,7 @@ pub use self::offline::{
 };
 pub use self::requests::outcome::{NotApplied, Outcome, RequestId, SessionHandle, Unknown};
 pub use self::settings::{InitialMember, MemberSpec, Settings};
+pub use self::start_refusal::StartRefusal;
 pub use crate::apply::Report;
 pub use crate::storage::{BackupFile, BackupGroup, BackupPart, BackupReader, BackupReport, InvalidBackup};
 pub use crate::storage::{Extent, ListedFile, Listing, Packer, SnapshotReader};
@@ -94,25 +94,29 @@ pub use crate::storage::{convert_log, is_file_of_log, manifest_during_conversion
 pub use crate::transport::{Frame, FrameKind, MAX_FRAME_BYTES};
 pub use crate::types::{GroupStatus, GroupSummary, MemberHealth, Role, ServerStatus};
 
-use self::bootstrap::creation::Creation;
 use self::budgets::{Backlog, LogLength, Memory};
 use self::clients::Clients;
 use self::clients::revocations::Revocations;
 use self::context::{Context, ServerState, Shared};
 use self::counts::Counts;
+use self::creation::Creation;
 use self::disk_events::Slowness;
 use self::group::Group;
+use self::life::StopCause;
+use self::lifecycle::StoredGroups;
 use self::log::Log;
 use self::multi::balance::Balance;
 use self::multi::campaigns::Campaigns;
 use self::multi::groups::Groups;
-use self::multi::snapshot_permits::{self, SnapshotPermits};
-use self::multi::stalls::{self, Stalls};
+use self::multi::snapshot_permits::SnapshotPermits;
+use self::multi::stalls::Stalls;
+use self::multi::wakeups;
 use self::peers::Peers;
 use self::peers::identity::Identities;
 use self::scrub::Scrub;
 use self::sweep::Sweep;
-use crate::storage::{RecoveredGroup, Storage, StorageOptions, TornTail};
+use crate::storage::{Storage, StorageOptions, TornTail};
+use crate::stored::Omissions;
 use crate::types::{Certificates, GroupId, NewEntry, ReadFiles, ServerId, Time, WallTime};
 
 /// Approximate number of entry bytes that each group sends per turn while groups are waiting for capacity on a
@@ -147,10 +151,7 @@ impl OpenError {
 pub struct Endpoint {
     shared: Shared,
     groups: Groups,
-    /// Groups in the data directory that the application has not started.
-    recovered: BTreeMap<GroupId, RecoveredGroup>,
-    /// The unstarted groups whose last entry cannot be determined until the directory is reopened.
-    unreliable: BTreeSet<GroupId>,
+    stored: StoredGroups,
     /// Groups that are waiting for a response from their leader, and are therefore affected by a lost connection.
     forwarding: BTreeSet<GroupId>,
     memory: Memory,
@@ -207,7 +208,7 @@ impl Endpoint {
         };
         let (mut storage, recovered) = Storage::open(options, files, seed)?;
         storage.set_history_limits(settings.history_limits());
-        let omitted = omitted::marked(&recovered.groups);
+        let omitted = Omissions::new(&recovered.groups);
         let creation = Creation::new(&storage, &recovered, &omitted, Storage::is_outsider(files)?);
 
         let sweep = Sweep::new(&storage, recovered.incarnation.nonce);
@@ -231,7 +232,8 @@ impl Endpoint {
         });
 
         let mut identities = Identities::new(recovered.history, recovered.key, recovered.is_copy, recovered.peers);
-        identities.recovered_lineages = superseded::recovered_lineages(&storage, &recovered.groups);
+        let stored = StoredGroups::new(&storage, recovered.groups);
+        identities.recovered_lineages = lifecycle::recovered_lineages(&stored);
         let server = ServerState {
             me,
             identity: recovered.identity,
@@ -258,8 +260,7 @@ impl Endpoint {
         Ok(Self {
             shared,
             groups: Groups::default(),
-            recovered: recovered.groups.into_iter().map(|group| (group.group, group)).collect(),
-            unreliable: BTreeSet::new(),
+            stored,
             forwarding: BTreeSet::new(),
             memory: Memory::default(),
             backlog: Backlog::default(),
@@ -339,7 +340,7 @@ impl Endpoint {
             Event::Closed { connection, refused } => self.on_closed(now, connection, refused),
             Event::StartGroup { group, mode, applied, versions } => {
                 let result = if self.shared.settings.is_witness {
-                    Err("this server is a witness: it has no state machine, and starts its groups automatically".into())
+                    Err(StartRefusal::Witness)
                 } else {
                     self.start_group(now, group, mode, (applied, versions))
                 };
@@ -441,8 +442,8 @@ impl Endpoint {
         while let Some(id) = self.shared.campaigns.next(now) {
             self.with_group(now, id, |group, cx| cx.campaigns.grant(now, id, &mut group.campaign));
         }
-        snapshot_permits::reassign(now, &mut self.groups, &mut self.shared);
-        stalls::ping_groups(now, &mut self.groups, &mut self.shared);
+        wakeups::reassign_permits(now, &mut self.groups, &mut self.shared);
+        wakeups::ping_groups(now, &mut self.groups, &mut self.shared);
         self.balance.advance(now, &mut self.groups, &mut self.shared);
         self.scrub.advance(now, &mut self.shared);
         self.sweep.advance(now, &mut self.groups, &mut self.shared);
@@ -634,7 +635,7 @@ impl Endpoint {
         }
         self.shared.server.stopped = Some(reason.clone());
         self.shared.peers.close_all(&mut self.shared.effects);
-        self.for_each_group(now, |group, cx| group.stop(cx, reason.clone()));
+        self.for_each_group(now, |group, cx| group.stop(cx, StopCause::ServerStopped(reason.clone())));
         self.shared.effects.push(Effect::HostEvent(HostEvent::ServerStopped { reason }));
     }
 

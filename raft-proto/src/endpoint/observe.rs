@@ -122,7 +122,7 @@ impl Endpoint {
             truncations: raft.truncations(),
             uncommitted_bytes: raft.uncommitted_bytes(),
             cached_bytes: raft.cache_bytes(),
-            is_stopped: common.stopped.is_some(),
+            is_stopped: common.life.is_stopped(),
         })
     }
 

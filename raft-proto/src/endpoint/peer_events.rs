@@ -6,18 +6,17 @@
 use bytes::Bytes;
 
 use super::Endpoint;
-use super::bootstrap::bootstrap_entry::lineage_of;
 use super::bootstrap::replacement;
 use super::bootstrap::stages::Bootstrap;
 use super::context::Shared;
 use super::event::ConnectionId;
 use super::event_throttle::{About, Topic};
 use super::multi::groups::Slot;
-use super::omitted::REPORTED_MARK;
 use super::peers::validation::{self, GroupViolation};
 use super::peers::{Announcement, Ended, Established};
 use crate::client::wire::PREFACE;
 use crate::raft;
+use crate::stored::lineage_of;
 use crate::transport::{
     ALL_GROUPS, ConnectionEvent, Local, Peer, PeerMessage, Purpose, RefusalKind, RefusedBy, Violation,
 };
@@ -357,7 +356,7 @@ impl Endpoint {
                 self.shared.peers.note_versions(connection, id, announced);
                 self.with_group(now, id, |_, _| ());
             }
-            PeerMessage::Deleted(REPORTED_MARK) => self.on_omitted(now, peer, id),
+            PeerMessage::Omitted => self.on_omitted(now, peer, id),
             PeerMessage::Deleted(lineage) => {
                 if self.shared.peers.is_accepted(connection) {
                     self.shared.peers.forget_lineage(connection, id);

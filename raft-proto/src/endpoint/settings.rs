@@ -6,8 +6,8 @@ use std::time::Duration;
 use crate::raft::Options;
 use crate::storage::HistoryLimits;
 use crate::types::{
-    ClientName, Configuration, Entry, Format, GroupId, GroupSettings, OnDivergence, Priority, ServerId, ServerName,
-    Version, is_plain,
+    ClientName, Configuration, Entry, Format, GroupId, GroupSettings, Member, OnDivergence, Priority, ServerId,
+    ServerName, Version, check_address,
 };
 
 /// An initial member of a new group, as specified by the operator.
@@ -16,7 +16,7 @@ use crate::types::{
 pub struct MemberSpec {
     /// The member's server ID.
     pub id: ServerId,
-    /// The member's leadership priority ([`crate::types::Member::priority`]).
+    /// The member's leadership priority ([`Member::priority`]).
     pub priority: Priority,
     /// The address that peers use to connect to the member.
     pub address: String,
@@ -26,9 +26,9 @@ pub struct MemberSpec {
 
 impl MemberSpec {
     /// Maximum length of an address, in bytes.
-    pub const MAX_ADDRESS_BYTES: usize = 512;
+    pub const MAX_ADDRESS_BYTES: usize = Member::MAX_ADDRESS_BYTES;
     /// Maximum size of the metadata, in bytes.
-    pub const MAX_METADATA_BYTES: usize = 1024;
+    pub const MAX_METADATA_BYTES: usize = Member::MAX_METADATA_BYTES;
 
     /// Creates a member with the default priority and no metadata.
     pub fn new(id: ServerId, address: impl Into<String>) -> Self {
@@ -38,15 +38,7 @@ impl MemberSpec {
     /// Checks that `address` has the form `host:port` and is within the length limit. Does not check that the host
     /// exists.
     pub fn check_address(address: &str) -> Result<(), String> {
-        let max = Self::MAX_ADDRESS_BYTES;
-        if address.is_empty() || address.len() > max {
-            return Err(format!("an address must be 1 to {max} bytes long, but this one is {}", address.len()));
-        }
-        let parts = address.rsplit_once(':');
-        let is_address = parts.is_some_and(|(host, port)| {
-            !host.is_empty() && is_plain(host) && port.parse::<u16>().is_ok_and(|port| port > 0)
-        });
-        if is_address { Ok(()) } else { Err(format!("the address {address:?} is not of the form `host:port`")) }
+        check_address(address)
     }
 
     /// Sets the leadership priority.

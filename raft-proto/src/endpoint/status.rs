@@ -3,9 +3,7 @@
 use super::Endpoint;
 use super::context::Shared;
 use crate::raft::Raft;
-use crate::types::{
-    Certificates, GroupId, GroupStatus, Lineage, RELEASE, Role, ServerHealth, ServerId, ServerStatus, Time,
-};
+use crate::types::{Certificates, GroupId, GroupStatus, RELEASE, Role, ServerHealth, ServerId, ServerStatus, Time};
 
 impl Endpoint {
     /// Whether a group has been started and has not shut down yet.
@@ -23,7 +21,7 @@ impl Endpoint {
     pub fn update_group_status(&self, id: GroupId, status: &mut GroupStatus) -> bool {
         let Some(slot) = self.groups.get(id) else { return false };
         let (common, group) = (&slot.common, &slot.group);
-        let waits = common.stopped.is_none() && common.role() == Role::Bootstrapping;
+        let waits = !common.life.is_stopped() && common.role() == Role::Bootstrapping;
         let init =
             waits.then(|| group.bootstrap.awaits_init(common, &self.shared.log.creation, self.shared.now)).flatten();
         let not_bootstrapped =
@@ -37,7 +35,7 @@ impl Endpoint {
             *status = GroupStatus {
                 health,
                 applied_revision: common.machine.applied.revision,
-                stopped: common.stopped.clone(),
+                stopped: common.life.cause().map(ToString::to_string),
                 not_bootstrapped,
                 awaits_init: init.is_some(),
                 leader_silence_ms,
@@ -82,12 +80,15 @@ impl Endpoint {
             outdated: common.outdated.as_ref().map(|outdated| outdated.reason.clone()),
             contact: contact.clone(),
             log_clock: raft.log_clock(),
-            lineage: Some(if common.is_superseded { Lineage::SUPERSEDED } else { bootstrapped.lineage }),
+            lineage: Some(bootstrapped.lineage),
             may_have_old_holders: Some(bootstrapped.may_have_old_holders),
             awaits_init: false,
         };
-        if let Some(reason) = &common.stopped {
-            status.stop(reason);
+        if let Some(cause) = common.life.cause() {
+            status.stop(&cause.to_string());
+        }
+        if common.life.is_superseded() {
+            status.supersede();
         }
         true
     }

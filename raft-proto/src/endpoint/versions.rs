@@ -87,7 +87,7 @@ impl Context<'_> {
 
     /// Checks that a new group may be created, and that its members can all run it.
     pub(super) fn check_first_members(&self, configuration: &Configuration) -> Result<(), String> {
-        super::omitted::check_bootstrap(self.log, self.settings, self.id())?;
+        self.log.check_not_omitted(self.settings, self.id()).map_err(|refusal| refusal.to_string())?;
         Configuration::check_witnesses(&configuration.members)?;
         for member in &configuration.members {
             let Some(program) = self.program_of(member) else { continue };
@@ -117,7 +117,7 @@ impl Context<'_> {
         if is_assumed || self.peers.peer(to).is_none() {
             return;
         }
-        let range = Some(versions).filter(|_| self.common.stopped.is_none());
+        let range = Some(versions).filter(|_| !self.common.life.is_stopped());
         let message =
             PeerMessage::Versions { range, limit: self.settings.version_limit, first_format: self.first_format() };
         // If the message cannot be sent, reconnect, because every new connection starts with the announcement.

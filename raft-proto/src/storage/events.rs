@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::{DirectoryKey, ReadError, RecordNumber, SnapshotError, StorageError, WriteNumber};
 use crate::types::{
     ClusterId, Configuration, DiskError, Entry, FileName, Format, GroupId, HardState, Identity, Incarnation, Index,
-    Lineage, LogTime, Position, ResourceShortage, Revision, ServerId, SnapshotMeta, Term,
+    Lineage, LogTime, Mark, Position, ResourceShortage, Revision, ServerId, SnapshotMeta, Term,
 };
 
 /// Which server the directory belongs to, and how the log uses it.
@@ -116,6 +116,13 @@ pub struct RecoveredGroup {
     pub max_lease: Duration,
     /// The latest entries, contiguous and ending at `last`. All are intact.
     pub tail: Vec<Entry>,
+}
+
+impl RecoveredGroup {
+    /// The mark that the log has in place of a lineage, if any.
+    pub(crate) fn mark(&self) -> Option<Mark> {
+        self.lineage.and_then(Mark::decode)
+    }
 }
 
 /// Identifies a read. The endpoint chooses the token, and storage returns it with the result.

@@ -20,7 +20,7 @@
 //! peer's. It may reveal this server's ID and supported formats, even to a peer from another cluster.
 //!
 //! If the dialer belongs to the same cluster, an acceptor that has recovered or restored groups lists them in a
-//! Recoveries message before it responds to Hello (`endpoint/superseded.rs`).
+//! Recoveries message before it responds to Hello (`endpoint/lifecycle/superseded.rs`).
 //!
 //! A *newcomer* is a newer incarnation of a data directory whose earlier incarnation is still connected. A newcomer is
 //! rejected regardless of which side dialed, and the endpoint queries the earlier incarnation

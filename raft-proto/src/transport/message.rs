@@ -19,7 +19,7 @@ use crate::types::{
     LogTime, Message, NewEntry, Position, Revision, Revocation, ServerId, SnapshotMeta, StateDigest, Term, Version,
     VersionRange,
 };
-use crate::types::{cut, received};
+use crate::types::{Mark, cut, received};
 
 /// Per-entry overhead in a frame, in bytes.
 pub const ENTRY_ROW_BYTES: usize = 37;
@@ -65,6 +65,9 @@ pub enum PeerMessage {
     /// sends it on the same connection in response to a message for the group, because it may not have an address for
     /// the dialer yet.
     Deleted(Lineage),
+    /// The group has data that a restore did not bring to the sender, so it must not start empty. This is encoded as
+    /// [`PeerMessage::Deleted`] with a mark.
+    Omitted,
     /// Asks whether the receiver stores a lineage of the group other than this deleted one. If it does, it does not
     /// respond.
     LineageQuery(Lineage),
@@ -387,7 +390,7 @@ impl PeerMessage {
             Self::Lineage(_) => FrameKind::Lineage,
             Self::LineageRefused(_) => FrameKind::LineageRefused,
             Self::DeletionQuery => FrameKind::DeletionQuery,
-            Self::Deleted(_) => FrameKind::Deleted,
+            Self::Deleted(_) | Self::Omitted => FrameKind::Deleted,
             Self::LineageQuery(_) => FrameKind::LineageQuery,
             Self::NotStored => FrameKind::NotStored,
             Self::Introduce { .. } => FrameKind::Introduce,
@@ -479,6 +482,7 @@ impl PeerMessage {
             | Self::LineageRefused(lineage)
             | Self::Deleted(lineage)
             | Self::LineageQuery(lineage) => plain!(lineage),
+            Self::Omitted => plain!(Mark::ReportedOmitted.encode()),
             Self::DeletionQuery | Self::NotStored | Self::Trial => plain!(),
             Self::Versions { range, limit, first_format } => plain!(range, limit, first_format),
             Self::FormatNeeded { format, release } => plain!(format, cut(release)),
@@ -577,7 +581,10 @@ impl PeerMessage {
                 check_length(kind, 0, &payload)?;
                 read_metadata(kind, metadata).map(|()| Self::DeletionQuery)?
             }
-            FrameKind::Deleted => plain!(|lineage| Self::Deleted(lineage)),
+            FrameKind::Deleted => plain!(|lineage| match Mark::decode(lineage) {
+                Some(Mark::ReportedOmitted) => Self::Omitted,
+                _ => Self::Deleted(lineage),
+            }),
             FrameKind::LineageQuery => plain!(|lineage| Self::LineageQuery(lineage)),
             FrameKind::NotStored => {
                 check_length(kind, 0, &payload)?;

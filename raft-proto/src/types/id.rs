@@ -70,17 +70,6 @@ pub struct Incarnation {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Lineage(pub [u8; 32]);
 
-impl Lineage {
-    /// Stored in place of a hash while a point-in-time recovery rewrites the group's log. The group cannot start.
-    #[doc(hidden)]
-    pub const UNFINISHED: Self = Self([0xfe; 32]);
-
-    /// Stored in place of a hash once the group has been recovered or restored without this server. The group cannot
-    /// start unless it is recovered here too.
-    #[doc(hidden)]
-    pub const SUPERSEDED: Self = Self([0xfd; 32]);
-}
-
 /// Identifies a connection. The dialing side assigns even numbers to outgoing connections, and the I/O layer assigns
 /// odd numbers to accepted connections. Numbers are not reused while the server is open.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

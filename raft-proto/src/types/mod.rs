@@ -4,6 +4,7 @@
 
 mod admission;
 mod configuration;
+mod configuration_checks;
 mod consistency;
 mod digest;
 mod disk;
@@ -11,6 +12,7 @@ mod group_map;
 mod health;
 mod id;
 mod log;
+mod mark;
 mod message;
 mod name;
 mod observed;
@@ -31,6 +33,7 @@ mod version;
 pub(crate) use admission::Admission;
 pub(crate) use configuration::nanoseconds;
 pub use configuration::{Change, Configuration, GroupSettings, Member, MemberChange, MemberRole};
+pub(crate) use configuration_checks::{check_address, check_configuration, check_received_configuration};
 pub use consistency::Consistency;
 pub use digest::{
     AutomaticChecks, CheckResult, ConsistencyCheck, DigestAnswer, Divergence, HostDigest, OnDivergence, StateDigest,
@@ -53,6 +56,7 @@ pub use log::position::{FIRST_INDEX, HardState, Index, MAX_INDEX, MAX_STEP, MAX_
 pub use log::reached::{Reached, ReadPoint};
 pub use log::recovery::{QuorumRecovery, RecoveryOptions, TERMS_PER_AGE};
 pub use log::snapshot::{SnapshotMeta, SnapshotSection};
+pub(crate) use mark::Mark;
 pub use message::{AppendOutcome, Message};
 pub use name::{Ballot, ClientName, ServerName, Subject};
 pub use observed::{Certificates, Election, ElectionReason, EventKind, EventReport, LogLevel, PeerLink, ServerHealth};

@@ -1,21 +1,7 @@
 //! Parts of error messages that the simulator recognizes.
 //!
-//! These failures are reported only as text. Sharing the phrases lets a message be reworded without disabling a check.
-
-/// A group cannot start because its server is not running.
-pub const SERVER_NOT_RUNNING: &str = "the server is closed or stopped";
-
-/// The bootstrap arguments differ from those in the log.
-pub const DIFFERENT_ARGUMENTS: &str = "the group was bootstrapped with different arguments";
-
-/// The member list contains an address twice.
-pub const DUPLICATE_ADDRESS: &str = "two members have the address";
-
-/// The application has applied a command that a quorum recovery discarded.
-pub const DROPPED_BY_RECOVERY: &str = "was dropped by the recovery";
-
-/// A group stopped or cannot start because a later lineage has replaced it.
-pub const SUPERSEDED: &str = "has been recovered or restored without this server";
+//! The wire and disk formats carry these failures only as text. Sharing the phrases lets a message be reworded without
+//! disabling a check.
 
 /// A server stopped because its data directory is a copy of another.
 pub const DIRECTORY_IS_COPY: &str = "the directory is a copy";

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     AutomaticChecks, Configuration, ConsistencyCheck, Divergence, GroupId, Identity, Incarnation, Index, LeaderContact,
-    Lineage, LogClock, MemberHealth, Revision, ServerId, SupportedVersions, Term, Version, Versions,
+    Lineage, LogClock, Mark, MemberHealth, Revision, ServerId, SupportedVersions, Term, Version, Versions,
 };
 
 /// A server's current role in a group (§5.1, Figure 4).
@@ -131,6 +131,17 @@ pub struct GroupStatus {
 }
 
 impl GroupStatus {
+    /// Whether the group has stopped because it was recovered or restored without this server. Its `lineage` is then
+    /// one that no running group has.
+    pub fn is_superseded(&self) -> bool {
+        self.lineage.and_then(Mark::decode) == Some(Mark::Superseded)
+    }
+
+    /// See [`GroupStatus::is_superseded`].
+    pub(crate) fn supersede(&mut self) {
+        self.lineage = Some(Mark::Superseded.encode());
+    }
+
     /// Marks the group as stopped, keeping any earlier reason. A stopped group neither leads nor follows a leader.
     #[doc(hidden)]
     pub fn stop(&mut self, reason: &str) {

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use raft_proto::types::{GroupId, phrases};
+use raft_proto::endpoint::StartRefusal;
+use raft_proto::types::GroupId;
 
 use super::violation::Violation;
 use crate::cluster::extensions::Rejection;
@@ -23,7 +24,8 @@ pub(crate) struct ExpectedStop {
 pub(crate) fn stopped(world: &mut World, server: usize, group: Option<usize>, reason: &str) -> Checked {
     let this = &world.servers[server];
     let Some(process) = &this.process else { return Ok(()) };
-    if group.is_some_and(|group| is_superseded(world, server, group, reason)) {
+    let is_superseded = |group| world.status_of(server, group).is_some_and(|status| status.is_superseded());
+    if group.is_some_and(|group| is_superseded(group) && is_left_out(world, server, group)) {
         world.coverage.old_groups_stopped += 1;
         return Ok(());
     }
@@ -45,7 +47,7 @@ pub(crate) fn stopped(world: &mut World, server: usize, group: Option<usize>, re
 
 /// Checks the result of starting a group. The start may be rejected only if the server has stopped or was given
 /// different arguments, or if a recovery left the server out or discarded commands that the application had applied.
-pub(crate) fn started(world: &mut World, server: usize, group: GroupId, result: Result<(), String>) -> Checked {
+pub(crate) fn started(world: &mut World, server: usize, group: GroupId, result: Result<(), StartRefusal>) -> Checked {
     let Err(reason) = result else { return administration::check_not_deleted(world, server, group_at(group)) };
     world.coverage.refusals += 1;
     world.comment(server, format_args!("group {group} failed to start: {reason}"));
@@ -57,21 +59,20 @@ pub(crate) fn started(world: &mut World, server: usize, group: GroupId, result: 
         return administration::check_deleted(world, server, group_at(group));
     }
 
-    let has_stopped =
-        process.endpoint.server_status().stopped.is_some() && reason.contains(phrases::SERVER_NOT_RUNNING);
-    let blames_members = reason.contains(phrases::DIFFERENT_ARGUMENTS) || reason.contains(phrases::DUPLICATE_ADDRESS);
+    let has_stopped = process.endpoint.server_status().stopped.is_some() && reason == StartRefusal::ServerNotRunning;
+    let blames_members = matches!(reason, StartRefusal::DifferentArguments | StartRefusal::DuplicateAddress(_));
     if has_stopped || (this.has_other_members && blames_members) {
         return Ok(());
     }
 
     let saved = this.saved[group_at(group)].revision;
-    if is_superseded(world, server, group_at(group), &reason) {
+    if reason == StartRefusal::Superseded(group) && is_left_out(world, server, group_at(group)) {
         return Ok(());
     }
-    if world.handle_rejection(server, Rejection::Other(&reason)) {
+    if world.handle_rejection(server, Rejection::Other(&reason.to_string())) {
         return Ok(());
     }
-    if reason.contains(phrases::DROPPED_BY_RECOVERY) && !world.invariants[group_at(group)].has_command(saved) {
+    if matches!(reason, StartRefusal::DiscardedState { .. }) && !world.invariants[group_at(group)].has_command(saved) {
         remedies::remove_own_state(world, server, group_at(group));
         return Ok(());
     }
@@ -80,12 +81,9 @@ pub(crate) fn started(world: &mut World, server: usize, group: GroupId, result: 
     Err(Violation::new("a group can restart with the arguments that bootstrapped it", what))
 }
 
-/// Whether the reason blames a recovery, and a recovery has indeed left out this server's copy of the group.
-fn is_superseded(world: &World, server: usize, group: usize, reason: &str) -> bool {
+/// Whether a recovery has left out this server's copy of the group.
+fn is_left_out(world: &World, server: usize, group: usize) -> bool {
     let invariants = &world.invariants[group];
-    let is_left_out = || {
-        invariants.was_left_behind(server)
-            || world.exemptions.grant(Exemption::OldGroup, invariants.predates_recovery(server))
-    };
-    reason.contains(phrases::SUPERSEDED) && is_left_out()
+    invariants.was_left_behind(server)
+        || world.exemptions.grant(Exemption::OldGroup, invariants.predates_recovery(server))
 }

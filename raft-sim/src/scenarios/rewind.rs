@@ -7,9 +7,8 @@ use bytes::Bytes;
 use raft_proto::endpoint::{BlockingDisk, GroupReport, HistoryRecord, HistoryRecordKind, LogReader, RecoveryRefusal};
 use raft_proto::endpoint::{Rewind, RewindRequest};
 use raft_proto::memory_disk::{Disk, IoQueues};
-use raft_proto::types::{
-    DiskDone, DiskError, DiskWork, DiskWorkId, FileName, Format, Lineage, ReadFiles, RecoveryOptions,
-};
+use raft_proto::stored::Standing;
+use raft_proto::types::{DiskDone, DiskError, DiskWork, DiskWorkId, FileName, Format, ReadFiles, RecoveryOptions};
 
 use super::quorum::{inspected, recovered};
 use crate::checkers::violation::Violation;
@@ -90,7 +89,9 @@ pub(crate) fn rewind(world: &mut World, group: usize, server: usize) -> Checked<
         let after = inspected(world, group, server)?;
         match result {
             Err(refusal) if !was_interrupted => return Err(broken(server, &refusal)),
-            _ if after.lineage != before.lineage && after.lineage != Lineage::UNFINISHED => break (plan, after),
+            _ if after.lineage != before.lineage && after.standing != Standing::RewindUnfinished => {
+                break (plan, after);
+            }
             Ok(_) => return Err(broken(server, &format!("{before:?} became {after:?}"))),
             Err(_) => world.coverage.crashes_in_rewinds += 1,
         }

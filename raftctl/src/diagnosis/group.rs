@@ -8,7 +8,7 @@ use raft_engine::{CheckResult, Configuration, GroupStatus, MemberHealth, ServerI
 use super::{Finding, NOT_DETERMINISTIC, command, latest_event};
 use crate::abandon;
 use crate::output::list;
-use crate::survey::{Answer, QueriedServer, Survey, is_superseded};
+use crate::survey::{Answer, QueriedServer, Survey};
 
 pub(super) fn findings(survey: &Survey) -> Vec<Finding> {
     if survey.answers().next().is_none() {
@@ -148,7 +148,7 @@ fn no_quorum(survey: &Survey, configuration: &Configuration) -> Option<Finding> 
         voters.len(),
         working.len()
     );
-    if survey.answers().any(|(_, answer)| answer.group.as_ref().is_some_and(is_superseded)) {
+    if survey.answers().any(|(_, answer)| answer.group.as_ref().is_some_and(raft_engine::GroupStatus::is_superseded)) {
         return Some(Finding::unavailable("no-quorum", cause).step(
             "These are the old members of a group that has been recovered or restored. Start the recovered server, or \
              see \"If old servers return\" in docs/operating/disaster-recovery.md to keep their data instead.",

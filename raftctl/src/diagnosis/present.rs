@@ -7,7 +7,7 @@ use raft_engine::{Certificates, GroupStatus, ServerId};
 use super::{Finding, command, diverged, joining, latest_event, member, refusals_of, replacement};
 use crate::abandon;
 use crate::output::list;
-use crate::survey::{Answer, QueriedServer, Survey, has_leader, is_superseded};
+use crate::survey::{Answer, QueriedServer, Survey, has_leader};
 
 /// A server is lagging if it is missing an entry older than this. An entry count would be misleading, because in a
 /// quiet group a few entries can represent hours of work.
@@ -237,7 +237,7 @@ impl RespondingServer<'_> {
             return Some(finding.evidence([divergence.summary(), format!("{own}{}", divergence.check)]));
         }
 
-        if self.survey.has_other_lineage(self.asked) || is_superseded(status) {
+        if self.survey.has_other_lineage(self.asked) || status.is_superseded() {
             return Some(self.other_lineage(status).evidence(status.stopped.clone()));
         }
 

@@ -237,8 +237,8 @@ impl Survey {
         let latest = bootstrapped
             .max_by_key(|(status, _)| (has_leader(status), status.term, status.commit_index, status.last_index));
         let configuration = latest.map(|(_, configuration)| configuration.clone()).filter(|_| scope != Scope::Named);
-        let lineage = latest.and_then(|(status, _)| status.lineage);
-        let lineage = lineage.filter(|lineage| scope != Scope::Named && *lineage != Lineage::SUPERSEDED);
+        let current = latest.filter(|(status, _)| scope != Scope::Named && !status.is_superseded());
+        let lineage = current.and_then(|(status, _)| status.lineage);
 
         let members = configuration.iter().flat_map(|configuration| &configuration.members);
         let mut servers: Vec<_> = members.map(|member| find(member, &results)).collect();
@@ -477,11 +477,6 @@ fn absence(error: OperatorError) -> Result<Absence, Failure> {
         OperatorError::Unknown(_) => Absence { cause: ConnectFailure::Silent, message: "it stopped responding".into() },
         other => Absence { cause: ConnectFailure::Other, message: other.to_string() },
     })
-}
-
-/// Whether a group has stopped because it was recovered or restored without this server.
-pub(crate) fn is_superseded(status: &GroupStatus) -> bool {
-    status.lineage == Some(Lineage::SUPERSEDED)
 }
 
 /// Whether a server follows a leader. A group that has stopped still reports its last one.

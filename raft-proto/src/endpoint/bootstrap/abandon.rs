@@ -46,7 +46,7 @@ impl Abandonment {
 
 /// Checks that this server may abandon the group's bootstrap now.
 pub(crate) fn check(cx: &Context<'_>) -> Result<(), NotApplied> {
-    if !cx.server.takes_part() || cx.common.is_deleted {
+    if !cx.server.takes_part() || cx.common.life.is_deleted() {
         return Err(NotApplied::Stopped);
     }
 
@@ -61,5 +61,5 @@ pub(crate) fn check(cx: &Context<'_>) -> Result<(), NotApplied> {
     }
 
     let is_writing = cx.log.storage.last_index(cx.id()) != last;
-    if is_writing || !cx.common.stops.is_empty() { Err(NotApplied::Busy) } else { Ok(()) }
+    if is_writing || cx.common.life.is_unloading() { Err(NotApplied::Busy) } else { Ok(()) }
 }

@@ -11,14 +11,12 @@
 //! Architecture invariant: a state machine that reports [`EXISTING_DATA`] enters a group only as its origin, so its
 //! data is never merged with the group's state or replaced by it.
 
-use super::bootstrap_entry::BootstrapEntry;
 use crate::endpoint::context::{Context, GroupState};
 use crate::endpoint::event::StartMode;
-use crate::storage::RecoveredGroup;
+use crate::endpoint::life::StopCause;
+use crate::stored::{BootstrapEntry, StoredGroup};
 use crate::transport::PeerMessage;
-use crate::types::{
-    EXISTING_DATA, Entry, EntryKind, FIRST_INDEX, FirstState, MAX_REVISION_FLOOR, Origin, Revision, ServerId,
-};
+use crate::types::{EXISTING_DATA, FIRST_INDEX, FirstState, MAX_REVISION_FLOOR, Origin, Revision, ServerId};
 
 const UNEXPECTED_DATA: &str = "the state machine holds existing data from outside the group, which would be \
     overwritten. If a new group should start from this data, adopt it on this server only. Otherwise, move the data \
@@ -31,15 +29,11 @@ const NOTHING_TO_ADOPT: &str = "cannot adopt the state, because the state machin
 const ALREADY_REPLICATED: &str = "cannot adopt the state, because it has applied commands of a group that is not in \
     the data directory. Put the original directory back, or move the state elsewhere and rejoin without adopting";
 
-const EXISTS_WITHOUT_DATA: &str = "the group already exists, and was not started from this server's data or backup. To \
-    start from that data, use a new group ID. To be a member of the existing group, move the data elsewhere and start \
-    without adopting or restoring";
-
 /// A request to start a group from existing data. An error explains why the backup cannot be read.
-pub(super) type Request = Option<Result<FirstState, String>>;
+pub(crate) type Request = Option<Result<FirstState, String>>;
 
 /// Splits a start mode into the underlying mode and the request to start from existing data.
-pub(super) fn split(mode: StartMode) -> (StartMode, Request) {
+pub(crate) fn split(mode: StartMode) -> (StartMode, Request) {
     match mode {
         StartMode::Adopt { members, settings } => {
             (StartMode::Bootstrap { members, settings }, Some(Ok(FirstState::Application)))
@@ -53,28 +47,27 @@ pub(super) fn split(mode: StartMode) -> (StartMode, Request) {
 
 /// Checks the request against the data directory and the state machine's `applied` revision. Returns the revision from
 /// which the state machine continues, and the data that this server offers.
-pub(super) fn check_start(
-    recovered: Option<&RecoveredGroup>,
+pub(crate) fn check_start(
+    stored: Option<(&StoredGroup, &BootstrapEntry)>,
     me: ServerId,
     request: Request,
     applied: Revision,
 ) -> Result<(Revision, Option<FirstState>), String> {
-    let Some((recovered, entry)) = recovered.and_then(|group| Some((group, group.bootstrap_entry.as_ref()?))) else {
+    let Some((stored, payload)) = stored else {
         return check_offer(request.transpose()?, applied);
     };
 
-    let first = entry.last_revision;
-    let Some(origin) = BootstrapEntry::read(entry)?.origin else {
+    let (recovered, first) = (&stored.log, stored.bootstrap_entry.last_revision);
+    let Some(origin) = payload.origin else {
         return match request {
-            Some(_) => Err(EXISTS_WITHOUT_DATA.into()),
+            Some(_) => Err(StopCause::ExistsWithoutData.to_string()),
             None if applied == EXISTING_DATA && applied < first => Err(UNEXPECTED_DATA.into()),
             None => Ok((applied, None)),
         };
     };
 
     // A directory that was restored from a backup, and has not run yet, cannot have given the state machine this data.
-    let is_recovery = |entry: &Entry| entry.kind == EntryKind::Recovery && entry.position() == recovered.last;
-    let is_unused = origin.server == ServerId(0) && recovered.configurations.last().is_some_and(is_recovery);
+    let is_unused = origin.server == ServerId(0) && stored.ends_with_recovery();
     if is_unused && applied == EXISTING_DATA {
         return Err(UNEXPECTED_DATA.into());
     }
@@ -159,7 +152,7 @@ pub(super) fn admits(cx: &mut Context<'_>, origin: Option<Origin>) -> bool {
         Some(state) => origin.is_some_and(|origin| origin.state == state),
     };
     if !is_admitted {
-        cx.common.stopped.get_or_insert_with(|| EXISTS_WITHOUT_DATA.into());
+        cx.common.life.stop(StopCause::ExistsWithoutData);
     }
     is_admitted
 }

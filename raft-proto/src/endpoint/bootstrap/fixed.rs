@@ -3,13 +3,16 @@
 
 use std::collections::BTreeMap;
 
-use crate::endpoint::bootstrap::bootstrap_entry::{BootstrapEntry, digest_of_arguments, lineage_of};
 use crate::endpoint::context::Context;
 use crate::endpoint::event::ConnectionId;
 use crate::endpoint::settings::{MemberSpec, Settings};
+use crate::endpoint::start_refusal::StartRefusal;
 use crate::raft::{Directories, Directory};
-use crate::types::phrases::{DIFFERENT_ARGUMENTS, DUPLICATE_ADDRESS};
-use crate::types::{ClusterId, Configuration, Entry, FirstState, GroupId, GroupSettings, Identity, ServerId};
+use crate::stored::{BootstrapEntry, digest_of, lineage_of};
+use crate::types::{
+    ClusterId, Configuration, Entry, FirstState, GroupId, GroupSettings, Identity, Member, MemberRole, Revision,
+    ServerId,
+};
 
 /// An introduction received from a member that was started with the same arguments.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -80,14 +83,14 @@ impl Bootstrapping {
 
     /// Runs the checks that apply only to new groups. An existing group must be able to start even if its servers'
     /// settings have changed.
-    pub(crate) fn check_new(&self, server: &Settings) -> Result<(), String> {
+    pub(crate) fn check_new(&self, server: &Settings) -> Result<(), StartRefusal> {
         let is_own = |member: &&MemberSpec| !server.peer_addresses.contains_key(&member.id);
         let mut addresses: Vec<&str> = self.members.iter().filter(is_own).map(|member| &*member.address).collect();
         addresses.sort_unstable();
         if let Some(pair) = addresses.windows(2).find(|pair| pair[0] == pair[1]) {
-            return Err(format!("{DUPLICATE_ADDRESS} {}", pair[0]));
+            return Err(StartRefusal::DuplicateAddress(pair[0].into()));
         }
-        server.check_new_group(&self.settings)
+        server.check_new_group(&self.settings).map_err(StartRefusal::Invalid)
     }
 
     /// Returns the IDs of all members except `me`.
@@ -123,10 +126,9 @@ impl Bootstrapping {
     ) -> Result<BootstrapEntry, String> {
         let payload = BootstrapEntry::read(entry)?;
         if payload.digest() != self.digest {
-            return Err(format!(
-                "{DIFFERENT_ARGUMENTS} (cluster, group or member list): start this \
-                 server with the same arguments as the others"
-            ));
+            return Err("the group was bootstrapped with different arguments (cluster, group or member list): start \
+                        this server with the same arguments as the others"
+                .into());
         }
 
         match payload.configuration().member(me) {
@@ -146,6 +148,43 @@ impl Bootstrapping {
         self.entry = Some(entry);
         cx.bind(&payload.configuration().members);
     }
+}
+
+impl BootstrapEntry {
+    /// Creates the payload for these arguments. `members` must be sorted by ID, and `directories` must contain each
+    /// member's directory.
+    pub(crate) fn new(
+        cluster: &ClusterId,
+        group: GroupId,
+        members: &[MemberSpec],
+        settings: &GroupSettings,
+        directories: &Directories,
+        revision: Revision,
+    ) -> Self {
+        let members = members.iter().map(|member| Member {
+            id: member.id,
+            role: MemberRole::Voter,
+            priority: member.priority,
+            identity: directories[&member.id].identity,
+            address: member.address.clone(),
+            metadata: member.metadata.clone(),
+            name: None,
+            is_witness: directories[&member.id].is_witness,
+        });
+        Self::of_members(cluster, group, members.collect(), settings, revision)
+    }
+}
+
+/// Hashes the bootstrap arguments. `members` must be sorted by ID. Servers started with the same arguments compute the
+/// same hash.
+fn digest_of_arguments(
+    cluster: &ClusterId,
+    group: GroupId,
+    members: &[MemberSpec],
+    settings: &GroupSettings,
+) -> [u8; 32] {
+    let members = members.iter().map(|it| (it.id, it.priority, it.address.as_str(), it.metadata.as_slice()));
+    digest_of(cluster, group, members, settings)
 }
 
 #[cfg(test)]
@@ -208,7 +247,7 @@ mod tests {
         let settings = GroupSettings { max_sessions: 0, ..GroupSettings::default() };
         let bootstrapping = Bootstrapping::new(&cluster(), GroupId(1), ServerId(1), arguments(&[1]), settings)
             .expect("the arguments are valid for a restart");
-        assert!(bootstrapping.check_new(&Settings::default()).unwrap_err().contains("max_sessions"));
+        assert!(bootstrapping.check_new(&Settings::default()).unwrap_err().to_string().contains("max_sessions"));
     }
 
     #[test]

@@ -17,11 +17,14 @@
 
 use std::collections::BTreeMap;
 
-use crate::endpoint::bootstrap::bootstrap_entry::{BootstrapEntry, digest_of_initial_members};
+use sha2::{Digest, Sha256};
+
+use crate::codec;
 use crate::endpoint::context::{Bootstrapped, Context};
 use crate::endpoint::event::ConnectionId;
 use crate::endpoint::peers::Peers;
 use crate::endpoint::settings::{InitialMember, Settings};
+use crate::stored::BootstrapEntry;
 use crate::transport::{Peer, PeerMessage};
 use crate::types::{
     Ballot, ClusterId, FirstState, GroupId, GroupSettings, Member, MemberRole, Priority, ServerId, ServerName, Time,
@@ -232,4 +235,15 @@ pub(crate) fn check_voters(
          that lose their directories could bootstrap a second group: add that server to `initial_members` on every \
          server, and restart the servers one at a time"
     ))
+}
+
+/// Hashes the bootstrap arguments of named servers. `initial_members` must be sorted by name.
+pub(crate) fn digest_of_initial_members(
+    cluster: &ClusterId,
+    group: GroupId,
+    initial_members: &[InitialMember],
+    settings: &GroupSettings,
+) -> [u8; 32] {
+    let initial_members: Vec<_> = initial_members.iter().map(|it| (it.name, &it.address, &it.metadata)).collect();
+    Sha256::digest(codec::encode(&("initial_members", cluster, group, initial_members, settings))).into()
 }

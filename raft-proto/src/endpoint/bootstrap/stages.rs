@@ -8,7 +8,7 @@
 //! *Joining:* a server that is started with the addresses of some members fetches the bootstrap entry from any of them
 //! and waits until a leader adds it.
 //!
-//! A *witness* always joins (`witness.rs`) and agrees to any bootstrap arguments in the meantime. Only full members are
+//! A *witness* always joins (`../lifecycle/witness.rs`) and agrees to any bootstrap arguments in the meantime. Only full members are
 //! considered when determining the lowest ID.
 //!
 //! A *named* server always joins. If it is an initial member, it may bootstrap the group in the meantime (`named.rs`).
@@ -19,15 +19,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::adoption;
-use super::creation::Creation;
 use super::fixed::{Bootstrapping, Introduction};
 use super::named::{NamedBootstrap, check_ballot, is_chosen};
 use super::replacement;
-use crate::endpoint::bootstrap::bootstrap_entry::{BootstrapEntry, lineage_of};
 use crate::endpoint::context::{Bootstrapped, Context, GroupState, WARN_AFTER};
+use crate::endpoint::creation::Creation;
 use crate::endpoint::event::{ConnectionId, HostEvent};
 use crate::endpoint::peers::Peers;
 use crate::raft::{Directory, Raft, Restored};
+use crate::stored::{BootstrapEntry, lineage_of};
 use crate::transport::{Peer, PeerMessage};
 use crate::types::{Ballot, Entry, FirstState, Lineage, Position, Role, ServerId, Time};
 
@@ -169,13 +169,15 @@ impl Bootstrap {
     /// Tells a peer which arguments this server was started with and whether it has a bootstrap entry. The introduction
     /// is repeated on every new connection, because a response may have been lost with the previous connection.
     pub(crate) fn introduce(&self, cx: &mut Context<'_>, to: ServerId) {
-        if cx.common.stopped.is_some() {
+        if cx.common.life.is_stopped() {
             return;
         }
 
         cx.announce(to);
         let message = match self {
-            Self::Joining(_) | Self::Bootstrapping(_) if !cx.may_take_part() => return self.ask_to_join(cx, to),
+            Self::Joining(_) | Self::Bootstrapping(_) if !cx.log.creation.may_take_part(cx.now) => {
+                return self.ask_to_join(cx, to);
+            }
             Self::Joining(joining) => {
                 if let Some(named) = joining.named() {
                     named.introduce(cx, to);
@@ -313,7 +315,7 @@ impl Bootstrap {
         report: (Ballot, Option<FirstState>),
     ) {
         let Self::Joining(Joining { named: Some(named), holders, refusal, .. }) = self else { return };
-        if !holders.is_empty() || !cx.may_take_part() {
+        if !holders.is_empty() || !cx.log.creation.may_take_part(cx.now) {
             return;
         }
 
@@ -351,7 +353,7 @@ impl Bootstrap {
         }
         let Self::Bootstrapping(bootstrapping) = self else { return };
 
-        let may_bootstrap = cx.server.takes_part() && cx.common.stopped.is_none() && bootstrapping.entry.is_none();
+        let may_bootstrap = cx.server.takes_part() && !cx.common.life.is_stopped() && bootstrapping.entry.is_none();
         let connected = |id| cx.peers.peer(id).map(|peer| peer.identity);
         let is_open = |connection| cx.peers.is_open(connection);
         let others = bootstrapping.all_others(cx.me(), connected, is_open);
@@ -394,7 +396,7 @@ impl Bootstrap {
         lineage: Lineage,
         is_chosen: bool,
     ) {
-        if cx.common.stopped.is_some() {
+        if cx.common.life.is_stopped() {
             return;
         }
 
@@ -440,7 +442,7 @@ impl Bootstrap {
 
     /// Requests the bootstrap entry from a peer if this server is joining the group.
     pub(crate) fn ask_to_join(&self, cx: &mut Context<'_>, peer: ServerId) {
-        if matches!(self, Self::Joining(Joining { entry: None, .. })) && cx.common.stopped.is_none() {
+        if matches!(self, Self::Joining(Joining { entry: None, .. })) && !cx.common.life.is_stopped() {
             match cx.settings.name {
                 Some(_) => replacement::ask(cx, peer),
                 None => _ = cx.send(peer, &PeerMessage::BootstrapEntryRequest { digest: None }),
@@ -452,7 +454,7 @@ impl Bootstrap {
     pub(crate) fn bootstrapped(&mut self, cx: &mut Context<'_>) {
         let seed = cx.random.u64(..);
         let (bootstrap_entry, lineage, others) = match self {
-            _ if cx.common.stopped.is_some() => return,
+            _ if cx.common.life.is_stopped() => return,
             Self::Bootstrapping(bootstrapping) => {
                 let Some(entry) = bootstrapping.entry.take() else { return };
                 let lineage = lineage_of(&entry);
@@ -517,7 +519,7 @@ impl Joining {
 
     /// Creates the bootstrap entry if this server is the bootstrap coordinator and all other initial members are empty.
     fn bootstrap_if_ready(&mut self, cx: &mut Context<'_>) {
-        let named = self.named().filter(|_| cx.server.takes_part() && cx.common.stopped.is_none());
+        let named = self.named().filter(|_| cx.server.takes_part() && !cx.common.life.is_stopped());
         let Some((named, payload)) = named.and_then(|named| Some((named, named.bootstrap_entry(cx)?))) else { return };
         let offers = named.offers(cx.peers);
         let entry = match complete(cx, payload, &offers) {

@@ -5,9 +5,7 @@ use std::collections::BTreeSet;
 use super::operators::GROUPS_PER_ANSWER;
 use crate::client::{Inventory, Stored, StoredLog};
 use crate::endpoint::Endpoint;
-use crate::endpoint::bootstrap::bootstrap_entry::{BootstrapEntry, lineage_of};
-use crate::endpoint::bootstrap::start::configurations_of;
-use crate::storage::RecoveredGroup;
+use crate::stored::StoredGroup;
 use crate::types::{GroupId, Member};
 
 /// A page ends once it lists this many members, which limits its size.
@@ -17,16 +15,10 @@ fn without_metadata(members: &[Member]) -> Vec<Member> {
     members.iter().map(|member| Member { metadata: Vec::new(), ..member.clone() }).collect()
 }
 
-/// Summarizes the log of a group that is not started. Returns `None` if the group is not bootstrapped.
-fn unstarted_log(group: &RecoveredGroup) -> Option<StoredLog> {
-    let entry = group.bootstrap_entry.as_ref()?;
-    let configurations = BootstrapEntry::read(entry)
-        .and_then(|payload| configurations_of(group.snapshot.as_ref(), &payload, &group.configurations));
-    // A group is listed even if this release cannot decode its members.
-    let members = configurations.unwrap_or_default().pop().map(|(_, last)| without_metadata(&last.members));
-
-    let lineage = group.lineage.unwrap_or_else(|| lineage_of(entry));
-    Some(StoredLog { lineage, last: group.last, is_running: false, members: members.unwrap_or_default() })
+/// Summarizes the log of a group that is not started. It is listed even if this release cannot decode its members.
+fn unstarted_log(group: &StoredGroup) -> StoredLog {
+    let members = without_metadata(group.members());
+    StoredLog { lineage: group.encoded_lineage(), last: group.log.last, is_running: false, members }
 }
 
 impl Endpoint {
@@ -36,8 +28,8 @@ impl Endpoint {
         let (count, log) = (GROUPS_PER_ANSWER + 1, &self.shared.log);
         let mut ids = BTreeSet::new();
         ids.extend(self.groups.ids_from(from).take(count));
-        ids.extend(self.recovered.range(from..).map(|(id, _)| *id).take(count));
-        ids.extend(log.omitted.range(from..).take(count));
+        ids.extend(self.stored.ids_from(from).take(count));
+        ids.extend(log.omitted.ids_from(from).take(count));
         ids.extend(log.storage.deleted_from(from, count));
 
         let (mut groups, mut members) = (Vec::new(), 0);
@@ -65,14 +57,14 @@ impl Endpoint {
             Some(slot) => slot.common.bootstrapped.as_ref().map(|group| StoredLog {
                 lineage: group.lineage,
                 last: group.raft.last(),
-                is_running: slot.common.stopped.is_none(),
+                is_running: !slot.common.life.is_stopped(),
                 members: without_metadata(&group.raft.configuration().members),
             }),
-            None => self.recovered.get(&id).and_then(unstarted_log),
+            None => self.stored.get(id).map(unstarted_log),
         };
         match log {
             Some(log) => Stored::Log(log),
-            None if self.shared.log.omitted.contains(&id) => Stored::Omitted,
+            None if self.shared.log.omitted.contains(id) => Stored::Omitted,
             None => Stored::Nothing,
         }
     }

@@ -56,7 +56,7 @@ impl Endpoint {
     fn view(&self, group: GroupId) -> Result<View, String> {
         let me = self.shared.server.me.id;
         let slot = self.groups.get(group).ok_or_else(|| format!("group {group} is not started on this server"))?;
-        if slot.common.stopped.is_some() || !self.shared.server.is_running() {
+        if slot.common.life.is_stopped() || !self.shared.server.is_running() {
             return Err(format!("group {group} has stopped on this server"));
         }
 

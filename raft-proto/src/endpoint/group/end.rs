@@ -5,15 +5,21 @@ use crate::apply::Work;
 use crate::endpoint::bootstrap::abandon;
 use crate::endpoint::context::Context;
 use crate::endpoint::event::HostEvent;
+use crate::endpoint::life::StopCause;
 use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId, Unknown};
 use crate::transport::PeerMessage;
 use crate::types::Lineage;
 
 impl Group {
     /// Stops participating in the group and fails its pending requests. Other groups are not affected.
-    pub(crate) fn stop(&mut self, cx: &mut Context<'_>, reason: String) {
-        cx.common.stopped.get_or_insert(reason);
-        if cx.common.is_deleted {
+    pub(crate) fn stop(&mut self, cx: &mut Context<'_>, cause: StopCause) {
+        cx.common.life.stop(cause);
+        self.shut_down(cx);
+    }
+
+    /// Fails the pending requests of a group that has stopped, and tells its peers.
+    pub(super) fn shut_down(&mut self, cx: &mut Context<'_>) {
+        if cx.common.life.is_deleted() {
             self.end_requests(cx, Unknown::Deleted, &NotApplied::Deleted);
         } else {
             self.end_requests(cx, Unknown::Stopped, &NotApplied::Stopped);
@@ -23,7 +29,7 @@ impl Group {
     }
 
     /// Stops the group at the request of the application or an operator. A leader hands over leadership first.
-    pub(super) fn stop_for(&mut self, cx: &mut Context<'_>, request_id: RequestId, action: &str) {
+    pub(super) fn stop_for(&mut self, cx: &mut Context<'_>, request_id: RequestId, abandons_bootstrap: bool) {
         if cx.server.is_closed {
             return cx.refuse([request_id], NotApplied::Closed);
         }
@@ -31,20 +37,16 @@ impl Group {
         cx.common.run(|raft| raft.resign(cx.now, |_| true));
         self.execute_effects(cx);
 
-        let (group, by) = (cx.id(), if request_id.is_from_client() { "an operator" } else { "the application" });
-        let reason = format!("{by} has {action} group {group} on this server");
-        if cx.common.stopped.is_none() {
-            self.is_stop_notified = true;
-            if request_id.is_from_client() {
-                cx.host_event(HostEvent::GroupStopped { group, reason: reason.clone() });
-            }
+        let (group, is_by_operator) = (cx.id(), request_id.is_from_client());
+        let cause = StopCause::Requested { group, is_by_operator, abandons_bootstrap };
+        if is_by_operator && !cx.common.life.is_stopped() {
+            cx.host_event(HostEvent::GroupStopped { group, reason: cause.to_string() });
         }
 
-        self.stop(cx, reason);
-        if cx.common.stops.is_empty() {
+        self.stop(cx, cause);
+        if cx.common.life.await_unloading(request_id) {
             cx.log.stop(group);
         }
-        cx.common.stops.push(request_id);
     }
 
     /// Stops the group and discards its bootstrap entry (`../bootstrap/abandon.rs`).
@@ -53,7 +55,7 @@ impl Group {
             return cx.refuse([request_id], refusal);
         }
 
-        self.stop_for(cx, request_id, "abandoned the bootstrap of");
+        self.stop_for(cx, request_id, true);
         cx.log.creation.forget_cluster(&mut cx.log.storage);
         if cx.common.bootstrapped.is_some() {
             cx.log.abandon(cx.id());
@@ -61,14 +63,11 @@ impl Group {
         }
     }
 
-    /// Deletes the group once the deletion entry of `lineage` is committed (`../deletion.rs`).
+    /// Deletes the group once the deletion entry of `lineage` is committed (`../lifecycle/deletion.rs`).
     pub(crate) fn delete(&mut self, cx: &mut Context<'_>, lineage: Lineage) {
         let group = cx.id();
         cx.common.run(|raft| raft.resign(cx.now, |_| false));
-        (cx.common.is_deleted, self.is_stop_notified) = (true, true);
-        let reason = format!("group {group} has been deleted");
-        cx.common.stopped = Some(reason.clone());
-        self.stop(cx, reason);
+        self.stop(cx, StopCause::Deleted(group));
         cx.log.delete(group, lineage);
         cx.peers.disown_to_all(group, &PeerMessage::Deleted(lineage), cx.effects);
     }

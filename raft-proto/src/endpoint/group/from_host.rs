@@ -6,6 +6,7 @@ use super::{Group, check_version, forwarding, prospect};
 use crate::apply::{Report, Stop, resynchronizing};
 use crate::endpoint::context::Context;
 use crate::endpoint::event::{Consistency, Request};
+use crate::endpoint::life::StopCause;
 use crate::endpoint::multi::snapshot_permits::Urgency;
 use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId, SessionHandle};
 use crate::endpoint::requests::table::{Asked, Queue};
@@ -171,8 +172,8 @@ impl Group {
         request: Request,
         deadline: Option<Time>,
     ) {
-        // The request stands in for the confirmation of servers that cannot be reached (`../deletion.rs`).
-        let reported = || cx.common.deletion_reports.undisputed(cx.peers).filter(|_| cx.common.stopped.is_none());
+        // The request stands in for the confirmation of servers that cannot be reached (`../lifecycle/deletion.rs`).
+        let reported = || cx.common.deletion_reports.undisputed(cx.peers).filter(|_| !cx.common.life.is_stopped());
         if let Some(lineage) = matches!(request, Request::Delete).then(reported).flatten() {
             self.delete(cx, lineage);
             return cx.complete([request_id], Outcome::GroupDeleted);
@@ -211,7 +212,7 @@ impl Group {
                 cx.common.commit_queries.push(request_id);
                 self.read(cx, request_id, Consistency::Linearizable);
             }
-            Request::Stop => self.stop_for(cx, request_id, "stopped"),
+            Request::Stop => self.stop_for(cx, request_id, false),
             Request::Abandon => self.abandon(cx, request_id),
             Request::Delete => {
                 cx.common.deletions.push(request_id);
@@ -289,7 +290,7 @@ impl Group {
                 }
                 self.execute_effects(cx);
                 cx.peers.send_frames(cx.now, cx.effects);
-                self.stop(cx, reason);
+                self.stop(cx, StopCause::StateMachine(reason));
             }
             Report::Suspended(divergence) => {
                 self.digests.suspended(cx, divergence);

@@ -34,7 +34,7 @@ impl Group {
     /// Handles a message about bootstrapping the group.
     pub(crate) fn bootstrap_message(&mut self, cx: &mut Context<'_>, connection: ConnectionId, message: PeerMessage) {
         let Some(peer) = cx.peers.peer_at(connection).cloned() else { return };
-        let (from, was_running) = (peer.id, cx.common.stopped.is_none());
+        let (from, was_running) = (peer.id, !cx.common.life.is_stopped());
 
         match message {
             PeerMessage::Introduce { digest, bootstrapped, offer } => {
@@ -80,8 +80,9 @@ impl Group {
         }
 
         // The message may have shown that the group exists without the data that this server offers.
-        if let Some(reason) = cx.common.stopped.clone().filter(|_| was_running && cx.common.bootstrapped.is_none()) {
-            self.stop(cx, reason.clone());
+        if let Some(cause) = cx.common.life.cause().filter(|_| was_running && cx.common.bootstrapped.is_none()) {
+            let reason = cause.to_string();
+            self.shut_down(cx);
             cx.host_event(HostEvent::GroupStopped { group: cx.id(), reason });
         }
     }

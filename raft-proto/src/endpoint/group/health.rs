@@ -135,7 +135,7 @@ impl Health {
     }
 
     fn ignoring_leader(&self, server: &ServerState, log: &Log, common: &GroupState) -> MemberHealth {
-        if !server.is_running() || common.stopped.is_some() {
+        if !server.is_running() || common.life.is_stopped() {
             return MemberHealth::Stopped;
         }
         let Some(raft) = common.raft().filter(|_| server.is_ready && common.role() != Role::Bootstrapping) else {

@@ -70,6 +70,7 @@ use super::bootstrap::stages::Bootstrap;
 use super::context::{Context, WARN_AFTER};
 use super::event::HostEvent;
 use super::event_throttle::Topic;
+use super::life::StopCause;
 use super::log::ReadPurpose;
 use super::multi::campaigns::Campaign;
 use super::peers::Served;
@@ -132,8 +133,6 @@ pub(super) struct Group {
     configuration: Option<Arc<Configuration>>,
     /// The last configuration that was reported to the application.
     notified_configuration: Option<Arc<Configuration>>,
-    /// Whether the application has been notified that the group stopped.
-    is_stop_notified: bool,
     /// The index of the last committed configuration whose member IDs have been bound to their directories.
     bound_index: Index,
     claims: Claims,
@@ -317,10 +316,10 @@ impl Group {
         }
 
         if let Err(reason) = apply::check_version(cx, &entries) {
-            return self
-                .stop(cx, format!("server {} cannot apply the log of group {}, because {reason}", cx.me(), cx.id()));
+            let reason = format!("server {} cannot apply the log of group {}, because {reason}", cx.me(), cx.id());
+            return self.stop(cx, StopCause::StateMachine(reason));
         }
-        if cx.common.stopped.is_some() {
+        if cx.common.life.is_stopped() {
             return;
         }
 
@@ -359,7 +358,7 @@ impl Group {
 
         let mut rest = Vec::new();
         for effect in effects {
-            if cx.common.stopped.is_some() {
+            if cx.common.life.is_stopped() {
                 return;
             }
             match effect {
@@ -481,10 +480,9 @@ impl Group {
             cx.host_event(HostEvent::Snapshot { group, revision: current.snapshot });
         }
 
-        if let Some(reason) = cx.common.stopped.clone()
-            && !std::mem::replace(&mut self.is_stop_notified, true)
-        {
-            self.stop(cx, reason.clone());
+        if let Some(cause) = cx.common.life.take_announcement() {
+            let reason = cause.to_string();
+            self.shut_down(cx);
             cx.host_event(HostEvent::GroupStopped { group, reason });
         }
     }
@@ -547,7 +545,7 @@ impl Group {
             }
             (ReadPurpose::Repair(to, from), entries) => self.repair.on_read(cx, to, from, entries),
             (ReadPurpose::Apply, Err(error)) if apply::is_final(cx, &error) => {
-                self.stop(cx, format!("cannot read the entries to apply: {error}"));
+                self.stop(cx, StopCause::UnreadableLog(error.to_string()));
             }
             // If a snapshot replaced the log in the meantime, different entries are due now. Corrupt entries are read
             // again once they have been repaired.

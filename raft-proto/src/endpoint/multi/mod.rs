@@ -6,3 +6,4 @@ pub(super) mod campaigns;
 pub(super) mod groups;
 pub(super) mod snapshot_permits;
 pub(super) mod stalls;
+pub(super) mod wakeups;

@@ -10,8 +10,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::groups::Groups;
-use crate::endpoint::context::Shared;
 use crate::types::{GroupId, Time};
 
 /// The maximum number of concurrent automatic snapshots. Operators reserve disk space for this many.
@@ -111,27 +109,18 @@ impl SnapshotPermits {
     }
 
     /// Removes the first group from the queue if a permit is available for it.
-    fn next(&mut self) -> Option<(GroupId, Urgency)> {
+    pub(super) fn next(&mut self) -> Option<(GroupId, Urgency)> {
         let &(rank, _, id) = self.waiting.first()?;
         let urgency = if rank == Urgency::Urgent as u8 { Urgency::Urgent } else { Urgency::Routine };
         self.is_available(urgency).then(|| self.waiting.pop_first()).map(|_| (id, urgency))
     }
-}
 
-/// Takes back the permits that are no longer in use, and starts the snapshots that were waiting for them.
-pub(crate) fn reassign(now: Time, groups: &mut Groups, shared: &mut Shared) {
-    let permits = &mut shared.snapshot_permits;
-    permits.checked_at = now;
-    let is_running =
-        |id| groups.get(id).is_some_and(|slot| slot.common.active().is_some() && slot.group.snapshots.uses_permit(now));
-    permits.holders.retain(|&id| is_running(id));
-    while permits.requested.last().is_some_and(|&id| !is_running(id)) {
-        permits.requested.pop();
-    }
-
-    while let Some((id, urgency)) = shared.snapshot_permits.next() {
-        if let Some((group, mut cx)) = groups.enter(shared, now, id) {
-            group.snapshots.take_in_turn(&mut cx, urgency);
+    /// Takes back the permits of the groups that are no longer taking a snapshot.
+    pub(super) fn reclaim(&mut self, now: Time, is_running: impl Fn(GroupId) -> bool) {
+        self.checked_at = now;
+        self.holders.retain(|&id| is_running(id));
+        while self.requested.last().is_some_and(|&id| !is_running(id)) {
+            self.requested.pop();
         }
     }
 }

@@ -6,8 +6,6 @@
 
 use std::time::Duration;
 
-use super::groups::Groups;
-use crate::endpoint::context::Shared;
 use crate::types::Time;
 
 /// Whether the groups have to be pinged.
@@ -25,16 +23,9 @@ impl Stalls {
             (self.is_new, self.ignored_until) = (true, now + pause);
         }
     }
-}
 
-/// Has every group ping its state machine, if one has stalled since the last call.
-pub(crate) fn ping_groups(now: Time, groups: &mut Groups, shared: &mut Shared) {
-    if !std::mem::take(&mut shared.stalls.is_new) {
-        return;
-    }
-    for id in groups.ids_where(|slot| slot.common.active().is_some()) {
-        if let Some((_, cx)) = groups.enter(shared, now, id) {
-            cx.common.machine.needs_ping = true;
-        }
+    /// Whether a group has stalled since the last call.
+    pub(super) fn take_new(&mut self) -> bool {
+        std::mem::take(&mut self.is_new)
     }
 }

@@ -20,14 +20,14 @@ pub(super) mod rewind;
 
 use bytes::Bytes;
 
-use super::bootstrap::bootstrap_entry::{BootstrapEntry, lineage_of};
-use super::bootstrap::start::configurations_of;
 use super::settings::Settings;
 use crate::codec;
 use crate::payload::read_recovery;
 use crate::storage::{
     Owner, Record, RecordNumber, RecoveredGroup, Storage, StorageError, StorageEvent, StorageOptions,
 };
+use crate::stored::{BootstrapEntry, StoredGroup, lineage_of};
+use crate::types::Mark;
 use crate::types::{
     ClusterId, Configuration, DiskDone, DiskError, DiskWork, DiskWorkId, Entry, EntryKind, FileName, Format, GroupId,
     HardState, Identity, Index, Lineage, MAX_REVISION_FLOOR, MAX_TERM, Member, MemberRole, NewEntry, Position,
@@ -85,6 +85,8 @@ pub struct GroupReport {
     pub configuration: Configuration,
     /// The group's lineage.
     pub lineage: Lineage,
+    /// Whether the group can start on this directory.
+    pub standing: crate::stored::Standing,
     /// Whether the group has ever been recovered from quorum loss.
     pub is_recovered: bool,
     /// Whether the directory is a copy on which this group cannot start until it is recovered.
@@ -302,7 +304,7 @@ pub fn inspect_in(files: &mut dyn ReadFiles, newest: Format) -> Result<Directory
     });
 
     let groups = bootstrapped.map(|group| report(&storage, group)).collect::<Result<Vec<_>, _>>()?;
-    let unfinished = groups.iter().find(|group| group.lineage == Lineage::UNFINISHED);
+    let unfinished = groups.iter().find(|group| group.lineage == Mark::RewindUnfinished.encode());
     let refused = unfinished.map(|it| StorageError::Unfinished { group: it.group }.to_string()).or(refused);
 
     Ok(DirectoryReport {
@@ -386,10 +388,9 @@ fn report(storage: &Storage, recovered: &RecoveredGroup) -> Result<GroupReport, 
     let unreadable = |what| RecoveryRefusal::Unreadable { group, what };
     let bootstrap_entry =
         recovered.bootstrap_entry.as_ref().ok_or_else(|| unreadable("the bootstrap entry is missing".into()))?;
-    let payload = BootstrapEntry::read(bootstrap_entry).map_err(unreadable)?;
-
-    let configurations = configurations_of(recovered.snapshot.as_ref(), &payload, &recovered.configurations);
-    let mut configurations = configurations.map_err(unreadable)?;
+    let stored = StoredGroup::decode(storage, recovered.clone()).expect("it has a bootstrap entry");
+    let standing = stored.standing();
+    let mut configurations = stored.decoded.map_err(unreadable)?.configurations;
     let (last, last_revision) = storage.before_damage(group).unwrap_or((recovered.last, recovered.last_revision));
     let kept = configurations.iter().rfind(|(index, _)| *index <= last.index).map(|(_, kept)| kept.versions);
     let (configuration_index, mut configuration) =
@@ -400,6 +401,7 @@ fn report(storage: &Storage, recovered: &RecoveredGroup) -> Result<GroupReport, 
     let original = lineage_of(bootstrap_entry);
     let lineage = recovered.lineage.unwrap_or(original);
     Ok(GroupReport {
+        standing,
         needs_recovery: !storage.admits(group),
         group,
         last,
@@ -411,7 +413,7 @@ fn report(storage: &Storage, recovered: &RecoveredGroup) -> Result<GroupReport, 
         configuration_index,
         configuration,
         lineage,
-        is_recovered: ![original, Lineage::SUPERSEDED, Lineage::UNFINISHED].contains(&lineage),
+        is_recovered: ![original, Mark::Superseded.encode(), Mark::RewindUnfinished.encode()].contains(&lineage),
     })
 }
 
@@ -478,7 +480,9 @@ impl Recovery {
             return Err(RecoveryRefusal::NoGroup { group, known: bootstrapped().map(|group| group.group).collect() });
         };
         // This applies to every group, because the server cannot start until that recovery is complete.
-        if let Some(unfinished) = bootstrapped().find(|recovered| recovered.lineage == Some(Lineage::UNFINISHED)) {
+        if let Some(unfinished) =
+            bootstrapped().find(|recovered| recovered.lineage == Some(Mark::RewindUnfinished.encode()))
+        {
             return Err(RecoveryRefusal::Unfinished { group: unfinished.group });
         }
 
@@ -497,7 +501,7 @@ impl Recovery {
             && !report.configuration.outgoing_voters.iter().any(is_other)
             && report.entries_after_corruption == 0
             && !report.needs_recovery
-            && report.lineage != Lineage::SUPERSEDED
+            && report.lineage != Mark::Superseded.encode()
             // An operator may repeat a recovery to supply options that were forgotten.
             && (request.options == RecoveryOptions::default() || report.last != last)
         {

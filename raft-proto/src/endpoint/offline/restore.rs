@@ -13,13 +13,13 @@ use bytes::Bytes;
 
 use super::age_after;
 use crate::codec;
-use crate::endpoint::bootstrap::bootstrap_entry::{BootstrapEntry, lineage_of};
-use crate::endpoint::omitted::RESTORED_MARK;
 use crate::endpoint::settings::{MemberSpec, Settings};
 use crate::storage::{
     BackupFile, BackupPart, BackupReport, Record, Recovered, SnapshotHead, SnapshotOrigin, Storage, StorageEvent,
     StorageOptions,
 };
+use crate::stored::{BootstrapEntry, lineage_of};
+use crate::types::Mark;
 use crate::types::{
     ClusterId, Configuration, DiskDone, DiskError, DiskWork, DiskWorkId, Entry, EntryKind, Format, GroupId, HardState,
     Lineage, MAX_REVISION_FLOOR, Member, NewEntry, Origin, Position, Priority, QuorumRecovery, ReadFiles,
@@ -162,7 +162,7 @@ impl<'a> Restore<'a> {
     /// Fails if a disk operation fails.
     pub fn finish(mut self, backup: &BackupReport) -> Result<Vec<RestoredGroup>, RestoreRefusal> {
         for &group in &backup.omitted {
-            self.storage.append(Record::Lineage { group, lineage: RESTORED_MARK });
+            self.storage.append(Record::mark(group, Mark::Omitted));
         }
         for &(group, lineage) in &backup.deleted {
             self.storage.append(Record::Tombstone { group, lineage });

@@ -4,7 +4,7 @@
 //! the command. An ordinary recovery entry follows them (see the parent module), so the server becomes the only member
 //! of a new lineage, all sessions end, and revisions continue above all that were issued before.
 //!
-//! This takes many log writes. The first one sets the group's lineage to [`Lineage::UNFINISHED`], which prevents the
+//! This takes many log writes. The first one sets the group's lineage to a mark, which prevents the
 //! server from starting, and the last one sets the new lineage. The history remains readable in between, so an
 //! interrupted rewind is completed by repeating it.
 
@@ -13,9 +13,10 @@ use bytes::Bytes;
 use super::log::{earliest_revision, read_history};
 use super::{Recovered, RecoveryRefusal, age_after, open, owner, sole_voter_configuration};
 use crate::codec;
-use crate::endpoint::bootstrap::bootstrap_entry::{BootstrapEntry, lineage_of};
 use crate::raft::configuration_in;
 use crate::storage::{BaseSnapshot, GroupHistory, Record, RecordNumber, Storage, StorageEvent};
+use crate::stored::{BootstrapEntry, lineage_of};
+use crate::types::Mark;
 use crate::types::{
     Configuration, DiskDone, DiskError, DiskWork, DiskWorkId, Entry, EntryKind, FIRST_INDEX, Format, GroupId,
     HardState, Index, Lineage, MAX_REVISION_FLOOR, NewEntry, Position, QuorumRecovery, ReadFiles, RecoveryOptions,
@@ -177,7 +178,7 @@ impl Rewind {
         self.write(disk, RecordNumber(1))?;
 
         let mut next = FIRST_INDEX;
-        self.storage.append(Record::Lineage { group, lineage: Lineage::UNFINISHED });
+        self.storage.append(Record::Lineage { group, lineage: Mark::RewindUnfinished.encode() });
         self.storage.append(Record::Rewind { group });
         if let Some((base, meta)) = self.base.take() {
             match disk.execute(DiskWorkId(0), DiskWork::Job(base.reinstate(group, &meta))) {
@@ -185,7 +186,7 @@ impl Rewind {
                 done => drop(done.map_err(interrupted)?),
             }
             next = meta.position.index + 1;
-            let (bootstrap_entry, lineage) = (base.head.bootstrap_entry, Lineage::UNFINISHED);
+            let (bootstrap_entry, lineage) = (base.head.bootstrap_entry, Mark::RewindUnfinished.encode());
             self.storage.append(Record::Snapshot { group, meta, bootstrap_entry, lineage });
         }
 

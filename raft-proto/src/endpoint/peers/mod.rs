@@ -6,6 +6,7 @@
 //! This module does not access groups. It returns group messages to the endpoint, which routes them.
 
 mod capacity;
+pub(super) mod deletion_reports;
 mod failure_detector;
 mod handshake;
 pub(super) mod identity;

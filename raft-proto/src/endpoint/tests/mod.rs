@@ -396,7 +396,7 @@ impl Cluster {
                 }
             }
             Effect::Started { result, .. } => match &mut server.refusals {
-                Some(refusals) => refusals.extend(result.err()),
+                Some(refusals) => refusals.extend(result.err().map(|refusal| refusal.to_string())),
                 None => result.expect("the group starts"),
             },
             Effect::Ended { group, .. } => drop(server.executors.remove(&group)),

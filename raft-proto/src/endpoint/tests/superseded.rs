@@ -4,7 +4,6 @@ use super::disk::offline::{recover_on, request};
 use super::*;
 use crate::endpoint::{RecoveryRequest, inspect};
 use crate::transport::RecoveredLineage;
-use crate::types::phrases::SUPERSEDED;
 use crate::types::{Lineage, MemberRole, Priority, RecoveryOptions, Subject, TERMS_PER_AGE};
 
 /// Long enough for several elections and for dialing every member again.
@@ -12,6 +11,8 @@ const SETTLE_MS: u64 = 10_000;
 
 const LATER: RecoveredLineage =
     RecoveredLineage { group: GROUP, lineage: Lineage([7; 32]), term: TERMS_PER_AGE, revision: 1 << 52 };
+
+const SUPERSEDED: &str = "has been recovered or restored without this server";
 
 impl Cluster {
     fn kill_all(&mut self) {
@@ -140,7 +141,7 @@ fn a_superseded_group_keeps_its_data_and_can_be_recovered() {
     cluster.advance(SETTLE_MS);
     cluster.kill_all();
     let report = inspect(cluster.disk(2)).unwrap().groups.remove(0);
-    assert_eq!((report.lineage, report.is_recovered), (Lineage::SUPERSEDED, false));
+    assert_eq!((report.standing, report.is_recovered), (crate::stored::Standing::Superseded, false));
 
     cluster.recover_later(2);
     assert_eq!(cluster.restart_error(2), None);

@@ -45,7 +45,9 @@ impl Cluster {
     fn refusal(&mut self, id: u64, format: Format, versions: VersionRange) -> String {
         let settings = Settings { newest_format: format, ..self.settings[&id].clone() };
         match self.open(id, id, settings, [99; 32]) {
-            Ok(mut endpoint) => endpoint.start_group(Time(0), GROUP, StartMode::Restart, (0, versions)).unwrap_err(),
+            Ok(mut endpoint) => {
+                endpoint.start_group(Time(0), GROUP, StartMode::Restart, (0, versions)).unwrap_err().to_string()
+            }
             Err(error) => error.to_string(),
         }
     }

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::types::{
-    Entry, EntryKind, GroupId, HardState, Identity, Incarnation, Index, Lineage, LogTime, Revision, SnapshotMeta, Term,
+    Entry, EntryKind, GroupId, HardState, Identity, Incarnation, Index, Lineage, LogTime, Mark, Revision, SnapshotMeta,
+    Term,
 };
 
 /// The sequence number of an appended record within this incarnation, starting at 1. Each entry counts as one record.
@@ -169,5 +170,12 @@ impl StoredEntry {
             payload: self.payload.clone(),
         };
         entry.is_intact().then_some(entry)
+    }
+}
+
+impl Record {
+    /// The record that replaces a group's lineage with a mark.
+    pub(crate) fn mark(group: GroupId, mark: Mark) -> Self {
+        Self::Lineage { group, lineage: mark.encode() }
     }
 }

@@ -19,7 +19,7 @@ use crate::storage::format::segment::{BLOCK_BYTES, PIECE_BYTES};
 use crate::storage::format::state::State;
 use crate::storage::{SnapshotHead, SnapshotReader, Storage, StorageError};
 use crate::types::{
-    DiskStep, Entry, EntryKind, FIRST_INDEX, FileName, GroupId, Index, Lineage, Position, ReadFiles, Revision,
+    DiskStep, Entry, EntryKind, FIRST_INDEX, FileName, GroupId, Index, Mark, Position, ReadFiles, Revision,
     SnapshotMeta, SnapshotSection,
 };
 
@@ -266,7 +266,7 @@ impl GroupHistory {
             }
             Control::Snapshot { group, meta, lineage, .. } if group == self.group => {
                 self.commit = self.commit.max(meta.position.index);
-                if !self.outline.mark(meta.position)? && lineage != Lineage::UNFINISHED {
+                if !self.outline.mark(meta.position)? && lineage != Mark::RewindUnfinished.encode() {
                     self.entries.clear();
                 }
                 // Without these entries, an earlier snapshot is not a base even if a crash has prevented its removal.

@@ -21,7 +21,7 @@ use crate::storage::format::segment::{BLOCK_BYTES, PIECE_BYTES, read_header};
 use crate::storage::format::stamps::are_all_tagged;
 use crate::storage::format::state::State;
 use crate::storage::{SnapshotError, SnapshotReader, StorageError, StorageOptions, TornTail};
-use crate::types::{FileName, Lineage, ReadFiles};
+use crate::types::{FileName, Mark, ReadFiles};
 
 /// The result of reading a data directory.
 #[derive(Debug)]
@@ -77,7 +77,7 @@ pub(crate) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Re
     let (log, end) = replay_segments(files, &listed, &mut manifest, &mut Ok)?;
 
     // Repeating the recovery requires the history, which a running server may remove at any time.
-    let unfinished = log.state.groups.iter().find(|(_, state)| state.lineage == Some(Lineage::UNFINISHED));
+    let unfinished = log.state.groups.iter().find(|(_, state)| state.lineage == Some(Mark::RewindUnfinished.encode()));
     if let Some((&group, _)) = unfinished.filter(|_| !options.ignores_refusal) {
         return Err(StorageError::Unfinished { group });
     }

@@ -200,7 +200,7 @@ impl Snapshots {
     /// Restores the snapshot that the group starts from, once the recovered log is durable. Until then, a power failure
     /// could remove the snapshot's record, and leave application-managed state ahead of the log.
     pub(crate) fn restore_at_start(&mut self, cx: &mut Context<'_>) {
-        let restore = self.at_start.take_if(|_| cx.server.takes_part() && cx.common.stopped.is_none());
+        let restore = self.at_start.take_if(|_| cx.server.takes_part() && !cx.common.life.is_stopped());
         cx.effects.extend(restore);
     }
 

@@ -3,14 +3,14 @@
 use super::super::*;
 use super::offline;
 use crate::apply::sessions::{Decision, Sessions};
-use crate::endpoint::bootstrap::bootstrap_entry::BootstrapEntry;
 use crate::endpoint::{
     BlockingDisk, HistoryRecord, HistoryRecordKind, LogReader, Recovery, RecoveryRefusal, RecoveryRequest, Rewind,
     RewindRequest,
 };
 use crate::storage::{GroupHistory, Record, Storage};
+use crate::stored::BootstrapEntry;
 use crate::types::{
-    DiskDone, DiskError, DiskStep, FileName, Format, Identity, Lineage, Member, PortableSession, Position, ReadFiles,
+    DiskDone, DiskError, DiskStep, FileName, Format, Identity, Member, PortableSession, Position, ReadFiles,
     RecoveryOptions, Revision, SessionId, SessionKey, WallTime,
 };
 
@@ -273,7 +273,8 @@ fn an_interrupted_rewind_never_starts_with_part_of_the_log_and_can_be_repeated()
         // A server that started would discard the history, without which the rewind cannot be repeated.
         let is_done = cluster.log().iter().any(|record| record.kind == HistoryRecordKind::Recovery);
         let report = crate::endpoint::inspect(cluster.disk(1)).unwrap();
-        let is_unfinished = report.groups.iter().any(|group| group.lineage == Lineage::UNFINISHED);
+        let is_unfinished =
+            report.groups.iter().any(|group| group.standing == crate::stored::Standing::RewindUnfinished);
         let refusal = cluster.open(1, 1, cluster.settings[&1].clone(), [9; 32]).err().map(|error| error.to_string());
         assert_eq!(refusal.is_some_and(|it| it.contains("was interrupted")), is_unfinished, "{operations}");
         refusals += usize::from(is_unfinished);

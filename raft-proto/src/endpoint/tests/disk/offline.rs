@@ -3,12 +3,12 @@
 use bytes::Bytes;
 
 use crate::codec;
-use crate::endpoint::bootstrap::bootstrap_entry::{BootstrapEntry, lineage_of};
 use crate::endpoint::tests::cluster_id;
 use crate::endpoint::{GroupReport, MemberSpec, Recovered, Recovery, RecoveryRefusal, RecoveryRequest, inspect};
 use crate::memory_disk::{self, Disk, Ending};
 use crate::raft::Directory;
 use crate::storage::{Record, Storage, StorageError, StorageOptions};
+use crate::stored::{BootstrapEntry, lineage_of};
 use crate::types::{
     ClusterId, Configuration, DiskStep, DiskWork, DiskWorkId, Entry, EntryKind, GroupId, GroupSettings, HardState,
     Identity, LogTime, MAX_REVISION_FLOOR, MAX_TERM, Member, MemberRole, Position, Priority, QuorumRecovery, ReadFiles,

@@ -31,7 +31,7 @@ impl Cluster {
 
     fn try_start_with(&mut self, id: u64, mode: StartMode, applied: Revision) -> Result<(), String> {
         let (now, versions) = (self.now, self.versions.get(&id).copied().unwrap_or_default());
-        self.endpoint(id).start_group(now, GROUP, mode, (applied, versions))
+        self.endpoint(id).start_group(now, GROUP, mode, (applied, versions)).map_err(|refusal| refusal.to_string())
     }
 
     /// Starts three servers, of which the `adopters` have existing data.

@@ -269,7 +269,7 @@ fn a_copy_serves_only_the_groups_that_were_recovered_in_it() {
         assert!(
             endpoint
                 .start_group(now, GroupId(GROUP.0 + group), mode, Default::default())
-                .is_err_and(|why| why.contains("is a copy"))
+                .is_err_and(|why| why.to_string().contains("is a copy"))
         );
     }
 

@@ -1,7 +1,7 @@
 //! Tests for how named servers bootstrap a group, and how a new server replaces the member that has its name.
 
 use crate::endpoint::InitialMember;
-use crate::endpoint::bootstrap::bootstrap_entry::digest_of_initial_members;
+use crate::endpoint::bootstrap::named::digest_of_initial_members;
 use crate::endpoint::tests::*;
 use crate::transport::PeerMessage;
 use crate::types::{Ballot, Configuration, MemberRole, Priority, ServerName};

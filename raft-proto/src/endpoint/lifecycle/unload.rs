@@ -6,16 +6,17 @@
 //! was only stopped is in the same state as after opening the directory. The application can start it again in the same
 //! way.
 
-use super::Endpoint;
-use super::event::{Effect, HostEvent};
-use super::group::Group;
-use super::requests::outcome::Outcome;
+use crate::endpoint::Endpoint;
+use crate::endpoint::event::{Effect, HostEvent};
+use crate::endpoint::group::Group;
+use crate::endpoint::requests::outcome::Outcome;
 use crate::storage::RecoveredGroup;
-use crate::types::{GroupId, Lineage, Time};
+use crate::stored::StoredGroup;
+use crate::types::{GroupId, Time};
 
 impl Endpoint {
     /// Unloads the stopped groups that have no outstanding disk work.
-    pub(super) fn end_groups(&mut self, now: Time) {
+    pub(crate) fn end_groups(&mut self, now: Time) {
         while let Some(id) = self.shared.log.next_ended(self.shared.server.is_running()) {
             let is_deleted = self.is_deleted(id);
             if is_deleted && self.shared.log.storage.is_tombstone_durable(id) {
@@ -30,7 +31,7 @@ impl Endpoint {
         self.with_group(now, id, |group, cx| {
             group.release(cx);
             cx.effects.push(Effect::Ended { group: id, status, is_deleted });
-            let stops = std::mem::take(&mut cx.common.stops);
+            let stops = cx.common.life.unload();
             cx.complete(stops, Outcome::GroupStopped);
         });
 
@@ -39,7 +40,7 @@ impl Endpoint {
         self.backlog.count(&mut self.groups, &self.shared, id);
         self.shared.peers.choose_again();
 
-        let is_superseded = self.groups.get(id).is_some_and(|slot| slot.common.is_superseded);
+        let is_superseded = self.groups.get(id).is_some_and(|slot| slot.common.life.is_superseded());
         let bootstrapped = self.groups.remove(id).and_then(|common| common.bootstrapped);
         let Some(mut stored) = self.shared.log.storage.stored_group(id).filter(|_| !is_deleted) else { return };
         if stored.bootstrap_entry.is_none() {
@@ -50,22 +51,23 @@ impl Endpoint {
             return self.for_each_group(now, Group::bind_members_again);
         }
 
-        // The record that says so may still be waiting for a write.
-        if is_superseded {
-            stored.lineage = Some(Lineage::SUPERSEDED);
+        // Storage does not keep payloads in memory, so it does not know the log time and revision of the last entry.
+        let raft = bootstrapped.as_ref().map(|group| &group.raft).filter(|raft| raft.last() == stored.last);
+        let first = stored.bootstrap_entry.as_ref().filter(|first| first.position() == stored.last);
+        let last = raft.map(|raft| (raft.last_log_time(), raft.last_revision()));
+        let last = last.or(first.map(|first| (first.log_time, first.last_revision)));
+        if let Some((last_log_time, last_revision)) = last {
+            stored = RecoveredGroup { last_log_time, last_revision, ..stored };
         }
 
-        // Storage does not keep payloads in memory, so it does not know the log time and revision of the last entry.
-        match (bootstrapped.filter(|it| it.raft.last() == stored.last), stored.bootstrap_entry.clone()) {
-            (Some(group), _) => {
-                (stored.last_log_time, stored.last_revision) = (group.raft.last_log_time(), group.raft.last_revision())
-            }
-            (None, Some(first)) if first.position() == stored.last => {
-                stored = RecoveredGroup { last_log_time: first.log_time, last_revision: first.last_revision, ..stored };
-            }
-            (None, Some(_)) => _ = self.unreliable.insert(id),
-            (None, None) => {}
+        let mut stored = StoredGroup::decode(&self.shared.log.storage, stored).expect("it has a bootstrap entry");
+        // The record that says so may still be waiting for a write.
+        if is_superseded {
+            stored.supersede();
         }
-        self.recovered.insert(id, stored);
+        if last.is_none() {
+            stored.require_reopen();
+        }
+        self.stored.0.insert(id, stored);
     }
 }

@@ -24,7 +24,7 @@ impl Endpoint {
     pub fn witness_problem(&self) -> Option<String> {
         let (mut ended, mut is_waiting) = (None, false);
         for Slot { common, .. } in self.groups.iter() {
-            if common.stopped.is_some() || common.raft().is_some_and(|raft| raft.removed().is_some()) {
+            if common.life.is_stopped() || common.raft().is_some_and(|raft| raft.removed().is_some()) {
                 ended = Some(common);
             } else if common.leader().is_some() {
                 return None;
@@ -36,7 +36,7 @@ impl Endpoint {
         let Some(group) = ended.filter(|_| !is_waiting) else {
             return self.shared.peers.rejection().map(|reason| format!("the other members reject it: {reason}"));
         };
-        Some(match &group.stopped {
+        Some(match group.life.cause() {
             Some(reason) => format!("group {} has stopped on it: {reason}", group.id),
             None => format!(
                 "it was removed from group {} or replaced. To use it again, give it an empty directory and a new ID, \
@@ -58,8 +58,7 @@ impl Endpoint {
             self.shared.peers.know_contact(address, self.shared.random.u64(..));
         }
 
-        let stored = self.recovered.values().filter(|group| group.bootstrap_entry.is_some());
-        for id in Vec::from_iter(stored.map(|group| group.group)) {
+        for id in Vec::from_iter(self.stored.ids_from(GroupId(0))) {
             if let Err(reason) = self.start_group(now, id, StartMode::Restart, Default::default()) {
                 self.shared.warn(format!("group {id} cannot start: {reason}"));
             }
@@ -72,8 +71,7 @@ impl Endpoint {
         if !self.shared.settings.is_witness || self.groups.joining() >= MAX_JOINING_GROUPS {
             return;
         }
-        let is_stored = self.recovered.get(&id).is_some_and(|group| group.bootstrap_entry.is_some());
-        if !is_stored && !self.is_started(id) && !self.is_deleted(id) {
+        if self.stored.get(id).is_none() && !self.is_started(id) && !self.is_deleted(id) {
             let named = self.named_bootstrap(id, GroupSettings::default());
             self.begin_joining(
                 now,

@@ -11,14 +11,11 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::codec;
-use crate::endpoint::peers::validation::{check_configuration, check_received_configuration};
-use crate::endpoint::settings::{InitialMember, MemberSpec};
 use crate::payload::format_1;
-use crate::raft::Directories;
 use crate::types::{
     Ballot, ClusterId, Configuration, Entry, EntryKind, FIRST_INDEX, FirstState, Format, GroupId, GroupSettings,
-    Lineage, LogTime, MAX_REVISION_FLOOR, Member, MemberRole, NewEntry, Origin, Position, Priority, Revision, ServerId,
-    Versions,
+    Lineage, LogTime, MAX_REVISION_FLOOR, Member, NewEntry, Origin, Position, Priority, Revision, ServerId, Versions,
+    check_configuration, check_received_configuration,
 };
 
 /// The payload of the bootstrap entry.
@@ -46,29 +43,6 @@ struct Arguments<'a> {
 }
 
 impl BootstrapEntry {
-    /// Creates the payload for these arguments. `members` must be sorted by ID, and `directories` must contain each
-    /// member's directory.
-    pub(crate) fn new(
-        cluster: &ClusterId,
-        group: GroupId,
-        members: &[MemberSpec],
-        settings: &GroupSettings,
-        directories: &Directories,
-        revision: Revision,
-    ) -> Self {
-        let members = members.iter().map(|member| Member {
-            id: member.id,
-            role: MemberRole::Voter,
-            priority: member.priority,
-            identity: directories[&member.id].identity,
-            address: member.address.clone(),
-            metadata: member.metadata.clone(),
-            name: None,
-            is_witness: directories[&member.id].is_witness,
-        });
-        Self::of_members(cluster, group, members.collect(), settings, revision)
-    }
-
     /// Creates the payload for a group with these members. There must be at least one.
     pub(crate) fn of_members(
         cluster: &ClusterId,
@@ -169,30 +143,8 @@ impl BootstrapEntry {
     }
 }
 
-/// Hashes the bootstrap arguments. `members` must be sorted by ID. Servers started with the same arguments compute the
-/// same hash.
-pub(crate) fn digest_of_arguments(
-    cluster: &ClusterId,
-    group: GroupId,
-    members: &[MemberSpec],
-    settings: &GroupSettings,
-) -> [u8; 32] {
-    let members = members.iter().map(|it| (it.id, it.priority, it.address.as_str(), it.metadata.as_slice()));
-    digest_of(cluster, group, members, settings)
-}
-
-/// Hashes the bootstrap arguments of named servers. `initial_members` must be sorted by name.
-pub(crate) fn digest_of_initial_members(
-    cluster: &ClusterId,
-    group: GroupId,
-    initial_members: &[InitialMember],
-    settings: &GroupSettings,
-) -> [u8; 32] {
-    let initial_members: Vec<_> = initial_members.iter().map(|it| (it.name, &it.address, &it.metadata)).collect();
-    Sha256::digest(codec::encode(&("initial_members", cluster, group, initial_members, settings))).into()
-}
-
-fn digest_of<'a>(
+/// Hashes the bootstrap arguments of servers with fixed IDs. `members` must be sorted by ID.
+pub(crate) fn digest_of<'a>(
     cluster: &ClusterId,
     group: GroupId,
     members: impl Iterator<Item = (ServerId, Priority, &'a str, &'a [u8])>,

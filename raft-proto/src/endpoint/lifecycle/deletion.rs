@@ -4,7 +4,7 @@
 //! 2. Once a member has delivered all preceding entries to its state machine, it stops the group, appends a *tombstone*
 //!    to its log, and notifies its peers. The tombstone holds the group's ID and lineage, and supersedes all of the
 //!    group's other data.
-//! 3. When the tombstone is durable, the group is unloaded (`stop.rs`) and storage frees its entries and snapshots.
+//! 3. When the tombstone is durable, the group is unloaded (`unload.rs`) and storage frees its entries and snapshots.
 //!
 //! Members discard the deletion entry in step 2, so the remaining members cannot obtain it through Raft. Instead, they
 //! learn of the deletion from the `Deleted` message. A server with a tombstone broadcasts this message once, and
@@ -18,45 +18,19 @@
 //! Architecture invariant: a tombstone exists only if the deletion entry of its lineage is committed. A server can
 //! therefore notify its peers before the tombstone is durable.
 
-use super::Endpoint;
-use super::bootstrap::stages::Bootstrap;
-use super::bootstrap::start::members_of;
-use super::context::Context;
-use super::group::Group;
-use super::multi::groups::Slot;
-use super::peers::Peers;
-use crate::storage::RecoveredGroup;
+use crate::endpoint::Endpoint;
+use crate::endpoint::bootstrap::stages::Bootstrap;
+use crate::endpoint::context::Context;
+use crate::endpoint::group::Group;
+use crate::endpoint::multi::groups::Slot;
+use crate::stored::StoredGroup;
 use crate::transport::{Peer, PeerMessage};
-use crate::types::{ConnectionId, GroupId, Lineage, ServerId, Time};
-
-/// What a server that does not have a group has heard about its deletion. Each response holds the deleted lineage, if
-/// it reports one, and is valid until its connection closes, because the peer may return with a restored directory.
-#[derive(Debug, Default)]
-pub(super) struct DeletionReports(Vec<(ConnectionId, Option<Lineage>)>);
-
-impl DeletionReports {
-    /// Returns a peer that reports the group as deleted, and the deleted lineage.
-    pub(super) fn reported(&self, peers: &Peers) -> Option<(ServerId, Lineage)> {
-        self.0.iter().find_map(|&(connection, deleted)| Some((peers.peer_at(connection)?.id, deleted?)))
-    }
-
-    /// Returns the deleted lineage if no connected peer may store another one.
-    pub(super) fn undisputed(&self, peers: &Peers) -> Option<Lineage> {
-        let (_, lineage) = self.reported(peers)?;
-        peers.connected().all(|id| self.has_response(peers, id)).then_some(lineage)
-    }
-
-    fn has_response(&self, peers: &Peers, id: ServerId) -> bool {
-        self.0.iter().any(|&(connection, _)| peers.peer_at(connection).is_some_and(|peer| peer.id == id))
-    }
-}
+use crate::types::{ConnectionId, GroupId, Lineage, Time};
 
 /// Records a peer's response about a group that this server does not have, and deletes the group or asks the remaining
 /// peers. Requests for the group are repeated, and so is the report that leads here.
 fn on_response(group: &mut Group, cx: &mut Context<'_>, connection: ConnectionId, deleted: Option<Lineage>) {
-    let reports = &mut cx.common.deletion_reports;
-    reports.0.retain(|&(other, _)| other != connection && cx.peers.is_open(other));
-    reports.0.push((connection, deleted));
+    cx.common.deletion_reports.add(cx.peers, connection, deleted);
 
     let (reports, me) = (&cx.common.deletion_reports, cx.me());
     let has_response = |id| id == me || reports.has_response(cx.peers, id);
@@ -91,8 +65,8 @@ fn trusts(slot: &Slot, peer: &Peer) -> bool {
 }
 
 /// Whether `peer` is a member of a group that is not started, and is therefore trusted to report its deletion.
-fn has_member(group: &RecoveredGroup, peer: &Peer) -> bool {
-    members_of(group).any(|member| (member.id, member.identity) == (peer.id, peer.identity))
+fn has_member(group: &StoredGroup, peer: &Peer) -> bool {
+    group.all_members().any(|member| (member.id, member.identity) == (peer.id, peer.identity))
 }
 
 impl Endpoint {
@@ -103,34 +77,34 @@ impl Endpoint {
 
     /// Asks a newly connected peer about deletions that it may have announced earlier. Called for both incoming and
     /// outgoing connections.
-    pub(super) fn ask_about_deletions(&mut self, peer: &Peer) {
+    pub(crate) fn ask_about_deletions(&mut self, peer: &Peer) {
         if self.shared.peers.peer(peer.id).is_none() {
             return;
         }
-        let mut ids = self.groups.ids_where(|slot| !slot.common.is_deleted && trusts(slot, peer));
-        ids.extend(self.recovered.values().filter(|group| has_member(group, peer)).map(|group| group.group));
+        let mut ids = self.groups.ids_where(|slot| !slot.common.life.is_deleted() && trusts(slot, peer));
+        ids.extend(self.stored.iter().filter(|group| has_member(group, peer)).map(|group| group.log.group));
         for id in ids {
             self.shared.peers.send(id, None, (peer.id, None), &PeerMessage::DeletionQuery);
         }
     }
 
     /// If a peer's message concerns a deleted group, responds with `Deleted` and returns true.
-    pub(super) fn answer_if_deleted(&mut self, connection: ConnectionId, id: GroupId) -> bool {
+    pub(crate) fn answer_if_deleted(&mut self, connection: ConnectionId, id: GroupId) -> bool {
         let Some(lineage) = self.shared.log.storage.tombstone(id) else { return false };
         self.shared.peers.disown(connection, id, &PeerMessage::Deleted(lineage), &mut self.shared.effects);
         true
     }
 
     /// Handles a peer's question whether this server stores a lineage of a group other than the `deleted` one.
-    pub(super) fn on_lineage_query(&mut self, connection: ConnectionId, id: GroupId, deleted: Lineage) {
-        let stored = || self.recovered.get(&id).filter(|group| group.bootstrap_entry.is_some())?.lineage;
+    pub(crate) fn on_lineage_query(&mut self, connection: ConnectionId, id: GroupId, deleted: Lineage) {
+        let stored = || self.stored.get(id).map(StoredGroup::encoded_lineage);
         if self.groups.get(id).map_or_else(stored, lineage_in).is_none_or(|own| own == deleted) {
             self.shared.peers.disown(connection, id, &PeerMessage::NotStored, &mut self.shared.effects);
         }
     }
 
     /// Handles a peer's report that it does not store a group.
-    pub(super) fn on_not_stored(&mut self, now: Time, connection: ConnectionId, id: GroupId) {
+    pub(crate) fn on_not_stored(&mut self, now: Time, connection: ConnectionId, id: GroupId) {
         if self.shared.peers.is_accepted(connection) {
             self.shared.peers.forget_lineage(connection, id);
         } else if !self.is_deleted(id) && self.groups.get(id).is_some_and(|slot| lineage_in(slot).is_none()) {
@@ -139,7 +113,7 @@ impl Endpoint {
     }
 
     /// Handles a peer's report that the group with this lineage was deleted.
-    pub(super) fn on_deleted(
+    pub(crate) fn on_deleted(
         &mut self,
         now: Time,
         (peer, connection): (&Peer, ConnectionId),
@@ -158,9 +132,8 @@ impl Endpoint {
                 let deleted = trusts(slot, peer).then_some(lineage);
                 self.with_group(now, id, |group, cx| on_response(group, cx, connection, deleted));
             }
-        } else if self.recovered.get(&id).is_some_and(|group| group.lineage == Some(lineage) && has_member(group, peer))
-        {
-            self.recovered.remove(&id);
+        } else if self.stored.get(id).is_some_and(|group| group.lineage() == Some(lineage) && has_member(group, peer)) {
+            self.stored.0.remove(&id);
             self.shared.log.delete(id, lineage);
             self.shared.peers.disown_to_all(id, &PeerMessage::Deleted(lineage), &mut self.shared.effects);
         }

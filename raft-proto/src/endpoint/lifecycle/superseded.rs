@@ -2,7 +2,7 @@
 //!
 //! In each handshake that it accepts, a server lists its groups whose lineage an operator started. The list precedes
 //! the identity checks, because a restored server fails them. A dialer that finds a later lineage at the address of a
-//! member is *superseded*. It stops the group, and replaces the lineage in its log with [`Lineage::SUPERSEDED`] so that
+//! member is *superseded*. It stops the group, and replaces the lineage in its log with [`Mark::Superseded`] so that
 //! the group stays stopped while the recovered server is unreachable. Its entries and snapshots are kept, and can be
 //! recovered in turn.
 //!
@@ -13,39 +13,25 @@
 //! - A recovery counts only once it has been started, and a bootstrap never does, because it can happen by accident.
 //! - Only a server with a member's address and its name or ID is believed, so a restore can be tried out elsewhere.
 
-use super::Endpoint;
-use super::bootstrap::bootstrap_entry::{BootstrapEntry, lineage_of};
-use super::bootstrap::start::configurations_of;
-use super::multi::groups::Slot;
-use crate::storage::{Record, RecoveredGroup, Storage};
+use super::stored_groups::StoredGroups;
+use crate::endpoint::Endpoint;
+use crate::endpoint::life::StopCause;
+use crate::endpoint::multi::groups::Slot;
+use crate::endpoint::start_refusal::StartRefusal;
+use crate::storage::Record;
+use crate::stored::{Standing, StoredGroup};
 use crate::transport::RecoveredLineage;
-use crate::types::phrases::SUPERSEDED;
-use crate::types::{EntryKind, GroupId, Lineage, Member, Revision, ServerId, Subject, TERMS_PER_AGE, Term, Time};
+use crate::types::{GroupId, Lineage, Mark, Member, Revision, ServerId, Subject, TERMS_PER_AGE, Term, Time};
 
 /// Returns the lineages in a data directory that began with a recovery or a restore, and have been started.
-pub(super) fn recovered_lineages(storage: &Storage, groups: &[RecoveredGroup]) -> Vec<RecoveredLineage> {
-    let started = groups.iter().filter(|group| storage.admits(group.group) && !ends_with_recovery(group));
+pub(crate) fn recovered_lineages(groups: &StoredGroups) -> Vec<RecoveredLineage> {
+    let started = groups.iter().filter(|group| group.standing() == Standing::Startable && !group.ends_with_recovery());
     started.filter_map(recovered_lineage).collect()
 }
 
-fn recovered_lineage(group: &RecoveredGroup) -> Option<RecoveredLineage> {
-    let original = lineage_of(group.bootstrap_entry.as_ref()?);
-    let lineage = group.lineage.filter(|lineage| ![original, Lineage::SUPERSEDED].contains(lineage))?;
-    Some(RecoveredLineage { group: group.group, lineage, term: group.last.term, revision: group.last_revision })
-}
-
-/// Whether a group has not had a leader since it was recovered or restored.
-fn ends_with_recovery(group: &RecoveredGroup) -> bool {
-    group.configurations.last().is_some_and(|last| last.kind == EntryKind::Recovery && last.position() == group.last)
-}
-
-/// Explains why a superseded group does not run.
-pub(super) fn reason(group: GroupId) -> String {
-    format!(
-        "group {group} {SUPERSEDED}, which must not continue as a second group. Its data is unchanged. To rejoin, \
-         replace this server with one that has an empty data directory. If the recovery was a mistake, see \"If old \
-         servers return\" in docs/operating/disaster-recovery.md"
-    )
+fn recovered_lineage(group: &StoredGroup) -> Option<RecoveredLineage> {
+    let (lineage, log) = (group.recovered_lineage()?, &group.log);
+    Some(RecoveredLineage { group: log.group, lineage, term: log.last.term, revision: log.last_revision })
 }
 
 /// What a server stores of a group.
@@ -66,14 +52,14 @@ impl LocalCopy {
 
 impl Endpoint {
     /// Lists a group from now on if it is about to start for the first time since its recovery or restore.
-    pub(super) fn announce_recovery(&mut self, group: &RecoveredGroup) {
-        if let Some(lineage) = recovered_lineage(group).filter(|_| ends_with_recovery(group)) {
+    pub(crate) fn announce_recovery(&mut self, group: &StoredGroup) {
+        if let Some(lineage) = recovered_lineage(group).filter(|_| group.ends_with_recovery()) {
             self.shared.peers.add_recovered_lineage(lineage, &mut self.shared.effects);
         }
     }
 
     /// Handles the lineages that `sender` has listed at the address of server `dialed`.
-    pub(super) fn on_recoveries(
+    pub(crate) fn on_recoveries(
         &mut self,
         now: Time,
         (dialed, sender): (ServerId, Subject),
@@ -94,8 +80,8 @@ impl Endpoint {
             let is_comparable = own.members.iter().any(is_own);
             let member = own.members.iter().find(|member| is_sender(member));
             if let Some(member) = member.filter(|_| is_comparable && own.precedes(theirs)) {
-                let reason =
-                    format!("{}. The recovered group is on {sender} at {}", reason(theirs.group), member.address);
+                let refusal = StartRefusal::Superseded(theirs.group);
+                let reason = format!("{refusal}. The recovered group is on {sender} at {}", member.address);
                 self.supersede(now, theirs.group, reason);
             }
         }
@@ -104,33 +90,23 @@ impl Endpoint {
     /// Describes a group that could still serve requests, now or after it is started.
     fn local_copy(&self, id: GroupId) -> Option<LocalCopy> {
         if let Some(Slot { common, .. }) = self.groups.get(id) {
-            let is_ending = common.is_deleted || !common.stops.is_empty();
-            let group = common.bootstrapped.as_ref().filter(|_| !is_ending && !common.is_superseded)?;
+            let group =
+                common.bootstrapped.as_ref().filter(|_| !common.life.is_unloading() && !common.life.is_superseded())?;
             let members = group.raft.configuration().members.clone();
             let (last_term, last_revision) = (group.raft.last().term, group.raft.last_revision());
             return Some(LocalCopy { lineage: group.lineage, last_term, last_revision, members });
         }
 
-        let group = self.recovered.get(&id).filter(|_| !self.unreliable.contains(&id))?;
-        let lineage = group.lineage.filter(|lineage| *lineage != Lineage::SUPERSEDED)?;
-        let payload = BootstrapEntry::read(group.bootstrap_entry.as_ref()?).ok()?;
-        let (_, latest) = configurations_of(group.snapshot.as_ref(), &payload, &group.configurations).ok()?.pop()?;
-        Some(LocalCopy {
-            lineage,
-            last_term: group.last.term,
-            last_revision: group.last_revision,
-            members: latest.members,
-        })
+        let group = self.stored.get(id).filter(|group| group.standing() != Standing::NeedsReopen)?;
+        let (last_term, last_revision) = (group.log.last.term, group.log.last_revision);
+        Some(LocalCopy { lineage: group.lineage()?, last_term, last_revision, members: group.members().to_vec() })
     }
 
     fn supersede(&mut self, now: Time, id: GroupId, reason: String) {
-        if let Some(stored) = self.recovered.get_mut(&id) {
-            stored.lineage = Some(Lineage::SUPERSEDED);
+        if let Some(stored) = self.stored.0.get_mut(&id) {
+            stored.supersede();
         }
-        self.with_group(now, id, |group, cx| {
-            cx.common.is_superseded = true;
-            group.stop(cx, reason);
-        });
-        self.shared.log.storage.append(Record::Lineage { group: id, lineage: Lineage::SUPERSEDED });
+        self.with_group(now, id, |group, cx| group.stop(cx, StopCause::Superseded(reason)));
+        self.shared.log.storage.append(Record::mark(id, Mark::Superseded));
     }
 }

@@ -8,21 +8,10 @@
 //! the loopback interface. Even for those, a server that has met a cluster that runs without it does not take part.
 
 use core::net::SocketAddr;
-use std::collections::BTreeSet;
-use std::time::Duration;
 
-use super::stages::Bootstrap;
-use crate::client::OperatorAnswer;
-use crate::endpoint::Endpoint;
-use crate::endpoint::context::Context;
 use crate::storage::{Recovered, Storage};
+use crate::stored::Omissions;
 use crate::types::{GroupId, Time};
-
-/// How long one request allows the creation. The operator repeats it for as long as it waits.
-const ALLOWED_FOR: Duration = Duration::from_secs(10);
-
-/// The maximum number of addresses in the response to that request.
-const MAX_ADDRESSES: usize = 1024;
 
 const EMPTY: &str = "this server's data directory is empty, so it is waiting for the cluster to be created. If the \
     cluster is new, run `raftctl init` once. If it has had data, check that the right directories are in place and \
@@ -33,7 +22,7 @@ const OUTSIDER: &str = "this server's data directory is empty, but the cluster h
 
 /// A server's relation to its cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Standing {
+enum Relation {
     /// The directory has never had a group.
     Empty,
     /// The directory has never had a group, and the server has met a cluster that runs without it.
@@ -45,7 +34,7 @@ enum Standing {
 /// Whether this server may bootstrap groups.
 #[derive(Debug)]
 pub(crate) struct Creation {
-    standing: Standing,
+    relation: Relation,
     /// An operator allows the creation until this time.
     allowed_until: Time,
     /// Whether the server has just become a member, so that its other groups can stop waiting.
@@ -54,22 +43,22 @@ pub(crate) struct Creation {
 
 impl Creation {
     /// `omitted` are the groups that the directory knows only from a mark.
-    pub(crate) fn new(storage: &Storage, directory: &Recovered, omitted: &BTreeSet<GroupId>, is_marked: bool) -> Self {
-        let standing = if directory.groups.iter().any(|stored| !omitted.contains(&stored.group)) {
-            Standing::Member
+    pub(crate) fn new(storage: &Storage, directory: &Recovered, omitted: &Omissions, is_marked: bool) -> Self {
+        let relation = if directory.groups.iter().any(|stored| !omitted.contains(stored.group)) {
+            Relation::Member
         } else if is_marked {
-            Standing::Outsider
+            Relation::Outsider
         } else if storage.deleted_from(GroupId(0), 1).next().is_some() {
-            Standing::Member
+            Relation::Member
         } else {
-            Standing::Empty
+            Relation::Empty
         };
-        Self { standing, allowed_until: Time(0), is_new_member: false }
+        Self { relation, allowed_until: Time(0), is_new_member: false }
     }
 
     /// Whether this server may tell the other initial members that it is ready to bootstrap a group.
     pub(crate) fn may_take_part(&self, now: Time) -> bool {
-        self.standing != Standing::Outsider || now < self.allowed_until
+        self.relation != Relation::Outsider || now < self.allowed_until
     }
 
     /// Explains why this server must not create the bootstrap entry of a group whose members have these addresses.
@@ -79,33 +68,48 @@ impl Creation {
         mut addresses: impl Iterator<Item = &'a str>,
         has_data: bool,
     ) -> Option<&'static str> {
-        match self.standing {
+        match self.relation {
             _ if now < self.allowed_until => None,
-            Standing::Member => None,
-            Standing::Empty if has_data || addresses.all(is_loopback) => None,
-            Standing::Empty => Some(EMPTY),
-            Standing::Outsider => Some(OUTSIDER),
+            Relation::Member => None,
+            Relation::Empty if has_data || addresses.all(is_loopback) => None,
+            Relation::Empty => Some(EMPTY),
+            Relation::Outsider => Some(OUTSIDER),
         }
+    }
+
+    /// Whether the directory has or has had a group.
+    pub(crate) fn is_member(&self) -> bool {
+        self.relation == Relation::Member
+    }
+
+    /// Allows the creation until this time, which replaces any earlier permission.
+    pub(crate) fn allow_until(&mut self, until: Time) {
+        self.allowed_until = until;
+    }
+
+    /// Whether the server has become a member since the last call.
+    pub(crate) fn take_new_membership(&mut self) -> bool {
+        std::mem::take(&mut self.is_new_member)
     }
 
     /// Records that the directory is getting a bootstrap entry.
     pub(crate) fn joined(&mut self, storage: &mut Storage) {
         self.forget_cluster(storage);
-        self.is_new_member |= std::mem::replace(&mut self.standing, Standing::Member) != Standing::Member;
+        self.is_new_member |= std::mem::replace(&mut self.relation, Relation::Member) != Relation::Member;
     }
 
     /// Records that a peer has a group of the cluster, and does not know this directory.
     pub(crate) fn met_cluster(&mut self, storage: &mut Storage) {
-        if self.standing == Standing::Empty {
-            self.standing = Standing::Outsider;
+        if self.relation == Relation::Empty {
+            self.relation = Relation::Outsider;
             storage.mark_outsider();
         }
     }
 
     /// Undoes [`Creation::met_cluster`].
     pub(crate) fn forget_cluster(&mut self, storage: &mut Storage) {
-        if self.standing == Standing::Outsider {
-            self.standing = Standing::Empty;
+        if self.relation == Relation::Outsider {
+            self.relation = Relation::Empty;
             storage.unmark_outsider();
         }
     }
@@ -115,50 +119,6 @@ fn is_loopback(address: &str) -> bool {
     match address.parse::<SocketAddr>() {
         Ok(address) => address.ip().to_canonical().is_loopback(),
         Err(_) => address.rsplit_once(':').is_some_and(|(host, _)| host.eq_ignore_ascii_case("localhost")),
-    }
-}
-
-impl Context<'_> {
-    /// See [`Creation::may_take_part`].
-    pub(crate) fn may_take_part(&self) -> bool {
-        self.log.creation.may_take_part(self.now)
-    }
-}
-
-impl Endpoint {
-    /// Lets this server create a cluster until the given time, as an operator's request does.
-    pub fn allow_creation(&mut self, now: Time, until: Time) {
-        if self.shared.log.creation.standing != Standing::Member {
-            self.shared.log.creation.allowed_until = until;
-            self.for_each_group(now, |group, cx| group.bootstrap.start_over(cx));
-        }
-    }
-
-    /// Handles an operator's request, which allows the creation or withdraws an earlier permission.
-    pub(in crate::endpoint) fn init(&mut self, now: Time, is_allowed: bool) -> OperatorAnswer {
-        let is_member = self.shared.log.creation.standing == Standing::Member;
-        if is_allowed {
-            self.allow_creation(now, now + ALLOWED_FOR);
-        } else {
-            self.shared.log.creation.allowed_until = now;
-        }
-
-        let overrides = &self.shared.settings.peer_addresses;
-        let addresses = self.groups.iter().flat_map(|slot| match &slot.group.bootstrap {
-            Bootstrap::Bootstrapping(fixed) => {
-                fixed.members.iter().map(|it| overrides.get(&it.id).unwrap_or(&it.address).as_str()).collect()
-            }
-            other => other.initial_addresses(),
-        });
-        let initial_members = BTreeSet::from_iter(addresses).into_iter().take(MAX_ADDRESSES).map(String::from);
-        OperatorAnswer::Creation { is_member, initial_members: initial_members.collect() }
-    }
-
-    /// Resumes the bootstraps that were waiting for this server to belong to a cluster.
-    pub(in crate::endpoint) fn resume_if_new_member(&mut self, now: Time) {
-        if std::mem::take(&mut self.shared.log.creation.is_new_member) {
-            self.for_each_group(now, |group, cx| group.bootstrap.resume(cx));
-        }
     }
 }
 
