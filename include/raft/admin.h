@@ -955,7 +955,10 @@ typedef struct raft_directory_group {
     const uint64_t *voters;
     /** The number of voters. */
     size_t voter_count;
-    /** The group's lineage. Groups with the same ID but different lineages do not communicate. */
+    /**
+     * The group's lineage. Groups with the same ID but different lineages do not communicate. All zeros if
+     * `standing` is "superseded" or "rewind-unfinished".
+     */
     uint8_t lineage[32];
     /** 1 if the group has ever been recovered by raft_directory_recover; otherwise 0. */
     uint32_t recovered;
@@ -963,6 +966,12 @@ typedef struct raft_directory_group {
     uint32_t reserved0;
     /** The number of entries after `last_index`, which raft_directory_recover discards. */
     uint64_t entries_after_corruption;
+    /**
+     * Whether the group can start on this directory: "startable", "copy" (it must be recovered here first),
+     * "superseded" (it was recovered or restored without this server) or "rewind-unfinished" (`raftctl recover
+     * --before` was interrupted, and must be repeated).
+     */
+    const char *standing;
 } raft_directory_group;
 
 /**

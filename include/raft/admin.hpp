@@ -29,6 +29,7 @@ struct directory_group {
     std::array<std::uint8_t, 32> lineage{};
     bool recovered = false;
     std::uint64_t entries_after_corruption = 0;
+    std::string standing;
 };
 
 /// Lists the groups in a data directory without modifying it. The server must not be running.
@@ -48,6 +49,7 @@ inline returned<std::vector<directory_group>> inspect_directory(const std::strin
         std::memcpy(group.lineage.data(), given->lineage, sizeof given->lineage);
         group.recovered = given->recovered != 0;
         group.entries_after_corruption = given->entries_after_corruption;
+        group.standing = given->standing;
         static_cast<groups *>(user)->push_back(std::move(group));
     };
 

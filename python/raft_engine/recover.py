@@ -33,9 +33,13 @@ class DirectoryGroup:
         snapshot_index: The index of the last entry covered by the latest snapshot, or 0 if there is no snapshot.
         voters: The IDs of the voters, according to the last configuration in the log.
         lineage: Identifies the group's history. Groups with the same ID but different lineages reject each other.
+            None if `standing` is "superseded" or "rewind-unfinished".
         recovered: Whether the group has ever been recovered from a lost quorum.
         entries_after_corruption: The number of entries from the first corrupt one onward, which a recovery discards.
             If this is not 0, `last_term` and `last_index` describe the entry before them.
+        standing: Whether the group can start on this directory. It is "startable", "copy" (the group must be recovered
+            here first), "superseded" (it was recovered or restored without this server) or "rewind-unfinished"
+            (`raftctl recover --before` was interrupted, and must be repeated).
     """
 
     group: int
@@ -45,9 +49,10 @@ class DirectoryGroup:
     term: int
     snapshot_index: int
     voters: tuple[int, ...]
-    lineage: str
+    lineage: Optional[str]
     recovered: bool
     entries_after_corruption: int
+    standing: str
 
 
 @dataclass(frozen=True)
@@ -60,6 +65,8 @@ class Directory:
         identity: The directory's random identifier, in hexadecimal.
         refused: The reason a server cannot start on this directory, or None if it can.
         groups: The groups that were bootstrapped in it.
+        witness: Whether the server is a witness. A group cannot be recovered on a witness.
+        repairable: The file and offset of each corruption that the server tries to repair when it starts.
     """
 
     cluster: str
@@ -67,13 +74,15 @@ class Directory:
     identity: str
     refused: Optional[str]
     groups: tuple[DirectoryGroup, ...]
+    witness: bool
+    repairable: tuple[str, ...]
 
 
 def inspect(directory: Union[str, "os.PathLike[str]"]) -> Directory:
     """Return the contents of a data directory, without changing it. Its server must not be running."""
     found = _native.directory_inspect(os.fspath(directory))
     groups = tuple(DirectoryGroup(**{**group, "voters": tuple(group["voters"])}) for group in found.pop("groups"))
-    return Directory(groups=groups, **found)
+    return Directory(groups=groups, repairable=tuple(found.pop("repairable")), **found)
 
 
 def recover(

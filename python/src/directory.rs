@@ -16,17 +16,14 @@ pub(crate) fn directory_inspect(py: Python<'_>, directory: std::path::PathBuf) -
     fields.set_item("server", report.server.0)?;
     fields.set_item("identity", report.identity.to_string())?;
     fields.set_item("refused", &report.refused)?;
+    fields.set_item("witness", report.is_witness)?;
+    fields.set_item("repairable", &report.repairable)?;
     let groups = report.groups.iter().map(|group| of_group(py, group)).collect::<PyResult<Vec<_>>>()?;
     fields.set_item("groups", groups)?;
     Ok(fields)
 }
 
 fn of_group<'py>(py: Python<'py>, group: &GroupReport) -> PyResult<Bound<'py, PyDict>> {
-    let mut voters: Vec<u64> = group.configuration.voters().map(|id| id.0).collect();
-    voters.extend(group.configuration.outgoing_voters.iter().map(|id| id.0));
-    voters.sort_unstable();
-    voters.dedup();
-
     let fields = PyDict::new(py);
     fields.set_item("group", group.group.0)?;
     fields.set_item("last_term", group.last.term)?;
@@ -34,8 +31,9 @@ fn of_group<'py>(py: Python<'py>, group: &GroupReport) -> PyResult<Bound<'py, Py
     fields.set_item("commit_index", group.commit_index)?;
     fields.set_item("term", group.term)?;
     fields.set_item("snapshot_index", group.snapshot.index)?;
-    fields.set_item("voters", voters)?;
-    fields.set_item("lineage", group.lineage.to_string())?;
+    fields.set_item("voters", group.voters())?;
+    fields.set_item("lineage", group.lineage.map(|lineage| lineage.to_string()))?;
+    fields.set_item("standing", group.standing.name())?;
     fields.set_item("recovered", group.is_recovered)?;
     fields.set_item("entries_after_corruption", group.entries_after_corruption)?;
     Ok(fields)

@@ -268,7 +268,9 @@ pub mod backup {
     #[doc(inline)]
     pub use raft_proto::client::backup::IncompleteBackup;
     #[doc(inline)]
-    pub use raft_proto::endpoint::{BackupGroup, BackupReport, InvalidBackup, RestoreRefusal, RestoredGroup};
+    pub use raft_proto::endpoint::{BackupGroup, BackupReport, InvalidBackup};
+    #[doc(inline)]
+    pub use raft_proto::offline::{RestoreRefusal, RestoredGroup};
 
     #[doc(inline)]
     pub use crate::api::backup::{BackupError, NewFile, Progress, verify, write};
@@ -311,7 +313,7 @@ pub mod offline {
     #[doc(inline)]
     pub use crate::api::offline::{OfflineError, RECOVERY_WARNING, inspect, recover_quorum};
     #[doc(inline)]
-    pub use raft_proto::endpoint::{
+    pub use raft_proto::offline::{
         DirectoryReport, GroupReport, HistoryRecord, HistoryRecordKind, Recovered, RecoveryRefusal,
     };
     #[doc(inline)]

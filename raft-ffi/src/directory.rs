@@ -40,7 +40,8 @@ pub struct raft_directory_group {
     pub voters: *const u64,
     /// The number of voters.
     pub voter_count: usize,
-    /// The group's lineage. Groups with the same ID but different lineages do not communicate.
+    /// The group's lineage. Groups with the same ID but different lineages do not communicate. All zeros if
+    /// `standing` is "superseded" or "rewind-unfinished".
     pub lineage: [u8; 32],
     /// 1 if the group has ever been recovered by raft_directory_recover; otherwise 0.
     pub recovered: u32,
@@ -48,6 +49,10 @@ pub struct raft_directory_group {
     pub reserved0: u32,
     /// The number of entries after `last_index`, which raft_directory_recover discards.
     pub entries_after_corruption: u64,
+    /// Whether the group can start on this directory: "startable", "copy" (it must be recovered here first),
+    /// "superseded" (it was recovered or restored without this server) or "rewind-unfinished" (`raftctl recover
+    /// --before` was interrupted, and must be repeated).
+    pub standing: *const c_char,
 }
 
 /// Inspects a data directory without modifying it. The server must not be running.
@@ -78,11 +83,7 @@ pub unsafe extern "C" fn raft_directory_inspect(
         let report = inspect(Path::new(OsStr::from_bytes(directory)))?;
         let cluster = c_text(report.cluster.as_str());
         for found in &report.groups {
-            let joint = found.configuration.outgoing_voters.iter().copied();
-            let mut voters: Vec<u64> = found.configuration.voters().chain(joint).map(|id| id.0).collect();
-            voters.sort_unstable();
-            voters.dedup();
-
+            let (voters, standing) = (found.voters(), c_text(found.standing.name()));
             let description = raft_directory_group {
                 size: size_of::<raft_directory_group>(),
                 cluster: cluster.as_ptr(),
@@ -95,10 +96,11 @@ pub unsafe extern "C" fn raft_directory_inspect(
                 snapshot_index: found.snapshot.index,
                 voters: voters.as_ptr(),
                 voter_count: voters.len(),
-                lineage: found.lineage.0,
+                lineage: found.lineage.map_or([0; 32], |lineage| lineage.0),
                 recovered: found.is_recovered.into(),
                 reserved0: 0,
                 entries_after_corruption: found.entries_after_corruption,
+                standing: standing.as_ptr(),
             };
 
             let _callback = InCallback::enter();

@@ -9,6 +9,7 @@
 //! |---|---|---|
 //! | [`endpoint`] | A complete server: groups, peers, requests and limits | all below |
 //! | [`client`] | The protocol for clients, which are not group members | `apply`, `codec`, `types` |
+//! | [`offline`] | Inspecting and recovering a closed data directory | `stored`, `apply` and below |
 //! | [`stored`] | A group in a data directory, decoded, and whether it can start | `raft`, `storage` and below |
 //! | [`raft`] | Raft for one group: elections, replication, commitment, membership, reads | `payload` and below |
 //! | [`storage`] | On-disk layout and crash recovery | `payload` and below |
@@ -27,6 +28,7 @@ pub mod codec;
 pub mod endpoint;
 pub mod fuzz;
 pub mod memory_disk;
+pub mod offline;
 mod payload;
 pub mod raft;
 pub mod storage;

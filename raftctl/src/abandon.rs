@@ -7,22 +7,11 @@ use raft_engine::operator::{Abandonment, Operator};
 use serde_json::json;
 
 use crate::arguments::Target;
-use crate::changes::{connect, explain};
+use crate::connection::{connect, explain};
 use crate::output::{Exit, Failure, Output, list};
 use crate::status::answered;
+use crate::survey::bootstrap::{assess, has_lost_bootstrap};
 use crate::survey::{QueriedServer, Scope, Survey, timeout};
-
-/// Assesses the bootstrap of the surveyed group from the responses of these servers.
-pub(crate) fn assess<'a>(servers: impl IntoIterator<Item = &'a QueriedServer>) -> Abandonment {
-    let answers = servers.into_iter().filter_map(QueriedServer::answer);
-    let started = answers.filter_map(|answer| Some((answer.server.id, answer.server.identity, answer.group.as_ref()?)));
-    Abandonment::assess(&Vec::from_iter(started))
-}
-
-/// Returns whether a server has nothing but the entry of a bootstrap attempt that lost against the running group.
-pub(crate) fn has_lost_bootstrap(survey: &Survey, asked: &QueriedServer) -> bool {
-    survey.leader().is_some() && survey.has_other_lineage(asked) && !matches!(assess([asked]), Abandonment::TooLate(_))
-}
 
 /// Selects the servers on which to abandon the group.
 fn select(survey: &Survey, is_accepted: bool) -> Result<Vec<&QueriedServer>, Failure> {

@@ -8,6 +8,7 @@ use raft_engine::{CheckResult, GroupId, MemberChange, MemberRole, NotApplied, Pr
 use serde_json::{Value, json};
 
 use crate::arguments::{Change, MemberRef, Target};
+use crate::connection::{connect, explain};
 use crate::output::{Exit, Failure, Output, check_result_name, list, with_names};
 use crate::status::answered;
 use crate::survey::{Scope, credentials, timeout};
@@ -283,19 +284,4 @@ pub(crate) fn connect_to_named(target: &Target) -> Result<Operator, Failure> {
         return Err(Failure::usage("this command applies to one server; pass a single address to --address"));
     }
     connect(target, target.address.first().map_or("", String::as_str))
-}
-
-pub(crate) fn connect(target: &Target, address: &str) -> Result<Operator, Failure> {
-    Operator::connect(address, &credentials(target)?.1, timeout(target)).map_err(explain)
-}
-
-/// Converts an error to a failure, adding a troubleshooting hint unless the error already explains what to do.
-pub(crate) fn explain(error: OperatorError) -> Failure {
-    let text = format!("{error}. Run `raftctl status` to see the state of the group and what to do");
-    match error {
-        OperatorError::Credentials(error) => Failure::usage(error),
-        OperatorError::NotApplied(NotApplied::InvalidState(_)) => error.into(),
-        OperatorError::Unknown(_) | OperatorError::ConnectionLost { .. } => Failure::unknown(text),
-        _ => Failure::new(text),
-    }
 }

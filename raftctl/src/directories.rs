@@ -246,12 +246,6 @@ fn refused(path: &str, reason: &str) -> Finding {
         ))
 }
 
-/// Returns the group's voters, including those of both configurations during a joint change.
-fn voters(group: &GroupReport) -> Vec<u64> {
-    let configuration = &group.configuration;
-    configuration.members.iter().filter(|member| configuration.is_voter(member.id)).map(|member| member.id.0).collect()
-}
-
 fn last(group: &GroupReport) -> String {
     format!("{}:{}", group.last.term, group.last.index)
 }
@@ -266,8 +260,9 @@ fn group_json(group: &GroupReport) -> Value {
         "commit_index": group.commit_index,
         "term": group.term,
         "snapshot_index": group.snapshot.index,
-        "voters": voters(group),
-        "lineage": group.lineage.to_string(),
+        "voters": group.voters(),
+        "lineage": group.lineage.map(|lineage| lineage.to_string()),
+        "standing": group.standing.name(),
         "recovered": group.is_recovered,
         "superseded": is_superseded(group),
     })
@@ -330,14 +325,12 @@ pub(crate) fn inspect(paths: &[PathBuf], output: Output) -> Result<Exit, Failure
         let server = format!("{}{}", report.server, if report.is_witness { " (witness)" } else { "" });
         let mut row = vec![report.cluster.to_string(), group.group.to_string(), server, last(group)];
         row.extend([group.commit_index, group.term, group.snapshot.index].map(|number| number.to_string()));
-        let lineage = if is_unfinished(group) {
-            "(recovery interrupted)".into()
-        } else if is_superseded(group) {
-            "(superseded)".into()
-        } else {
-            format!("{}{}", group.lineage, if group.is_recovered { " (recovered)" } else { "" })
+        let lineage = match group.lineage {
+            Some(lineage) => format!("{lineage}{}", if group.is_recovered { " (recovered)" } else { "" }),
+            None if is_unfinished(group) => "(recovery interrupted)".into(),
+            None => format!("({})", group.standing.name()),
         };
-        row.extend([list(voters(group)), lineage, plain(path.display())]);
+        row.extend([list(group.voters()), lineage, plain(path.display())]);
         rows.push(row);
     }
 
@@ -348,7 +341,7 @@ pub(crate) fn inspect(paths: &[PathBuf], output: Output) -> Result<Exit, Failure
     groups.retain(|(_, report, group)| group.configuration.member(report.server).is_some() && !report.is_witness);
     groups.dedup_by_key(|(_, report, group)| (report.cluster.clone(), group.group));
     groups.retain(|(_, report, group)| {
-        voters(group) != [report.server.0]
+        group.voters() != [report.server.0]
             || group.entries_after_corruption > 0
             || group.needs_recovery
             || is_superseded(group)

@@ -7,7 +7,7 @@ use raft_engine::operator::ConnectFailure;
 use serde_json::json;
 
 use crate::arguments::Target;
-use crate::changes::{connect, explain};
+use crate::connection::{connect, explain};
 use crate::output::{Exit, Failure, Output};
 use crate::status::answered;
 use crate::survey::{Absence, QueriedServer, Scope, Survey};

@@ -8,6 +8,7 @@
 //! | `arguments` | Defines the command line and its help text |
 //! | `manual` | Generates the manual page and shell completions |
 //! | `survey` | Queries all members of a group concurrently |
+//! | `connection` | Connects to a single server |
 //! | `diagnosis/` | Turns the responses into causes and remedies, without network I/O |
 //! | `status`, `reports`, `bundle` | Commands that display a survey |
 //! | `versions` | Reports upgrade progress |
@@ -30,6 +31,7 @@ mod arguments;
 mod backups;
 mod bundle;
 mod changes;
+mod connection;
 mod convert;
 mod diagnosis;
 mod directories;

@@ -5,8 +5,30 @@
 use std::path::{Path, PathBuf};
 
 /// A crate's layers, from top to bottom. A module may only import from later rows.
-const PROTO: &[&str] =
-    &["fuzz", "endpoint", "client", "raft storage transport apply memory_disk", "payload", "codec types"];
+const PROTO: &[&str] = &[
+    "fuzz",
+    "endpoint",
+    "client offline",
+    "stored",
+    "raft storage transport apply memory_disk",
+    "payload",
+    "codec types",
+];
+const RAFTCTL: &[&str] = &[
+    "bundle convert view witness",
+    "backups reports",
+    "changes directories",
+    "abandon init log",
+    "status",
+    "versions",
+    "connection diagnosis",
+    "keys manual secret survey",
+    "arguments",
+    "output signals",
+];
+
+/// The modules of the endpoint that take part in a group's life cycle, from top to bottom.
+const LIFE_CYCLE: &[&str] = &["lifecycle", "group", "bootstrap", "context", "log", "creation life start_refusal"];
 const ENGINE: &[&str] = &[
     "fuzz check client",
     "api",
@@ -49,11 +71,15 @@ fn names_after<'a>(code: &'a str, prefix: &str) -> Vec<&'a str> {
     paths.filter_map(name).collect()
 }
 
+fn is_root(path: &Path) -> bool {
+    path.ends_with("lib.rs") || path.ends_with("main.rs")
+}
+
 #[test]
 fn modules_only_import_from_lower_layers() {
-    for (directory, rows) in [("raft-proto/src", PROTO), ("raft-engine/src", ENGINE)] {
+    for (directory, rows) in [("raft-proto/src", PROTO), ("raft-engine/src", ENGINE), ("raftctl/src", RAFTCTL)] {
         let row = |module: &str| rows.iter().position(|row| row.split(' ').any(|name| name == module));
-        for (path, code) in sources(Path::new(directory)).iter().filter(|(path, _)| !path.ends_with("lib.rs")) {
+        for (path, code) in sources(Path::new(directory)).iter().filter(|(path, _)| !is_root(path)) {
             let own =
                 path.iter().nth(2).and_then(|name| name.to_str()).expect("invalid module path").trim_end_matches(".rs");
             assert!(row(own).is_some(), "module {own} is not assigned to a layer");
@@ -61,6 +87,21 @@ fn modules_only_import_from_lower_layers() {
             for name in [names_after(code, "crate::"), names_after(code, &out_of_module)].concat() {
                 assert!(name == own || row(name) > row(own), "{} may not import {name}", path.display());
             }
+        }
+    }
+}
+
+#[test]
+fn life_cycle_code_only_imports_from_lower_layers() {
+    let row = |module: &str| LIFE_CYCLE.iter().position(|row| row.split(' ').any(|name| name == module));
+    for (path, code) in sources(Path::new("raft-proto/src/endpoint")) {
+        let own =
+            path.iter().nth(3).and_then(|name| name.to_str()).expect("invalid module path").trim_end_matches(".rs");
+        let out_of_module = "super::".repeat(path.iter().count() - 3 - usize::from(path.ends_with("mod.rs")));
+        let imported = [names_after(&code, "crate::endpoint::"), names_after(&code, &format!("use {out_of_module}"))];
+        for name in imported.concat().into_iter().filter(|name| *name != own && own != "mod") {
+            let is_upward = name == "lifecycle" || row(name).zip(row(own)).is_some_and(|(other, own)| other <= own);
+            assert!(!is_upward, "{} may not import {name}", path.display());
         }
     }
 }

@@ -12,7 +12,8 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use raft_proto::endpoint::{self, RecoveryRefusal, is_file_of_log, manifest_during_conversion};
+use raft_proto::endpoint::{self, is_file_of_log, manifest_during_conversion};
+use raft_proto::offline::RecoveryRefusal;
 use raft_proto::types::{DiskError, FileName};
 use rustix::fs::OFlags;
 
@@ -63,9 +64,11 @@ pub fn convert(path: &Path) -> Result<bool, OfflineError> {
 }
 
 fn is_obsolete(directory: &Arc<Directory>) -> Result<bool, OfflineError> {
-    guarded(directory.path(), || match endpoint::check_directory(&mut DirectoryFiles::new(directory.clone())) {
-        Err(RecoveryRefusal::Directory(error)) if error.is_obsolete() => Ok(true),
-        other => other.map(|()| false),
+    guarded(directory.path(), || {
+        match raft_proto::offline::check_directory(&mut DirectoryFiles::new(directory.clone())) {
+            Err(RecoveryRefusal::Directory(error)) if error.is_obsolete() => Ok(true),
+            other => other.map(|()| false),
+        }
     })
 }
 
@@ -110,7 +113,7 @@ fn write_converted(directory: &Arc<Directory>) -> Result<(), OfflineError> {
     }
     output.sync().map_err(&failed)?;
 
-    guarded(directory.path(), || endpoint::inspect(&mut DirectoryFiles::new(output))).map(drop)
+    guarded(directory.path(), || raft_proto::offline::inspect(&mut DirectoryFiles::new(output))).map(drop)
 }
 
 /// Performs step 2.

@@ -2,22 +2,18 @@
 //! (docs/operating/point-in-time-recovery.md).
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 
-use bytes::Bytes;
-use raft_proto::endpoint::{
-    BlockingDisk, HistoryRecord, LogReader, Recovered, Rewind, RewindRequest, admit_group, is_file_of_log,
-};
-use raft_proto::types::{
-    DiskDone, DiskError, DiskWork, DiskWorkId, FileName, GroupId, Index, ReadFiles, RecoveryOptions, Revision,
-};
+use raft_proto::endpoint::is_file_of_log;
+use raft_proto::offline::{HistoryRecord, LogReader, Recovered, Recovery, RewindRequest};
+use raft_proto::types::{FileName, GroupId, Index, ReadFiles, RecoveryOptions, Revision};
 
 use super::offline::{
-    OfflineError, check_not_saved_copy, guarded, lock_directory, lock_directory_with, open_disk,
-    remove_incomplete_copy, save_copy, write_manifest,
+    OfflineError, check_not_saved_copy, guarded, lock_directory, lock_directory_with, remove_incomplete_copy,
+    run_recovery, save_copy,
 };
 use crate::disk::lock::DirectoryLock;
-use crate::disk::{Completed, Directory, DirectoryFiles, Disk};
+use crate::disk::{Directory, DirectoryFiles};
 use crate::error::OpenError;
 use crate::os::clock::Clock;
 use crate::os::sys::SurvivesFileLimit;
@@ -139,7 +135,7 @@ pub fn read_history(directory: &Path, group: GroupId, from: Revision) -> Result<
 pub fn verify_history(directory: &Path) -> Result<Vec<String>, OfflineError> {
     let _guard = SurvivesFileLimit::new();
     let (_lock, mut files) = lock_directory_with(directory, DirectoryLock::acquire_for_reading)?;
-    guarded(directory, || raft_proto::endpoint::verify_history(&mut files))
+    guarded(directory, || raft_proto::offline::verify_history(&mut files))
 }
 
 /// Recovers a group to the point just before a command, and **discards that command and everything after it**. Blocks
@@ -179,7 +175,7 @@ pub fn recover_before(
 
     let (clock, newest_format) = (Clock::new().wall().1, crate::config::default_settings().newest_format);
     let request = RewindRequest { group, before: revision, options, clock, newest_format };
-    let rewind = guarded(directory, || Rewind::open(&mut files, &request, seed))?;
+    let rewind = guarded(directory, || Recovery::rewind(&mut files, &request, seed))?;
 
     let copy_name = data_before_recovery_name(group, revision);
     let copy = lock.directory().subdirectory(&FileName(copy_name.clone()));
@@ -191,23 +187,16 @@ pub fn recover_before(
     remove_incomplete_copy(lock.directory(), &copy_name).map_err(OpenError::system("removing an incomplete copy"))?;
     check_free_space(lock.directory(), needs_copy)?;
     save_copy(lock.directory(), &mut files, &copy_name)?;
-
-    let (disk, completions) = open_disk(&lock)?;
-    let mut disk = OfflineDisk { files, disk, completions };
-    let recovered = guarded(directory, || rewind.run(&mut disk))?;
-
-    if let Some(work) = guarded(directory, || admit_group(&mut disk, group, seed))? {
-        write_manifest(&lock, work)?;
-    }
-    Ok(recovered)
+    run_recovery(directory, &lock, rewind, seed)
 }
 
 /// Checks that the copy from an earlier attempt contains everything that `rewind` discards. It does not if that attempt
 /// was abandoned and the server has run since.
-fn check_copy_is_current(copy: Directory, request: &RewindRequest, rewind: &Rewind) -> Result<(), OpenError> {
+fn check_copy_is_current(copy: Directory, request: &RewindRequest, rewind: &Recovery) -> Result<(), OpenError> {
     // This rewind is never run, so its seed does not matter.
     let path = copy.path().to_owned();
-    let problem = match guarded(&path, || Rewind::open(&mut DirectoryFiles::new(Arc::new(copy)), request, [0; 32])) {
+    let problem = match guarded(&path, || Recovery::rewind(&mut DirectoryFiles::new(Arc::new(copy)), request, [0; 32]))
+    {
         Ok(rewind_of_copy) if rewind_of_copy.discards_same_entries_as(rewind) => return Ok(()),
         Ok(_) => "no longer matches the log, so it may lack commands that the recovery discards".into(),
         Err(error) => format!("cannot be used ({error})"),
@@ -258,31 +247,4 @@ fn check_free_space(directory: &Directory, needs_copy: bool) -> Result<(), OpenE
 /// Returns the name of the subdirectory in which [`recover_before`] saves the original data.
 pub fn data_before_recovery_name(group: GroupId, revision: Revision) -> String {
     format!("original-{group}-{revision}")
-}
-
-/// A locked directory on which one operation runs at a time.
-struct OfflineDisk {
-    files: DirectoryFiles,
-    disk: Disk,
-    completions: mpsc::Receiver<Completed>,
-}
-
-impl ReadFiles for OfflineDisk {
-    fn list(&mut self) -> Result<Vec<(FileName, u64)>, DiskError> {
-        self.files.list()
-    }
-
-    fn read(&mut self, file: &FileName, offset: u64, length: usize) -> Result<Bytes, DiskError> {
-        self.files.read(file, offset, length)
-    }
-}
-
-impl BlockingDisk for OfflineDisk {
-    fn execute(&mut self, id: DiskWorkId, work: DiskWork) -> Result<DiskDone, DiskError> {
-        self.disk.submit(id, work);
-        match self.disk.log.take_write() {
-            Some(write) => self.disk.log.written(write.execute()).1,
-            None => self.completions.recv().expect("the disk completes all submitted work").1,
-        }
-    }
 }

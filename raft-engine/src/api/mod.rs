@@ -11,6 +11,7 @@ pub(crate) mod group;
 pub(crate) mod history;
 mod listener;
 pub(crate) mod offline;
+mod offline_disk;
 pub(crate) mod restore;
 pub(crate) mod server;
 pub(crate) mod sessions;

@@ -5,15 +5,17 @@
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 
-use raft_proto::endpoint::{self, DirectoryReport, Recovered, Recovery, RecoveryRefusal, RecoveryRequest};
-use raft_proto::types::{DiskDone, DiskWork, DiskWorkId, FileName, GroupId, Position, RecoveryOptions, ServerId};
+use raft_proto::endpoint::is_file_of_log;
+use raft_proto::offline::{self, DirectoryReport, Recovered, Recovery, RecoveryRefusal, RecoveryRequest};
+use raft_proto::types::{FileName, GroupId, Position, RecoveryOptions, ServerId};
 
+use super::offline_disk::OfflineDisk;
 use crate::callback::caught;
 use crate::config::cluster_id;
 use crate::disk::lock::DirectoryLock;
-use crate::disk::{Completed, Directory, DirectoryFiles, Disk, LOCK_NAME};
+use crate::disk::{Directory, DirectoryFiles, LOCK_NAME};
 use crate::error::OpenError;
 use crate::os::clock::Clock;
 use crate::os::sys::SurvivesFileLimit;
@@ -62,7 +64,7 @@ pub enum OfflineError {
 pub fn inspect(directory: &Path) -> Result<DirectoryReport, OfflineError> {
     let _guard = SurvivesFileLimit::new();
     let (_lock, mut files) = lock_directory_with(directory, DirectoryLock::acquire_for_reading)?;
-    guarded(directory, || endpoint::inspect(&mut files))
+    guarded(directory, || offline::inspect(&mut files))
 }
 
 /// Recovers a group that has permanently lost a majority of its voters. Read [`RECOVERY_WARNING`] first.
@@ -112,11 +114,20 @@ pub fn recover_quorum(
         save_copy(lock.directory(), &mut files, &original_data_name(group, last))?;
     }
 
-    let (disk, completions) = open_disk(&lock)?;
-    let recovered = guarded(directory, move || run_recovery(recovery, disk, &completions))?;
+    run_recovery(directory, &lock, recovery, seed)
+}
 
-    if let Some(work) = guarded(directory, || endpoint::admit_group(&mut files, group, seed))? {
-        write_manifest(&lock, work)?;
+/// Performs a recovery, and then allows the group to start if the directory is a copy.
+pub(super) fn run_recovery(
+    directory: &Path,
+    lock: &DirectoryLock,
+    recovery: Recovery,
+    seed: [u8; 32],
+) -> Result<Recovered, OfflineError> {
+    let mut disk = OfflineDisk::open(lock)?;
+    let recovered = guarded(directory, || recovery.run(&mut disk))?;
+    if let Some(work) = guarded(directory, || offline::admit_group(&mut disk, recovered.recovery.group, seed))? {
+        disk.write_manifest(work)?;
     }
     Ok(recovered)
 }
@@ -146,7 +157,7 @@ pub(super) fn check_not_saved_copy(directory: &Path) -> Result<(), OpenError> {
 /// Durably copies the files of the log to a subdirectory, unless an earlier attempt has already done so. The copy is
 /// marked, so that a group cannot start on it unless it has been recovered there.
 pub(super) fn save_copy(directory: &Directory, files: &mut DirectoryFiles, name: &str) -> Result<(), OfflineError> {
-    let (manifest_name, manifest) = guarded(directory.path(), || endpoint::manifest_of_copy(files))?;
+    let (manifest_name, manifest) = guarded(directory.path(), || offline::manifest_of_copy(files))?;
     let (final_name, staging_name) = (FileName(name.into()), incomplete_copy_name(name));
 
     // Only a complete copy gets the final name.
@@ -154,7 +165,7 @@ pub(super) fn save_copy(directory: &Directory, files: &mut DirectoryFiles, name:
         if directory.subdirectory(&final_name)?.is_none() {
             remove_incomplete_copy(directory, name)?;
             let staging = directory.create_subdirectory(&staging_name)?;
-            for (file, _) in directory.list()?.iter().filter(|(file, _)| endpoint::is_file_of_log(file)) {
+            for (file, _) in directory.list()?.iter().filter(|(file, _)| is_file_of_log(file)) {
                 let mut copy = staging.create(file)?;
                 if *file == manifest_name {
                     copy.write_all(&manifest)?;
@@ -183,23 +194,6 @@ pub(super) fn remove_incomplete_copy(directory: &Directory, name: &str) -> io::R
     directory.remove_subdirectory(&incomplete_copy_name(name))
 }
 
-pub(super) fn write_manifest(lock: &DirectoryLock, work: DiskWork) -> Result<(), OpenError> {
-    let (mut disk, completions) = open_disk(lock)?;
-    disk.submit(DiskWorkId(1), work);
-    let (_, result) = completions.recv().expect("the disk completes all submitted work");
-    let failed = OpenError::system("writing the manifest");
-    match result {
-        Ok(DiskDone::Lacking(lacking)) => Err(failed(lacking.error)),
-        other => other.map(drop).map_err(failed),
-    }
-}
-
-pub(super) fn open_disk(lock: &DirectoryLock) -> Result<(Disk, mpsc::Receiver<Completed>), OpenError> {
-    let (sender, completions) = mpsc::channel();
-    let disk = Disk::open(lock.directory(), Arc::new(move |completed| drop(sender.send(completed))));
-    Ok((disk.map_err(OpenError::system("starting the disk threads"))?, completions))
-}
-
 /// Locks a data directory. Any other kind of directory is left untouched.
 pub(super) fn lock_directory(path: &Path) -> Result<(DirectoryLock, DirectoryFiles), OfflineError> {
     lock_directory_with(path, DirectoryLock::acquire)
@@ -210,7 +204,7 @@ pub(super) fn lock_directory_with(
     acquire: fn(Arc<Directory>) -> Result<DirectoryLock, OpenError>,
 ) -> Result<(DirectoryLock, DirectoryFiles), OfflineError> {
     let directory = Directory::open(path)?;
-    guarded(path, || endpoint::check_directory(&mut DirectoryFiles::new(directory.clone())))?;
+    guarded(path, || offline::check_directory(&mut DirectoryFiles::new(directory.clone())))?;
     let lock = acquire(directory.clone())?;
     Ok((lock, DirectoryFiles::new(directory)))
 }
@@ -223,26 +217,5 @@ pub(super) fn guarded<T>(
     match caught(body) {
         Ok(result) => result.map_err(|refusal| OfflineError::Refused { path: directory.into(), refusal }),
         Err(panic) => Err(OpenError::Refused { message: format!("{}: the log {panic}", directory.display()) }.into()),
-    }
-}
-
-fn run_recovery(
-    mut recovery: Recovery,
-    mut disk: Disk,
-    completions: &mpsc::Receiver<Completed>,
-) -> Result<Recovered, RecoveryRefusal> {
-    loop {
-        for (id, work) in recovery.take_work() {
-            disk.submit(id, work);
-        }
-        if let Some(outcome) = recovery.outcome() {
-            return outcome.clone();
-        }
-
-        let (id, result) = match disk.log.take_write() {
-            Some(write) => disk.log.written(write.execute()),
-            None => completions.recv().expect("the disk completes all submitted work"),
-        };
-        recovery.complete(id, result);
     }
 }

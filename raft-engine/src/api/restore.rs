@@ -6,14 +6,15 @@ use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use raft_proto::endpoint::{BackupReader, BackupReport, Restore, RestoreRefusal, RestoreRequest, RestoredGroup};
+use raft_proto::endpoint::{BackupReader, BackupReport};
+use raft_proto::offline::{Restore, RestoreRefusal, RestoreRequest, RestoredGroup};
 use raft_proto::types::{ClusterId, RecoveryOptions, ServerId, ServerName};
 
 use super::backup::{BackupError, next_piece, sync_parent_directory, with_suffix};
-use super::offline::open_disk;
+use super::offline_disk::OfflineDisk;
 use crate::config::cluster_id;
+use crate::disk::Directory;
 use crate::disk::lock::{DirectoryLock, is_locked};
-use crate::disk::{Directory, DirectoryFiles};
 use crate::os::clock::Clock;
 use crate::os::sys::SurvivesFileLimit;
 
@@ -100,19 +101,10 @@ pub fn restore(
     let unfinished = with_suffix(&target, ".restoring");
     let lock = empty_directory(&unfinished)?;
     let fill = || {
-        let (mut disk, completions) = open_disk(&lock).map_err(disk_error)?;
-        let mut execute = |id, work| {
-            disk.submit(id, work);
-            match disk.log.take_write() {
-                Some(write) => disk.log.written(write.execute()).1,
-                None => completions.recv().expect("the disk completes all submitted work").1,
-            }
-        };
-
+        let mut disk = OfflineDisk::open(&lock).map_err(disk_error)?;
         let mut seed = [0; 32];
         getrandom::fill(&mut seed).map_err(disk_error)?;
-        let mut files = DirectoryFiles::new(lock.directory().clone());
-        let mut restore = Restore::open(&mut files, &mut execute, request, seed).map_err(BackupError::Source)?;
+        let mut restore = Restore::open(&mut disk, request, seed).map_err(BackupError::Source)?;
 
         let mut parts = parts;
         loop {

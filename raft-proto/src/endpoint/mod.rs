@@ -26,7 +26,6 @@
 //! | `sweep` | Removing deleted data from the directory in a bounded time |
 //! | `disk_events`, `peer_events` | Routing storage events and peer messages to groups |
 //! | `clients/` | Client and operator connections and calls |
-//! | `offline` | Inspecting a closed data directory, and recovering from quorum loss |
 //!
 //! The endpoint builds on `raft` (the protocol for one group), `storage` (the on-disk layout) and `transport` (the wire
 //! protocol). These three modules are independent of each other, and only the endpoint uses all of them. The `apply`
@@ -53,7 +52,6 @@ mod lifecycle;
 mod log;
 mod multi;
 mod observe;
-mod offline;
 mod peer_events;
 mod peers;
 mod requests;
@@ -77,13 +75,6 @@ pub use self::event::{
 };
 pub use self::event_throttle::{About, EventLimit, Topic};
 pub use self::observe::{Observed, ObservedEntry, answer_challenge, frame_of, raft_messages};
-pub use self::offline::log::{HistoryRecord, HistoryRecordKind, LogReader, verify_history};
-pub use self::offline::restore::{Restore, RestoreRefusal, RestoreRequest, RestoredGroup};
-pub use self::offline::rewind::{BlockingDisk, Rewind, RewindRequest};
-pub use self::offline::{
-    DirectoryReport, GroupReport, Recovered, Recovery, RecoveryRefusal, RecoveryRequest, admit_group, check_directory,
-    inspect, inspect_in, manifest_of_copy,
-};
 pub use self::requests::outcome::{NotApplied, Outcome, RequestId, SessionHandle, Unknown};
 pub use self::settings::{InitialMember, MemberSpec, Settings};
 pub use self::start_refusal::StartRefusal;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::raft::Options;
 use crate::storage::HistoryLimits;
+use crate::storage::StorageOptions;
 use crate::types::{
     ClientName, Configuration, Entry, Format, GroupId, GroupSettings, Member, OnDivergence, Priority, ServerId,
     ServerName, Version, check_address,
@@ -265,14 +266,14 @@ impl Default for Settings {
             cache_bytes: 16 << 20,
             connection_bytes: 8 << 20,
             segment_bytes: 64 << 20,
-            first_segment_bytes: 1 << 20,
+            first_segment_bytes: StorageOptions::DEFAULT_FIRST_SEGMENT_BYTES,
             snapshot_log_bytes: 128 << 20,
             snapshot_interval: None,
             snapshot_bytes_per_second: 0,
             log_target_bytes: 1 << 30,
             history_retention: Some(Duration::from_secs(3 * 24 * 3600)),
             max_history_bytes: 0,
-            batch_bytes: 1536 << 10,
+            batch_bytes: StorageOptions::DEFAULT_BATCH_BYTES,
             forwarding: true,
             forward_bytes: 8 << 20,
             many_groups: 16,

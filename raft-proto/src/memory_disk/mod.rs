@@ -12,6 +12,7 @@ mod inode;
 mod io_queues;
 mod kept;
 mod names;
+mod stepping;
 mod synced;
 
 use std::collections::BTreeMap;
@@ -25,6 +26,7 @@ use self::names::Names;
 use crate::types::{DiskDone, DiskError, DiskStep, DiskWork, FileName, Lacking, ReadFiles, ResourceShortage};
 
 pub use self::io_queues::{CrashReport, IoQueue, IoQueues};
+pub use self::stepping::SteppingDisk;
 pub use self::synced::SyncedFiles;
 
 /// The error message of an injected write or sync failure.

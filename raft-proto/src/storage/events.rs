@@ -40,6 +40,9 @@ pub struct StorageOptions {
 }
 
 impl StorageOptions {
+    pub(crate) const DEFAULT_FIRST_SEGMENT_BYTES: u64 = 1 << 20;
+    pub(crate) const DEFAULT_BATCH_BYTES: usize = 1536 << 10;
+
     /// Returns the size of the next spare file, given the size of the largest segment so far.
     pub(super) fn spare_bytes(&self, largest_bytes: u64) -> u64 {
         (2 * largest_bytes).max(self.first_segment_bytes).min(self.segment_bytes)

@@ -212,6 +212,15 @@ pub trait ReadFiles {
     fn expect(&mut self, _files: &[FileName]) {}
 }
 
+/// A data directory on which every operation blocks until it has completed.
+pub trait BlockingDisk: ReadFiles {
+    /// Executes one operation.
+    ///
+    /// # Errors
+    /// Fails if the operation does.
+    fn execute(&mut self, id: DiskWorkId, work: DiskWork) -> Result<DiskDone, DiskError>;
+}
+
 /// The data for a log write. The writer thread assembles the bytes in a reusable buffer, so that messages to peers do
 /// not have to wait for that work.
 #[derive(Clone)]

@@ -39,8 +39,8 @@ pub use digest::{
     AutomaticChecks, CheckResult, ConsistencyCheck, DigestAnswer, Divergence, HostDigest, OnDivergence, StateDigest,
 };
 pub use disk::{
-    BLANK, DiskDone, DiskError, DiskStep, DiskWork, DiskWorkId, FileName, Lacking, LogContent, LogData, ReadFiles,
-    ResourceShortage,
+    BLANK, BlockingDisk, DiskDone, DiskError, DiskStep, DiskWork, DiskWorkId, FileName, Lacking, LogContent, LogData,
+    ReadFiles, ResourceShortage,
 };
 pub use group_map::GroupMap;
 pub use health::{Fitness, HealthReport, MemberHealth};

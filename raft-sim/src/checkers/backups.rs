@@ -6,10 +6,10 @@ use std::error::Error;
 use bytes::Bytes;
 use raft_proto::apply::Work;
 use raft_proto::endpoint::{
-    BackupGroup, BackupReader, BackupReport, Effect, Endpoint, Event, MemberSpec, Restore, RestoreRequest, Settings,
-    SnapshotReader, StartMode,
+    BackupGroup, BackupReader, BackupReport, Effect, Endpoint, Event, MemberSpec, Settings, SnapshotReader, StartMode,
 };
 use raft_proto::memory_disk::Disk;
+use raft_proto::offline::{Restore, RestoreRequest};
 use raft_proto::types::{FileName, Format, GroupId, Identity, Revision, SnapshotSection, Time, WallTime};
 
 use crate::checkers::violation::Violation;
@@ -101,8 +101,7 @@ pub(crate) fn restore(
         clock,
     };
     let mut disk = Disk::default();
-    let mut perform = |_, work| disk.perform(work);
-    let mut restore = Restore::open(&mut Disk::default(), &mut perform, request, [1; 32])?;
+    let mut restore = Restore::open(&mut disk, request, [1; 32])?;
     parts.into_iter().try_for_each(|part| restore.push(part))?;
     restore.finish(report)?;
 

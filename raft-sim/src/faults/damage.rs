@@ -9,8 +9,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use raft_proto::endpoint::{Effect, Event, OpenError, inspect_in};
+use raft_proto::endpoint::{Effect, Event, OpenError};
 use raft_proto::memory_disk::SyncedFiles;
+use raft_proto::offline::inspect_in;
 use raft_proto::types::{AppendOutcome, FileName, Format, Index, Message, ReadFiles};
 
 use crate::checkers::violation::Violation;

@@ -5,7 +5,9 @@
 
 use std::time::Duration;
 
-use raft_proto::endpoint::{Endpoint, GroupReport, Recovery, RecoveryRefusal, RecoveryRequest, inspect_in};
+use raft_proto::endpoint::Endpoint;
+use raft_proto::memory_disk::{IoQueues, SteppingDisk};
+use raft_proto::offline::{GroupReport, Recovery, RecoveryRefusal, RecoveryRequest, inspect_in};
 use raft_proto::types::{ClusterId, FIRST_SNAPSHOT, Format, RecoveryOptions, ServerId};
 
 use super::restore::replace_cluster;
@@ -39,7 +41,7 @@ enum CrashPoint {
 
 /// The outcome of a recovery attempt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum End {
+pub(super) enum End {
     /// The attempt reported success.
     Done,
     /// Its process was killed.
@@ -228,12 +230,7 @@ fn recover_on(world: &mut World, group: usize, server: usize) -> Checked<Option<
             Err(refusal) => return Err(broken(server, &refusal)),
         };
 
-        let crash_point = match world.attack_rng.u8(..6) {
-            0 | 1 => CrashPoint::AfterSteps(world.attack_rng.u32(..12)),
-            2 | 3 => CrashPoint::InLogWrite(world.attack_rng.u32(..3)),
-            _ => CrashPoint::Never,
-        };
-        let end = run_recovery(world, server, recovery, crash_point)?;
+        let end = run_recovery(world, server, recovery)?;
         let is_done = end == End::Done;
         world.coverage.crashes_in_quorum_recoveries += u64::from(!is_done);
 
@@ -291,41 +288,33 @@ pub(super) fn recovered(
 }
 
 /// Performs a recovery's disk operations until it completes or crashes.
-fn run_recovery(world: &mut World, server: usize, mut recovery: Recovery, mut crash_point: CrashPoint) -> Checked<End> {
-    loop {
-        let Server { disk, io_queues, .. } = &mut world.servers[server];
-        for (id, work) in recovery.take_work() {
-            io_queues.submit(disk, id, work);
+pub(super) fn run_recovery(world: &mut World, server: usize, recovery: Recovery) -> Checked<End> {
+    let rng = &mut world.attack_rng;
+    let mut crash_point = match rng.u8(..6) {
+        0 | 1 => CrashPoint::AfterSteps(rng.u32(..40)),
+        2 | 3 => CrashPoint::InLogWrite(rng.u32(..3)),
+        _ => CrashPoint::Never,
+    };
+    let is_kill = matches!(crash_point, CrashPoint::InLogWrite(_)) || rng.bool();
+    let mut continues = |io_queues: &IoQueues| match &mut crash_point {
+        CrashPoint::InLogWrite(_) if !io_queues.is_writing_log() => true,
+        CrashPoint::AfterSteps(left) | CrashPoint::InLogWrite(left) => {
+            left.checked_sub(1).map(|it| *left = it).is_some()
         }
-        if let Some(outcome) = recovery.outcome() {
-            outcome.clone().map_err(|refusal| broken(server, &refusal))?;
-            // In-flight I/O is aborted when the process exits.
-            io_queues.kill(disk, &mut world.attack_rng);
-            return Ok(End::Done);
-        }
+        CrashPoint::Never => true,
+    };
 
-        let left = match &mut crash_point {
-            CrashPoint::AfterSteps(left) => Some(left),
-            CrashPoint::InLogWrite(left) if io_queues.is_writing_log() => Some(left),
-            CrashPoint::InLogWrite(_) | CrashPoint::Never => None,
-        };
-        if let Some(left) = left {
-            if *left == 0 {
-                if matches!(crash_point, CrashPoint::InLogWrite(_)) || world.attack_rng.bool() {
-                    io_queues.kill(disk, &mut world.attack_rng);
-                    return Ok(End::Killed);
-                }
-                io_queues.cut_power(disk, &mut world.attack_rng);
-                return Ok(End::PowerCut);
-            }
-            *left -= 1;
-        }
-
-        let written = io_queues.complete_log_write(disk, &mut world.attack_rng);
-        let completed = written.or_else(|| io_queues.step_job(disk).and_then(|(id, _, end)| Some((id, end?))));
-        if let Some((id, result)) = completed {
-            recovery.complete(id, result);
-        }
+    let Server { disk, io_queues, .. } = &mut world.servers[server];
+    let mut stepping = SteppingDisk::new(disk, io_queues, rng, &mut continues);
+    let result = recovery.run(&mut stepping);
+    if !stepping.is_interrupted() {
+        result.map(|_| End::Done).map_err(|refusal| broken(server, &refusal))
+    } else if is_kill {
+        io_queues.kill(disk, rng);
+        Ok(End::Killed)
+    } else {
+        io_queues.cut_power(disk, rng);
+        Ok(End::PowerCut)
     }
 }
 

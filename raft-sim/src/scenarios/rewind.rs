@@ -3,52 +3,15 @@
 //! The operator picks a command from a survivor's history and rewinds the group to just before it, while power failures
 //! interrupt the attempts. The usual checkers then verify that the server replays exactly the state at that point.
 
-use bytes::Bytes;
-use raft_proto::endpoint::{BlockingDisk, GroupReport, HistoryRecord, HistoryRecordKind, LogReader, RecoveryRefusal};
-use raft_proto::endpoint::{Rewind, RewindRequest};
-use raft_proto::memory_disk::{Disk, IoQueues};
-use raft_proto::stored::Standing;
-use raft_proto::types::{DiskDone, DiskError, DiskWork, DiskWorkId, FileName, Format, ReadFiles, RecoveryOptions};
+use raft_proto::memory_disk::Disk;
+use raft_proto::offline::{
+    GroupReport, HistoryRecord, HistoryRecordKind, LogReader, Recovery, RecoveryRefusal, RewindRequest,
+};
+use raft_proto::types::{Format, RecoveryOptions};
 
-use super::quorum::{inspected, recovered};
+use super::quorum::{End, inspected, recovered, run_recovery};
 use crate::checkers::violation::Violation;
-use crate::cluster::{Checked, Server, World, group_id};
-use crate::random::Rng;
-
-/// A disk that loses power during one of its operations.
-struct Interrupted<'a> {
-    disk: &'a mut Disk,
-    io_queues: &'a mut IoQueues,
-    rng: &'a mut Rng,
-    /// The number of operations that still succeed, or `None` once the power has failed.
-    left: Option<u32>,
-}
-
-impl ReadFiles for Interrupted<'_> {
-    fn list(&mut self) -> Result<Vec<(FileName, u64)>, DiskError> {
-        self.disk.list()
-    }
-
-    fn read(&mut self, file: &FileName, offset: u64, length: usize) -> Result<Bytes, DiskError> {
-        ReadFiles::read(self.disk, file, offset, length)
-    }
-}
-
-impl BlockingDisk for Interrupted<'_> {
-    fn execute(&mut self, id: DiskWorkId, work: DiskWork) -> Result<DiskDone, DiskError> {
-        let left = self.left;
-        self.left = left.and_then(|left| left.checked_sub(1));
-        match left {
-            Some(1..) => return self.disk.perform(work),
-            Some(0) => {
-                self.io_queues.submit(self.disk, id, work);
-                self.io_queues.cut_power(self.disk, self.rng);
-            }
-            None => {}
-        }
-        Err(DiskError { action: "write", file: FileName(".".into()), message: "the power has failed".into() })
-    }
-}
+use crate::cluster::{Checked, World, group_id};
 
 /// Rewinds the group on a stopped server. Returns the resulting directory contents, or `None` if the server cannot be
 /// recovered or does not have any commands.
@@ -74,26 +37,21 @@ pub(crate) fn rewind(world: &mut World, group: usize, server: usize) -> Checked<
         let newest_format = Format::TRIAL;
         let request = RewindRequest { group: group_id(group), before: mistake.revision, options, clock, newest_format };
         let seed = std::array::from_fn(|_| world.attack_rng.u8(..));
-        let left = Some(if world.attack_rng.bool() { world.attack_rng.u32(..20) } else { u32::MAX });
-
-        let Server { disk, io_queues, .. } = &mut world.servers[server];
-        let mut disk = Interrupted { disk, io_queues, rng: &mut world.attack_rng, left };
-        let rewind = match Rewind::open(&mut disk, &request, seed) {
+        let rewind = match Recovery::rewind(&mut world.servers[server].disk, &request, seed) {
             Ok(rewind) => rewind,
             Err(RecoveryRefusal::NotMember { .. }) => return Ok(None),
             Err(refusal) => return Err(broken(server, &refusal)),
         };
-        let (plan, result) = (rewind.plan().clone(), rewind.run(&mut disk));
-        let was_interrupted = disk.left.is_none();
+        let (plan, end) = (rewind.plan().clone(), run_recovery(world, server, rewind)?);
+        if end == End::Killed {
+            world.power_cut(server);
+        }
 
         let after = inspected(world, group, server)?;
-        match result {
-            Err(refusal) if !was_interrupted => return Err(broken(server, &refusal)),
-            _ if after.lineage != before.lineage && after.standing != Standing::RewindUnfinished => {
-                break (plan, after);
-            }
-            Ok(_) => return Err(broken(server, &format!("{before:?} became {after:?}"))),
-            Err(_) => world.coverage.crashes_in_rewinds += 1,
+        match end {
+            _ if after.is_recovered && after.lineage != before.lineage => break (plan, after),
+            End::Done => return Err(broken(server, &format!("{before:?} became {after:?}"))),
+            End::Killed | End::PowerCut => world.coverage.crashes_in_rewinds += 1,
         }
     };
 

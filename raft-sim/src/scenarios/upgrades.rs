@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use raft_proto::endpoint::inspect_in;
+use raft_proto::offline::inspect_in;
 use raft_proto::types::{FileName, Format, Version, VersionRange, phrases};
 
 use crate::checkers::convergence::is_rejected_after_wipe;

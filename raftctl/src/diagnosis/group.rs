@@ -6,8 +6,8 @@ use raft_engine::operator::{Abandonment, ConnectFailure, EventKind};
 use raft_engine::{CheckResult, Configuration, GroupStatus, MemberHealth, ServerId};
 
 use super::{Finding, NOT_DETERMINISTIC, command, latest_event};
-use crate::abandon;
 use crate::output::list;
+use crate::survey::bootstrap;
 use crate::survey::{Answer, QueriedServer, Survey};
 
 pub(super) fn findings(survey: &Survey) -> Vec<Finding> {
@@ -107,7 +107,7 @@ fn first_snapshot(survey: &Survey, configuration: &Configuration) -> Option<Find
     let cause = format!("group {group} starts from existing data, which a majority of its voters does not have yet");
     let finding =
         Finding::unavailable("not-bootstrapped", cause).step("Fix the problems below, or wait if they say so.");
-    Some(match abandon::assess(&survey.servers) {
+    Some(match bootstrap::assess(&survey.servers) {
         Abandonment::TooLate(_) => finding,
         _ => finding.step(format!(
             "Only if the server that provides the data has lost it, run `raftctl abandon-group {group}`, and have the \
@@ -118,7 +118,7 @@ fn first_snapshot(survey: &Survey, configuration: &Configuration) -> Option<Find
 
 /// Reports a group that has never had a leader on any responding server, and whose bootstrap entry lacks a majority.
 fn bootstrap_stuck(survey: &Survey, configuration: &Configuration) -> Option<Finding> {
-    if matches!(abandon::assess(&survey.servers), Abandonment::TooLate(_)) {
+    if matches!(bootstrap::assess(&survey.servers), Abandonment::TooLate(_)) {
         return None;
     }
     let has_entry = |asked: &QueriedServer| works(survey, asked) && !survey.has_other_lineage(asked);

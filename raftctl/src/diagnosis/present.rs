@@ -5,8 +5,8 @@ use raft_engine::service::OS_ERROR_MARKER;
 use raft_engine::{Certificates, GroupStatus, ServerId};
 
 use super::{Finding, command, diverged, joining, latest_event, member, refusals_of, replacement};
-use crate::abandon;
 use crate::output::list;
+use crate::survey::bootstrap;
 use crate::survey::{Answer, QueriedServer, Survey, has_leader};
 
 /// A server is lagging if it is missing an entry older than this. An entry count would be misleading, because in a
@@ -340,7 +340,7 @@ impl RespondingServer<'_> {
     /// Reports a server with a different lineage. Only the operator can decide which of the two histories to keep.
     fn other_lineage(&self, status: &GroupStatus) -> Finding {
         let (name, directory, group) = (&self.name, self.answer.directory(), self.survey.group);
-        if abandon::has_lost_bootstrap(self.survey, self.asked) {
+        if bootstrap::has_lost_bootstrap(self.survey, self.asked) {
             let cause = format!("{name} has only the first entry of an earlier attempt to bootstrap group {group}");
             return Finding::degraded("other-lineage", cause).step(format!(
                 "Run `raftctl abandon-group {group}`, which affects only that attempt, and have the application on \

@@ -8,6 +8,7 @@
 //! The cluster knows nothing about an address that is not a member's, although it may lead to the other half of a split
 //! brain. Such an address gets the full timeout if the user specified it, and every specified address is reported.
 
+pub(crate) mod bootstrap;
 mod other_groups;
 
 use std::collections::BTreeMap;

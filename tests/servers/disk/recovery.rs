@@ -76,12 +76,12 @@ fn the_surviving_server_continues_alone_and_adds_new_members() {
     let refused = refusal(recover_quorum(&directory, "test", 3, GROUP, given, Default::default()));
     assert!(matches!(refused, RecoveryRefusal::OtherPosition { found, .. } if found == before.last), "{refused}");
     let done = recover_quorum(&directory, "test", 3, GROUP, before.last, Default::default()).unwrap();
-    assert_eq!((done.recovery.kept, done.recovery.former_lineage), (before.last, before.lineage));
+    assert_eq!((done.recovery.kept, done.recovery.former_lineage), (before.last, before.lineage.unwrap()));
     let again = refusal(recover_quorum(&directory, "test", 3, GROUP, done.position, Default::default()));
     assert!(matches!(again, RecoveryRefusal::OnlyVoter { is_recovered: true, .. }), "{again}");
 
     let after = report(&cluster.nodes[2], GROUP);
-    assert_eq!((after.last, after.lineage), (done.position, done.lineage));
+    assert_eq!((after.last, after.lineage), (done.position, Some(done.lineage)));
     assert_eq!(report(&cluster.nodes[2], OTHER), other, "the server's other group should not change");
 
     // When started with its usual arguments, the server leads alone and has every acknowledged item.
@@ -135,7 +135,7 @@ fn the_surviving_server_continues_alone_and_adds_new_members() {
     for node in &mut cluster.nodes[1..] {
         node.stop();
     }
-    assert_eq!(report(&cluster.nodes[1], GROUP).lineage, done.lineage);
+    assert_eq!(report(&cluster.nodes[1], GROUP).lineage, Some(done.lineage));
     assert!(RECOVERY_WARNING.contains("LOST"), "the warning should mention data loss");
 }
 

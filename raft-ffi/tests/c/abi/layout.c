@@ -108,7 +108,7 @@ AT(raft_replica_digest, digest, 16);
 AT(raft_replica_digest, sessions, 48);
 AT(raft_replica_digest, reserved0, 52);
 
-SIZE(raft_directory_group, 136);
+SIZE(raft_directory_group, 144);
 AT(raft_directory_group, size, 0);
 AT(raft_directory_group, cluster, 8);
 AT(raft_directory_group, server, 16);
@@ -124,6 +124,7 @@ AT(raft_directory_group, lineage, 88);
 AT(raft_directory_group, recovered, 120);
 AT(raft_directory_group, reserved0, 124);
 AT(raft_directory_group, entries_after_corruption, 128);
+AT(raft_directory_group, standing, 136);
 
 SIZE(raft_event, 56);
 AT(raft_event, size, 0);

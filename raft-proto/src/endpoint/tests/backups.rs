@@ -3,7 +3,8 @@
 use super::*;
 use crate::client::OperatorRequest;
 use crate::client::backup::{Answers, Backup, IncompleteBackup, Plan, Query, Step};
-use crate::endpoint::{BackupReader, BackupReport, Restore, RestoreRequest};
+use crate::endpoint::{BackupReader, BackupReport};
+use crate::offline::{Restore, RestoreRequest};
 use crate::types::{FileName, Format, WallTime};
 
 const SECOND: GroupId = GroupId(GROUP.0 + 1);
@@ -135,8 +136,7 @@ impl Cluster {
             options: Default::default(),
             clock: WallTime(1),
         };
-        let mut perform = |_, work| self.disk(1).perform(work);
-        let mut restore = Restore::open(&mut Disk::default(), &mut perform, request, [9; 32]).unwrap();
+        let mut restore = Restore::open(self.disk(1), request, [9; 32]).unwrap();
         for part in BackupReader::default().push(taken.output.clone().into()).unwrap() {
             restore.push(part).unwrap();
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::disk::offline::{recover_on, request};
 use super::*;
-use crate::endpoint::{RecoveryRequest, inspect};
+use crate::offline::{RecoveryRequest, inspect};
 use crate::storage::GroupHistory;
 use crate::types::{
     CheckResult, DiskStep, MemberChange, MemberRole, OnDivergence, Priority, ReadFiles, RecoveryOptions, WallTime,

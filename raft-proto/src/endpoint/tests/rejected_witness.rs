@@ -2,7 +2,7 @@
 
 use super::disk::offline::{recover_on, request};
 use super::*;
-use crate::endpoint::RecoveryRequest;
+use crate::offline::RecoveryRequest;
 
 const WITNESS: u64 = 3;
 

@@ -2,7 +2,7 @@
 
 use super::disk::offline::{recover_on, request};
 use super::*;
-use crate::endpoint::{RecoveryRequest, inspect};
+use crate::offline::{RecoveryRequest, inspect};
 use crate::transport::RecoveredLineage;
 use crate::types::{Lineage, MemberRole, Priority, RecoveryOptions, Subject, TERMS_PER_AGE};
 

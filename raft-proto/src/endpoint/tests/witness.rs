@@ -4,7 +4,7 @@ use super::disk::offline::request;
 use super::membership::named::{AFTER_MS, SOON_MS};
 use super::quiescence::{awake, set_day};
 use super::*;
-use crate::endpoint::{Recovery, RecoveryRefusal, inspect};
+use crate::offline::{Recovery, RecoveryRefusal, inspect};
 use crate::types::{CheckResult, MemberRole, Priority, WallTime};
 
 const WITNESS: u64 = 3;

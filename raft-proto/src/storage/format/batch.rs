@@ -386,7 +386,27 @@ pub(crate) fn parse_in_place(mut bytes: BytesMut, segment: SegmentId) -> Result<
     Ok(Batch { head, total_bytes, rows, rows_at, control_end, bytes: bytes.freeze() })
 }
 
+/// A record in a batch.
+pub(crate) enum BatchRecord<'a> {
+    /// The body of a control record.
+    Control(&'a [u8]),
+    /// The row with the number `at`, and the range of its payload.
+    Entry { at: u32, row: Row, payload: std::ops::Range<usize> },
+}
+
 impl Batch {
+    /// All records, in the order in which they were appended. `Err` if the control area is malformed.
+    pub(crate) fn records(&self) -> Result<impl Iterator<Item = BatchRecord<'_>>, String> {
+        let mut frames = self.frames()?.into_iter().peekable();
+        let mut rows = (0_u32..).zip(self.entries()).peekable();
+        Ok(std::iter::from_fn(move || {
+            let next_row = rows.peek().map_or(u32::MAX, |(at, _)| *at);
+            let control = frames.next_if(|(rows_before, _)| *rows_before <= next_row);
+            let entry = || rows.next().map(|(at, (row, payload))| BatchRecord::Entry { at, row, payload });
+            control.map(|(_, body)| BatchRecord::Control(body)).or_else(entry)
+        }))
+    }
+
     /// The rows in order, each with the range of its payload. [`Batch::verify_payloads`] checks these ranges.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (Row, std::ops::Range<usize>)> + '_ {
         let mut end = self.control_end;

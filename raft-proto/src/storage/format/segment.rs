@@ -4,7 +4,7 @@ use super::header::{is_sealed, seal, u32_at};
 use super::names::segment_name;
 use crate::storage::StorageError;
 use crate::storage::error::{corrupt, undecodable, unknown_version};
-use crate::types::Identity;
+use crate::types::{FileName, Identity};
 
 /// The version of the segment and batch formats. Other versions are rejected.
 pub(crate) const VERSION: u32 = 1;
@@ -28,6 +28,15 @@ pub(crate) struct SegmentId {
     pub(crate) number: u32,
     /// Its random identity.
     pub(crate) nonce: SegmentNonce,
+}
+
+/// A file that holds a segment, which may be live or retired.
+#[derive(Clone, Debug)]
+pub(crate) struct SegmentFile {
+    pub(crate) id: SegmentId,
+    pub(crate) file: FileName,
+    /// The length of the segment.
+    pub(crate) bytes: u64,
 }
 
 impl SegmentId {

@@ -13,6 +13,7 @@
 //! Losing any of them only shortens the history.
 
 pub(super) mod reader;
+mod runs;
 mod segments;
 mod space;
 pub(super) mod verify;

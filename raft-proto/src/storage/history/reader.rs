@@ -3,15 +3,16 @@
 //! Unlike recovery, the reader keeps the entries that a snapshot covers, and does not reject a directory. If a batch is
 //! missing or corrupt, the history starts after it, because that batch may have replaced any earlier entry.
 
-use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
-use super::segments::{Found, Segment, find_segments, original_name};
+use super::runs::{RowLocation, Run, Runs, SPAN_BYTES};
+use super::segments::{Segment, find_segments, original_name};
 use crate::codec;
 use crate::payload::read_recovery;
 use crate::storage::error::{corrupt, missing, undecodable};
-use crate::storage::format::batch::{Batch, Row};
+use crate::storage::format::batch::{Batch, BatchRecord};
 use crate::storage::format::names::{is_ours, manifest_name, snapshot_name, stored_snapshot};
 use crate::storage::format::outline::LogOutline;
 use crate::storage::format::record::Control;
@@ -29,7 +30,9 @@ pub(crate) struct GroupHistory {
     group: GroupId,
     segments: Vec<Segment>,
     /// The entries, without gaps and up to the end of the log.
-    entries: BTreeMap<Index, Located>,
+    entries: Runs,
+    /// The last of them, without its payload.
+    last_entry: Option<Entry>,
     /// The outline of the log as a server would see it.
     outline: LogOutline,
     commit: Index,
@@ -43,24 +46,8 @@ pub(crate) struct GroupHistory {
     pub(crate) gap: Option<FileName>,
     /// The file and offset at which the log ends early, because the rest is corrupt or missing.
     corrupt_end: Option<(FileName, u64)>,
-    /// The most recently read batch and its location.
-    cached: Option<(BatchLocation, Batch)>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct BatchLocation {
-    /// The position in `segments`.
-    segment: usize,
-    offset: u64,
-    sequence: u64,
-}
-
-/// An entry's row, and where to find its payload.
-#[derive(Clone, Debug)]
-struct Located {
-    row: Row,
-    batch: BatchLocation,
-    payload: std::ops::Range<usize>,
+    /// The most recently read run, and its entries with the offsets of their batches. The payloads are not verified.
+    cached: Option<(Run, Vec<(Entry, u64)>)>,
 }
 
 /// A snapshot from which the log can be replayed.
@@ -84,6 +71,7 @@ impl GroupHistory {
             group,
             segments,
             entries,
+            last_entry: None,
             outline,
             commit,
             snapshots,
@@ -98,11 +86,13 @@ impl GroupHistory {
         for segment in 0..history.segments.len() {
             history.read_segment(files, segment, &mut next_sequence)?;
         }
-        let found = history.segments.last().map(|segment| segment.id.number);
+        let found = history.segments.last().map(|segment| segment.found.id.number);
         if let Some(lost) = manifest.segments.last().filter(|live| Some(live.number) > found) {
             history.corrupt_end.get_or_insert((lost.file(), 0));
         }
-        history.drop_entries_before_gap();
+        history.entries.keep_contiguous(history.last_index());
+        let last = history.unverified(files, history.last_index())?;
+        history.last_entry = last.map(|(last, _)| Entry { payload: Bytes::new(), ..last.clone() });
         let restored = history.restored_position(files);
 
         for (file, _) in listed.into_iter().filter(|(file, _)| is_ours(file)) {
@@ -110,7 +100,7 @@ impl GroupHistory {
                 continue;
             };
             match read_head(files, &file, group)? {
-                Some(head) if Some(head.position) == restored || history.continues(&head) => {
+                Some(head) if Some(head.position) == restored || history.continues(files, &head)? => {
                     let at = history.snapshots.partition_point(|other| other.head.position < head.position);
                     history.snapshots.insert(at, BaseSnapshot { head, file });
                 }
@@ -123,7 +113,7 @@ impl GroupHistory {
 
     /// The last index of the log, or 0 if the directory does not have the group.
     pub(crate) fn last_index(&self) -> Index {
-        self.entries.last_key_value().map_or(0, |(index, _)| *index).max(self.outline.last())
+        self.entries.indexes().map_or(0, |indexes| *indexes.end()).max(self.outline.last())
     }
 
     /// The highest index that the directory records as committed.
@@ -134,24 +124,40 @@ impl GroupHistory {
     /// Returns the states from which the log can be replayed, oldest first. `None` stands for the empty state before
     /// the bootstrap entry.
     pub(crate) fn bases(&self) -> Vec<Option<BaseSnapshot>> {
-        let empty = self.entries.contains_key(&FIRST_INDEX).then_some(None);
+        let empty = self.entries.get(FIRST_INDEX).map(|_| None);
         empty.into_iter().chain(self.snapshots.iter().cloned().map(Some)).collect()
     }
 
     /// Returns the index of the entry that contains this revision.
-    pub(crate) fn index_of(&self, revision: Revision) -> Option<Index> {
-        let row = self.entries.values().map(|entry| &entry.row).find(|row| row.last_revision >= revision)?;
-        (row.last_revision - revision < row.count.into()).then_some(row.index)
+    pub(crate) fn index_of(
+        &mut self,
+        files: &mut dyn ReadFiles,
+        revision: Revision,
+    ) -> Result<Option<Index>, StorageError> {
+        // Find the first entry that reaches the revision.
+        let (mut low, mut high) = self.entries.indexes().map_or((0, 0), RangeInclusive::into_inner);
+        while low < high {
+            let middle = low.midpoint(high);
+            let reaches = self.unverified(files, middle)?.is_some_and(|(entry, _)| entry.last_revision >= revision);
+            (low, high) = if reaches { (low, middle) } else { (middle + 1, high) };
+        }
+        let contains =
+            |entry: &Entry| entry.last_revision.checked_sub(revision).is_some_and(|after| after < entry.count.into());
+        Ok(self.unverified(files, low)?.is_some_and(|(entry, _)| contains(entry)).then_some(low))
     }
 
-    /// Returns the kind of an entry without reading it.
-    pub(crate) fn kind_at(&self, index: Index) -> Option<EntryKind> {
-        self.entries.get(&index).map(|entry| entry.row.kind)
+    /// Returns the kind of an entry, even if its payload is corrupt.
+    pub(crate) fn kind_at(
+        &mut self,
+        files: &mut dyn ReadFiles,
+        index: Index,
+    ) -> Result<Option<EntryKind>, StorageError> {
+        Ok(self.unverified(files, index)?.map(|(entry, _)| entry.kind))
     }
 
     /// Returns the last entry of the log without its payload.
-    pub(crate) fn last_entry(&self) -> Option<Entry> {
-        self.entries.last_key_value().map(|(_, entry)| entry.row.entry(Bytes::new()))
+    pub(crate) fn last_entry(&self) -> Option<&Entry> {
+        self.last_entry.as_ref()
     }
 
     /// Reads an entry, or returns `None` if it is not in the history.
@@ -159,20 +165,42 @@ impl GroupHistory {
     /// # Errors
     /// Fails if the entry is unreadable or corrupt.
     pub(crate) fn entry(&mut self, files: &mut dyn ReadFiles, index: Index) -> Result<Option<Entry>, StorageError> {
-        let Some(Located { row, batch: location, payload }) = self.entries.get(&index) else { return Ok(None) };
-        let segment = &self.segments[location.segment];
-        if self.cached.as_ref().is_none_or(|(cached, _)| cached != location) {
-            self.cached = match segment.batch(files, location.offset, location.sequence)? {
-                Found::Batch(batch) => Some((*location, batch)),
-                Found::End | Found::Corrupt => None,
-            };
-        }
+        let Some(&(ref entry, offset)) = self.unverified(files, index)? else { return Ok(None) };
+        // Copy the payload, so that a small entry does not keep the whole run in memory.
+        let entry = Entry { payload: Bytes::copy_from_slice(&entry.payload), ..entry.clone() };
+        if entry.is_intact() { Ok(Some(entry)) } else { Err(self.corrupt_entry(index, offset)) }
+    }
 
-        // Copy the payload, so that a small entry does not keep the whole batch in memory.
-        let payload = self.cached.as_ref().map(|(_, batch)| Bytes::copy_from_slice(&batch.payload(payload.clone())));
-        let entry = payload.map(|payload| row.entry(payload)).filter(Entry::is_intact);
-        let what = || format!("entry {index} of group {} is corrupt", self.group);
-        entry.map(Some).ok_or_else(|| corrupt(&segment.file, location.offset, what()))
+    /// Reads an entry whose payload may be corrupt, and returns it with the offset of its batch.
+    fn unverified(&mut self, files: &mut dyn ReadFiles, index: Index) -> Result<Option<&(Entry, u64)>, StorageError> {
+        let Some(&run) = self.entries.get(index) else { return Ok(None) };
+        if self.cached.as_ref().is_none_or(|(cached, _)| *cached != run) {
+            self.cached = Some((run, self.read_run(files, run)?));
+        }
+        let found = self.cached.as_ref().and_then(|(_, entries)| entries.get((index - run.start_index) as usize));
+        found.map(Some).ok_or_else(|| self.corrupt_entry(index, run.start.offset))
+    }
+
+    /// Reads the entries of a run, as far as its batches are still intact.
+    fn read_run(&self, files: &mut dyn ReadFiles, run: Run) -> Result<Vec<(Entry, u64)>, StorageError> {
+        let (Run { start, .. }, count) = (run, (run.last + 1 - run.start_index) as usize);
+        let piece_bytes = (SPAN_BYTES as usize).min(count * 2 * BLOCK_BYTES as usize);
+        let mut batches = self.segments[start.segment].batches(files, (start.offset, start.sequence), piece_bytes);
+        let (mut entries, mut skipped_rows) = (Vec::new(), start.row as usize);
+        while entries.len() < count
+            && let offset = batches.offset
+            && let Some(batch) = batches.read()?
+        {
+            let rows =
+                batch.entries().skip(std::mem::take(&mut skipped_rows)).filter(|(row, _)| row.group == self.group);
+            entries.extend(rows.map(|(row, payload)| (row.entry(batch.payload(payload)), offset)));
+        }
+        Ok(entries)
+    }
+
+    fn corrupt_entry(&self, index: Index, offset: u64) -> StorageError {
+        let segment = self.entries.get(index).expect("the entry is in the history").start.segment;
+        corrupt(&self.segments[segment].found.file, offset, format!("entry {index} of group {} is corrupt", self.group))
     }
 
     /// Checks that the last entry is the end of the log.
@@ -192,8 +220,8 @@ impl GroupHistory {
         next_sequence: &mut u64,
     ) -> Result<(), StorageError> {
         let source = self.segments[segment].clone();
-        let file = &source.file;
-        let Found::Batch(checkpoint) = source.checkpoint(files)? else {
+        let file = &source.found.file;
+        let Some(checkpoint) = source.checkpoint(files)? else {
             self.corrupt_end.get_or_insert((file.clone(), BLOCK_BYTES));
             return Ok(());
         };
@@ -207,43 +235,40 @@ impl GroupHistory {
             let mut state = state.map_err(|what| undecodable(file, BLOCK_BYTES, what))?;
             let state = state.groups.remove(&self.group).unwrap_or_default();
             (self.commit, self.outline) = (state.known_commit(), state.outline);
-            self.entries.clear();
-            self.gap = self.segments[..segment].last().map(|previous| previous.file.clone());
+            self.entries = Runs::default();
+            self.gap = self.segments[..segment].last().map(|previous| previous.found.file.clone());
         }
 
-        let mut offset = BLOCK_BYTES + checkpoint.total_bytes;
-        *next_sequence = checkpoint.head.sequence + 1;
-        loop {
-            match source.batch(files, offset, *next_sequence)? {
-                Found::Batch(batch) => {
-                    let location = BatchLocation { segment, offset, sequence: *next_sequence };
-                    self.apply_batch(&batch, location).map_err(|what| undecodable(file, offset, what))?;
-                    offset += batch.total_bytes;
-                    *next_sequence += 1;
-                }
-                // If a later segment continues the log, it decides where the log ends.
-                end => {
-                    self.corrupt_end = matches!(end, Found::Corrupt).then(|| (file.clone(), offset));
-                    return Ok(());
-                }
-            }
+        let start = (BLOCK_BYTES + checkpoint.total_bytes, checkpoint.head.sequence + 1);
+        let mut batches = source.batches(files, start, PIECE_BYTES);
+        while let location = (RowLocation { segment, offset: batches.offset, sequence: batches.sequence, row: 0 })
+            && let Some(batch) = batches.read()?
+        {
+            self.apply_batch(&batch, location).map_err(|what| undecodable(file, location.offset, what))?;
         }
+
+        // If a later segment continues the log, it decides where the log ends.
+        self.corrupt_end = batches.is_corrupt.then(|| (file.clone(), batches.offset));
+        *next_sequence = batches.sequence;
+        Ok(())
     }
 
-    fn apply_batch(&mut self, batch: &Batch, location: BatchLocation) -> Result<(), String> {
-        let mut frames = batch.frames()?.into_iter().peekable();
-        for (at, (row, payload)) in (0_u32..).zip(batch.entries()) {
-            while let Some((_, body)) = frames.next_if(|(rows_before, _)| *rows_before <= at) {
-                self.apply_control(body)?;
-            }
-            if row.group != self.group {
-                continue;
-            }
+    fn apply_batch(&mut self, batch: &Batch, location: RowLocation) -> Result<(), String> {
+        for record in batch.records()? {
+            let (at, row, payload) = match record {
+                BatchRecord::Entry { at, row, payload } if row.group == self.group => (at, row, payload),
+                BatchRecord::Entry { .. } => continue,
+                BatchRecord::Control(body) => {
+                    self.apply_control(body)?;
+                    continue;
+                }
+            };
 
-            let known_term = self.entries.get(&row.index).map(|known| known.row.term);
+            let known_term = self.entries.get(row.index).map(|known| known.term);
             if row.is_moved {
-                let is_better = known_term.is_none() || row.entry(batch.payload(payload.clone())).is_intact();
+                let is_better = known_term.is_none() || row.entry(batch.payload(payload)).is_intact();
                 if !is_better || self.outline.term_at(row.index) != Some(row.term) {
+                    self.entries.skip();
                     continue;
                 }
             } else {
@@ -252,9 +277,9 @@ impl GroupHistory {
                     self.truncate(row.index);
                 }
             }
-            self.entries.insert(row.index, Located { row, batch: location, payload });
+            self.entries.insert(row.index, row.term, RowLocation { row: at, ..location });
         }
-        frames.try_for_each(|(_, body)| self.apply_control(body))
+        Ok(())
     }
 
     fn apply_control(&mut self, body: &[u8]) -> Result<(), String> {
@@ -267,11 +292,11 @@ impl GroupHistory {
             Control::Snapshot { group, meta, lineage, .. } if group == self.group => {
                 self.commit = self.commit.max(meta.position.index);
                 if !self.outline.mark(meta.position)? && lineage != Mark::RewindUnfinished.encode() {
-                    self.entries.clear();
+                    self.entries = Runs::default();
                 }
                 // Without these entries, an earlier snapshot is not a base even if a crash has prevented its removal.
                 if std::mem::take(&mut self.restarts_at) == meta.position.index {
-                    self.entries = self.entries.split_off(&(meta.position.index + 1));
+                    self.entries.remove_before(meta.position.index + 1);
                 }
             }
             Control::RestartHistory { group, index } if group == self.group => self.restarts_at = index,
@@ -288,35 +313,30 @@ impl GroupHistory {
     }
 
     fn truncate(&mut self, from: Index) {
-        self.entries.split_off(&from);
+        self.entries.truncate(from);
         self.commit = self.commit.min(from - 1);
-    }
-
-    /// Keeps only the entries that reach the end of the log without a gap.
-    fn drop_entries_before_gap(&mut self) {
-        let expected = (0..=self.last_index()).rev();
-        let count = self.entries.keys().rev().zip(expected).take_while(|(found, expected)| *found == expected).count();
-        self.entries = self.entries.split_off(&(self.last_index() + 1 - count as u64));
     }
 
     /// If the history starts with a recovery entry, as it does after a restore, returns the position that precedes it.
     /// Such an entry skips revisions, so they do not show which snapshot it follows.
     fn restored_position(&mut self, files: &mut dyn ReadFiles) -> Option<Position> {
-        let (&first, _) = self.entries.first_key_value().filter(|(_, first)| first.row.kind == EntryKind::Recovery)?;
-        let entry = self.entry(files, first).ok()??;
+        let first = *self.entries.indexes()?.start();
+        let entry = self.entry(files, first).ok()?.filter(|entry| entry.kind == EntryKind::Recovery)?;
         read_recovery(&entry.payload).ok().map(|recovery| recovery.kept)
     }
 
     /// Whether the log continues from this snapshot. It does not if entries are missing in between, or if an earlier
     /// rewind discarded the snapshot's state.
-    fn continues(&self, head: &SnapshotHead) -> bool {
+    fn continues(&mut self, files: &mut dyn ReadFiles, head: &SnapshotHead) -> Result<bool, StorageError> {
         let Position { term, index } = head.position;
-        let follows = |next: &Located| next.row.last_revision.checked_sub(next.row.count.into());
-        match (self.entries.get(&index), self.entries.get(&(index + 1))) {
-            (Some(last), _) => last.row.term == term,
-            (None, Some(next)) => head.position == self.outline.snapshot() || follows(next) == Some(head.last_revision),
-            (None, None) => head.position == self.outline.last_position(),
+        if let Some(last) = self.entries.get(index) {
+            return Ok(last.term == term);
         }
+        let next = self.unverified(files, index + 1)?;
+        Ok(match next.map(|(next, _)| next.last_revision.checked_sub(next.count.into())) {
+            Some(follows) => head.position == self.outline.snapshot() || follows == Some(head.last_revision),
+            None => head.position == self.outline.last_position(),
+        })
     }
 }
 

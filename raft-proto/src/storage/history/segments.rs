@@ -1,36 +1,33 @@
-//! Finds the segments of a directory, retired or live, and reads their batches. This module never writes.
-//!
-//! A corrupt batch is salvaged as it is when a server opens the directory, so that the tools see what a server would.
+//! Finds the segments of a directory, retired or live, and reads their batches in order. This module never writes.
 
 use crate::storage::StorageError;
 use crate::storage::format::batch::{self, Batch};
-use crate::storage::format::manifest::Manifest;
+use crate::storage::format::manifest::{LiveSegment, Manifest};
 use crate::storage::format::names::{is_ours, is_segment, retired};
-use crate::storage::format::segment::{BLOCK_BYTES, SegmentId, read_header};
-use crate::storage::format::stamps::Stamp;
-use crate::storage::recovery::salvage::{find_copy, salvage_in};
-use crate::storage::recovery::torn_or_damaged::is_torn;
+use crate::storage::format::segment::{BLOCK_BYTES, SegmentFile, read_header};
+use crate::storage::recovery::salvage::find_copy;
+use crate::storage::recovery::segment_reader::{Found, SegmentReader};
 use crate::types::{FileName, ReadFiles};
 
 /// A segment file.
 #[derive(Clone, Debug)]
 pub(super) struct Segment {
-    pub(super) id: SegmentId,
-    pub(super) file: FileName,
-    /// The length of the file.
-    end: u64,
-    /// Whether the manifest records a greater length.
-    is_truncated: bool,
+    pub(super) found: SegmentFile,
+    /// What the manifest records about it, unless it is retired.
+    live: Option<LiveSegment>,
 }
 
-/// What a segment contains at an offset.
-pub(super) enum Found {
-    /// A batch whose tables are intact. Its payloads have not been verified.
-    Batch(Batch),
-    /// Nothing was written here, or the write was interrupted.
-    End,
-    /// Something was written here, and cannot be read.
-    Corrupt,
+/// The batches of a segment after its checkpoint.
+pub(super) struct Batches<'a> {
+    reader: SegmentReader<'a>,
+    /// The offset of the next batch.
+    pub(super) offset: u64,
+    /// The sequence number of the next batch.
+    pub(super) sequence: u64,
+    /// The length of the file, if the manifest records a greater one.
+    truncated_at: Option<u64>,
+    /// Whether the batches have ended because the rest is corrupt or missing.
+    pub(super) is_corrupt: bool,
 }
 
 /// Returns the name that a file had before it was retired.
@@ -49,45 +46,58 @@ pub(super) fn find_segments(
         let live = manifest.segments.iter().find(|live| live.file() == *file);
         let header = read_header(&files.read(file, 0, BLOCK_BYTES as usize)?, manifest.identity);
         if let Some(id) = live.map(|live| live.id()).or(header.map(|(id, _)| id)) {
-            let is_truncated = live.is_some_and(|live| *length < live.bytes);
-            segments.push(Segment { id, file: file.clone(), end: *length, is_truncated });
+            let found = SegmentFile { id, file: file.clone(), bytes: *length };
+            segments.push(Segment { found, live: live.cloned() });
         }
     }
-    segments.sort_by_key(|segment| segment.id.number);
+    segments.sort_by_key(|segment| segment.found.id.number);
     Ok(segments)
 }
 
+/// Turns an error that reports corruption into `None`.
+fn unless_corrupt<T>(result: Result<T, StorageError>) -> Result<Option<T>, StorageError> {
+    result.map(Some).or_else(|error| if error.is_damage() { Ok(None) } else { Err(error) })
+}
+
 impl Segment {
-    /// Reads the first batch, which is the checkpoint.
-    pub(super) fn checkpoint(&self, files: &mut dyn ReadFiles) -> Result<Found, StorageError> {
-        let header = match batch::header(&files.read(&self.file, BLOCK_BYTES, batch::HEADER_BYTES)?, self.id) {
+    /// Reads the first batch, or returns `None` if it is corrupt.
+    pub(super) fn checkpoint(&self, files: &mut dyn ReadFiles) -> Result<Option<Batch>, StorageError> {
+        let SegmentFile { id, ref file, bytes } = self.found;
+        let header = match batch::header(&files.read(file, BLOCK_BYTES, batch::HEADER_BYTES)?, id) {
             Ok(header) => Some(header),
-            Err(_) => find_copy(files, &self.file, self.id, BLOCK_BYTES..self.end)?,
+            Err(_) => find_copy(files, file, id, BLOCK_BYTES..bytes)?,
         };
-        header.map_or(Ok(Found::Corrupt), |header| self.batch(files, BLOCK_BYTES, header.head.sequence))
+        let Some(header) = header else { return Ok(None) };
+        unless_corrupt(SegmentReader::new(files, &self.found, 0).checkpoint(header.head.sequence))
     }
 
-    /// Reads the batch with this sequence number at `offset`.
-    pub(super) fn batch(&self, files: &mut dyn ReadFiles, offset: u64, sequence: u64) -> Result<Found, StorageError> {
-        if offset + batch::MIN_BYTES > self.end {
-            return Ok(if self.is_truncated { Found::Corrupt } else { Found::End });
-        }
+    /// Prepares to read the batches from `offset` on, `piece_bytes` at a time. The first has this sequence number.
+    pub(super) fn batches<'a>(
+        &'a self,
+        files: &'a mut dyn ReadFiles,
+        (offset, sequence): (u64, u64),
+        piece_bytes: usize,
+    ) -> Batches<'a> {
+        let mut reader = SegmentReader::new(files, &self.found, piece_bytes);
+        reader.proven = self.live.as_ref().and_then(|live| live.end).unwrap_or(0);
+        let truncated_at = self.live.as_ref().filter(|live| self.found.bytes < live.bytes).map(|_| self.found.bytes);
+        Batches { reader, offset, sequence, truncated_at, is_corrupt: false }
+    }
+}
 
-        // Read only once unless there is a header, because a running server may write here at any moment.
-        let mut bytes = files.read(&self.file, offset, batch::MIN_BYTES as usize)?;
-        let header = batch::header(&bytes, self.id).ok().filter(|header| header.head.sequence == sequence);
-        if let Some(header) = header.filter(|header| header.total_bytes > batch::MIN_BYTES) {
-            bytes = files.read(&self.file, offset, header.total_bytes as usize)?;
+impl Batches<'_> {
+    /// Reads the next batch. Its payloads may be corrupt.
+    pub(super) fn read(&mut self) -> Result<Option<Batch>, StorageError> {
+        match unless_corrupt(self.reader.records(self.offset, self.sequence))? {
+            Some(Found::Batch { batch, .. }) => {
+                (self.offset, self.sequence) = (self.offset + batch.total_bytes, self.sequence + 1);
+                return Ok(Some(batch));
+            }
+            Some(Found::End(_)) => {
+                self.is_corrupt = self.truncated_at.is_some_and(|length| self.offset + batch::MIN_BYTES > length);
+            }
+            None => self.is_corrupt = true,
         }
-        let was_interrupted = is_torn(&bytes, Stamp::new(self.id, sequence));
-
-        Ok(match batch::parse(bytes, self.id).ok().filter(|batch| batch.head.sequence == sequence) {
-            Some(batch) if !was_interrupted || batch.verify_payloads().is_ok() => Found::Batch(batch),
-            _ if was_interrupted => Found::End,
-            _ => match salvage_in(files, (&self.file, self.id, self.end), offset, sequence)? {
-                Some(salvaged) => Found::Batch(salvaged.batch),
-                None => Found::Corrupt,
-            },
-        })
+        Ok(None)
     }
 }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::lost_names::{check_unlisted_segments, next_segment};
-use super::replay::{ReplayedLog, SegmentEnd, SegmentReader, Translate};
+use super::replay::{ReplayedLog, SegmentEnd, Translate};
 use super::salvage::patched;
 use crate::storage::error::{corrupt, missing, undecodable};
 use crate::storage::format::manifest::Manifest;
@@ -143,8 +143,7 @@ pub(in crate::storage) fn replay_segments(
         }
 
         let is_last = at + 1 == manifest.segments.len();
-        let mut reader = SegmentReader::open(files, &segment, manifest.identity, &mut log)?;
-        end = reader.replay(&mut log, at == 0, is_last, translate)?;
+        end = log.replay_segment((files, manifest.identity), &segment, (at == 0, is_last), translate)?;
         let log_end = (end.offset, log.next_sequence);
         if is_last && let Some(next) = next_segment(files, listed, manifest.identity, &segment, log_end)? {
             manifest.segments[at].end = Some(end.offset);

@@ -8,4 +8,5 @@ mod lost_names;
 pub(super) mod opening;
 pub(super) mod replay;
 pub(super) mod salvage;
-pub(super) mod torn_or_damaged;
+pub(super) mod segment_reader;
+mod torn_or_damaged;

@@ -13,9 +13,7 @@
 use bytes::Bytes;
 
 use crate::storage::format::batch::{self, Batch, Header, Tables};
-use crate::storage::format::manifest::LiveSegment;
-use crate::storage::format::names::segment_name;
-use crate::storage::format::segment::{BLOCK_BYTES, PIECE_BYTES, SegmentId};
+use crate::storage::format::segment::{BLOCK_BYTES, PIECE_BYTES, SegmentFile, SegmentId};
 use crate::storage::format::stamps::{self, SECTOR_BYTES, Stamp};
 use crate::types::{DiskError, FileName, ReadFiles};
 
@@ -52,17 +50,7 @@ pub(crate) struct Salvaged {
 /// Salvages the batch with this sequence number at `offset`. `None` if neither its tables nor a copy are intact.
 pub(crate) fn salvage(
     files: &mut dyn ReadFiles,
-    segment: &LiveSegment,
-    offset: u64,
-    sequence: u64,
-) -> Result<Option<Salvaged>, DiskError> {
-    salvage_in(files, (&segment_name(segment.number), segment.id(), segment.bytes), offset, sequence)
-}
-
-/// Like [`salvage`], for the segment with this file, identity and length.
-pub(crate) fn salvage_in(
-    files: &mut dyn ReadFiles,
-    (file, id, length): (&FileName, SegmentId, u64),
+    &SegmentFile { ref file, id, bytes: length }: &SegmentFile,
     offset: u64,
     sequence: u64,
 ) -> Result<Option<Salvaged>, DiskError> {

@@ -3,15 +3,14 @@
 use super::super::*;
 use super::offline;
 use crate::apply::sessions::{Decision, Sessions};
-use crate::endpoint::{
-    BlockingDisk, HistoryRecord, HistoryRecordKind, LogReader, Recovery, RecoveryRefusal, RecoveryRequest, Rewind,
-    RewindRequest,
+use crate::offline::{
+    HistoryRecord, HistoryRecordKind, LogReader, Recovery, RecoveryRefusal, RecoveryRequest, RewindRequest,
 };
 use crate::storage::{GroupHistory, Record, Storage};
 use crate::stored::BootstrapEntry;
 use crate::types::{
-    DiskDone, DiskError, DiskStep, FileName, Format, Identity, Member, PortableSession, Position, ReadFiles,
-    RecoveryOptions, Revision, SessionId, SessionKey, WallTime,
+    BlockingDisk, DiskDone, DiskError, DiskStep, FileName, Format, Identity, Member, PortableSession, Position,
+    ReadFiles, RecoveryOptions, Revision, SessionId, SessionKey, WallTime,
 };
 
 const HOUR_S: u64 = 3600;
@@ -94,7 +93,7 @@ impl Cluster {
         let request = RewindRequest { group: GROUP, before, options, clock: WallTime(0), newest_format };
         let seed = [max_operations as u8; 32];
         let mut disk = Failing { disk: self.disk(1), left: max_operations };
-        Ok(Rewind::open(&mut disk, &request, seed)?.run(&mut disk)?.revision)
+        Ok(Recovery::rewind(&mut disk, &request, seed)?.run(&mut disk)?.revision)
     }
 
     /// Whether a copy of the directory could be rewound to just before this revision.
@@ -272,7 +271,7 @@ fn an_interrupted_rewind_never_starts_with_part_of_the_log_and_can_be_repeated()
 
         // A server that started would discard the history, without which the rewind cannot be repeated.
         let is_done = cluster.log().iter().any(|record| record.kind == HistoryRecordKind::Recovery);
-        let report = crate::endpoint::inspect(cluster.disk(1)).unwrap();
+        let report = crate::offline::inspect(cluster.disk(1)).unwrap();
         let is_unfinished =
             report.groups.iter().any(|group| group.standing == crate::stored::Standing::RewindUnfinished);
         let refusal = cluster.open(1, 1, cluster.settings[&1].clone(), [9; 32]).err().map(|error| error.to_string());

@@ -3,9 +3,10 @@
 use bytes::Bytes;
 
 use crate::codec;
+use crate::endpoint::MemberSpec;
 use crate::endpoint::tests::cluster_id;
-use crate::endpoint::{GroupReport, MemberSpec, Recovered, Recovery, RecoveryRefusal, RecoveryRequest, inspect};
 use crate::memory_disk::{self, Disk, Ending};
+use crate::offline::{GroupReport, Recovered, Recovery, RecoveryRefusal, RecoveryRequest, inspect};
 use crate::raft::Directory;
 use crate::storage::{Record, Storage, StorageError, StorageOptions};
 use crate::stored::{BootstrapEntry, lineage_of};
@@ -49,13 +50,7 @@ pub(in crate::endpoint::tests) fn options() -> StorageOptions {
 
 /// Recovers a group on a disk that completes all work immediately.
 pub(in crate::endpoint::tests) fn recover_on(disk: &mut Disk, request: &RecoveryRequest, seed: [u8; 32]) -> Recovered {
-    let mut recovery = Recovery::open(disk, request, seed).expect("a group that can be recovered");
-    while recovery.outcome().is_none() {
-        for (id, work) in recovery.take_work() {
-            recovery.complete(id, disk.perform(work));
-        }
-    }
-    recovery.outcome().cloned().expect("the recovery has finished").expect("the recovery succeeded")
+    Recovery::open(disk, request, seed).expect("a group that can be recovered").run(disk).expect("it succeeds")
 }
 
 /// A disk and its pending work.
@@ -191,20 +186,18 @@ fn recover(
     let mut busy = BusyDisk { disk: disk.clone(), ..BusyDisk::default() };
     let mut seed = [0; 32];
     random.fill(&mut seed);
-    let mut recovery = match Recovery::open(&mut busy.disk, &request(), seed) {
+    let recovery = match Recovery::open(&mut busy.disk, &request(), seed) {
         Ok(recovery) => recovery,
         Err(refusal) => return (busy, Some(Err(refusal))),
     };
 
-    loop {
-        busy.submit(recovery.take_work());
-        if recovery.outcome().is_some() || busy.steps == max_steps {
-            return (busy, recovery.outcome().cloned());
-        }
-        if let Some((id, result)) = busy.step(random) {
-            recovery.complete(id, result);
-        }
-    }
+    let mut continues = |_: &memory_disk::IoQueues| {
+        busy.steps += 1;
+        busy.steps <= max_steps
+    };
+    let mut disk = memory_disk::SteppingDisk::new(&mut busy.disk, &mut busy.io_queues, random, &mut continues);
+    let outcome = Some(recovery.run(&mut disk)).filter(|outcome| outcome.is_ok() || !disk.is_interrupted());
+    (busy, outcome)
 }
 
 fn group(disk: &Disk, group: GroupId) -> GroupReport {
@@ -256,7 +249,7 @@ fn a_recovery_is_recorded_in_the_log() {
         group: LOST,
         identity: report.identity,
         incarnation: result.recovery.incarnation,
-        former_lineage: before.lineage,
+        former_lineage: before.lineage.unwrap(),
         former_configuration: former,
         former_term: 6,
         kept: LAST,
@@ -266,7 +259,7 @@ fn a_recovery_is_recorded_in_the_log() {
         options: RecoveryOptions::default(),
     };
     assert_eq!(result.recovery, expected);
-    assert_eq!((result.position, result.lineage), (after.last, after.lineage));
+    assert_eq!((result.position, result.lineage), (after.last, after.lineage.unwrap()));
 
     let (_, recovered) = Storage::open(options(), &mut busy.disk, [9; 32]).unwrap();
     let recovered = &recovered.groups[0];

@@ -2,7 +2,7 @@
 
 use super::offline::{recover_on, request};
 use crate::endpoint::tests::*;
-use crate::endpoint::{GroupReport, RecoveryRequest, inspect};
+use crate::offline::{GroupReport, RecoveryRequest, inspect};
 use crate::transport::PeerMessage;
 use crate::types::{DiskError, FileName, Position, QuorumRecovery};
 

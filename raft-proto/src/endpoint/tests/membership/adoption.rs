@@ -1,8 +1,9 @@
 //! Tests for starting a group from existing data.
 
 use super::named::{AFTER_MS, SOON_MS};
+use crate::endpoint::BackupSource;
 use crate::endpoint::tests::*;
-use crate::endpoint::{BackupSource, Recovery, RecoveryRefusal, RecoveryRequest};
+use crate::offline::{Recovery, RecoveryRefusal, RecoveryRequest};
 use crate::types::{EXISTING_DATA, FIRST_INDEX, FIRST_SNAPSHOT, FirstState, Position, Revision, VersionRange};
 
 const BACKUP: FirstState = FirstState::Backup { revision: 1 << 50, log_time: LogTime(1 << 55), version: 2 };

@@ -2,7 +2,7 @@
 //! harmless, and a server must require proof before concluding that its directory is a copy.
 
 use crate::endpoint::tests::*;
-use crate::endpoint::{RecoveryRequest, admit_group, inspect};
+use crate::offline::{RecoveryRequest, admit_group, inspect};
 use crate::transport::{Connection, ConnectionEvent, ConnectionLimits, Holds, Local, Purpose, Refusal, Registry};
 use crate::types::{Identity, Incarnation, MemberRole, Priority};
 
@@ -261,7 +261,7 @@ fn a_copy_serves_only_the_groups_that_were_recovered_in_it() {
     let now = cluster.now;
     let (endpoint, join) = (cluster.endpoint(3), StartMode::Join { contacts: vec!["host:1".into()] });
     let status = endpoint.group_status(GROUP).expect("a group");
-    assert!(status.role == Role::Leader && status.lineage != Some(old.lineage), "{status:?}");
+    assert!(status.role == Role::Leader && status.lineage != old.lineage, "{status:?}");
     assert_eq!(endpoint.server_status().stopped, None);
 
     // The copy contains the first of these groups, and may predate the second.

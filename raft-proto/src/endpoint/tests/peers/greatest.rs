@@ -5,7 +5,7 @@
 use crate::endpoint::peers::validation::{GroupViolation, check};
 use crate::endpoint::tests::disk::offline::{options, recover_on, request};
 use crate::endpoint::tests::*;
-use crate::endpoint::{RecoveryRequest, inspect};
+use crate::offline::{RecoveryRequest, inspect};
 use crate::storage::{Record, Storage, StorageOptions};
 use crate::transport::{ForwardId, PeerMessage};
 use crate::types::{

@@ -9,21 +9,16 @@
 //! A partially restored directory is unusable. The caller renames the directory to its final name once the restore has
 //! finished.
 
-use bytes::Bytes;
-
-use super::age_after;
-use crate::codec;
-use crate::endpoint::settings::{MemberSpec, Settings};
+use super::plan::{FormerGroup, Plan, check_options};
+use super::writer::{WriteError, Writer};
 use crate::storage::{
-    BackupFile, BackupPart, BackupReport, Record, Recovered, SnapshotHead, SnapshotOrigin, Storage, StorageEvent,
-    StorageOptions,
+    BackupFile, BackupPart, BackupReport, Record, RecordNumber, Recovered, SnapshotHead, SnapshotOrigin, Storage,
+    StorageEvent, StorageOptions,
 };
-use crate::stored::{BootstrapEntry, lineage_of};
-use crate::types::Mark;
+use crate::stored::BootstrapEntry;
 use crate::types::{
-    ClusterId, Configuration, DiskDone, DiskError, DiskWork, DiskWorkId, Entry, EntryKind, Format, GroupId, HardState,
-    Lineage, MAX_REVISION_FLOOR, Member, NewEntry, Origin, Position, Priority, QuorumRecovery, ReadFiles,
-    RecoveryOptions, Revision, ServerId, ServerName, WallTime, first_revision,
+    BlockingDisk, ClusterId, Configuration, Format, GroupId, Lineage, Mark, Member, Origin, Priority, RecoveryOptions,
+    Revision, ServerId, ServerName, WallTime, check_address,
 };
 
 /// Describes the server that a restore creates.
@@ -77,18 +72,21 @@ pub enum RestoreRefusal {
     Disk(String),
 }
 
-/// Executes one disk operation and blocks until it completes.
-type Disk<'a> = &'a mut dyn FnMut(DiskWorkId, DiskWork) -> Result<DiskDone, DiskError>;
+impl From<WriteError> for RestoreRefusal {
+    fn from(error: WriteError) -> Self {
+        Self::Disk(error.to_string())
+    }
+}
 
 /// A restore in progress. Every call blocks until its disk operations have completed.
 pub struct Restore<'a> {
     request: RestoreRequest,
-    storage: Storage,
+    writer: Writer,
     opened: Recovered,
-    disk: Disk<'a>,
-    /// The group whose snapshot is being stored, and the entry to append after the snapshot. Nothing is appended for
+    disk: &'a mut dyn BlockingDisk,
+    /// The group whose snapshot is being stored, and the recovery that follows the snapshot. Nothing is appended for
     /// the group until then, because the backup may abandon the snapshot.
-    storing: Option<(GroupId, Entry)>,
+    storing: Option<(GroupId, Plan)>,
     groups: Vec<RestoredGroup>,
 }
 
@@ -98,40 +96,35 @@ impl<'a> Restore<'a> {
     /// # Errors
     /// Fails if the request is invalid or a disk operation fails.
     pub fn open(
-        files: &mut dyn ReadFiles,
-        disk: Disk<'a>,
+        disk: &'a mut dyn BlockingDisk,
         request: RestoreRequest,
         seed: [u8; 32],
     ) -> Result<Self, RestoreRefusal> {
-        if request.options.revision_floor > MAX_REVISION_FLOOR {
-            return Err(RestoreRefusal::Invalid(format!("the revision floor must be at most {MAX_REVISION_FLOOR}")));
-        }
-        request.address.as_deref().map_or(Ok(()), MemberSpec::check_address).map_err(RestoreRefusal::Invalid)?;
-        if request.metadata.as_ref().is_some_and(|metadata| metadata.len() > MemberSpec::MAX_METADATA_BYTES) {
-            return Err(RestoreRefusal::Invalid(format!(
-                "metadata must be at most {} bytes",
-                MemberSpec::MAX_METADATA_BYTES
-            )));
+        check_options(request.options).map_err(|refusal| RestoreRefusal::Invalid(refusal.to_string()))?;
+        request.address.as_deref().map_or(Ok(()), check_address).map_err(RestoreRefusal::Invalid)?;
+        let max_bytes = Member::MAX_METADATA_BYTES;
+        if request.metadata.as_ref().is_some_and(|metadata| metadata.len() > max_bytes) {
+            return Err(RestoreRefusal::Invalid(format!("metadata must be at most {max_bytes} bytes")));
         }
 
-        let Settings { first_segment_bytes, batch_bytes, .. } = Settings::default();
         let options = StorageOptions {
             cluster: request.cluster.clone(),
             server: request.server,
             is_witness: false,
             newest_format: request.newest_format,
-            segment_bytes: first_segment_bytes,
-            first_segment_bytes,
+            segment_bytes: StorageOptions::DEFAULT_FIRST_SEGMENT_BYTES,
+            first_segment_bytes: StorageOptions::DEFAULT_FIRST_SEGMENT_BYTES,
             planned_bytes: u64::MAX,
-            batch_bytes,
+            batch_bytes: StorageOptions::DEFAULT_BATCH_BYTES,
             ignores_refusal: false,
             tail_bytes: 0,
         };
         let (storage, opened) =
-            Storage::open(options, files, seed).map_err(|error| RestoreRefusal::Disk(error.to_string()))?;
+            Storage::open(options, disk, seed).map_err(|error| RestoreRefusal::Disk(error.to_string()))?;
 
-        let mut restore = Self { request, storage, opened, disk, storing: None, groups: Vec::new() };
-        restore.settle().map(|()| restore)
+        let mut writer = Writer::new(storage);
+        writer.begin(disk)?;
+        Ok(Self { request, writer, opened, disk, storing: None, groups: Vec::new() })
     }
 
     /// Stores the next part of the backup.
@@ -139,20 +132,19 @@ impl<'a> Restore<'a> {
     /// # Errors
     /// Fails if the request does not match the group or a disk operation fails.
     pub fn push(&mut self, part: BackupPart) -> Result<(), RestoreRefusal> {
+        let storage = &mut self.writer.storage;
         match (part, &self.storing) {
             (BackupPart::Begin(file, head), _) => self.begin(file, *head).map_err(RestoreRefusal::Invalid)?,
-            (BackupPart::Block(section, block), Some((group, _))) => {
-                self.storage.snapshot_chunk(*group, section, block)
-            }
-            (BackupPart::End, Some((group, _))) => self.storage.finish_snapshot(*group),
+            (BackupPart::Block(section, block), Some((group, _))) => storage.snapshot_chunk(*group, section, block),
+            (BackupPart::End, Some((group, _))) => storage.finish_snapshot(*group),
             (BackupPart::Abandon, Some((group, _))) => {
-                self.storage.abort_snapshot(*group, SnapshotOrigin::Host);
+                storage.abort_snapshot(*group, SnapshotOrigin::Host);
                 self.storing = None;
                 self.groups.pop();
             }
             (_, None) => unreachable!("a backup reader returns the beginning of a group first"),
         }
-        self.settle()
+        self.settle(RecordNumber(0))
     }
 
     /// Records the revocations and the groups that the backup does not contain, and closes the log. On success, the
@@ -161,17 +153,17 @@ impl<'a> Restore<'a> {
     /// # Errors
     /// Fails if a disk operation fails.
     pub fn finish(mut self, backup: &BackupReport) -> Result<Vec<RestoredGroup>, RestoreRefusal> {
-        for &group in &backup.omitted {
-            self.storage.append(Record::mark(group, Mark::Omitted));
+        let omitted = backup.omitted.iter().map(|&group| Record::mark(group, Mark::Omitted));
+        let deleted = backup.deleted.iter().map(|&(group, lineage)| Record::Tombstone { group, lineage });
+        let mut last = RecordNumber(0);
+        for record in omitted.chain(deleted) {
+            last = self.writer.storage.append(record);
         }
-        for &(group, lineage) in &backup.deleted {
-            self.storage.append(Record::Tombstone { group, lineage });
-        }
-        self.storage.store_revocations(&backup.revocations, Vec::new());
-        self.settle()?;
+        self.writer.storage.store_revocations(&backup.revocations, Vec::new());
+        self.settle(last)?;
 
-        self.storage.close();
-        self.settle().map(|()| self.groups)
+        self.writer.close(self.disk)?;
+        Ok(self.groups)
     }
 
     /// Builds this server's member record, inheriting from the member with the same name or ID in the backup.
@@ -217,9 +209,6 @@ impl<'a> Restore<'a> {
                 former.versions.format
             ));
         }
-        let term =
-            age_after(kept.term).ok_or_else(|| format!("group {group} has an impossibly high term in the backup"))?;
-
         let members = vec![self.member(group, former)?];
         let payload =
             BootstrapEntry::of_members(&cluster, group, members, &former.settings, head.bootstrap_entry.last_revision);
@@ -230,72 +219,54 @@ impl<'a> Restore<'a> {
         let vacancies = former.vacancies_beside(&payload.configuration().members[0]);
         let configuration = Configuration { vacancies, ..payload.configuration().clone() };
 
-        let recovery = QuorumRecovery {
-            configuration: configuration.clone(),
-            cluster,
+        let source = FormerGroup {
             group,
-            identity: self.opened.identity,
-            incarnation: self.opened.incarnation,
-            former_lineage,
-            former_configuration: former.clone(),
-            former_term: kept.term,
-            kept,
-            kept_revision: head.last_revision,
-            dropped: 0,
+            lineage: former_lineage,
+            configuration: former.clone(),
+            term: kept.term,
             committed: kept.index,
-            options,
+            kept: (kept, head.last_revision),
+            dropped: 0,
+            last_term: kept.term,
+            reached: (head.log_time, head.last_revision),
         };
-        let revision = first_revision(clock, options.revision_floor, Some(head.last_revision));
-        let new = NewEntry::of_engine(EntryKind::Recovery, Bytes::from(codec::encode(&recovery)));
-        let entry = Entry::numbered(Position { term, index: kept.index + 1 }, head.log_time, revision, new);
-        let (bootstrap_entry, lineage) = (payload.to_entry(), lineage_of(&entry));
+        let plan = Plan::new((&cluster, &self.opened), source, configuration.clone(), (options, clock))
+            .map_err(|_| format!("group {group} has an impossibly high term in the backup"))?;
+        let (bootstrap_entry, lineage) = (payload.to_entry(), plan.result.lineage);
 
-        self.storage.allow_format(former.versions.format);
+        self.writer.storage.allow_format(former.versions.format);
         self.groups.push(RestoredGroup {
             group,
             lineage,
-            revision,
+            revision: plan.result.revision,
             configuration: configuration.clone(),
             former_members: former.members.clone(),
         });
-        self.storage.begin_snapshot(group, SnapshotHead { configuration, bootstrap_entry, lineage, ..head });
-        self.storing = Some((group, entry));
+        self.writer.storage.begin_snapshot(group, SnapshotHead { configuration, bootstrap_entry, lineage, ..head });
+        self.storing = Some((group, plan));
         Ok(())
     }
 
-    /// Executes disk operations until storage is idle.
-    fn settle(&mut self) -> Result<(), RestoreRefusal> {
-        loop {
-            for event in self.storage.take_events() {
-                match event {
-                    StorageEvent::SnapshotStored { group, meta, bootstrap_entry, lineage, .. } => {
-                        let (_, entry) = self.storing.take().expect("one snapshot is stored at a time");
-                        let state = HardState { term: entry.term, vote: Some(self.request.server) };
-                        self.storage.append(Record::Lineage { group, lineage });
-                        self.storage.append(Record::Entries { group, entries: vec![bootstrap_entry.clone()] });
-                        self.storage.append(Record::Snapshot { group, meta, bootstrap_entry, lineage });
-                        self.storage.append(Record::HardState { group, state });
-                        self.storage.append(Record::Entries { group, entries: vec![entry] });
-                    }
-                    StorageEvent::SnapshotFailed { error, .. } => return Err(RestoreRefusal::Disk(error.to_string())),
-                    StorageEvent::Lacking { error, .. } => return Err(RestoreRefusal::Disk(error.to_string())),
-                    StorageEvent::Failed { error } => return Err(RestoreRefusal::Disk(error.to_string())),
-                    StorageEvent::RevocationsStored { error: Some(error) } => {
-                        return Err(RestoreRefusal::Disk(error.to_string()));
-                    }
-                    _ => {}
+    /// Executes the pending disk work, which includes the record with this number. Recovers a group once its snapshot
+    /// is stored.
+    fn settle(&mut self, number: RecordNumber) -> Result<(), RestoreRefusal> {
+        for event in self.writer.write(self.disk, number)? {
+            match event {
+                StorageEvent::SnapshotStored { group, meta, bootstrap_entry, lineage, .. } => {
+                    let (_, plan) = self.storing.take().expect("one snapshot is stored at a time");
+                    let storage = &mut self.writer.storage;
+                    storage.append(Record::Entries { group, entries: vec![bootstrap_entry.clone()] });
+                    storage.append(Record::Snapshot { group, meta, bootstrap_entry, lineage });
+                    let last = plan.append(storage);
+                    self.settle(last)?;
                 }
-            }
-
-            self.storage.write_next();
-            let work = self.storage.take_work();
-            if work.is_empty() {
-                assert!(self.storage.pending_bytes() == 0, "storage must report why it is not writing");
-                return Ok(());
-            }
-            for (id, work) in work {
-                self.storage.complete(id, (self.disk)(id, work));
+                StorageEvent::SnapshotFailed { error, .. } => return Err(RestoreRefusal::Disk(error.to_string())),
+                StorageEvent::RevocationsStored { error: Some(error) } => {
+                    return Err(RestoreRefusal::Disk(error.to_string()));
+                }
+                _ => {}
             }
         }
+        Ok(self.writer.check_resources()?)
     }
 }

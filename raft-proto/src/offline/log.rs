@@ -7,7 +7,9 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::{RecoveryRefusal, owner};
+use super::directory::owner;
+use super::refusal::RecoveryRefusal;
+use super::report::inspect;
 use crate::apply::sessions::{Decision, Sessions, SessionsReader};
 use crate::storage::{BaseSnapshot, GroupHistory, corrupt_history};
 use crate::types::{
@@ -170,7 +172,7 @@ pub(super) fn read_history(files: &mut dyn ReadFiles, group: GroupId) -> Result<
     let history = GroupHistory::read(files, group).map_err(RecoveryRefusal::Directory)?;
     if history.bases().is_empty() {
         // Inspection explains what is wrong with the directory, or lists its groups.
-        let known: Vec<_> = super::inspect(files)?.groups.iter().map(|found| found.group).collect();
+        let known: Vec<_> = inspect(files)?.groups.iter().map(|found| found.group).collect();
         return Err(match known.contains(&group) {
             true => RecoveryRefusal::HistoryCorrupt { group },
             false => RecoveryRefusal::NoGroup { group, known },
