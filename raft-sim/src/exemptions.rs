@@ -58,11 +58,7 @@ exemptions! {
          sent.";
     /// The operator retries a quorum recovery that a power failure undid before it reported success.
     InterruptedRecovery: "operating/disaster-recovery.md",
-        "If step 5 is interrupted, or the power fails before the server has started, run the same command again.";
-    /// After a quorum recovery, initial members with empty directories stay down if they could bootstrap a second
-    /// group.
-    InitialMembersAfterRecovery: "operating/disaster-recovery.md",
-        "must start in join mode, because with the original bootstrap arguments they could bootstrap a second group.";
+        "If a recovery is interrupted, or the power fails before the server has started, run the same command again.";
     /// The operator restarts a client with current addresses if all of its contacts have been replaced.
     ContactsReplaced: "developing/clients.md",
         "If every address that a client knows is retired while it is disconnected, it cannot find the group";
@@ -78,9 +74,6 @@ exemptions! {
     /// A clone is never started while any voter is disconnected from the original.
     CloneCountedFirst: "operating/troubleshooting.md",
         "a member accepts the clone if it has no connection to the original";
-    /// A group does not converge if a majority of its volumes is lost.
-    MajorityOfVolumesLost: "operating/membership.md",
-        "If a majority of the directories is lost, the empty servers wait until";
     /// The operator abandons a bootstrap if its coordinator loses its volume and no initial member can tell that a
     /// bootstrap entry was chosen.
     CoordinatorLostWhileBootstrapping: "operating/membership.md",
@@ -108,8 +101,8 @@ exemptions! {
     /// replaces the server.
     RefusedDamage: "internals/disk-format.md",
         "When a directory is *rejected*, the server does not start and does not modify anything.";
-    /// Enough servers have rejected their data directories that the operator has to recover the group.
-    MajorityRefused: "operating/disaster-recovery.md",
+    /// Enough servers have lost or rejected their data directories that the operator has to recover the group.
+    MajorityLost: "operating/disaster-recovery.md",
         "If a majority is permanently lost, you can make one of the remaining servers the only member of the group.";
     /// No full member of a group has a data directory left. The group is no longer checked.
     NoDirectoryLeft: "operating/disaster-recovery.md",
@@ -149,7 +142,7 @@ exemptions! {
     /// A replica that has diverged from the majority stays stopped.
     DivergedReplica: "operating/monitoring.md",
         "The group has stopped on that server, and tolerates one fewer failure until you repair it.";
-    /// A group cannot commit after consistency checks have stopped half of its replicas.
+    /// After consistency checks have stopped half of the replicas, the operator accepts the state of one.
     DivergedMajority: "operating/monitoring.md",
         "If the majority is wrong, the correct replicas stop.";
     /// A replica cannot resynchronize if every other full voter has diverged too, has lost its directory, or has
@@ -169,7 +162,7 @@ exemptions! {
     /// A quorum recovery loses committed entries or commits previously uncommitted ones.
     LostWithQuorum: "operating/disaster-recovery.md",
         "Entries that the lost majority committed, but that the chosen server does not have, are **lost**.";
-    /// A server that a quorum recovery has excluded is not replaced while it has the last directory of another group.
+    /// A server that a quorum recovery has excluded is not replaced while another group cannot do without it.
     LastDirectoryKept: "operating/disaster-recovery.md",
         "Do not replace a server that has the last remaining copy of another group.";
     /// No invariants are checked for the directories that a quorum recovery has excluded.

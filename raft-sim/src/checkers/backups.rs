@@ -10,7 +10,9 @@ use raft_proto::endpoint::{
 };
 use raft_proto::memory_disk::Disk;
 use raft_proto::offline::{Restore, RestoreRequest};
-use raft_proto::types::{FileName, Format, GroupId, Identity, Revision, SnapshotSection, Time, WallTime};
+use raft_proto::types::{
+    FileName, Format, GroupId, Identity, Revision, ServerId, ServerName, SnapshotSection, Time, WallTime,
+};
 
 use crate::checkers::violation::Violation;
 use crate::cluster::host::State;
@@ -51,7 +53,7 @@ impl Expected {
         world.coverage.backups_with_omissions += u64::from(!report.omitted.is_empty());
         world.coverage.backups_with_deletions += u64::from(!report.deleted.is_empty());
         world.coverage.backups_unconfirmed += u64::from(!report.unconfirmed.is_empty());
-        let restored = restore(report, output, (SPARE_SERVER, ADDRESS.into()), WallTime::default());
+        let restored = restore(report, output, (World::me(SPARE_SERVER).id, None, ADDRESS.into()), WallTime::default());
         let checked = restored.and_then(|mut disk| check_restored(world, report, &mut disk));
         checked.map_err(|error| Violation::new("a restore reproduces the backup", error.to_string()))
     }
@@ -80,7 +82,7 @@ impl Expected {
 pub(crate) fn restore(
     report: &BackupReport,
     output: &[u8],
-    (server, address): (usize, String),
+    (server, name, address): (ServerId, Option<ServerName>, String),
     clock: WallTime,
 ) -> Result<Disk, Box<dyn Error>> {
     let mut reader = BackupReader::default();
@@ -89,12 +91,11 @@ pub(crate) fn restore(
         return Err("the output does not match the report".into());
     }
 
-    let me = World::me(server);
     let request = RestoreRequest {
-        cluster: me.cluster,
-        server: me.id,
+        cluster: World::me(0).cluster,
+        server,
         newest_format: Format::TRIAL,
-        name: None,
+        name,
         address: Some(address),
         metadata: None,
         options: Default::default(),

@@ -145,6 +145,9 @@ impl Convergence {
         if let Some(is_deleted) = administration::is_deleted_everywhere(world, group) {
             if is_deleted.is_err() && passed > remedies::WAIT {
                 abandonment::confirm_deletion(world, group)?;
+                if volumes::replace_left_out(world, group) {
+                    *self = Self::new(world);
+                }
             }
             return Ok(is_deleted);
         }
@@ -155,10 +158,7 @@ impl Convergence {
         if self.abandon_all(world, group, Exemption::CoordinatorLostWhileBootstrapping, &is_torn)? {
             return Ok(Err(format!("group {group} is being bootstrapped again")));
         }
-        if world.extensions[REMEDIES].lost.contains(&group)
-            || digests::lost_its_majority(world, group)
-            || volumes::needs_operator(world, group, passed)
-        {
+        if world.extensions[REMEDIES].lost.contains(&group) {
             return Ok(Ok(()));
         }
         if passed > remedies::WAIT && digests::lacks_state_to_copy(world, group) {
@@ -192,6 +192,16 @@ impl Convergence {
             let seen = self.leader_seen.get(&group).copied().unwrap_or_default();
             if passed > seen + LEADER_WITHIN {
                 let what = format!("group {group} has had no leader for {:?}", passed - seen);
+                for s in 0..world.profile.servers {
+                    let i = &world.invariants[group];
+                    eprintln!(
+                        "DBG {s} {} {} {} {:?}",
+                        i.takes_part(s),
+                        i.was_left_behind(s),
+                        i.has_other_bootstrap_entry(s),
+                        i.view(s)
+                    );
+                }
                 return Err(Violation::new("a connected majority has a leader within ten election timeouts", what));
             }
             if passed > seen + remedies::WAIT && remedies::recover_if_stuck(world, group)? {

@@ -5,6 +5,7 @@ use raft_proto::types::{Configuration, Index, ServerId};
 use super::invariants::{at as server_at, is_quorum};
 use super::violation::Violation;
 use crate::cluster::{Checked, World, group_id};
+use crate::exemptions::Exemption;
 
 /// Checks a leader's message that allows a witness to start its log after `index`.
 pub(crate) fn check_log_start(world: &mut World, leader: usize, group: usize, index: Index) -> Checked {
@@ -12,11 +13,15 @@ pub(crate) fn check_log_start(world: &mut World, leader: usize, group: usize, in
     let (invariants, Some(members)) = (&world.invariants[group], world.configuration_of(leader, group)) else {
         return Ok(());
     };
+    if world.exemptions.grant(Exemption::OldGroup, invariants.was_left_behind(leader)) {
+        return Ok(());
+    }
     let has_it = |id| !world.is_witness(server_at(id)) && invariants.has_committed(id, index);
     if is_quorum(&members, has_it) {
         return Ok(());
     }
-    let what = format!("server {leader} sent log start {index} in configuration {members:?}");
+    let holders = Vec::from_iter(members.voters().filter(|&id| has_it(id)));
+    let what = format!("server {leader} sent log start {index}, which {holders:?} have, in configuration {members:?}");
     Err(Violation::new("a witness discards only entries that the full voters have", what))
 }
 

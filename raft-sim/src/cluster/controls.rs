@@ -76,6 +76,7 @@ impl World {
         this.saved.fill(State::default());
         this.synced_terms.fill(0);
         this.deleted.clear();
+        this.unreported_recoveries.clear();
         self.profile.adopter.take_if(|adopter| *adopter == server);
         self.profile.may_refuse = true;
     }
@@ -87,7 +88,6 @@ impl World {
         for group in &mut self.states {
             group.wiped(server);
         }
-        self.servers[server].has_unreported_recovery = false;
 
         for group in &mut self.invariants {
             if self.exemptions.grant(Exemption::WipedFixedId, group.is_bootstrapped()) {

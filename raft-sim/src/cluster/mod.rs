@@ -27,7 +27,7 @@ use std::time::Duration;
 
 use raft_proto::endpoint::{ConnectionId, Endpoint, Event, ForwardCounts, RareCounts, Settings};
 use raft_proto::memory_disk::{Disk, IoQueues};
-use raft_proto::types::{GroupId, Identity, ServerId, Time, VersionRange};
+use raft_proto::types::{GroupId, Identity, Lineage, ServerId, Time, VersionRange};
 
 use self::host::{Host, State};
 use self::scheduled::{Due, Scheduled};
@@ -123,8 +123,8 @@ pub(crate) struct Server {
     /// The server starts with a member list that differs from its peers'.
     pub(crate) has_other_members: bool,
     pub(crate) was_wiped: bool,
-    /// A quorum recovery took effect on this server without reporting success to the operator.
-    pub(crate) has_unreported_recovery: bool,
+    /// The recoveries that took effect on this server without reporting success, with each group's new lineage.
+    pub(crate) unreported_recoveries: BTreeMap<usize, Lineage>,
     /// The server will never start again.
     pub(crate) is_gone: bool,
     /// The last process was killed, so its unsynced writes may still be visible.

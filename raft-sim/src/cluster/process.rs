@@ -241,7 +241,7 @@ impl World {
         if !was_ready && process.endpoint.server_status().log_recovered {
             process.is_ready = true;
             let number = process.endpoint.server_status().incarnation.number;
-            self.servers[server].has_unreported_recovery = false;
+            self.servers[server].unreported_recoveries.clear();
             self.note(server, Kind::Ready, [number]);
         }
 

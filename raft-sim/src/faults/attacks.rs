@@ -8,7 +8,7 @@ use super::moments::{Ambush, Clocks, Moment, Shape};
 use super::schedule::cut_off_masks;
 use crate::cluster::extensions::{Extension, Notice};
 use crate::cluster::scheduled::Scheduled;
-use crate::cluster::{Checked, Phase, World, group_id, requests, server_id};
+use crate::cluster::{Checked, Phase, World, group_id, requests};
 use crate::faults::injection;
 use crate::network::MAX_SERVERS;
 use crate::run::trace::Kind;
@@ -142,7 +142,7 @@ pub(crate) fn probe_lease(world: &mut World) -> Checked {
         // unaided.
         match world.attack_rng.u8(..) {
             0..4 if server == 0 => cut_off(world, 0, false, false, Duration::from_millis(400)),
-            0..4 => operators::transfer(world, server, group, Some(server_id(0)), Duration::from_millis(100))?,
+            0..4 => operators::transfer(world, server, group, Some(world.id_of(0)), Duration::from_millis(100))?,
             _ => {}
         }
     }

@@ -165,7 +165,7 @@ impl Damage {
     /// In some runs, corrupts the disk of a server that is about to start.
     fn damage_before_start(&mut self, world: &mut World, server: usize) {
         // A recovery from quorum loss that has not been reported yet may be torn, and has already been checked.
-        let is_recovering = world.servers[server].has_unreported_recovery;
+        let is_recovering = !world.servers[server].unreported_recoveries.is_empty();
         if world.phase == Phase::Faults && !is_recovering && self.rng.u8(..16) < world.profile.flipped_bits {
             for _ in 0..self.rng.u8(1..=3) {
                 self.damage_disk(world, server);

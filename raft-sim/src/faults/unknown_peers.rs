@@ -13,7 +13,7 @@ use raft_proto::endpoint::{ConnectionId, Event, answer_challenge, frame_of};
 use super::forgery::forge;
 use crate::cluster::extensions::{Extension, Key, Notice};
 use crate::cluster::scheduled::Scheduled;
-use crate::cluster::{Checked, World, group_id, server_id};
+use crate::cluster::{Checked, World, group_id};
 use crate::random::Rng;
 use crate::run::trace::Kind;
 
@@ -88,7 +88,8 @@ fn confuse(world: &mut World, to: usize) -> Checked {
 
     let committed = process.endpoint.observe_entry(group_id(group), observed.commit).map_or(0, |(term, _)| term);
     let has_majority = world.profile.initial > 2 && !world.profile.has_operator();
-    let message = forge(server_id(confused), &observed, committed, has_majority, &mut world.extensions[INTRUDERS].rng);
+    let message =
+        forge(world.id_of(confused), &observed, committed, has_majority, &mut world.extensions[INTRUDERS].rng);
     world.coverage.messages_forged += 1;
     world.note(to, Kind::Forged, [confused as u64 + 1, place.connection.0]);
     world.comment(to, format_args!("    {message:?}"));

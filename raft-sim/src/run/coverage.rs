@@ -217,6 +217,7 @@ counters! {
     full_voters = "groups that stayed available while a voter's disk was full",
     logs_cut = "logs compacted while a server caught up from them",
     quorum_losses = "quorums permanently lost and recovered",
+    replayed_states_accepted = "recoveries that accept the replayed state",
     rewinds = "point-in-time recoveries",
     rewinds_past_a_snapshot = "of these, to a point before the latest snapshot",
     crashes_in_rewinds = "point-in-time recoveries interrupted by a power failure",

@@ -43,6 +43,8 @@ features! {
     LongLinks = "long-links", 10;
     /// Lost, duplicated, delayed and fragmented messages.
     Network = "network", 90;
+    /// Servers that have names instead of fixed IDs.
+    Names = "names", 20;
     /// Named servers that lose their volumes and are replaced automatically.
     LostVolumes = "lost-volumes", 18;
     /// Members without a state machine.
@@ -136,20 +138,19 @@ const CONFLICTS: &[(Feature, &[Feature])] = {
     use Feature::*;
     &[
         // These scenarios follow a single group.
-        (Groups, &[QuorumLoss, AilingMember, Stall, Mistake, Laggard, SlowLinks, Overload]),
+        (Groups, &[AilingMember, Stall, Mistake, Laggard, SlowLinks, Overload]),
         // Hundreds of groups do not fit in tiny logs, and the other features would make such a run too expensive.
-        (ManyGroups, &[SmallDisks, Limits, LostVolumes, Rot, NewGroups]),
+        (ManyGroups, &[SmallDisks, Limits, Rot, NewGroups]),
         // Their rates and time limits assume a low latency.
         (LongLinks, &[LostVolumes, Laggard, SlowLinks]),
-        // These assume that a server has a fixed ID, or that only the operator changes the membership.
-        (
-            LostVolumes,
-            &[Operators, Wipes, OtherMembers, Digests, Intruders, Stall, Mistake, Laggard, SlowLinks, Limits],
-        ),
-        // When the membership changes, no server is safe to lose.
-        (Operators, &[Wipes, OtherMembers, CorruptState]),
-        // After a recovery, the old group has different entries at the same indexes. The survivor must be intact.
-        (QuorumLoss, &[Digests, Rot]),
+        // These are the mistakes that only fixed IDs allow.
+        (Names, &[Wipes, OtherMembers]),
+        // These assume that a server keeps its place.
+        (LostVolumes, &[Intruders, Stall, Mistake, Laggard, SlowLinks, Limits]),
+        // When the membership changes, no server with a fixed ID is safe to lose.
+        (Operators, &[Wipes, OtherMembers]),
+        // The survivor must be intact.
+        (QuorumLoss, &[Rot]),
         // The group must be able to continue once the corrupted replica has stopped.
         (CorruptState, &[Wipes, OtherMembers, Stall]),
     ]
@@ -167,6 +168,7 @@ const NOT_BEYOND_BOUNDS: &[Feature] = {
     &[
         ManyGroups,
         LongLinks,
+        Names,
         LostVolumes,
         Witnesses,
         Upgrades,
@@ -183,6 +185,7 @@ impl Feature {
     fn prerequisite(self) -> Self {
         match self {
             Self::ManyGroups => Self::Groups,
+            Self::LostVolumes => Self::Names,
             Self::QuorumLoss => Self::Operators,
             Self::CorruptState => Self::Digests,
             Self::LeaseReads => Self::Leases,

@@ -218,9 +218,10 @@ impl Profile {
                 settings.heartbeat_interval *= 2;
             }
             Feature::Network => self.add_network_faults(rng),
+            Feature::Names => settings.replace_after = Some(rng.millis(200..1_000)),
             Feature::LostVolumes => {
-                (self.initial, self.servers) = ([3, 3, 3, 4, 5, 5][rng.usize(..6)], MAX_SERVERS);
-                settings.replace_after = Some(rng.millis(200..1_000));
+                self.initial = [3, 3, 3, 4, 5, 5][rng.usize(..6)];
+                self.servers = self.initial;
                 attacks.volume_interval = Some(rng.millis(200..2_000));
             }
             Feature::Witnesses => self.add_witnesses(rng),
@@ -232,7 +233,11 @@ impl Profile {
             }
             Feature::Operators => {
                 self.operator_interval = Some(rng.millis(30..1_500));
-                self.servers = (self.initial + rng.usize(..=4)).min(MAX_SERVERS);
+                // New volumes need the remaining servers, and a spare named server keeps asking for each group.
+                let is_scarce = features.has(Feature::LostVolumes)
+                    || features.has(Feature::Names) && features.has(Feature::ManyGroups);
+                let max_added = if is_scarce { 1 } else { 4 };
+                self.servers = (self.initial + rng.usize(..=max_added)).min(MAX_SERVERS);
             }
             Feature::QuorumLoss => {
                 attacks.quorum_loss_at = Some(rng.millis(1_500..self.faults_end.as_millis() as u64));
@@ -479,9 +484,9 @@ impl Profile {
         settings
     }
 
-    /// Whether the servers are named, and may lose their volumes.
+    /// Whether the servers are named.
     pub(crate) fn has_names(&self) -> bool {
-        self.attacks.volume_interval.is_some()
+        self.features.has(Feature::Names)
     }
 
     /// Whether there is an operator.

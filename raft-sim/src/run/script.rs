@@ -19,6 +19,7 @@ use crate::faults::damage::Damage;
 use crate::faults::unknown_peers::Intruders;
 use crate::faults::wall_clocks::WallTimes;
 use crate::faults::{attacks, damage, full_disks, injection, unknown_peers};
+use crate::network::MAX_SERVERS;
 use crate::random::Rng;
 use crate::run::features::Feature;
 use crate::run::options::Options;
@@ -36,7 +37,7 @@ use crate::scenarios::lineages::Lineages;
 use crate::scenarios::mistakes::OperatorMistake;
 use crate::scenarios::misuse::Misuse;
 use crate::scenarios::quiescence::QuiescentCut;
-use crate::scenarios::quorum::QuorumLoss;
+use crate::scenarios::recovery::UndoneRecoveries;
 use crate::scenarios::remedies::Remedies;
 use crate::scenarios::slow_links::SlowLinks;
 use crate::scenarios::slow_minority::SlowMinority;
@@ -51,14 +52,19 @@ pub(crate) fn world_of(options: &Options, keep: usize) -> World {
     let stream = |feature: Feature| feature.rng(options.seed.rotate_left(16) ^ 1);
     let mut rng = Rng::with_seed(options.seed);
     let profile = Profile::new(options, &mut rng);
+    // Named servers leave room for the volumes that are added later.
+    let servers = profile.servers;
+    let capacity = if profile.has_names() { MAX_SERVERS } else { servers };
+    let profile = Profile { servers: capacity, ..profile };
     let mut world = World::new(options, profile, [rng, stream(Feature::Ambushes)], keep);
+    world.profile.servers = servers;
 
     let World { profile, extensions, .. } = &mut world;
-    extensions.add(QuorumLoss);
+    extensions.add(UndoneRecoveries);
     extensions.add(Damage::new(stream(Feature::FlippedBits)));
     extensions.add(Ambushes);
     if profile.has_names() {
-        extensions.add(Volumes::new(profile.initial, stream(Feature::LostVolumes)));
+        extensions.add(Volumes::new(profile, stream(Feature::LostVolumes)));
     }
     if profile.features.has(Feature::Upgrades) {
         extensions.add(Programs::new(stream(Feature::Upgrades)));
@@ -104,8 +110,6 @@ pub(crate) fn world_of(options: &Options, keep: usize) -> World {
 
 fn schedule_starts(world: &mut World) {
     if world.profile.has_names() {
-        // The remaining servers are added as volumes are lost.
-        world.profile.servers = world.profile.initial;
         world.invariants.iter_mut().for_each(Invariants::let_any_server_bootstrap);
     }
 

@@ -7,17 +7,18 @@
 //! majority, the operator keeps the leader's state, so that the states are always equal in the end.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use raft_proto::apply::{DigestKind, Stop, consistency_check};
 use raft_proto::endpoint::{HostEvent, Outcome, Report, Request as EndpointRequest, Role};
 use raft_proto::types::{
-    CheckResult, ConsistencyCheck, DigestAnswer, Divergence, Entry, EntryKind, GroupStatus, HostDigest, Index,
-    Revision, ServerId, StateDigest,
+    CheckResult, Configuration, ConsistencyCheck, DigestAnswer, Divergence, Entry, EntryKind, GroupStatus, HostDigest,
+    Index, Revision, ServerId, StateDigest,
 };
 
 use crate::checkers::history::Request;
-use crate::checkers::invariants::at as server_at;
+use crate::checkers::invariants::{at as server_at, is_quorum};
 use crate::checkers::violation::Violation;
 use crate::checkers::witnesses;
 use crate::cluster::extensions::{Extension, Key, Notice, Output};
@@ -60,6 +61,10 @@ struct GroupDigests {
     checked: Index,
     /// The application's digest in each result with a majority, by the index of its request.
     majorities: BTreeMap<Index, HostDigest>,
+    /// The last entry that a recovery has kept, if it accepts a state that differs from the check results.
+    accepted_through: Index,
+    /// The configurations that any server has had at each index.
+    configurations: BTreeMap<Index, Vec<Arc<Configuration>>>,
     /// The entry that a default check must cover before the final check begins.
     awaited: Option<Index>,
     last: FinalCheck,
@@ -78,10 +83,23 @@ impl Extension for Digests {
             self.groups[group].last_digest[server] = None;
             self.groups[group].last_command[server] = 0;
         }
+        if let Notice::Recovered { group, kept: (committed, last), accepts_state, .. } = *notice {
+            // The new lineage has other entries at the later indexes.
+            let digests = &mut self.groups[group];
+            digests.reported.retain(|&(index, of), _| index <= committed || of == server && index <= last);
+            digests.majorities.retain(|&index, _| index <= committed);
+            digests.accepted_through = if accepts_state { last } else { digests.accepted_through.min(committed) };
+            (digests.checked, digests.awaited, digests.last) = (0, None, FinalCheck::ToAsk);
+        }
     }
 
     fn check(&mut self, world: &mut World, server: usize, output: &Output<'_>) -> Checked {
         match *output {
+            Output::Report { group, .. } | Output::Diverged { group, .. } | Output::CheckPassed { group, .. }
+                if world.invariants[group].was_left_behind(server) =>
+            {
+                Ok(())
+            }
             Output::Report { group, report: &Report::Digested { index, digest: Ok(Some(digest)) } } => {
                 self.has_digested(world, server, group, index, digest);
                 Ok(())
@@ -101,6 +119,10 @@ impl Extension for Digests {
                 }
                 Ok(())
             }
+            Output::Iteration { groups } => {
+                groups.iter().for_each(|&id| self.note_configurations(world, server, group_at(id)));
+                Ok(())
+            }
             Output::CheckPassed { group, entry } => self.check_passed_result(world, server, group, entry),
             Output::HostEvent(HostEvent::Diverged { group, check }) => {
                 self.check_difference(world, group_at(*group), check)
@@ -116,6 +138,17 @@ impl Extension for Digests {
 impl Digests {
     pub(crate) fn new(groups: usize) -> Self {
         Self { groups: (0..groups).map(|_| GroupDigests::default()).collect() }
+    }
+
+    fn note_configurations(&mut self, world: &World, server: usize, group: usize) {
+        let logged =
+            world.endpoint(server).map_or(&[][..], |endpoint| endpoint.observe_configurations(group_id(group)));
+        for (index, configuration) in logged {
+            let known = self.groups[group].configurations.entry(*index).or_default();
+            if !known.contains(configuration) {
+                known.push(configuration.clone());
+            }
+        }
     }
 
     /// Records the digest that an application reported for its state and sessions.
@@ -149,7 +182,7 @@ impl Digests {
         let differs = reported.is_some_and(|reported| reported.iter().any(|digest| Some(*digest) != check.majority));
         let has_failed_before = self.groups[group].failed.contains(&(check.index, server));
         let differs_from_majority = divergence.own.map_or_else(
-            || has_failed_before || check.differs_from_majority(crate::cluster::server_id(server)),
+            || has_failed_before || check.differs_from_majority(world.id_of(server)),
             |own| Some(own) != check.majority,
         );
         let has_passed =
@@ -175,6 +208,9 @@ impl Digests {
             world.coverage.automatic_checks_unconfirmed += u64::from(check.result() == CheckResult::Undecided);
         }
 
+        if entry.index <= self.groups[group].accepted_through {
+            return Ok(());
+        }
         let own = self.groups[group].last_digest[server].filter(|(index, _)| *index == check.index);
         let is_marked = world.servers[server]
             .disk
@@ -225,12 +261,15 @@ impl Digests {
             }
         }
 
-        // In runs with corrupted states, only a recovery changes the number of voters.
-        if let Some(majority) = check.majority.filter(|_| world.states[group].is_corrupted && check.chosen.is_none()) {
-            let agrees = |answer: &DigestAnswer| answer.given() == Some(majority);
-            let count = check.replicas.iter().filter(|(_, answer)| agrees(answer)).count();
-            if 2 * count <= world.profile.initial.min(check.replicas.len()) {
-                return Err(Violation::new(rule, format!("{count} of {}: {check}", world.profile.initial)));
+        // The leader has counted the voters of one of the configurations from the request on.
+        if let Some(majority) = check.majority.filter(|_| check.chosen.is_none()) {
+            let agrees = |id| check.replicas.iter().any(|(of, answer)| *of == id && answer.given() == Some(majority));
+            let configurations = &self.groups[group].configurations;
+            let is_committed = |(index, _): &(&Index, _)| world.invariants[group].has_configuration_at(**index);
+            let first = configurations.range(..=check.index).rfind(is_committed).map_or(0, |(index, _)| *index);
+            let mut candidates = configurations.range(first..).flat_map(|(_, versions)| versions);
+            if !candidates.any(|configuration| is_quorum(configuration, agrees)) {
+                return Err(Violation::new(rule, format!("no quorum agrees: {check}")));
             }
         }
         Ok(())
@@ -408,12 +447,6 @@ fn has_timed_digest(world: &World, status: &GroupStatus) -> bool {
     let can_time =
         |(id, durable): &(ServerId, Index)| !world.is_witness(server_at(*id)) && *durable == status.last_index;
     status.automatic_checks.is_some() || status.followers.iter().any(can_time)
-}
-
-/// Whether the group has lost its majority because diverged replicas were stopped.
-pub(crate) fn lost_its_majority(world: &World, group: usize) -> bool {
-    let stopped = (0..world.profile.servers).filter(|&server| world.has_diverged(server, group)).count();
-    world.exemptions.grant(Exemption::DivergedMajority, 2 * stopped >= world.profile.initial)
 }
 
 /// Whether a diverged replica is waiting for a snapshot that no voter can provide.

@@ -42,7 +42,7 @@ pub(crate) struct Lineages {
 
 impl Extension for Lineages {
     fn notify(&mut self, world: &mut World, _: usize, notice: &Notice<'_>) {
-        if let Notice::Recovered { group, skipped } = notice {
+        if let Notice::Recovered { group, skipped, .. } = notice {
             self.end_lineage(world, *group);
             self.skipped.insert(*group, skipped.clone());
         }

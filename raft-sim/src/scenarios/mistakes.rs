@@ -9,7 +9,7 @@ use super::stall::Stall;
 use crate::checkers::history::Request;
 use crate::checkers::liveness;
 use crate::cluster::scheduled::Scheduled;
-use crate::cluster::{Checked, World, server_id};
+use crate::cluster::{Checked, World};
 use crate::faults::moments::Mistake;
 use crate::network::MAX_SERVERS;
 use crate::run::trace::Kind;
@@ -62,12 +62,13 @@ fn make_mistake(world: &mut World, mistake: Mistake, living: usize, dead: usize)
     let Some(leader) = world.leader(GROUP) else { return Ok(()) };
     let change = match mistake {
         Mistake::TransferToDead => {
-            return operators::transfer(world, leader, GROUP, Some(server_id(dead)), Duration::MAX);
+            return operators::transfer(world, leader, GROUP, Some(world.id_of(dead)), Duration::MAX);
         }
-        Mistake::RemoveLiving => MemberChange::Remove { id: server_id(living) },
-        Mistake::DemoteLiving => MemberChange::SetRole { id: server_id(living), role: MemberRole::Learner },
+        Mistake::RemoveLiving => MemberChange::Remove { id: world.id_of(living) },
+        Mistake::DemoteLiving => MemberChange::SetRole { id: world.id_of(living), role: MemberRole::Learner },
     };
     let Some((tag, request_id)) = world.begin_operation(leader, GROUP, Request::Change) else { return Ok(()) };
+    super::volumes::note_request(world, GROUP, std::slice::from_ref(&change));
     world.note(leader, Kind::ChangeMembers, [tag, GROUP as u64 + 1, 1]);
     let timeout = Duration::from_secs(3);
     world.ask(leader, GROUP, request_id, EndpointRequest::ChangeMembers { changes: vec![change] }, Some(timeout))

@@ -27,7 +27,8 @@ impl Scenario for Misuse {
         let (Some((leader, voters)), new) = (super::leader_and_voters(world), world.profile.servers) else {
             return Ok(Progress::Skipped);
         };
-        let is_eligible = new < MAX_SERVERS;
+        // The clone of a sole voter does not meet anyone who could tell it from the original.
+        let is_eligible = new < MAX_SERVERS && voters.len() > 1;
         let Some(volumes) = world.extensions.get_mut(VOLUMES).filter(|state| state.misused.is_none() && is_eligible)
         else {
             return Ok(Progress::Skipped);
@@ -41,7 +42,7 @@ impl Scenario for Misuse {
             return Ok(Progress::Skipped);
         };
 
-        let place = original.map_or(world.profile.initial, |original| world.servers[original].place);
+        let place = original.map_or(volumes.places(), |original| world.servers[original].place);
         world.servers[new].place = place;
         volumes.misused = Some(new);
         volumes.clone_has_address = volumes.rng.bool();

@@ -20,6 +20,7 @@ pub(crate) mod misuse;
 pub(crate) mod operators;
 pub(crate) mod quiescence;
 pub(crate) mod quorum;
+pub(crate) mod recovery;
 pub(crate) mod remedies;
 mod restore;
 mod rewind;
@@ -33,7 +34,7 @@ use raft_proto::types::{Member, Priority};
 
 use crate::checkers::convergence;
 use crate::checkers::invariants::{at as server_at, is_quorum};
-use crate::cluster::{Checked, World, server_id};
+use crate::cluster::{Checked, World};
 
 /// A test that starts from a converged cluster. `run/script.rs` lists the scenarios in the order in which they run.
 ///
@@ -95,7 +96,7 @@ pub(crate) fn spare_server(world: &World, group: usize) -> Option<usize> {
         is_quorum(&configuration, is_there)
     };
     let takes_part = |&server: &usize| {
-        let is_member = configuration.member(server_id(server)).is_some();
+        let is_member = configuration.member(world.id_of(server)).is_some();
         server != leader
             && is_member
             && world.invariants[group].takes_part(server)

@@ -8,8 +8,9 @@ use raft_proto::types::{Configuration, MemberChange, MemberRole, Priority, Serve
 use crate::checkers::history::Request;
 use crate::checkers::invariants::at as server_at;
 use crate::cluster::scheduled::Scheduled;
-use crate::cluster::{Checked, World, server_id};
+use crate::cluster::{Checked, World};
 use crate::run::trace::Kind;
+use crate::scenarios::volumes;
 
 fn random_priority(world: &mut World) -> Priority {
     let high = Priority::new(2).expect("2 is a valid priority");
@@ -29,7 +30,7 @@ pub(crate) fn operate(world: &mut World) -> Checked {
     match world.rng.u8(..16) {
         0..3 => {
             let to = world.rng.usize(..=world.profile.servers);
-            let to = (to < world.profile.servers).then(|| server_id(to));
+            let to = (to < world.profile.servers).then(|| world.id_of(to));
             transfer(world, server, group, to, timeout)
         }
         3 => cancel(world, server, group),
@@ -59,6 +60,7 @@ fn change(world: &mut World, server: usize, group: usize, timeout: Duration) -> 
     let Some(configuration) = world.configuration_of(server, group) else { return Ok(()) };
     let changes: Vec<_> = (0..world.rng.usize(1..=3)).map(|_| draw_change(world, &configuration)).collect();
     let Some((tag, request_id)) = world.begin_operation(server, group, Request::Change) else { return Ok(()) };
+    volumes::note_request(world, group, &changes);
     world.note(server, Kind::ChangeMembers, [tag, group as u64 + 1, changes.len() as u64]);
     world.comment(server, format_args!("    {changes:?} within {timeout:?}"));
     world.ask(server, group, request_id, EndpointRequest::ChangeMembers { changes }, Some(timeout))
@@ -67,7 +69,7 @@ fn change(world: &mut World, server: usize, group: usize, timeout: Duration) -> 
 /// Generates a random change to this configuration. Most generated changes are valid.
 fn draw_change(world: &mut World, configuration: &Configuration) -> MemberChange {
     let is_new = |server: &usize| {
-        configuration.member(server_id(*server)).is_none() && !configuration.removed.contains(&server_id(*server))
+        configuration.member(world.id_of(*server)).is_none() && !configuration.removed.contains(&world.id_of(*server))
     };
     let new: Vec<usize> = (0..world.profile.servers).filter(is_new).collect();
     let member = configuration.members[world.rng.usize(..configuration.members.len())].id;
@@ -81,7 +83,7 @@ fn draw_change(world: &mut World, configuration: &Configuration) -> MemberChange
             let server = new[world.rng.usize(..new.len())];
             let (role, priority) = (role(world), random_priority(world));
             let address = address_of(world, server);
-            MemberChange::Add { id: server_id(server), role, priority, address, metadata: Vec::new() }
+            MemberChange::Add { id: world.id_of(server), role, priority, address, metadata: Vec::new() }
         }
         0..9 => MemberChange::Remove { id: member },
         9..12 => MemberChange::SetRole { id: member, role: role(world) },
@@ -106,5 +108,5 @@ fn draw_change(world: &mut World, configuration: &Configuration) -> MemberChange
 }
 
 fn address_of(world: &mut World, server: usize) -> String {
-    format!("s{server}:{}", world.rng.u8(1..9))
+    format!("s{}:{}", world.servers[server].place, world.rng.u8(1..9))
 }

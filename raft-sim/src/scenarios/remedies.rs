@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raft_proto::endpoint::{Endpoint, Request as EndpointRequest};
-use raft_proto::types::{Configuration, Member, MemberChange, Position};
+use raft_proto::types::{Configuration, FIRST_INDEX, Member, MemberChange, Position};
 
 use crate::checkers::history::Request;
 use crate::checkers::invariants::{Invariants, at as server_at, is_quorum};
@@ -21,7 +21,7 @@ use crate::exemptions::Exemption;
 use crate::faults::damage;
 use crate::network::MAX_SERVERS;
 use crate::run::trace::Kind;
-use crate::scenarios::{administration, adoption, quorum};
+use crate::scenarios::{administration, adoption, recovery, volumes};
 
 /// How long the operator waits for a leader or a new server.
 pub(crate) const WAIT: Duration = Duration::from_secs(3);
@@ -108,61 +108,89 @@ fn add_server(world: &mut World, is_witness: bool) -> Option<usize> {
     Some(server)
 }
 
-/// Called when a group has been without a leader for a while. Simulates `raftctl recover` if corruption has left no
-/// electable server, or if a bootstrap that can no longer be abandoned has lost a directory. Returns whether the
-/// operator intervened.
-pub(crate) fn recover_if_stuck(world: &mut World, group: usize) -> Checked<bool> {
-    let left = Vec::from_iter((0..world.profile.servers).filter(|&server| active(world, server, group).is_some()));
-    let will_return = |server| !left.contains(&server) && administration::is_restarting(world, server, group);
-    if (0..world.profile.servers).any(will_return) {
-        return Ok(false);
+/// A group that cannot elect a leader without the operator.
+struct Stuck {
+    group: usize,
+    /// The servers that have it.
+    left: Vec<usize>,
+    exemption: Exemption,
+}
+
+impl Stuck {
+    /// Checks whether corruption, lost volumes or divergence have left no electable server, or whether a bootstrap that
+    /// can no longer be abandoned has lost a directory.
+    fn find(world: &World, group: usize) -> Option<Self> {
+        let servers = || 0..world.profile.servers;
+        let mut left = Vec::from_iter(servers().filter(|&server| active(world, server, group).is_some()));
+        let will_return = |server| !left.contains(&server) && administration::is_restarting(world, server, group);
+        if servers().any(will_return) || left.iter().any(|&server| could_lead(world, server, group)) {
+            return None;
+        }
+
+        let has_diverged =
+            |&server: &usize| world.invariants[group].takes_part(server) && world.has_diverged(server, group);
+        let diverged = Vec::from_iter(servers().filter(has_diverged));
+        let exemption = if left.iter().any(|&server| lacks_a_copy(world, server, group)) {
+            Exemption::NoIntactCopy
+        } else if !diverged.is_empty() {
+            Exemption::DivergedMajority
+        } else if world.extensions[REMEDIES].has_lost_a_server() || volumes::has_lost_majority(world, group) {
+            Exemption::MajorityLost
+        } else {
+            adoption::interruption(world, group)?
+        };
+        left.extend(diverged);
+        Some(Self { group, left, exemption })
     }
+}
 
-    let lacks_a_copy = left.iter().any(|&server| lacks_a_copy(world, server, group));
-    let exemption = if lacks_a_copy {
-        Some(Exemption::NoIntactCopy)
-    } else if world.extensions[REMEDIES].has_lost_a_server() {
-        Some(Exemption::MajorityRefused)
-    } else {
-        adoption::interruption(world, group)
-    };
-    let Some(exemption) = exemption.filter(|_| !left.iter().any(|&server| could_lead(world, server, group))) else {
-        return Ok(false);
-    };
-
+/// Called when a group has been without a leader for a while. If it is stuck, simulates `raftctl recover` for it and
+/// for every other group that is. Returns whether the operator intervened.
+pub(crate) fn recover_if_stuck(world: &mut World, group: usize) -> Checked<bool> {
+    let Some(first) = Stuck::find(world, group) else { return Ok(false) };
     if damage::restart_damaged(world) {
         return Ok(true);
     }
 
-    recover(world, group, &left, exemption).map(|()| true)
+    let is_leaderless = |&other: &usize| {
+        let invariants = &world.invariants[other];
+        let is_live = invariants.committed() > FIRST_INDEX && invariants.members_at_deletion().is_none();
+        is_live && world.leader(other).is_none() && !world.extensions[REMEDIES].lost.contains(&other)
+    };
+    let others = (group + 1..world.profile.groups).filter(is_leaderless).filter_map(|other| Stuck::find(world, other));
+    let groups = Vec::from_iter([first].into_iter().chain(others));
+    recover(world, &groups).map(|()| true)
 }
 
-/// Stops all servers, and recovers the group on one of those that are `left`.
-fn recover(world: &mut World, group: usize, left: &[usize], exemption: Exemption) -> Checked {
-    liveness::check_operations(world, group)?;
-    // After a restart, a diverged replica can vote and campaign until its replay reaches the divergence again.
-    let will_run = |server| left.contains(&server) || world.has_diverged(server, group);
-    let could_elect = (0..world.profile.servers).any(|server| would_win(world, server, group, &will_run));
-    world.invariants[group].old_group_elects |= world.exemptions.grant(Exemption::OldGroup, could_elect);
+/// Stops all servers, and recovers each group on one of the servers that have it.
+fn recover(world: &mut World, groups: &[Stuck]) -> Checked {
+    for &Stuck { group, ref left, .. } in groups {
+        liveness::check_operations(world, group)?;
+        // After a restart, a diverged replica can vote and campaign until its replay reaches the divergence again.
+        let will_run = |server| left.contains(&server) || world.has_diverged(server, group);
+        let could_elect = (0..world.profile.servers).any(|server| would_win(world, server, group, &will_run));
+        world.invariants[group].old_group_elects |= world.exemptions.grant(Exemption::OldGroup, could_elect);
+    }
     for server in 0..world.profile.servers {
         world.kill(server);
     }
-    let Some((recovered, report)) = quorum::recover_one_of(world, group, left)? else {
-        world.exemptions.grant(Exemption::NoDirectoryLeft, true);
-        world.extensions[REMEDIES].lost.insert(group);
-        return Ok(());
-    };
 
-    world.exemptions.grant(exemption, true);
-    // A power failure can no longer undo the recovery.
-    world.servers[recovered].has_unreported_recovery = false;
-    world.profile.may_refuse = true;
-    for other in (0..world.profile.servers).filter(|&other| other != recovered) {
-        // A named server that the old group never listed is free to join the new one.
-        let id = Endpoint::id_in(&mut world.servers[other].disk).ok().flatten();
-        let is_listed = id.is_some_and(|id| report.configuration.removed.contains(&id));
-        if !world.profile.has_names() || is_listed || left.contains(&other) {
-            world.invariants[group].is_of_old_group(other);
+    for &Stuck { group, ref left, exemption } in groups {
+        let Some((recovered, report)) = recovery::recover_one_of(world, group, left)? else {
+            world.exemptions.grant(Exemption::NoDirectoryLeft, true);
+            world.extensions[REMEDIES].lost.insert(group);
+            continue;
+        };
+
+        world.exemptions.grant(exemption, true);
+        world.profile.may_refuse = true;
+        for other in (0..world.profile.servers).filter(|&other| other != recovered) {
+            // A named server that the old group never listed is free to join the new one.
+            let id = Endpoint::id_in(&mut world.servers[other].disk).ok().flatten();
+            let is_listed = id.is_some_and(|id| report.configuration.removed.contains(&id));
+            if !world.profile.has_names() || is_listed || left.contains(&other) {
+                world.invariants[group].is_of_old_group(other);
+            }
         }
     }
     Ok(())
@@ -304,18 +332,19 @@ mod tests {
 
     #[test]
     fn named_servers_rejoin_a_recovered_group() {
-        for forced in [vec![Feature::LostVolumes], vec![Feature::LostVolumes, Feature::Witnesses]] {
+        for forced in [vec![Feature::Names], vec![Feature::Names, Feature::Witnesses]] {
             let without = Feature::ALL.iter().filter(|feature| !forced.contains(feature));
             let reductions = without.map(|&feature| Reduction::Feature(feature)).chain([Reduction::After(1_000)]);
-            let options = Options { seed: 1, reductions: reductions.collect(), forced, ..Options::default() };
-            let mut world = crate::run::script::world_of(&options, 0);
+            let options = Options { reductions: reductions.collect(), forced, ..Options::default() };
+            let mut worlds = (0..).map(|seed| crate::run::script::world_of(&Options { seed, ..options.clone() }, 0));
+            let mut world = worlds.find(|world| world.profile.initial == 5).unwrap();
             while world.phase == crate::cluster::Phase::Faults || world.leader(0).is_none() {
                 let next = world.queue.pop().unwrap();
                 world.counted_step(next).unwrap();
             }
 
             let left = Vec::from_iter((0..world.profile.servers).filter(|&server| active(&world, server, 0).is_some()));
-            recover(&mut world, 0, &left, Exemption::NoIntactCopy).unwrap();
+            recover(&mut world, &[Stuck { group: 0, left, exemption: Exemption::NoIntactCopy }]).unwrap();
             crate::run::script::run(&mut world, None).unwrap();
             let configuration = world.configuration_of(world.leader(0).unwrap(), 0).unwrap();
             assert_eq!((configuration.voters().count(), configuration.vacancies.len()), (world.profile.initial, 0));

@@ -2,30 +2,42 @@
 //! `quorum.rs`.
 //!
 //! The operator empties all directories, restores the backup onto one server, and has the others join that server under
-//! their old IDs. The run then continues with its faults and clients, and the usual checkers verify the new lineage.
+//! their old IDs or names. The run then continues with its faults and clients, and the usual checkers verify the new lineage.
 
-use super::backups;
-use super::quorum::{inspected, recovered};
+use super::recovery::{inspected, recovered};
+use super::{backups, volumes};
 use crate::checkers::backups::restore;
 use crate::checkers::violation::Violation;
-use crate::cluster::{Checked, World};
+use crate::cluster::{Checked, World, server_id};
 
-/// Restores the only group onto `server`. All servers must be stopped. Returns false if there is no backup.
-pub(super) fn replace_cluster(world: &mut World, group: usize, server: usize) -> Checked<bool> {
-    let Some((report, output)) = backups::take_latest(world) else { return Ok(false) };
-    (0..world.profile.servers).for_each(|other| world.empty_directory(other));
-    world.invariants[group].restored();
+/// Restores all groups onto `server`. All servers must be stopped. Returns false if there is no backup of all groups.
+pub(super) fn replace_cluster(world: &mut World, server: usize) -> Checked<bool> {
+    let latest = backups::take_latest(world).filter(|(report, _)| report.groups.len() == world.profile.groups);
+    let Some((report, output)) = latest else { return Ok(false) };
+    for other in 0..world.profile.servers {
+        if world.profile.has_names() {
+            volumes::lose_with_quorum(world, other)
+        } else {
+            world.empty_directory(other)
+        }
+        world.states.iter_mut().for_each(|states| states.wiped(other));
+    }
+    world.invariants.iter_mut().for_each(|invariants| invariants.restored());
 
-    let clock = world.wall_clocks.read(server, world.queue.now());
-    world.servers[server].disk = restore(&report, &output, (server, format!("s{server}:1")), clock)
+    let (place, clock) = (world.servers[server].place, world.wall_clocks.read(server, world.queue.now()));
+    let (id, name) =
+        volumes::new_id(world, server).map_or((server_id(server), None), |id| (id, Some(volumes::name(place))));
+    world.servers[server].disk = restore(&report, &output, (id, name, volumes::address(place)), clock)
         .map_err(|error| Violation::new("a restore reproduces the backup", error.to_string()))?;
     world.restored = Some(server);
     world.coverage.clusters_restored += 1;
 
-    let after = inspected(world, group, server)?;
-    let (mut kept, included) = (after.clone(), &report.groups[0]);
-    (kept.last, kept.commit_index, kept.last_revision) =
-        (included.position, included.position.index, included.revision);
-    recovered(world, group, server, &kept, &after)?;
+    for (group, included) in report.groups.iter().enumerate() {
+        let after = inspected(world, group, server)?;
+        let mut kept = after.clone();
+        (kept.last, kept.commit_index, kept.last_revision) =
+            (included.position, included.position.index, included.revision);
+        recovered(world, (group, server), Default::default(), &kept, &after)?;
+    }
     Ok(true)
 }

@@ -1,4 +1,4 @@
-//! Point-in-time recovery (docs/operating/point-in-time-recovery.md), as a variant of the recovery in `quorum.rs`.
+//! Point-in-time recovery (docs/operating/disaster-recovery.md), as a variant of the recovery in `recovery.rs`.
 //!
 //! The operator picks a command from a survivor's history and rewinds the group to just before it, while power failures
 //! interrupt the attempts. The usual checkers then verify that the server replays exactly the state at that point.
@@ -7,9 +7,9 @@ use raft_proto::memory_disk::Disk;
 use raft_proto::offline::{
     GroupReport, HistoryRecord, HistoryRecordKind, LogReader, Recovery, RecoveryRefusal, RewindRequest,
 };
-use raft_proto::types::{Format, RecoveryOptions};
+use raft_proto::types::Format;
 
-use super::quorum::{End, inspected, recovered, run_recovery};
+use super::recovery::{End, draw_options, inspected, recovered, run_recovery};
 use crate::checkers::violation::Violation;
 use crate::cluster::{Checked, World, group_id};
 
@@ -17,6 +17,10 @@ use crate::cluster::{Checked, World, group_id};
 /// recovered or does not have any commands.
 pub(crate) fn rewind(world: &mut World, group: usize, server: usize) -> Checked<Option<GroupReport>> {
     world.disk_heals(server);
+    // The power failures would undo the recovery of another group.
+    if !world.servers[server].unreported_recoveries.is_empty() {
+        return Ok(None);
+    }
     world.power_cut(server);
     world.servers[server].disk.set_capacity(None);
     let before = inspected(world, group, server)?;
@@ -32,8 +36,9 @@ pub(crate) fn rewind(world: &mut World, group: usize, server: usize) -> Checked<
     }
     let mistake = &commands[world.attack_rng.usize(..commands.len())];
 
+    let options = draw_options(world, group);
     let (plan, after) = loop {
-        let (options, clock) = (RecoveryOptions::default(), world.wall_clocks.read(server, world.queue.now()));
+        let clock = world.wall_clocks.read(server, world.queue.now());
         let newest_format = Format::TRIAL;
         let request = RewindRequest { group: group_id(group), before: mistake.revision, options, clock, newest_format };
         let seed = std::array::from_fn(|_| world.attack_rng.u8(..));
@@ -63,7 +68,7 @@ pub(crate) fn rewind(world: &mut World, group: usize, server: usize) -> Checked<
 
     let mut cut = before;
     (cut.last, cut.last_revision, cut.entries_after_corruption) = (plan.kept, plan.kept_revision, plan.dropped);
-    recovered(world, group, server, &cut, &after)?;
+    recovered(world, (group, server), options, &cut, &after)?;
     Ok(Some(after))
 }
 

@@ -1,18 +1,23 @@
 //! Named servers that lose their volumes and are replaced automatically.
 //!
-//! Each initial member has a *place*, which consists of a name and an address. Each volume is modeled as a separate
+//! Each server has a *place*, which consists of a name and an address. Each volume is modeled as a separate
 //! server with its own disk and checker record. When a place loses its volume, a new server takes over the place, and
 //! the address points to that server. The old server either dies or keeps running without being reachable at the
-//! address, and may later get its place back. Because one place never loses its volume, a second group must never be
-//! bootstrapped.
+//! address, and may later get its place back. Because no group loses its last volume, a second group must never
+//! be bootstrapped.
+//!
+//! There may be more places than initial members. Once the cluster exists, the operator lists them all in
+//! `initial_members`, which each server picks up at its next start.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raft_proto::endpoint::{Endpoint, InitialMember, Role};
-use raft_proto::types::{Configuration, Index, Member, MemberRole, ServerId, ServerName, Term, Time};
+use raft_proto::types::{
+    Configuration, FIRST_INDEX, Index, Member, MemberChange, MemberRole, ServerId, ServerName, Term, Time,
+};
 
-use crate::checkers::invariants::{SERVER_BITS, at as server_at, is_quorum};
+use crate::checkers::invariants::{Invariants, SERVER_BITS, at as server_at, is_quorum};
 use crate::checkers::violation::Violation;
 use crate::cluster::extensions::{Arguments, Extension, Key, Notice, Output};
 use crate::cluster::scheduled::Scheduled;
@@ -20,6 +25,7 @@ use crate::cluster::{Checked, Phase, World, group_id, server_id};
 use crate::exemptions::Exemption;
 use crate::network::MAX_SERVERS;
 use crate::random::Rng;
+use crate::run::profile::Profile;
 use crate::run::trace::Kind;
 use crate::scenarios::adoption;
 use crate::scenarios::misuse;
@@ -58,6 +64,8 @@ pub(crate) struct Volumes {
     iterations: [Time; MAX_SERVERS],
     /// How often the operator has emptied each server's directory.
     emptied: [u64; MAX_SERVERS],
+    /// The members that the operator has asked to add, remove, promote or demote, by group.
+    requested: BTreeSet<(usize, ServerId)>,
 }
 
 /// The acknowledgments that a leader has received during its term.
@@ -71,10 +79,11 @@ struct Heard {
 }
 
 impl Volumes {
-    pub(crate) fn new(places: usize, mut rng: Rng) -> Self {
-        let (kept, all) = (rng.usize(..places), Vec::from_iter(0..places));
+    pub(crate) fn new(profile: &Profile, mut rng: Rng) -> Self {
+        let (kept, all) = (rng.usize(..profile.initial), Vec::from_iter(0..profile.servers));
         let (heard, iterations) = (BTreeMap::new(), [Time(0); MAX_SERVERS]);
-        let is_coordinator_doomed = kept != COORDINATOR && rng.u8(..3) == 0;
+        let is_coordinator_doomed =
+            profile.attacks.volume_interval.is_some() && kept != COORDINATOR && rng.u8(..3) == 0;
         Self {
             rng,
 
@@ -88,11 +97,21 @@ impl Volumes {
             heard,
             iterations,
             emptied: [0; MAX_SERVERS],
+            requested: BTreeSet::new(),
         }
+    }
+
+    pub(crate) fn places(&self) -> usize {
+        self.holders.len()
+    }
+
+    /// Generates the ID of a new directory.
+    fn draw_id(&mut self, server: usize) -> ServerId {
+        ServerId((self.rng.u64(..4) + 4 * self.emptied[server]) << SERVER_BITS | server_id(server).0)
     }
 }
 
-fn name(place: usize) -> ServerName {
+pub(super) fn name(place: usize) -> ServerName {
     ServerName::new(&format!("s{place}")).expect("a valid name")
 }
 
@@ -103,11 +122,13 @@ pub(crate) fn address(place: usize) -> String {
 impl Extension for Volumes {
     /// Names the server. A new directory gets a random ID.
     fn configure(&mut self, world: &mut World, server: usize, Arguments { settings, me, .. }: &mut Arguments) {
-        let drawn = ServerId((self.rng.u64(..4) + 4 * self.emptied[server]) << SERVER_BITS | server_id(server).0);
+        let drawn = self.draw_id(server);
         me.id = Endpoint::id_in(&mut world.servers[server].disk).ok().flatten().unwrap_or(drawn);
 
         let initial_member = |place| InitialMember::new(name(place), address(place), Vec::new());
-        settings.initial_members = (0..self.holders.len()).map(initial_member).collect();
+        let is_created = world.invariants.iter().all(|group| group.committed() > FIRST_INDEX);
+        let listed = if is_created { self.holders.len() } else { world.profile.initial };
+        settings.initial_members = (0..listed).map(initial_member).collect();
         settings.name = Some(name(world.servers[server].place));
     }
 
@@ -200,14 +221,21 @@ impl Volumes {
     /// Picks the next holder of a place. A change that would cost a group its majority is only rarely allowed.
     fn draw_holder(&mut self, world: &mut World, place: usize) -> Option<usize> {
         let has_all = |&server: &usize| world.invariants.iter().all(|group| group.has_bootstrap_entry(server));
-        self.is_bootstrapped |= self.holders.iter().all(has_all);
+        self.is_bootstrapped |= self.holders[..world.profile.initial].iter().all(has_all);
 
         let others: Vec<_> = self.holders.iter().copied().filter(|&other| other != self.holders[place]).collect();
         let is_safe = (0..world.profile.groups).all(|group| have_quorum(world, &others, group) != Some(false));
         if !is_safe && self.rng.u8(..16) > 0 {
             return None;
         }
-        let is_kept = place == self.kept || !self.is_bootstrapped && *self.lost_early.get_or_insert(place) != place;
+        let has_last_copy = |group: &Invariants| {
+            group.committed() > FIRST_INDEX
+                && group.has_bootstrap_entry(self.holders[place])
+                && !others.iter().any(|&it| group.has_bootstrap_entry(it))
+        };
+        let is_last = world.invariants.iter().any(has_last_copy);
+        let is_kept =
+            is_last || place == self.kept || !self.is_bootstrapped && *self.lost_early.get_or_insert(place) != place;
         if world.exemptions.grant(Exemption::AllInitialMembersLost, is_kept) {
             return None;
         }
@@ -262,7 +290,8 @@ impl Volumes {
             for pair in configurations.windows(2).filter(|pair| pair[1].0 > heard.checked) {
                 let (before, after) = (&pair[0].1, &pair[1].1);
                 let silence = |id| now.since(heard.signs.get(&id).map_or(heard.since, |(_, at)| *at));
-                check_step(before, after, |id| silence(id) >= min_silence)
+                let is_requested = |id| self.requested.contains(&(group, id));
+                check_step(before, after, is_requested, |id| silence(id) >= min_silence)
                     .map_err(|rule| Violation::new(rule, format!("server {server}: {after:?} after {before:?}")))?;
 
                 world.coverage.replacements += u64::from(after.is_joint());
@@ -312,26 +341,36 @@ pub(crate) fn has_lost_coordinator(world: &World) -> bool {
 pub(crate) fn is_bootstrap_torn(world: &World, group: usize, passed: Duration) -> bool {
     let Some(volumes) = world.extensions.get(VOLUMES).filter(|_| passed > NEEDS_OPERATOR_AFTER) else { return false };
     let last = |place: usize| world.status_of(volumes.holders[place], group).map_or(0, |status| status.last_index);
-    let places = || 0..volumes.holders.len();
+    let places = || 0..world.profile.initial;
     let knows_of_majority = |place| last(place) > 1 || last(place) == 1 && place != COORDINATOR && places().len() <= 3;
     has_lost_coordinator(world)
         && (places().any(|place| last(place) == 1) || world.extensions[REMEDIES].has_emptied_early)
         && !places().any(knows_of_majority)
 }
 
-/// Whether a group needs an operator because it has lost its majority.
-pub(crate) fn needs_operator(world: &World, group: usize, passed: Duration) -> bool {
-    let Some(volumes) = world.extensions.get(VOLUMES).filter(|_| passed > NEEDS_OPERATOR_AFTER) else { return false };
-    world.exemptions.grant(Exemption::MajorityOfVolumesLost, have_quorum(world, &volumes.holders, group) == Some(false))
+/// Whether a group has lost a majority of its volumes.
+pub(crate) fn has_lost_majority(world: &World, group: usize) -> bool {
+    world.extensions.get(VOLUMES).is_some_and(|volumes| have_quorum(world, &volumes.holders, group) == Some(false))
 }
 
-/// Whether a recovery of this group left the server out, but it has the last directory of another group. The operator
-/// does not empty that directory, because the named servers could then bootstrap the other group a second time.
+/// Whether a recovery of this group left the server out, but another group cannot do without it. The operator does not
+/// empty that directory.
 fn is_kept_for_another_group(world: &World, holders: &[usize], server: usize, group: usize) -> bool {
-    let has_last_directory = world.invariants.iter().any(|other| {
-        other.is_bootstrapped() && holders.iter().all(|&holder| other.has_bootstrap_entry(holder) == (holder == server))
-    });
-    world.invariants[group].was_left_behind(server) && has_last_directory
+    let others = Vec::from_iter(holders.iter().copied().filter(|&holder| holder != server));
+    let is_needed_by = |other: usize| {
+        let runs_there = |&holder: &usize| world.invariants[other].has_bootstrap_entry(holder);
+        let members = Vec::from_iter(others.iter().copied().filter(runs_there));
+        runs_there(&server) && have_quorum(world, &members, other) != Some(true)
+    };
+    world.invariants[group].was_left_behind(server) && (0..world.profile.groups).any(is_needed_by)
+}
+
+/// Whether a server should become a voter without any help, because its name belongs to a voter or a vacancy.
+fn is_entitled(world: &World, server: usize, configuration: &Configuration) -> bool {
+    let own = Some(name(world.servers[server].place));
+    let has_place = configuration.vacancies.iter().any(|vacancy| vacancy.name == own)
+        || configuration.members.iter().any(|member| member.name == own && member.role == MemberRole::Voter);
+    has_place && !configuration.removed.contains(&world.id_of(server))
 }
 
 /// Gives an empty directory to one server that a recovery of this group left out, as the operator would. It first waits
@@ -346,25 +385,61 @@ pub(crate) fn replace_left_out(world: &mut World, group: usize) -> bool {
 
     let is_missing_in = |other: usize, &holder: &usize| {
         let members = world.leader(other).and_then(|leader| world.configuration_of(leader, other));
-        let can_vote = world.invariants[other].takes_part(holder) && (other != group || !world.is_witness(holder));
-        can_vote && members.is_some_and(|members| members.change.is_some() || !members.is_voter(world.id_of(holder)))
+        let is_early_witness = world.is_witness(holder) && members.as_ref().is_some_and(|it| !it.vacancies.is_empty());
+        let can_vote = world.invariants[other].takes_part(holder) && !is_early_witness;
+        can_vote
+            && members.is_some_and(|members| {
+                members.change.is_some()
+                    || is_entitled(world, holder, &members) && !members.is_voter(world.id_of(holder))
+            })
     };
     if (0..world.profile.groups).any(|other| holders.iter().any(|holder| is_missing_in(other, holder))) {
         return false;
     }
 
     world.exemptions.grant(Exemption::OldGroup, true);
-    let id = Endpoint::id_in(&mut world.servers[server].disk).ok().flatten().unwrap_or(world.id_of(server));
-    world.empty_directory(server);
-    world.extensions[VOLUMES].emptied[server] += 1;
-    for other in 0..world.profile.groups {
-        world.invariants[other].replaced(id);
-        world.states[other].wiped(server);
-    }
+    replace_volume(world, server);
     true
 }
 
-/// Every holder must become a voter, and a clone must stop.
+/// Gives a server an empty directory, and thereby a new ID.
+fn replace_volume(world: &mut World, server: usize) {
+    let id = Endpoint::id_in(&mut world.servers[server].disk).ok().flatten().unwrap_or(world.id_of(server));
+    world.empty_directory(server);
+    world.extensions[VOLUMES].emptied[server] += 1;
+    for group in 0..world.profile.groups {
+        world.invariants[group].replaced(id);
+        world.states[group].wiped(server);
+    }
+}
+
+/// Destroys a server's volume in a loss of the quorum. The server starts again if it holds a place.
+pub(super) fn lose_with_quorum(world: &mut World, server: usize) {
+    replace_volume(world, server);
+    world.servers[server].is_gone |= !holds_place(world, server);
+}
+
+/// Whether a server is reached at its address, as every server with a fixed ID is.
+pub(super) fn holds_place(world: &World, server: usize) -> bool {
+    world.extensions.get(VOLUMES).is_none_or(|volumes| volumes.holders.contains(&server))
+}
+
+/// Generates an ID for a directory that the operator creates, if servers are named.
+pub(super) fn new_id(world: &mut World, server: usize) -> Option<ServerId> {
+    Some(world.extensions.get_mut(VOLUMES)?.draw_id(server))
+}
+
+/// Records the members that an operator's request concerns. The rules for automatic changes do not apply to them.
+pub(super) fn note_request(world: &mut World, group: usize, changes: &[MemberChange]) {
+    let Some(volumes) = world.extensions.get_mut(VOLUMES) else { return };
+    for change in changes {
+        if let MemberChange::Add { id, .. } | MemberChange::Remove { id } | MemberChange::SetRole { id, .. } = *change {
+            volumes.requested.insert((group, id));
+        }
+    }
+}
+
+/// Every holder that has a place in the group must become a voter, and a clone must stop.
 pub(crate) fn are_all_placed(world: &World, group: usize, configuration: &Configuration) -> Result<(), String> {
     if let Some(clone) = misuse::running_clone(world) {
         return Err(format!("server {clone} is a clone but is still running"));
@@ -374,6 +449,9 @@ pub(crate) fn are_all_placed(world: &World, group: usize, configuration: &Config
     // A holder with another lineage cannot replace its predecessor, which may leave too few full voters for any change.
     let full_holders = holders.iter().filter(|&&server| !world.is_witness(server) && !is_foreign(server)).count();
     let is_blocked = holders.iter().any(|&it| is_foreign(it)) && 2 * full_holders <= configuration.voters().count();
+    // After a recovery, a witness waits for the vacancies of full servers that the operator keeps or has removed.
+    let full_voters = configuration.voters().filter(|&id| !world.is_witness(server_at(id))).count();
+    let is_witness_early = 2 * full_voters <= configuration.voters().count() + 1;
 
     for &server in holders {
         if world
@@ -384,9 +462,19 @@ pub(crate) fn are_all_placed(world: &World, group: usize, configuration: &Config
         }
 
         let id = world.id_of(server);
-        if !configuration.is_voter(id)
+        let is_expected = match world.extensions[VOLUMES].requested.iter().any(|(of, _)| *of == group) {
+            true => is_entitled(world, server, configuration),
+            false => world.servers[server].place < world.profile.initial,
+        };
+        let fills_vacancy = configuration.vacancies.iter().any(|it| it.name == Some(name(world.servers[server].place)));
+        if is_expected
+            && !configuration.is_voter(id)
             && !world.exemptions.grant(Exemption::OtherLineage, is_foreign(server))
-            && !world.exemptions.grant(Exemption::TooFewFullServers, is_blocked && configuration.member(id).is_some())
+            && !world.exemptions.grant(
+                Exemption::TooFewFullServers,
+                (is_blocked || is_witness_early && world.is_witness(server) && fills_vacancy)
+                    && configuration.member(id).is_some(),
+            )
         {
             let why = world.status_of(server, group).and_then(|status| status.not_bootstrapped);
             return Err(format!(
@@ -397,24 +485,29 @@ pub(crate) fn are_all_placed(world: &World, group: usize, configuration: &Config
     Ok(())
 }
 
-/// Checks one configuration change by a leader, and returns the violated rule, if any. `is_silent` reports whether the
-/// leader has not heard from a member for long enough to replace it.
+/// Checks one configuration change by a leader, and returns the violated rule, if any. `is_requested` reports whether
+/// the operator has changed a member, and `is_silent` whether the leader has not heard from it for long enough.
 fn check_step(
     before: &Configuration,
     after: &Configuration,
+    is_requested: impl Fn(ServerId) -> bool,
     is_silent: impl Fn(ServerId) -> bool,
 ) -> Result<(), &'static str> {
+    let members = || before.members.iter().chain(&after.members);
+    let is_automatic = |name| !members().any(|member| member.name == name && is_requested(member.id));
     let voters = |configuration: &Configuration| {
         let voters = configuration.members.iter().filter(|member| member.role == MemberRole::Voter);
         let mut names = Vec::from_iter(voters.map(|member| member.name));
         // A vacancy stands for its voter until the change that fills it has ended.
         let vacancies = configuration.vacancies.iter().map(|vacancy| vacancy.name);
         names.extend(Vec::from_iter(vacancies.filter(|name| !configuration.is_joint() || !names.contains(name))));
-        (names.len(), std::collections::BTreeSet::from_iter(names))
+        names.retain(|&name| is_automatic(name));
+        (names.len(), BTreeSet::from_iter(names))
     };
     let is_namesake_of_new = |old: &&Member| {
         after.members.iter().any(|member| member.name == old.name && before.member(member.id).is_none())
     };
+    let is_silent = |id| is_silent(id) || before.member(id).is_some_and(|member| !is_automatic(member.name));
 
     if voters(before) != voters(after) {
         Err("a replacement keeps one voter of each name")
@@ -443,7 +536,8 @@ mod tests {
 
     #[test]
     fn the_operator_abandons_a_bootstrap_that_lost_its_coordinator() {
-        let without = Feature::ALL.iter().filter(|&&feature| feature != Feature::LostVolumes);
+        let without =
+            Feature::ALL.iter().filter(|&&feature| ![Feature::Names, Feature::LostVolumes].contains(&feature));
         let reductions = Vec::from_iter(without.map(|&it| Reduction::Feature(it)).chain([Reduction::After(2_000)]));
         let options = Options { reductions, forced: vec![Feature::LostVolumes], ..Options::default() };
         let mut worlds = (0..).map(|seed| script::world_of(&Options { seed, ..options.clone() }, 0));

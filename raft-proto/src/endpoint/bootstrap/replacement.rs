@@ -117,7 +117,14 @@ fn find(cx: &mut Context<'_>, peer: &Peer, name: ServerName, holder: Option<&Mem
     let is_reached = cx.peers.peer(peer.id).is_some_and(|dialed| dialed.identity == peer.identity);
     if is_reached {
         let dialed = cx.peers.address_of(peer.id)?;
-        return places.into_iter().find(|(address, _)| *address == dialed);
+        let own = places.iter().find(|(address, _)| *address == dialed).cloned();
+        // All groups share one connection, so the address at which another group has admitted the successor counts too.
+        let is_admitted = cx.peers.identities.bound(peer.id) == Some(peer.identity);
+        let shared = places.last().filter(|_| is_admitted).map(|(_, metadata)| (dialed.clone(), metadata.clone()));
+        // Any other address is left from a manual change that has failed.
+        if let found @ Some(_) = own.or(shared) {
+            return found;
+        }
     }
 
     let turn = cx.now.since(Time(0)).div_duration_f64(cx.settings.election_timeout * TIMEOUTS_PER_ADDRESS) as usize;

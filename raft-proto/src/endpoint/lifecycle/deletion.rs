@@ -97,8 +97,10 @@ impl Endpoint {
 
     /// Handles a peer's question whether this server stores a lineage of a group other than the `deleted` one.
     pub(crate) fn on_lineage_query(&mut self, connection: ConnectionId, id: GroupId, deleted: Lineage) {
-        let stored = || self.stored.get(id).map(StoredGroup::encoded_lineage);
-        if self.groups.get(id).map_or_else(stored, lineage_in).is_none_or(|own| own == deleted) {
+        // A superseded copy never runs again, so it cannot be what the peer is waiting for.
+        let loaded = |slot: &Slot| lineage_in(slot).filter(|_| !slot.common.life.is_superseded());
+        let stored = || self.stored.get(id)?.lineage();
+        if self.groups.get(id).map_or_else(stored, loaded).is_none_or(|own| own == deleted) {
             self.shared.peers.disown(connection, id, &PeerMessage::NotStored, &mut self.shared.effects);
         }
     }

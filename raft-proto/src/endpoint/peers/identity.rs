@@ -67,7 +67,6 @@ impl Identities {
     }
 
     /// Returns the directory to which an ID is bound.
-    #[cfg(test)]
     pub(crate) fn bound(&self, id: ServerId) -> Option<Identity> {
         self.bound.get(&id).copied()
     }

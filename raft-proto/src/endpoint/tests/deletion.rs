@@ -263,7 +263,23 @@ fn a_lineage_that_is_stored_but_not_started_disputes_a_tombstone() {
     cluster.server(3).refusals = Some(Vec::new());
     cluster.start_at(2, 12);
     cluster.advance(3_000);
-    assert!(cluster.wait_reason(12).contains("server 3 reports that the group was deleted"));
+    assert!(!cluster.has_deleted(12));
+    assert!(cluster.wait_reason(12).contains("If another server has the group, start it there"));
+}
+
+#[test]
+fn a_superseded_copy_does_not_dispute_a_tombstone() {
+    let mut cluster = Cluster::with_named_servers(3);
+    (1..=3).for_each(|id| cluster.kill(id));
+    cluster.recover(1);
+    for id in [1, 2] {
+        cluster.start_at(id, id);
+    }
+    cluster.advance(3_000);
+    cluster.delete(1);
+    cluster.start_at(3, 13);
+    cluster.advance(3_000);
+    assert!(cluster.has_deleted(13));
 }
 
 #[test]
@@ -273,7 +289,7 @@ fn empty_servers_accept_a_tombstone_once_no_initial_member_has_another_lineage()
     cluster.server(3).refusals = Some(Vec::new());
     cluster.start_at(2, 12);
     cluster.advance(3_000);
-    assert!(!cluster.has_deleted(12));
+    assert!(cluster.wait_reason(12).contains("server 3 reports that the group was deleted"));
 
     cluster.start_at(1, 11);
     cluster.advance(3_000);

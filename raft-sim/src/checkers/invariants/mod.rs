@@ -141,6 +141,12 @@ impl Invariants {
         entries.any(|id| id.entry.last_revision.checked_sub(revision).is_some_and(|it| it < id.entry.count.into()))
     }
 
+    /// Whether the committed entry at this index changes the members.
+    pub(crate) fn has_configuration_at(&self, index: Index) -> bool {
+        let kind = self.record.committed(index).map(|id| id.entry.kind);
+        matches!(kind, Some(EntryKind::Configuration | EntryKind::Recovery))
+    }
+
     /// Sets the memory limits that servers must stay within.
     pub fn set_limits(&mut self, limits: Limits) {
         self.limits = limits;

@@ -347,6 +347,19 @@ fn a_successor_is_found_at_the_address_of_its_member_or_of_its_initial_member() 
 }
 
 #[test]
+fn a_successor_is_admitted_after_a_manual_change_has_failed_at_another_address() {
+    let mut cluster = Cluster::with_named_servers(3);
+    cluster.lose_volume(3, 13);
+    cluster.names.insert("alias:1".into(), 13);
+    let (role, priority) = (MemberRole::Voter, Priority::DEFAULT);
+    let add = MemberChange::Add { id: ServerId(13), role, priority, address: "alias:1".into(), metadata: Vec::new() };
+    assert!(!cluster.change(vec![add]).contains("MembersChanged"));
+
+    cluster.advance(3 * AFTER_MS);
+    assert_eq!(cluster.voters_and_learners(1), [vec![1, 2, 13], vec![]]);
+}
+
+#[test]
 fn no_change_leaves_a_successor_without_its_voter() {
     let mut cluster = Cluster::with_named_servers(3);
     cluster.lose_volume(3, 13);
