@@ -200,7 +200,7 @@ pub(crate) enum Command {
     /// be lost
     ///
     /// After a quorum loss, `raftctl inspect` prints the complete command. To undo a mistake, find its revision with
-    /// `raftctl log` and use --before. See docs/operating/point-in-time-recovery.md.
+    /// `raftctl log` and use --before. See docs/operating/disaster-recovery.md.
     Recover(Recovery),
     /// Run a witness: a third voter for two servers. It needs no state machine and stores commands only during an
     /// outage
@@ -521,6 +521,9 @@ pub(crate) struct Restore {
     /// Grant new leases and locks immediately. Use only if no application still relies on one from the old group
     #[arg(long)]
     pub(crate) holders_gone: bool,
+    /// Keep timers from firing on this server until you run `raftctl set paused_timers=-`
+    #[arg(long)]
+    pub(crate) pause_timers: bool,
 }
 
 #[derive(Args)]
@@ -545,6 +548,9 @@ pub(crate) struct Recovery {
     /// Grant new leases and locks immediately. Use only if no application still relies on one from the old group
     #[arg(long)]
     pub(crate) holders_gone: bool,
+    /// Keep timers from firing on this server until you run `raftctl set paused_timers=-`
+    #[arg(long)]
+    pub(crate) pause_timers: bool,
     /// Accept the state that replaying the log produces, even if it differs from the recorded digests. Saves a copy of
     /// the data first
     #[arg(long)]

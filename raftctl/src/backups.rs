@@ -14,8 +14,8 @@ use raft_engine::{GroupId, Member};
 use serde_json::{Value, json};
 
 use crate::arguments::{Backup, Restore, Target};
-use crate::directories::ahead_of_clock;
 use crate::output::{Exit, Failure, Output, heading, list, plain, quoted, table};
+use crate::recover::{PAUSED_TIMERS, ahead_of_clock};
 use crate::survey::credentials;
 
 /// The default time that a member may go without progress.
@@ -104,7 +104,12 @@ fn describe(path: &Path, report: &BackupReport) -> (Value, String) {
     }
 
     let (file, began) = (plain(path.display()), began(report));
-    let (kind, scope) = if omitted.is_empty() { ("complete", "") } else { ("partial", " in these groups") };
+    let is_complete = omitted.is_empty() && unchecked.is_empty();
+    let (kind, scope) = match omitted[..] {
+        _ if is_complete => ("complete", ""),
+        [] => ("possibly partial", " in these groups"),
+        _ => ("partial", " in these groups"),
+    };
     let mut text = format!(
         "{} is a {kind} backup of cluster {cluster}. It contains everything acknowledged{scope} before {began}.\n{}",
         quoted(&file),
@@ -121,13 +126,17 @@ fn describe(path: &Path, report: &BackupReport) -> (Value, String) {
         text += &format!("Unconfirmed groups, whose state too few replicas could check: {}\n", list(unconfirmed));
     }
     if !unchecked.is_empty() {
-        text += &format!("It is unknown whether other groups exist only on these servers: {}\n", list(unchecked));
+        text += &format!(
+            "These servers did not list their groups: {}. A group is missing if none of its members was asked, so \
+             give --address every server of the cluster.\n",
+            list(unchecked)
+        );
     }
 
     let json = json!({
         "file": file, "cluster": cluster.as_str(), "began": began, "release": release, "bytes": bytes, "groups": json,
         "omitted": numbers(omitted), "deleted": numbers(&deleted), "unchecked": unchecked,
-        "unconfirmed": numbers(unconfirmed),
+        "unconfirmed": numbers(unconfirmed), "complete": is_complete,
     });
     (json, text)
 }
@@ -215,12 +224,13 @@ pub(crate) fn verify(paths: &[PathBuf], output: Output) -> Result<Exit, Failure>
 }
 
 pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> Result<Exit, Failure> {
-    let Restore { file, directory, id, name, member_address, metadata, revision_floor, holders_gone } = arguments;
+    let Restore { file, directory, id, name, member_address, metadata, revision_floor, holders_gone, .. } = arguments;
     let mut options = RestoreOptions::default();
     (options.id, options.name, options.address, options.cluster) =
         (*id, name.clone(), member_address.clone(), target.cluster.clone());
     options.metadata = metadata.clone().map(String::into_bytes);
     options.recovery = RecoveryOptions::new(*revision_floor, *holders_gone);
+    options.recovery.pauses_timers = arguments.pause_timers;
 
     let restored = {
         let mut bar = ProgressLine::new("restored", output);
@@ -293,10 +303,11 @@ pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> R
          Revisions continue after {revision}.\n  What to do:\n    \
          1. {old}.\n    \
          2. Start this server without any application-managed state on disk, and check your data.\n    \
-         3. {others}{commands}{locks}{omitted}{unconfirmed}{}",
+         3. {others}{commands}{locks}{omitted}{unconfirmed}{}{}",
         quoted(directory.display()),
         name.as_ref().map_or(server.to_string(), plain),
         began(&backup),
+        if arguments.pause_timers { PAUSED_TIMERS } else { "" },
         ahead_of_clock(revision),
     );
 

@@ -1,20 +1,14 @@
-//! Commands that work on the data directories of stopped servers: `verify`, `inspect` and `recover`.
+//! Commands that work on the data directories of stopped servers: `verify` and `inspect`.
 
 use std::cmp::Reverse;
 use std::fs::DirEntry;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
 
-use raft_engine::offline::{
-    self, DirectoryReport, GroupReport, HistoryRecordKind, OfflineError, QuorumRecovery, RECOVERY_WARNING,
-    RecoveryRefusal, Standing,
-};
-use raft_engine::{GroupId, OpenError};
+use raft_engine::offline::{self, DirectoryReport, GroupReport, OfflineError, RecoveryRefusal, Standing};
+use raft_engine::{GroupId, OpenError, ServerId};
 use serde_json::{Value, json};
 
-use crate::arguments::{Recovery, Target};
 use crate::diagnosis::Finding;
-use crate::log::preview;
 use crate::output::{Exit, Failure, Output, heading, list, plain, quoted, table};
 
 const REPLACE: &str = "replace the server with one that has a new ID and an empty directory. Run `raftctl status` \
@@ -24,15 +18,6 @@ const KEEP_RUNNING: &str = "\
 If files were deleted and the server is still running, do NOT stop it, because it could not start again. It notices \
 within ten seconds, unless scrub_interval_ms is off. Wait until it logs that it has repaired the directory or that its \
 log has stopped (see docs/operating/troubleshooting.md).";
-
-/// What an operator must know before a point-in-time recovery, in addition to the commands that it discards.
-const REWIND_WARNING: &str = "\
-Other members may have more recent commands, which are discarded as well. This server becomes the only member.
-  - Clients were told that the discarded commands were applied. Their effects outside the state machine are NOT undone.
-  - All client sessions, leases and watches are terminated.
-  - Stop all other servers of the group first. Until they reach this server, they would continue as the old group \
-(split brain). They can rejoin only with empty data directories.
-  - If those directories also hold other groups, you must replace them one at a time, to preserve those groups.";
 
 /// A data directory and the result of inspecting it. Inspection verifies every checksum in the log and snapshots.
 struct Inspection<'a> {
@@ -80,7 +65,7 @@ impl<'a> Inspection<'a> {
                     .step(
                         "If the other members do not form a majority, `raftctl status` explains how to recover the \
                          group on one of them. If there are no other members, restore a backup into a new group (see \
-                         docs/operating/backups.md).",
+                         docs/operating/disaster-recovery.md).",
                     )
             }
             OfflineError::Refused { refusal: RecoveryRefusal::Directory(error), .. } if error.is_undecodable() => {
@@ -177,7 +162,7 @@ fn recovery(path: &str, DirectoryReport { cluster, server, .. }: &DirectoryRepor
 }
 
 /// Describes the effect of a recovery on a corrupt log, as a clause that completes a sentence.
-fn describe_loss(kept: u64, dropped: u64, commit: u64) -> String {
+pub(crate) fn describe_loss(kept: u64, dropped: u64, commit: u64) -> String {
     let committed = match commit.saturating_sub(kept) {
         0 => "any of which may be committed".into(),
         count => format!("at least {count} of them committed"),
@@ -185,7 +170,7 @@ fn describe_loss(kept: u64, dropped: u64, commit: u64) -> String {
     format!("keeps the log through entry {kept} and discards all later entries ({dropped} in total, {committed})")
 }
 
-fn is_unfinished(group: &GroupReport) -> bool {
+pub(crate) fn is_unfinished(group: &GroupReport) -> bool {
     group.standing == Standing::RewindUnfinished
 }
 
@@ -334,227 +319,75 @@ pub(crate) fn inspect(paths: &[PathBuf], output: Output) -> Result<Exit, Failure
         rows.push(row);
     }
 
+    let text = table(&rows) + &recommend(&directories, &groups);
+    finish(&directories, text, output)
+}
+
+/// A group in one of the inspected directories.
+type GroupCopy<'a> = (&'a Path, &'a DirectoryReport, &'a GroupReport);
+
+/// Says where to recover each group. `groups` must be sorted by group, with the most recent log first.
+fn recommend(directories: &[Inspection<'_>], groups: &[GroupCopy<'_>]) -> String {
     // An interrupted recovery must be completed first. Recovering another member as well would cause a split brain.
     if groups.iter().any(|(_, _, group)| is_unfinished(group)) {
-        groups.clear();
+        return String::new();
     }
-    groups.retain(|(_, report, group)| group.configuration.member(report.server).is_some() && !report.is_witness);
-    groups.dedup_by_key(|(_, report, group)| (report.cluster.clone(), group.group));
-    groups.retain(|(_, report, group)| {
-        group.voters() != [report.server.0]
-            || group.entries_after_corruption > 0
-            || group.needs_recovery
-            || is_superseded(group)
-    });
 
-    let mut text = table(&rows);
-    if groups.iter().any(|(_, _, group)| is_superseded(group)) {
+    let (mut lost, mut intact) = (Vec::new(), Vec::new());
+    for copies in groups.chunk_by(|a, b| (&a.1.cluster, a.2.group) == (&b.1.cluster, b.2.group)) {
+        let is_full_member = |(_, report, group): &&GroupCopy<'_>| {
+            group.configuration.member(report.server).is_some() && !report.is_witness
+        };
+        let Some(&best @ (_, report, group)) = copies.iter().find(is_full_member) else { continue };
+        match (has_majority(copies), group.voters() == [report.server.0]) {
+            (true, true) => {}
+            (true, false) => intact.push(best),
+            (false, _) => lost.push(best),
+        }
+    }
+    if lost.is_empty() && intact.is_empty() {
+        return String::new();
+    }
+
+    let mut text = String::new();
+    if lost.iter().any(|(_, _, group)| is_superseded(group)) {
         text += "\nA superseded group has already been recovered or restored on another server. Recover it here only \
                  to discard that server's data. See \"If old servers return\" in docs/operating/disaster-recovery.md.\n";
     }
     let unread = Vec::from_iter(directories.iter().filter(|it| it.result.is_err()).map(|it| quoted(it.path.display())));
-    if !groups.is_empty() && !unread.is_empty() {
-        text += &format!(
-            "\nNo recovery is recommended, because these directories could not be read and may have more recent \
+    if !unread.is_empty() {
+        return text
+            + &format!(
+                "\nNo recovery is recommended, because these directories could not be read and may have more recent \
              commands: {}. Fix the problems below. Leave a directory out of this command only if it is lost for good.\n",
-            list(unread)
-        );
-        groups.clear();
+                list(unread)
+            );
     }
-    if !groups.is_empty() {
-        text += "\nOnly if a group has permanently lost its majority or every copy of an entry: compare LAST \
-                 (TERM:INDEX, term first) across all remaining full servers, and recover the group on the server with \
-                 the highest value. Among the directories listed here, the best choice is:\n";
+
+    if !intact.is_empty() {
+        let ids = list(intact.iter().map(|(_, _, group)| group.group));
+        text += &format!("\nThese groups have a majority in these directories, so just start their servers: {ids}.\n");
     }
-    for (path, report, group) in groups {
+    text += "\nOnly if a group has permanently lost its majority or every copy of an entry: compare LAST (TERM:INDEX, \
+             term first) across all remaining full servers, and recover the group on the server with the highest \
+             value. Among the directories listed here, the best choice is:\n";
+    for (path, report, group) in if lost.is_empty() { intact } else { lost } {
         text += &format!("  {}\n", recovery(&quoted(path.display()), report, group));
     }
-    finish(&directories, text, output)
+    text
 }
 
-pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> Result<Exit, Failure> {
-    let Recovery { directory, holders_gone, accept_replayed_state, .. } = recovery;
-    let group = GroupId(target.group);
-    let mut options = offline::RecoveryOptions::new(recovery.revision_floor, *holders_gone);
-    options.accept_replayed_state = *accept_replayed_state;
-
-    let (recovered, original) = match (recovery.before, recovery.id.zip(recovery.last)) {
-        (Some(revision), _) => {
-            if !recovery.is_accepted {
-                let preview = preview(directory, group, revision, recovery.decode)?;
-                return Err(unconfirmed(&(preview + REWIND_WARNING)));
-            }
-            check_owner(directory, target.cluster.as_deref(), recovery.id)?;
-            let original = raft_engine::service::data_before_recovery_name(group, revision);
-            match offline::recover_before(directory, group, revision, options) {
-                Err(OfflineError::Refused { refusal: RecoveryRefusal::NotInHistory { .. }, .. })
-                    if is_recovered_before(directory, &directory.join(&original), group, revision) =>
-                {
-                    return Err(Failure::new(format_args!(
-                        "group {group} has already been recovered to before revision {revision} in this directory, \
-                         so nothing was changed. Start this server, and do not recover another member. If the server \
-                         rejects the directory as a copy, the last step was interrupted: copy the subdirectory \
-                         {original} to a new location, and repeat the recovery there"
-                    )));
-                }
-                recovered => (recovered?, original),
-            }
-        }
-        (None, Some((id, last))) => {
-            let no_cluster = || Failure::usage("specify --cluster NAME; see `raftctl inspect`");
-            let cluster = target.cluster.as_ref().ok_or_else(no_cluster)?;
-            if !recovery.is_accepted {
-                return Err(unconfirmed(RECOVERY_WARNING));
-            }
-            let recovered = offline::recover_quorum(directory, cluster, id, group, last, options)?;
-            (recovered, raft_engine::service::original_data_name(group, last))
-        }
-        (None, None) => unreachable!("the parser requires --id and --last unless --before is present"),
+/// Whether these copies of a group, most recent first, can elect a leader without any other server.
+fn has_majority(copies: &[GroupCopy<'_>]) -> bool {
+    let (_, _, latest) = copies[0];
+    let is_there = |id: &ServerId| {
+        copies.iter().any(|(_, report, group)| {
+            let is_listed = latest.configuration.member(*id).is_some_and(|member| member.identity == report.identity);
+            let is_usable = group.standing == Standing::Startable && group.entries_after_corruption == 0;
+            is_listed && is_usable && group.lineage == latest.lineage
+        })
     };
-
-    let (revision, id) = (recovered.revision, recovered.recovery.configuration.members[0].id.0);
-    let QuorumRecovery { kept, dropped, committed, .. } = recovered.recovery;
-
-    let loss = if dropped > 0 {
-        format!("The recovery {}.\n", describe_loss(kept.index, dropped, committed))
-    } else {
-        String::new()
-    };
-    let new = recovered.recovery.configuration.highest_id().0.saturating_add(1);
-    let (start, add) = match recovered.recovery.configuration.members.iter().find_map(|member| member.name) {
-        Some(name) => (
-            format!("Make sure that {name} is listed in `initial_members` on every server. Start this server"),
-            "Start the other named servers with empty directories. If the cluster uses a secret or certificates, they \
-             join automatically; otherwise `raftctl status` shows how to add them"
-                .into(),
-        ),
-        None => (
-            "Start this server with its usual arguments".into(),
-            format!(
-                "Start new servers with empty directories and IDs starting at {new}, have them join through server \
-                 {id}, and add each one: `raftctl add {new} HOST:PORT --group {group}`"
-            ),
-        ),
-    };
-
-    let locks = if *holders_gone {
-        ""
-    } else if recovery.before.is_some() {
-        "\n  If this is a coordination group, it does not grant leases or locks for `max_ttl_ms` after it starts."
-    } else {
-        "\n  If this is a coordination group, it does not grant leases or locks for `max_ttl_ms` after it starts. If \
-         no previous holder is running, you can skip the wait: rerun `raftctl inspect`, then repeat this command with \
-         --holders-gone."
-    };
-    let original = directory.join(original);
-    let original = if recovery.before.is_some() {
-        format!(
-            "\n  If the application keeps its own state on disk, move that state elsewhere before you start the server.\
-             \n  The data from before this command is in {}, where `raftctl log` can read the discarded commands. \
-             Remove it when you no longer need it.",
-            original.display()
-        )
-    } else if *accept_replayed_state {
-        format!(
-            "\n  The next start accepts whatever state it replays. The data from before this command is in {}. \
-             Keep any earlier copy too, because only the first one precedes every override.",
-            original.display()
-        )
-    } else {
-        String::new()
-    };
-    let corrupt = String::from_iter(recovered.corrupt_snapshots.iter().map(|file| {
-        format!(
-            "\n  WARNING: the snapshot {file} is corrupt, so this server replays the log from an earlier point. If \
-             you have deployed a release within the period that the history covers, that can produce a different \
-             state. In that case, do not start this server, and recover the directory of another member instead."
-        )
-    }));
-    let warnings = [corrupt, original, other_groups(directory, group), ahead_of_clock(revision)].concat();
-    let text = format!(
-        "{loss}Server {id} is now the only member of group {group}. Revisions continue after {revision}.\n  \
-         What to do:\n    \
-         1. {start} and check your data.\n    \
-         2. {add}.\n    \
-         3. Do not start group {group} from the other old directories, where it could continue as the old group.\
-         {locks}{warnings}"
-    );
-
-    output.finish(
-        &json!({
-            "group": group.0, "server": id, "dropped": dropped, "revision": revision,
-            "lineage": recovered.lineage.to_string(), "corrupt_snapshots": recovered.corrupt_snapshots,
-        }),
-        &text,
-    )
-}
-
-/// Whether a recovery has replaced the entry that has this revision in the saved copy, and the server can start.
-fn is_recovered_before(directory: &Path, copy: &Path, group: GroupId, revision: u64) -> bool {
-    let records = |path| offline::read_history(path, group, revision).into_iter().flatten().map_while(Result::ok);
-    let Some(cut) = records(copy).find(|record| record.revision == revision) else { return false };
-    let replacement = records(directory).find(|record| record.position.index == cut.position.index);
-
-    replacement.is_some_and(|record| record.kind == HistoryRecordKind::Recovery)
-        && offline::inspect(directory).is_ok_and(|report| !report.groups.iter().any(is_unfinished))
-}
-
-/// Asks the operator to confirm a recovery.
-fn unconfirmed(warning: &str) -> Failure {
-    Failure::new(format_args!(
-        "read this first.\n\n{warning}\n\nNothing was changed. To proceed, add --i-accept-that-data-may-be-lost."
-    ))
-}
-
-/// Checks that a directory belongs to this cluster and server, as far as the operator has specified them.
-fn check_owner(directory: &Path, cluster: Option<&str>, id: Option<u64>) -> Result<(), Failure> {
-    let owner = offline::inspect(directory)?;
-    if cluster.is_some_and(|cluster| cluster != owner.cluster.as_str()) || id.is_some_and(|id| id != owner.server.0) {
-        return Err(Failure::new(format_args!(
-            "{} belongs to server {} of cluster {}: check the path, --id and --cluster (or RAFT_CLUSTER)",
-            quoted(directory.display()),
-            owner.server,
-            owner.cluster
-        )));
-    }
-    Ok(())
-}
-
-/// Describes how a recovery affects the other groups in the directory.
-fn other_groups(directory: &Path, recovered: GroupId) -> String {
-    let groups = offline::inspect(directory).map(|report| report.groups).unwrap_or_default();
-    let others: Vec<_> = groups.iter().filter(|group| group.group != recovered).collect();
-    let stopped: Vec<_> = others.iter().filter(|group| group.needs_recovery).map(|group| group.group).collect();
-
-    if others.is_empty() {
-        String::new()
-    } else if stopped.is_empty() {
-        let others = list(others.iter().take(10).map(|group| group.group));
-        format!(
-            "\n  WARNING: Other groups may still need the old directories, including these: {others}. Do not empty \
-             them all at once. Start their servers without group {recovered}, and then replace the servers one at a \
-             time. See \"Servers with other groups\" in docs/operating/disaster-recovery.md."
-        )
-    } else {
-        format!(
-            "\n  The directory is a copy, so these groups cannot start on it: {}. Replace this server in those groups. \
-             If they have also lost their quorum, `raftctl inspect` prints the recovery commands.",
-            list(stopped)
-        )
-    }
-}
-
-/// Returns a warning if `revision` is ahead of the clock. A new group derives its first revision from the clock, so it
-/// would issue lower revisions.
-pub(crate) fn ahead_of_clock(revision: u64) -> String {
-    let clock = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    match Duration::from_micros(revision).saturating_sub(clock).as_secs() / 60 {
-        0 => String::new(),
-        minutes => format!(
-            "\n  The revisions are {} ahead of this machine's clock, from which a new group would derive its first \
-             revision. Check the clock. If you bootstrap a new group to replace this one before that time has passed, \
-             set its `revision_floor` above the last revision.",
-            humantime::format_duration(Duration::from_secs(60 * minutes))
-        ),
-    }
+    let is_majority = |voters: &[ServerId]| 2 * voters.iter().filter(|id| is_there(id)).count() > voters.len();
+    let outgoing = &latest.configuration.outgoing_voters;
+    is_majority(&Vec::from_iter(latest.configuration.voters())) && (outgoing.is_empty() || is_majority(outgoing))
 }

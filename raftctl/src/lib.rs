@@ -18,7 +18,7 @@
 //! | `init` | Creates a cluster |
 //! | `abandon` | Abandons a bootstrap that is stuck |
 //! | `keys` | Client commands for `libraft-coordination` |
-//! | `directories`, `convert`, `log`, `secret` | Commands that do not need a running server |
+//! | `directories`, `recover`, `convert`, `log`, `secret` | Commands that do not need a running server |
 //! | `witness` | Runs witnesses |
 //! | `signals` | Handles SIGTERM and SIGINT |
 //! | `output` | Text and JSON output, and exit codes |
@@ -40,6 +40,7 @@ mod keys;
 mod log;
 mod manual;
 mod output;
+mod recover;
 mod reports;
 mod secret;
 mod signals;
@@ -101,7 +102,7 @@ fn execute(Arguments { command, target, .. }: Arguments, output: Output) -> Resu
         Command::Inspect { directories } => directories::inspect(&directories, output),
         Command::Convert { directories } => convert::convert(&directories, output),
         Command::Log(options) => log::log(&options, GroupId(target.group), output),
-        Command::Recover(recovery) => directories::recover(&target, &recovery, output),
+        Command::Recover(recovery) => recover::recover(&target, &recovery, output),
         Command::Witness { files } => witness::run(&files, output),
         Command::Secret { file } => secret::secret(file.as_deref(), output),
         Command::Credentials { name, file, client_secret_file, read_only, groups, valid_for } => {

@@ -131,6 +131,9 @@ pub(crate) fn preview(directory: &Path, group: GroupId, revision: u64, decode: D
     if first.revision < revision {
         let _ = writeln!(text, "That includes the earlier commands that share a log entry with revision {revision}.");
     }
+    if first.kind == HistoryRecordKind::Tick {
+        text += "The timers of this tick are still due afterward, so all timers stay paused until you resume them.\n";
+    }
     text += &problem;
     text += &match replay_start.filter(|(start, _)| *start < first.revision) {
         Some((start, time)) => format!(

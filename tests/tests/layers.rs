@@ -17,8 +17,8 @@ const PROTO: &[&str] = &[
 const RAFTCTL: &[&str] = &[
     "bundle convert view witness",
     "backups reports",
-    "changes directories",
-    "abandon init log",
+    "changes recover",
+    "abandon directories init log",
     "status",
     "versions",
     "connection diagnosis",

@@ -27,6 +27,9 @@ DEFAULT_SETTINGS = {"consistency_check_interval_ms": 1_000, "snapshot_interval_m
 
 # How long startup and shutdown wait for a step that needs a working disk.
 _DISK_SECONDS = 10.0
+# The history is still limited to a share of the free disk space.
+_NO_HISTORY_LIMIT = 1 << 50
+
 # How long shutdown waits for a command or a `frozen` block to end before it skips the snapshot.
 _STATE_LOCK_SECONDS = 2.0
 _POLL_SECONDS = 0.005
@@ -116,6 +119,9 @@ class MemberNode(Node):
 
         deadline = Deadline(_DISK_SECONDS)
         try:
+            # The operator may be stopping the server to undo a command, so this snapshot must not push the one before
+            # it out of the history. The usual limit applies again at the next start.
+            self.server.set({"max_history_bytes": _NO_HISTORY_LIMIT})
             applied = running_status(self).applied_index
             while running_status(self).snapshot_index < applied:
                 try:

@@ -1,5 +1,5 @@
 //! Offline tools for a data directory's history: reading the log, and recovering a group to an earlier point
-//! (docs/operating/point-in-time-recovery.md).
+//! (docs/operating/history.md).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

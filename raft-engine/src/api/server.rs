@@ -137,6 +137,7 @@ impl Server {
 
         let clock = Clock::new();
         let endpoint = open_log(&config, directory)?;
+        config.settings.paused_timers = endpoint.paused_timers().to_vec();
         let stored_groups = endpoint.groups_with_snapshots();
         let event_loop = assemble(&config, directory, clock, endpoint, (listener, for_clients))?;
         let (shared, queue) = (event_loop.shared.clone(), event_loop.queue.clone());

@@ -70,6 +70,7 @@ mod tests {
             [
                 "on_divergence",
                 "revision_floor",
+                "paused_timers",
                 "start_empty_groups",
                 "balance_leaders",
                 "version_limit",

@@ -17,7 +17,7 @@ const LEVELS: [(&str, LogLevel); 3] =
     [("error", LogLevel::Error), ("warning", LogLevel::Warning), ("info", LogLevel::Info)];
 
 /// Returns each setting's name and field, in the order in which they are shown to operators.
-pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 37] {
+pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 38] {
     let Config { id, settings, log_level, .. } = config;
     [
         ("election_timeout_ms", Field::Time(&mut settings.election_timeout)),
@@ -31,6 +31,7 @@ pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 37] {
         ),
         ("on_divergence", Field::OnDivergence(&mut settings.on_divergence)),
         ("revision_floor", Field::RevisionFloor(&mut settings.revision_floor)),
+        ("paused_timers", Field::Groups(&mut settings.paused_timers)),
         ("start_empty_groups", Field::Groups(&mut settings.start_empty_groups)),
         ("max_entry_bytes", Field::MemorySize(&mut settings.max_entry_bytes)),
         ("in_flight_bytes", Field::MemorySize(&mut settings.in_flight_bytes)),

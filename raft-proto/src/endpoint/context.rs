@@ -377,6 +377,16 @@ impl Context<'_> {
         self.server.me.id
     }
 
+    /// Applies the `paused_timers` setting.
+    pub(super) fn pause_or_resume_timers(&mut self) {
+        let is_paused = self.settings.paused_timers.contains(&self.id());
+        if self.common.run(|raft| raft.pause_ticks(is_paused)) == Some(false) && is_paused {
+            self.warn(
+                "its timers are paused while this server leads it. To resume them, run `raftctl set paused_timers=-`",
+            );
+        }
+    }
+
     // ---- requests ----
 
     /// Checks that the group accepts requests.

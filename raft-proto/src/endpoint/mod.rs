@@ -106,7 +106,7 @@ use self::peers::Peers;
 use self::peers::identity::Identities;
 use self::scrub::Scrub;
 use self::sweep::Sweep;
-use crate::storage::{Storage, StorageOptions, TornTail};
+use crate::storage::{Storage, StorageError, StorageOptions, TornTail};
 use crate::stored::Omissions;
 use crate::types::{Certificates, GroupId, NewEntry, ReadFiles, ServerId, Time, WallTime};
 
@@ -127,7 +127,7 @@ pub enum OpenError {
     /// The directory cannot be used. The message identifies the file and the location, and explains how to fix the
     /// problem.
     #[error("{0}")]
-    Storage(#[from] crate::storage::StorageError),
+    Storage(#[from] StorageError),
 }
 
 impl OpenError {
@@ -177,7 +177,7 @@ impl Endpoint {
     /// # Errors
     /// Fails if a setting is out of range or the directory cannot be used. The directory is not modified.
     pub fn open(
-        settings: Settings,
+        mut settings: Settings,
         me: LocalServer,
         files: &mut dyn ReadFiles,
         seed: [u8; 32],
@@ -199,6 +199,9 @@ impl Endpoint {
         };
         let (mut storage, recovered) = Storage::open(options, files, seed)?;
         storage.set_history_limits(settings.history_limits());
+        settings.paused_timers.extend(Storage::paused_timers(files).map_err(StorageError::from)?);
+        settings.paused_timers.sort_unstable();
+        settings.paused_timers.dedup();
         let omitted = Omissions::new(&recovered.groups);
         let creation = Creation::new(&storage, &recovered, &omitted, Storage::is_outsider(files)?);
 
@@ -284,6 +287,11 @@ impl Endpoint {
     pub fn bootstrap_no_group(&mut self, warning: String) {
         self.bootstraps_no_group = Some(warning.clone());
         self.warnings.push(warning);
+    }
+
+    /// The `paused_timers` setting, including the groups that are marked in the data directory.
+    pub fn paused_timers(&self) -> &[GroupId] {
+        &self.shared.settings.paused_timers
     }
 
     /// Queues a warning about the data directory, which the application receives when it starts a group.
@@ -601,6 +609,7 @@ impl Endpoint {
         shared.campaigns.set_duration(settings.election_timeout);
         shared.log.storage.set_planned_bytes(settings.planned_bytes());
         shared.log.storage.set_history_limits(settings.history_limits());
+        shared.log.storage.change_paused_timers(&shared.settings.paused_timers, &settings.paused_timers);
         if settings.scrub_interval != shared.settings.scrub_interval {
             self.scrub = Scrub::default();
         }
@@ -610,6 +619,7 @@ impl Endpoint {
         self.bootstrap_allowed_groups(now);
         self.for_each_group(now, |_, cx| {
             cx.common.run(|raft| raft.set_options(now, cx.settings.raft_options()));
+            cx.pause_or_resume_timers();
             if has_limit_changed {
                 cx.announce_to_all();
             }

@@ -112,9 +112,12 @@ pub struct Settings {
     /// Lower bound for the revisions of any group that this server bootstraps. A new group derives its first revision
     /// from the wall clock, but only assigns revisions above this floor, even if the clock is behind it.
     pub revision_floor: u64,
-    /// Groups that may be bootstrapped again, without their data, although the cluster was restored from a backup that
-    /// omitted them. Set this on all members of such a group, and remove it once the group is running.
+    /// Groups that may be bootstrapped again, although a restore or a recovery has left their servers without their
+    /// data. Set this on all members of such a group, and remove it once the group is running.
     pub start_empty_groups: Vec<GroupId>,
+    /// Groups whose timers do not fire while this server is their leader. A recovery can add a group, so that you can
+    /// cancel a timer first. Changes at runtime are stored in the data directory, and remain after a restart.
+    pub paused_timers: Vec<GroupId>,
     /// Maximum size of a command, in bytes, that the server accepts from the application or, as leader, from a
     /// follower. Larger commands are rejected as too large. Must be between 1 byte and 64 MiB, and must not exceed
     /// `uncommitted_bytes`. It must also be at least 4 KiB less than `queue_bytes`.
@@ -255,6 +258,7 @@ impl Default for Settings {
             slow_threshold: Duration::from_millis(100),
             revision_floor: 0,
             start_empty_groups: Vec::new(),
+            paused_timers: Vec::new(),
             scrub_interval: Some(Duration::from_secs(7 * 24 * 3600)),
             consistency_check_interval: None,
             default_consistency_checks: true,

@@ -35,9 +35,9 @@ pub enum StartRefusal {
     Superseded(GroupId),
     /// See [`Standing::Omitted`](crate::stored::Standing::Omitted).
     #[error(
-        "the cluster was restored from a backup that omitted group {0}, so the group would start without its data. \
-         Restore a backup that includes it, or join it if it still runs on other servers. To start it empty, set \
-         start_empty_groups={0} on its members"
+        "group {0} would start without its data, because the cluster was restored or recovered. If another server has \
+         the group, start it there and join it. If the backup omitted group {0}, restore one that includes it. To \
+         start it empty, set start_empty_groups={0} on its members"
     )]
     Omitted(GroupId),
     /// An entry that describes the group cannot be decoded.

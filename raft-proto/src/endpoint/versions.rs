@@ -85,9 +85,8 @@ impl Context<'_> {
         if storage.has_groups() { storage.format() } else { self.settings.newest_format }
     }
 
-    /// Checks that a new group may be created, and that its members can all run it.
+    /// Checks that the members of a new group can all run it.
     pub(super) fn check_first_members(&self, configuration: &Configuration) -> Result<(), String> {
-        self.log.check_not_omitted(self.settings, self.id()).map_err(|refusal| refusal.to_string())?;
         Configuration::check_witnesses(&configuration.members)?;
         for member in &configuration.members {
             let Some(program) = self.program_of(member) else { continue };

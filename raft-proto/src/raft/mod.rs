@@ -250,6 +250,7 @@ impl Raft {
             knows_time_since: None,
             started_at: now,
             next_tick: None,
+            are_ticks_paused: false,
             log,
             configurations: configurations.map(|(at, configuration)| (at, configuration.into())).collect(),
             pending_restore: None,

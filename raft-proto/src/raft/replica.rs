@@ -49,6 +49,8 @@ pub(super) struct Replica {
     pub(super) started_at: Time,
     /// The state machine's next deadline (`ticks.rs`).
     pub(super) next_tick: Option<NextTick>,
+    /// Whether an operator has paused the timers on this server.
+    pub(super) are_ticks_paused: bool,
     /// An installed snapshot whose record is not durable yet.
     pub(super) pending_restore: Option<(WriteId, SnapshotMeta)>,
     /// Whether this server has capacity for more entries. If not, it does not accept entries from a leader, and remains

@@ -32,6 +32,11 @@ impl Raft {
     pub fn set_next_tick(&mut self, index: Index, due: Option<LogTime>, needs_log_time: bool) {
         self.replica.next_tick = due.map(|due| NextTick { index, due, needs_log_time });
     }
+
+    /// Sets whether this server holds back ticks when it is the leader. Returns the previous value.
+    pub fn pause_ticks(&mut self, is_paused: bool) -> bool {
+        std::mem::replace(&mut self.replica.are_ticks_paused, is_paused)
+    }
 }
 
 impl Leader {
@@ -40,7 +45,11 @@ impl Leader {
         let Some(NextTick { index, due, .. }) = replica.next_tick else { return Time::NEVER };
         let may_append = replica.can_write() && self.transfer.is_none() && due <= replica.latest_log_time();
         let (origin, began_at) = self.log_time_origin;
-        if may_append && index >= self.last_tick_or_no_op { began_at + due.since(origin) } else { Time::NEVER }
+        if may_append && !replica.are_ticks_paused && index >= self.last_tick_or_no_op {
+            began_at + due.since(origin)
+        } else {
+            Time::NEVER
+        }
     }
 
     /// Appends a tick if one is due. Ticks are exempt from the `uncommitted_bytes` limit, because proposals can wait

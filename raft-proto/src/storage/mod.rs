@@ -25,6 +25,7 @@
 //! | `purge`, `unswept` | Removing dead entries from all files, and remembering since when that is owed |
 //! | `conversion` | Converting a directory of 1.0.0-rc.1 |
 //! | `outsider` | Marking an empty directory whose cluster exists elsewhere |
+//! | `paused_timers` | Marking the groups whose timers are paused |
 //! | `revocations` | Storing the names of revoked clients |
 //! | `divergence` | Marking the groups whose replica has diverged |
 //! | `group`, `work` | Tracking each group's durable index and the purpose of each disk submission |
@@ -38,6 +39,7 @@ pub mod fuzz;
 mod group;
 mod history;
 mod outsider;
+mod paused_timers;
 mod purge;
 mod read;
 mod recovery;

@@ -6,7 +6,7 @@ use raft_engine::operator::{Abandonment, ConnectFailure, EventKind};
 use raft_engine::{CheckResult, Configuration, GroupStatus, MemberHealth, ServerId};
 
 use super::{Finding, NOT_DETERMINISTIC, command, latest_event};
-use crate::output::list;
+use crate::output::{list, quoted};
 use crate::survey::bootstrap;
 use crate::survey::{Answer, QueriedServer, Survey};
 
@@ -29,6 +29,7 @@ pub(super) fn findings(survey: &Survey) -> Vec<Finding> {
         .collect();
     findings.extend(split(survey));
     findings.extend(wall_time(survey));
+    findings.extend(paused_timers(survey));
     findings
 }
 
@@ -318,5 +319,18 @@ fn wall_time(survey: &Survey) -> Option<Finding> {
                  backward, data that was given a TTL in the meantime will expire later.",
                 command(survey, "reset-time")
             )),
+    )
+}
+
+fn paused_timers(survey: &Survey) -> Option<Finding> {
+    let group = survey.group.to_string();
+    let mut paused = survey.answers().filter_map(|(asked, answer)| Some((asked, answer.setting("paused_timers")?)));
+    let (asked, ids) = paused.find(|(_, ids)| ids.split(',').any(|id| id == group))?;
+    let others = Vec::from_iter(ids.split(',').filter(|id| *id != group)).join(",");
+    let others = if others.is_empty() { "-".into() } else { quoted(others) };
+    Some(
+        Finding::degraded("timers-paused", format!("the timers of group {group} are paused on {}", asked.name()))
+            .step("Cancel any timer that must not fire.")
+            .step(format!("Resume them: `raftctl set paused_timers={others} --address {}`", quoted(&asked.address))),
     )
 }

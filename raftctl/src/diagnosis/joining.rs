@@ -74,7 +74,7 @@ fn before_creation(survey: &Survey) -> Vec<String> {
     vec![
         "Add the addresses of all members to --address, because the group may be running on the others.".into(),
         "If the cluster has had data, check that every server runs on its original data directory, and that the volume \
-         is mounted. If all directories are lost, restore a backup (see docs/operating/backups.md)."
+         is mounted. If all directories are lost, restore a backup (see docs/operating/disaster-recovery.md)."
             .into(),
         format!(
             "Only if the cluster is new, or its data is to be given up, start all initial members and run {}.",

@@ -88,7 +88,9 @@ impl RespondingServer<'_> {
                 ))
                 .step(format!("If its files still exist, restart {name} with the same arguments. It keeps their data."))
                 .step(format!("If its disk is lost or its files were deleted, {}.", self.replacement()))
-                .step("If no member has its files anymore, restore a backup as in docs/operating/backups.md."),
+                .step(
+                    "If no member has its files anymore, restore a backup as in docs/operating/disaster-recovery.md.",
+                ),
         )
     }
 
@@ -174,9 +176,10 @@ impl RespondingServer<'_> {
         }
 
         if self.answer.inactive.omitted.contains(&group) && self.survey.configuration.is_none() {
-            let cause = format!("{name} was restored from a backup that omitted group {group}");
+            let cause = format!("a restore or recovery has left {name} without the data of group {group}");
             return Finding::degraded("group-not-started", cause)
-                .step("If another backup includes the group, restore it as in docs/operating/backups.md.")
+                .step("If the restored server has the group, start it there, and have the other members join it.")
+                .step("If the backup omitted the group, restore one that includes it: see docs/operating/backups.md.")
                 .step(format!(
                     "To start it without its data, set start_empty_groups={group} on its members, and have the \
                      applications start it."
@@ -252,7 +255,7 @@ impl RespondingServer<'_> {
                 .step(format!("If it stops again but other members do not, {}.", self.replacement()))
                 .step(
                     "If one command stops every member and you cannot fix the application, find it with `raftctl log \
-                     DIRECTORY`, and discard it as described in docs/operating/point-in-time-recovery.md.",
+                     DIRECTORY`, and discard it as described in docs/operating/disaster-recovery.md.",
                 );
             return Some(
                 finding.step(format!(

@@ -141,6 +141,12 @@ impl Cluster {
         self.0.nodes[config.id as usize - 1].open(config).start(mode);
     }
 
+    /// Opens a server without starting any group.
+    pub(crate) fn open(&mut self, id: u64) {
+        let config = self.config(id);
+        self.0.nodes[id as usize - 1].open(config);
+    }
+
     /// Starts a server that joins the group through `contact`.
     pub(crate) fn join(&mut self, id: u64, contact: u64) {
         let (config, mode) = (self.config(id), StartMode::Join { contacts: vec![self.address(contact)] });

@@ -21,6 +21,7 @@ mod commands;
 mod company;
 mod conversion;
 mod directories;
+mod disasters;
 mod faults;
 mod groups;
 mod history;

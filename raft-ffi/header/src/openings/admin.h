@@ -29,6 +29,7 @@
  * | slow_threshold_ms          | 100        | a log write or apply call that takes this long counts as slow           |
  * | scrub_interval_ms          | 604800000  | interval between background scans for log corruption, or "off"          |
  * | revision_floor             | 0          | a new group issues only revisions above this, regardless of the clock   |
+ * | paused_timers              | -          | IDs of groups whose timers do not fire while this server leads them     |
  * | start_empty_groups         | -          | IDs of groups that may start empty after a restore that omitted them    |
  * | max_entry_bytes            | 8388608    | maximum proposal size; must not exceed 64 MiB, uncommitted_bytes, or    |
  * |                            |            | queue_bytes - 4096                                                      |

@@ -440,6 +440,14 @@ impl Bootstrap {
         cx.report_refusal(from, reason);
     }
 
+    /// Handles a peer's report that the group must not start empty. That is no obstacle to joining or restoring it.
+    pub(crate) fn on_omitted(&mut self, cx: &mut Context<'_>, from: ServerId) {
+        let would_start_empty = !self.initial_addresses().is_empty() && cx.common.offer.is_none();
+        if would_start_empty && let Err(refusal) = cx.log.check_not_omitted(cx.settings, cx.id()) {
+            self.on_refused(cx, from, refusal.to_string());
+        }
+    }
+
     /// Requests the bootstrap entry from a peer if this server is joining the group.
     pub(crate) fn ask_to_join(&self, cx: &mut Context<'_>, peer: ServerId) {
         if matches!(self, Self::Joining(Joining { entry: None, .. })) && !cx.common.life.is_stopped() {
@@ -499,6 +507,7 @@ impl Bootstrap {
         cx.log.set_recorded_commit(cx.id(), 1);
         cx.start_at_version(payload.configuration().versions.host);
         cx.host_event(HostEvent::Bootstrapped { group: cx.id() });
+        cx.pause_or_resume_timers();
         cx.know_members();
         for peer in others {
             self.introduce(cx, peer);
@@ -552,6 +561,9 @@ fn complete(
     offers: &[(ServerId, Option<FirstState>)],
 ) -> Result<Option<BootstrapEntry>, String> {
     let payload = adoption::with_origin(cx, payload, offers)?;
+    if payload.origin.is_none() {
+        cx.log.check_not_omitted(cx.settings, cx.id()).map_err(|refusal| refusal.to_string())?;
+    }
     cx.check_first_members(payload.configuration())?;
 
     let addresses = payload.configuration().members.iter().map(|member| &*member.address);

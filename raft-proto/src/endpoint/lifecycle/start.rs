@@ -274,6 +274,7 @@ impl Endpoint {
 
         let Some((group, mut cx)) = self.groups.enter(&mut self.shared, now, id) else { return };
         group.snapshots.restore_at_start(&mut cx);
+        cx.pause_or_resume_timers();
         cx.know_members();
         // A member that is waiting for the bootstrap entry may have requested it before the group was started here.
         for peer in cx.peers.ids() {

@@ -75,7 +75,10 @@ impl Endpoint {
         let is_sender = |member: &Member| member.id == dialed && Subject::of_server(member.id, member.name) == sender;
 
         for theirs in lineages {
-            let Some(own) = self.local_copy(theirs.group) else { continue };
+            let Some(own) = self.local_copy(theirs.group) else {
+                self.on_recovered_elsewhere(now, dialed, theirs.group);
+                continue;
+            };
             // Until its log lists it, a joining server may have only the revisions from before its lineage began.
             let is_comparable = own.members.iter().any(is_own);
             let member = own.members.iter().find(|member| is_sender(member));

@@ -434,6 +434,31 @@ fn servers_that_join_a_restored_server_do_not_bootstrap_an_omitted_group() {
 }
 
 #[test]
+fn a_restored_group_does_not_start_empty_on_its_own_servers() {
+    for is_running in [false, true] {
+        let mut cluster = Cluster::with_groups(3, 2, |_, _| {});
+        let taken = cluster.back_up(plan(&[1]));
+        cluster.restore(&taken);
+        cluster.try_start(1, GROUP, StartMode::Restart);
+        if is_running {
+            cluster.try_start(1, SECOND, StartMode::Restart);
+        }
+
+        // Only server 3 ever hears from the restored server, but server 2 would create the bootstrap entry.
+        cluster.reopen(2, Vec::new());
+        cluster.reopen(3, Vec::new());
+        cluster.try_start(3, GROUP, bootstrap([1, 3]));
+        for id in [2, 3] {
+            cluster.try_start(id, SECOND, bootstrap([2, 3]));
+        }
+        cluster.advance(3_000);
+        for id in [2, 3] {
+            assert_eq!(cluster.endpoint(id).group_status(SECOND).unwrap().lineage, None, "server {id}");
+        }
+    }
+}
+
+#[test]
 fn a_backup_warns_about_servers_that_still_run_the_group_from_before_a_recovery() {
     let mut cluster = Cluster::new(3);
     cluster.wait_for_leader();

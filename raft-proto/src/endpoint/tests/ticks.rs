@@ -39,6 +39,26 @@ fn many_groups() -> Cluster {
 }
 
 #[test]
+fn paused_timers_stay_paused_across_a_restart_and_fire_when_resumed() {
+    let mut cluster = Cluster::new(1);
+    cluster.wait_for_leader();
+    set_timer(&mut cluster, 1, 500);
+    cluster.handle(1, Event::Configure(Settings { paused_timers: vec![GROUP], ..default_settings() }.into()));
+    pass(&mut cluster, 2);
+    cluster.kill(1);
+    cluster.start(1);
+    pass(&mut cluster, 2);
+    assert_eq!(ticks(&cluster), [[]]);
+
+    cluster.handle(1, Event::Configure(default_settings().into()));
+    pass(&mut cluster, 2);
+    assert_eq!(ticks(&cluster)[0].len(), 1);
+    cluster.kill(1);
+    cluster.start(1);
+    assert_eq!(cluster.endpoint(1).paused_timers(), []);
+}
+
+#[test]
 fn all_replicas_get_one_tick_at_the_deadline() {
     let mut cluster = Cluster::new(3);
     let (_, follower, _) = cluster.roles();

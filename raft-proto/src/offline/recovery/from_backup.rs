@@ -254,6 +254,9 @@ impl<'a> Restore<'a> {
             match event {
                 StorageEvent::SnapshotStored { group, meta, bootstrap_entry, lineage, .. } => {
                     let (_, plan) = self.storing.take().expect("one snapshot is stored at a time");
+                    if self.request.options.pauses_timers {
+                        self.writer.pause_timers(self.disk, group)?;
+                    }
                     let storage = &mut self.writer.storage;
                     storage.append(Record::Entries { group, entries: vec![bootstrap_entry.clone()] });
                     storage.append(Record::Snapshot { group, meta, bootstrap_entry, lineage });

@@ -77,7 +77,7 @@ pub(super) fn plan(
     request: &RewindRequest,
     seed: [u8; 32],
 ) -> Result<(Storage, Plan, Rewind), RecoveryRefusal> {
-    let &RewindRequest { group, before, options, clock, newest_format } = request;
+    let &RewindRequest { group, before, mut options, clock, newest_format } = request;
     check_options(options)?;
     let owner = owner(files)?;
     let (storage, directory) = open(files, owner.clone(), newest_format, seed)?;
@@ -89,6 +89,9 @@ pub(super) fn plan(
         let last = history.last_entry().map_or(earliest - 1, |last| last.last_revision);
         return Err(RecoveryRefusal::NotInHistory { group, revision: before, earliest, last });
     };
+
+    // The timer is still due, and would fire again before the operator could cancel it.
+    options.pauses_timers |= history.kind_at(files, cut).map_err(RecoveryRefusal::Directory)? == Some(EntryKind::Tick);
 
     let base = choose_base(files, &storage, &mut history, group, cut)?;
     let (kept, end) = replay(files, &mut history, group, base.as_ref().map(|(base, _)| base), cut)?;

@@ -104,6 +104,9 @@ impl Recovery {
         if let Some(rewind) = rewind {
             rewind.replace_log(&mut writer, disk, &plan.result.recovery)?;
         }
+        if plan.result.recovery.options.pauses_timers {
+            writer.pause_timers(disk, plan.result.recovery.group).map_err(explain)?;
+        }
         let last = plan.append(&mut writer.storage);
         writer.write(disk, last).map_err(explain)?;
         writer.close(disk).map_err(explain)?;

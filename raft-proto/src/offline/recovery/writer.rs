@@ -1,7 +1,7 @@
 //! Drives the storage of a directory that no server has open, one blocking disk operation at a time.
 
 use crate::storage::{RecordNumber, Storage, StorageError, StorageEvent};
-use crate::types::{BlockingDisk, DiskError, ResourceShortage};
+use crate::types::{BlockingDisk, DiskDone, DiskError, DiskWorkId, GroupId, ResourceShortage};
 
 /// Why records did not become durable.
 #[derive(Debug, thiserror::Error)]
@@ -62,6 +62,14 @@ impl Writer {
             for (id, work) in work {
                 self.storage.complete(id, disk.execute(id, work));
             }
+        }
+    }
+
+    /// Durably pauses a group's timers.
+    pub(super) fn pause_timers(&mut self, disk: &mut dyn BlockingDisk, group: GroupId) -> Result<(), WriteError> {
+        match disk.execute(DiskWorkId(0), Storage::pausing_timers(group)) {
+            Ok(DiskDone::Lacking(lacking)) => Err(WriteError::Lacking(lacking.what, lacking.error)),
+            done => done.map(drop).map_err(|error| WriteError::Failed(error.into())),
         }
     }
 

@@ -104,6 +104,17 @@ pub(crate) fn unswept_since(file: &FileName) -> Option<u64> {
     (unswept_name(since_s) == *file).then_some(since_s)
 }
 
+/// The name of the mark of a group whose timers are paused.
+pub(crate) fn paused_timers_mark_name(group: GroupId) -> FileName {
+    FileName(format!("paused-timers-{group}"))
+}
+
+/// The inverse of [`paused_timers_mark_name`]. Returns `None` for other files.
+pub(crate) fn paused_timers_mark(file: &FileName) -> Option<GroupId> {
+    let group = GroupId(file.0.strip_prefix("paused-timers-")?.parse().ok()?);
+    (paused_timers_mark_name(group) == *file).then_some(group)
+}
+
 /// The name of the mark of a replica that diverged at the check result with this index and revision.
 pub(crate) fn divergence_mark_name(group: GroupId, at: Reached) -> FileName {
     FileName(format!("diverged-{group}-{}-{}", at.index, at.revision))

@@ -26,6 +26,9 @@ pub struct RecoveryOptions {
     /// Accepts the state that replaying the log produces, even if it differs from the digests that are recorded in the
     /// log. This may change the outcome of acknowledged commands.
     pub accept_replayed_state: bool,
+    /// Adds the recovered groups to the server's `paused_timers` setting. This is implied when a tick is undone. The
+    /// option is not recorded in the log.
+    pub pauses_timers: bool,
 }
 
 /// The encoding of [`RecoveryOptions`], in which the flags share one byte.
@@ -57,6 +60,7 @@ impl TryFrom<StoredOptions> for RecoveryOptions {
             revision_floor,
             are_holders_gone: flags & HOLDERS_GONE != 0,
             accept_replayed_state: flags & ACCEPTS_REPLAYED_STATE != 0,
+            pauses_timers: false,
         })
     }
 }
@@ -64,7 +68,7 @@ impl TryFrom<StoredOptions> for RecoveryOptions {
 impl RecoveryOptions {
     /// Creates options for an ordinary recovery, which does not accept a different replayed state.
     pub fn new(revision_floor: Revision, are_holders_gone: bool) -> Self {
-        Self { revision_floor, are_holders_gone, accept_replayed_state: false }
+        Self { revision_floor, are_holders_gone, ..Self::default() }
     }
 }
 

@@ -234,6 +234,7 @@ impl Words<'_> {
             group_time_term: _,
             started_at: _,
             next_tick: _,
+            are_ticks_paused: _,
             group_time: _,         // Irrelevant, because all entries have the same time.
             is_upgrade_blocked: _, // There are no upgrades.
             clocks: _,             // No server has a wall clock.
