@@ -544,8 +544,8 @@ int32_t raft_server_free(raft_server *server, raft_error **error);
 typedef struct raft_command {
     /**
      * The command's revision, which is unique and increasing within the group and the same on every server. You can
-     * use it to version your data or as a fencing token. Revisions start at the wall-clock time in microseconds, have
-     * gaps, and jump far ahead after recovery from quorum loss.
+     * use it to version your data or as a fencing token. Revisions have gaps, and skip ahead to the wall-clock
+     * time in microseconds after an election.
      */
     uint64_t revision;
     /** The term of the leader that appended the command. */

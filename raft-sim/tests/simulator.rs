@@ -138,7 +138,14 @@ impl Group {
         let entry = |index: u64| -> Option<Seen> {
             let &(term, crc) = log.get(usize::try_from(index).ok()?.checked_sub(1)?)?;
             let kind = if index == 1 { EntryKind::BootstrapEntry } else { EntryKind::NoOp };
-            let entry = ObservedEntry { first_bytes: [0; 12], kind, payload_crc: crc, last_revision: 0, count: 0 };
+            let entry = ObservedEntry {
+                first_bytes: [0; 12],
+                kind,
+                payload_crc: crc,
+                last_revision: 0,
+                revision_before: 0,
+                count: 0,
+            };
             Some((term, Some(entry)))
         };
         self.invariants.observe(server, view, &self.configurations, &entry, &mut self.history).map(|_| ())
@@ -463,8 +470,14 @@ fn a_stale_read_is_caught() {
 
 #[test]
 fn entry_ids_compare_all_fields() {
-    let entry =
-        ObservedEntry { first_bytes: [0; 12], kind: EntryKind::NoOp, payload_crc: 0, last_revision: 0, count: 0 };
+    let entry = ObservedEntry {
+        first_bytes: [0; 12],
+        kind: EntryKind::NoOp,
+        payload_crc: 0,
+        last_revision: 0,
+        revision_before: 0,
+        count: 0,
+    };
     let id = |entry| EntryId { term: 1, entry };
     assert_ne!(id(entry), EntryId { term: 2, entry });
     assert_ne!(id(entry), id(ObservedEntry { kind: EntryKind::Commands, ..entry }));

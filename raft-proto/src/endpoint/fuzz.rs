@@ -75,8 +75,8 @@ pub(crate) mod tests {
     use super::*;
     use crate::endpoint::MemberSpec;
     use crate::types::{
-        Change, ClusterId, DigestAnswer, GroupId, GroupSettings, HostDigest, Identity, Incarnation, Lineage, ServerId,
-        SessionId, SessionKey, StateDigest,
+        Change, ClusterId, DigestAnswer, GroupId, GroupSettings, HostDigest, Identity, Incarnation, Lineage, Reading,
+        ServerId, SessionId, SessionKey, StateDigest, WallTime,
     };
 
     /// Returns a named example of each entry kind.
@@ -125,6 +125,8 @@ pub(crate) mod tests {
         commands.push(None, b"");
 
         let session = || SessionId(9).payload();
+        let skipping = Reading { earliest: WallTime(9_000), latest: WallTime(11_000) }.skipping_payload(0);
+        let example = |name, kind, payload: Bytes| ("entry", name, [&[kind as u8][..], &payload].concat());
         [
             (EntryKind::BootstrapEntry, first.to_entry().payload),
             (EntryKind::NoOp, Bytes::new()),
@@ -140,7 +142,9 @@ pub(crate) mod tests {
             (EntryKind::Upgrade, codec::encode(&joint).into()),
             (EntryKind::Deletion, Bytes::new()),
         ]
-        .map(|(kind, payload)| ("entry", format!("{kind:?}"), [&[kind as u8][..], &payload].concat()))
-        .into()
+        .map(|(kind, payload)| example(format!("{kind:?}"), kind, payload))
+        .into_iter()
+        .chain([example("SkippingNoOp".into(), EntryKind::NoOp, skipping)])
+        .collect()
     }
 }

@@ -60,6 +60,8 @@ pub struct ObservedEntry {
     pub payload_crc: u32,
     /// The group's revision after this entry.
     pub last_revision: Revision,
+    /// The group's revision before this entry, according to the entry itself.
+    pub revision_before: Revision,
     /// The number of revisions that the entry consumes.
     pub count: u32,
     /// The first bytes of the entry's first command, padded with zeros.
@@ -72,7 +74,7 @@ impl From<&Entry> for ObservedEntry {
         let commands = crate::types::Commands::read(&entry.payload).filter(|_| kind == EntryKind::Commands);
         let first = commands.and_then(|commands| commands.iter().next()).map_or(&[][..], |it| &entry.payload[it.range]);
         let first_bytes = std::array::from_fn(|at| first.get(at).copied().unwrap_or(0));
-        Self { kind, payload_crc, last_revision, count, first_bytes }
+        Self { kind, payload_crc, last_revision, revision_before: entry.revision_before(), count, first_bytes }
     }
 }
 

@@ -21,7 +21,7 @@ use crate::transport::{
     ALL_GROUPS, ConnectionEvent, Local, Peer, PeerMessage, Purpose, RefusalKind, RefusedBy, Violation,
 };
 use crate::types::phrases::DIRECTORY_IS_COPY;
-use crate::types::{Format, GroupId, Incarnation, Lineage, Message, ServerId, Subject, Time};
+use crate::types::{GroupId, Incarnation, Lineage, Message, ServerId, Subject, Time};
 
 impl Endpoint {
     // ---- connections ----
@@ -32,7 +32,7 @@ impl Endpoint {
         let local = Local::new(server.me.cluster.clone(), server.me.id, server.identity, server.incarnation);
         let (name, client_address) = (self.shared.settings.name, self.shared.settings.client_address.clone());
         let (address, is_witness) = (self.own_address().unwrap_or_default(), self.shared.settings.is_witness);
-        let newest_format = self.shared.settings.newest_format.max(Format::REVOCATIONS);
+        let newest_format = self.shared.settings.newest_format;
         Local { address, client_address, name, is_witness, newest_format, ..local }
     }
 

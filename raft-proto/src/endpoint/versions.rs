@@ -58,7 +58,7 @@ impl Context<'_> {
     pub(super) fn program_to_add(&self, id: ServerId, identity: Identity) -> SupportedVersions {
         self.peers.program(self.id(), id, identity).unwrap_or_else(|| {
             let (format, is_witness) =
-                self.peers.peer(id).map(|peer| (peer.format.for_groups(), peer.is_witness)).unwrap_or_default();
+                self.peers.peer(id).map(|peer| (peer.format, peer.is_witness)).unwrap_or_default();
             SupportedVersions { format, versions: (!is_witness).then(VersionRange::default), version_limit: None }
         })
     }
@@ -107,12 +107,12 @@ impl Context<'_> {
         Ok(())
     }
 
-    /// Announces the state machine's versions to a peer, or that the group has stopped. Version 0 in the first format
-    /// does not need to be announced.
+    /// Announces the state machine's versions to a peer, or that the group has stopped. Version 0 does not need to be
+    /// announced, unless the group may still be bootstrapped in a newer format than the first.
     pub(super) fn announce(&mut self, to: ServerId) {
         let versions = self.common.machine.versions;
-        let is_assumed =
-            versions.newest == 0 && !self.settings.is_witness && self.settings.newest_format == Format::FIRST;
+        let has_format = self.settings.newest_format == Format::FIRST || self.common.bootstrapped.is_some();
+        let is_assumed = versions.newest == 0 && !self.settings.is_witness && has_format;
         if is_assumed || self.peers.peer(to).is_none() {
             return;
         }

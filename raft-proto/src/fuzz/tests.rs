@@ -73,11 +73,12 @@ fn every_target_has_an_example() {
 /// bytes.
 #[test]
 fn the_bytes_of_a_format_do_not_change() {
-    let format_of = |name: &str| if name == "Revocations" { Format::REVOCATIONS } else { Format::FIRST };
+    let format_of =
+        |name: &str| if ["Revocations", "SkippingNoOp"].contains(&name) { Format::THIRD } else { Format::FIRST };
     let mut examples = examples();
     examples.sort();
 
-    for (format, expected) in [(Format::FIRST, "485090ca4c7d496f"), (Format::REVOCATIONS, "27952886787e2f3a")] {
+    for (format, expected) in [(Format::FIRST, "485090ca4c7d496f"), (Format::THIRD, "e065d921df6af2ee")] {
         let added = examples.iter().filter(|(_, name, _)| format_of(name) == format);
         let digest = Sha256::digest(added.flat_map(|(.., bytes)| bytes.clone()).collect::<Vec<_>>());
         let digest: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();

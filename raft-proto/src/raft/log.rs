@@ -9,7 +9,7 @@
 
 use std::collections::VecDeque;
 
-use crate::types::{Entry, EntryKind, Index, LogTime, Position, Revision, Term};
+use crate::types::{Entry, Index, LogTime, Position, Revision, Term};
 
 /// One group's log.
 #[derive(Clone, Debug)]
@@ -111,11 +111,7 @@ impl Log {
             let last = self.last();
             assert_eq!(entry.index, last.index + 1, "entry indexes must be consecutive");
             assert!(entry.term >= last.term, "terms must not decrease along the log: {entry:?} after {last:?}");
-            // Recovery from quorum loss skips revisions.
-            let follows = match entry.kind {
-                EntryKind::Recovery => entry.last_revision > self.last_revision,
-                _ => entry.last_revision == self.last_revision + u64::from(entry.count),
-            };
+            let follows = entry.follows(self.last_revision);
             assert!(follows, "revisions must be consecutive: {} after {}", entry.last_revision, self.last_revision);
 
             if self.runs.is_empty() || entry.term > last.term {
@@ -241,6 +237,7 @@ impl Log {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::EntryKind;
     use crate::types::NewEntry;
 
     fn log(terms: &[Term]) -> Log {

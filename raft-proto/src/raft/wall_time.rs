@@ -26,7 +26,7 @@ use bytes::Bytes;
 
 use super::replica::Replica;
 use super::{Leader, Raft, quorum};
-use crate::types::{EntryKind, GroupClock, LogTime, NewEntry, Reading, Time, WallTime};
+use crate::types::{EntryKind, Format, GroupClock, LogTime, NewEntry, Reading, Time, WallTime};
 
 /// The leader appends a new reading when either bound has moved inward by more than this since the last reading.
 const TOLERANCE: Duration = Duration::from_millis(250);
@@ -51,6 +51,14 @@ impl Replica {
         let time_left = quorum::agreed_value(self.configuration(), |id| WallTime::LAST.0 - of(id).latest.0);
         Reading { earliest: WallTime(earliest), latest: WallTime(WallTime::LAST.0 - time_left) }
     }
+
+    /// The payload of the next entry, which records `reading` and lets the revisions catch up with it.
+    fn payload_of(&self, reading: Reading) -> Bytes {
+        if self.versions().format < Format::THIRD {
+            return reading.payload();
+        }
+        reading.skipping_payload(self.log.last_revision())
+    }
 }
 
 impl Leader {
@@ -59,7 +67,10 @@ impl Leader {
     pub(super) fn no_op_with_reading(&mut self, replica: &Replica, now: Time) -> NewEntry {
         let reading = replica.read_clocks(now);
         self.last_reading = (reading, self.log_time(replica, now));
-        NewEntry::of_engine(EntryKind::NoOp, if reading == Reading::ANY { Bytes::new() } else { reading.payload() })
+        NewEntry::of_engine(
+            EntryKind::NoOp,
+            if reading == Reading::ANY { Bytes::new() } else { replica.payload_of(reading) },
+        )
     }
 
     /// Appends a wall time reset. Earlier reports are discarded, because the clocks may have only just been corrected.
@@ -134,7 +145,7 @@ impl Leader {
         (self.last_reading, self.is_reading_due) = ((reading, log_time), false);
         // Clear the flag only if a quorum agrees with the local clock. Unknown clocks do not count as agreement.
         self.has_doubted &= replica.clocks.own_bounds(now).latest + DOUBT < reading.latest;
-        let no_op = NewEntry::of_engine(EntryKind::NoOp, reading.payload());
+        let no_op = NewEntry::of_engine(EntryKind::NoOp, replica.payload_of(reading));
         self.append(replica, replica.next_entries(log_time, vec![no_op]));
     }
 }

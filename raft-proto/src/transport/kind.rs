@@ -120,7 +120,7 @@ impl FrameKind {
 
     /// The last kind introduced by each format. Later formats use higher values than earlier ones.
     const LAST_OF_FORMAT: [(Self, Format); 3] =
-        [(Self::RepairReply, Format::FIRST), (Self::Revocations, Format::REVOCATIONS), (Self::Trial, Format::TRIAL)];
+        [(Self::RepairReply, Format::FIRST), (Self::Revocations, Format::THIRD), (Self::Trial, Format::TRIAL)];
 
     /// Returns the kind with this wire value, or `None` if no supported format defines it.
     pub fn from_number(number: u8) -> Option<Self> {

@@ -20,25 +20,24 @@ impl Format {
     /// The first stable format, which every release since 1.0.0-rc.2 supports. Data in format 1 is read as this format.
     pub const FIRST: Self = Self(2);
 
-    /// The newest format of groups and files that this release supports.
-    pub const NEWEST: Self = Self(2);
+    /// Adds the Revocations frame, and the no-op that skips revisions.
+    pub const THIRD: Self = Self(3);
 
-    /// Adds the Revocations frame. It applies only to connections, so groups and files skip it.
-    pub const REVOCATIONS: Self = Self(3);
+    /// The newest format that this release supports.
+    pub const NEWEST: Self = Self::THIRD;
 
     /// A stand-in for the next release's format, which lets tests rehearse an upgrade. It adds one frame kind, one
     /// field in no-ops, and one field in snapshots. A server supports it only if a test enables it.
     #[doc(hidden)]
-    pub const TRIAL: Self = Self(Self::REVOCATIONS.0 + 1);
-
-    /// Returns the newest format for a group that a peer supports if its connection has this format.
-    pub(crate) fn for_groups(self) -> Self {
-        if self == Self::REVOCATIONS { Self::FIRST } else { self }
-    }
+    pub const TRIAL: Self = Self(Self::NEWEST.0 + 1);
 
     /// Returns the first release that supports this format. Only meaningful for formats that this release supports.
     pub fn first_release(self) -> &'static str {
-        if self == Self::FIRST { "1.0.0-rc.2" } else { "the trial build" }
+        match self {
+            Self::FIRST => "1.0.0-rc.2",
+            Self::THIRD => "1.0.0-rc.3",
+            _ => "the trial build",
+        }
     }
 }
 

@@ -328,7 +328,7 @@ impl World {
         let mut requests = 0;
         for entry in batch.entries() {
             let keys = keys_of(entry);
-            for (position, revision) in (entry.revision_before() + 1..=entry.last_revision).enumerate() {
+            for (position, revision) in (0..entry.count as usize).zip(entry.revision_before() + 1..) {
                 let at = batch.command_of(requests);
                 requests += 1;
                 let Some(at) = at else { continue };

@@ -89,7 +89,7 @@ fn a_removed_server_that_still_runs_is_reported() {
 fn an_upgrade_without_a_newer_format_reports_the_current_one() {
     let cluster = Cluster::new();
     cluster.until_healthy(1);
-    cluster.change(2, "upgrade").says(0, &["group 1 uses format 2"]);
+    cluster.change(2, "upgrade").says(0, &["group 1 uses format 3"]);
 }
 
 #[test]

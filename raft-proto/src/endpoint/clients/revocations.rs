@@ -126,7 +126,7 @@ impl Endpoint {
     pub(in crate::endpoint) fn send_revocations(&mut self) {
         let (Revocations { latest, unsent, .. }, peers) = (&mut self.revocations, &mut self.shared.peers);
         unsent.retain(|&to, names| {
-            while !names.is_empty() && peers.peer(to).is_some_and(|peer| peer.format >= Format::REVOCATIONS) {
+            while !names.is_empty() && peers.peer(to).is_some_and(|peer| peer.format >= Format::THIRD) {
                 let decisions = Vec::from_iter(names.iter().take(NAMES_PER_MESSAGE).map(|name| latest[name]));
                 if !peers.send(ALL_GROUPS, None, (to, None), &PeerMessage::Revocations(decisions.clone())) {
                     return true;

@@ -149,7 +149,7 @@ impl Peers {
         // A witness supports every version, so only an assumed limit can make the group wait for its announcement.
         let version_limit = announced.map_or(peer.is_witness.then_some(0), |announced| announced.limit);
         Some(SupportedVersions {
-            format: peer.format.for_groups(),
+            format: peer.format,
             versions: Some(range).filter(|_| !peer.is_witness),
             version_limit,
         })

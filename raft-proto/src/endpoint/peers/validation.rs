@@ -342,10 +342,8 @@ pub(crate) fn check_entry(before: &Before, term: Term, entry: &Entry) -> Result<
     }
 
     let count = Revision::from(entry.count);
-    let follows = before.revision.is_none_or(|revision| match entry.kind {
-        EntryKind::Recovery => entry.last_revision > revision,
-        _ => entry.last_revision == revision + count,
-    });
+    let revision = before.revision.or((entry.kind != EntryKind::Recovery).then(|| entry.revision_before()));
+    let follows = revision.is_none_or(|revision| entry.follows(revision));
     if !follows || entry.last_revision >= MAX_INDEX || entry.last_revision < count {
         return Err("its revisions do not follow those of the previous entry");
     }

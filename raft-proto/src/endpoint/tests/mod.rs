@@ -21,6 +21,7 @@ mod peers;
 mod quiescence;
 mod rejected_witness;
 mod requests;
+mod revisions;
 mod snapshot_permits;
 mod superseded;
 mod ticks;

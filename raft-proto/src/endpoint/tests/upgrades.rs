@@ -3,7 +3,7 @@
 use super::*;
 use crate::types::{Format, MemberRole, Priority, Version, VersionRange};
 
-const OLD: Format = Format::FIRST;
+const OLD: Format = Format::NEWEST;
 const NEW: Format = Format::TRIAL;
 
 impl Cluster {
@@ -255,7 +255,7 @@ fn an_operator_raises_the_format_or_learns_who_holds_it_back() {
     let mut cluster = Cluster::to_upgrade(None);
     cluster.restart_with(&[1, 2], NEW, 0);
     cluster.make_leader(1);
-    let reason = "the group stays at format 2, because server 3 does not support a newer format: upgrade its library";
+    let reason = "the group stays at format 3, because server 3 does not support a newer format: upgrade its library";
     assert_eq!(cluster.submit_to_leader(Request::Upgrade), refused(NotApplied::InvalidState(reason.into())));
     cluster.restart_with(&[3], NEW, 0);
     assert_eq!(cluster.group_versions(1), (OLD, 0));

@@ -303,7 +303,7 @@ impl SnapshotReader {
         let unknown = || self.undecodable(unknown_version(format, Format::NEWEST.0.into()));
         let head: FileHead = match u16::try_from(format).map(Format) {
             Ok(format_1::FORMAT) => FileHead::from_format_1(body).map_err(|error| self.undecodable(error))?,
-            Ok(Format::FIRST) => codec::decode(body).map_err(|error| self.undecodable(error))?,
+            Ok(Format::FIRST | Format::THIRD) => codec::decode(body).map_err(|error| self.undecodable(error))?,
             Ok(Format::TRIAL) => match codec::decode::<(FileHead, Index)>(body) {
                 Ok((head, index)) if index == head.position.index => head,
                 _ => return Err(unknown()),

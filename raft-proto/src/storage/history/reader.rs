@@ -333,8 +333,8 @@ impl GroupHistory {
             return Ok(last.term == term);
         }
         let next = self.unverified(files, index + 1)?;
-        Ok(match next.map(|(next, _)| next.last_revision.checked_sub(next.count.into())) {
-            Some(follows) => head.position == self.outline.snapshot() || follows == Some(head.last_revision),
+        Ok(match next.map(|(next, _)| next.revision_before()) {
+            Some(follows) => head.position == self.outline.snapshot() || follows == head.last_revision,
             None => head.position == self.outline.last_position(),
         })
     }

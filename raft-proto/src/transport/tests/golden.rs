@@ -524,6 +524,7 @@ fn the_frames_of_the_handshake_are_pinned() {
     from.history = vec![earlier];
     let mut to = TestRegistry::new(1, 9).remembering(from.local.identity, earlier);
     to.local.incarnation = Incarnation { number: 9, nonce: 0x99, mac: [0xa3; 16] };
+    to.local.newest_format = Format::FIRST;
 
     let mut dialer = Side::dial(from, 1, Purpose::Messages, limits());
     let mut acceptor = Side::accept(to, limits());

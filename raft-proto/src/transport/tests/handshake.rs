@@ -65,10 +65,10 @@ fn two_servers_of_one_cluster_connect() {
     let (dialer, acceptor) = run_handshake(TestRegistry::new(2, 3), TestRegistry::new(1, 4));
     let peer = dialer.established().unwrap();
     assert_eq!((peer.id, peer.identity, peer.incarnation), (ServerId(1), identity(1), pair(1, 4)));
-    assert_eq!((peer.format.0, peer.purpose, peer.may_remember), (2, Purpose::Messages, true));
+    assert_eq!((peer.format.0, peer.purpose, peer.may_remember), (3, Purpose::Messages, true));
     let peer = acceptor.established().unwrap();
     assert_eq!((peer.id, peer.identity, peer.incarnation), (ServerId(2), identity(2), pair(2, 3)));
-    assert_eq!((peer.format.0, peer.purpose, peer.may_remember), (2, Purpose::Messages, true));
+    assert_eq!((peer.format.0, peer.purpose, peer.may_remember), (3, Purpose::Messages, true));
     assert_eq!(dialer.connection.deadline(), Time::NEVER);
 }
 

@@ -1,10 +1,14 @@
-//! Chooses the starting revision of a lineage.
+//! Ties revisions to the clock.
 //!
 //! Clients can outlive a lineage and hold on to its revisions and fencing tokens. A new group knows nothing about its
 //! predecessor, and a recovered group does not know how far the lost majority had advanced. Both have a clock, however,
 //! so every lineage starts its revisions at the current time in microseconds since 1970. A group that averages fewer
 //! than a million requests per second over its lifetime never overtakes the clock, so the next lineage starts above
 //! every revision that the group assigned.
+//!
+//! A lineage also forgets revisions if every member is rolled back to an older copy of its directory, which no server
+//! can detect. A leader therefore skips to the clock whenever it records a clock reading, as it does when its term
+//! starts. It uses the time that a quorum has reached, so one wrong clock moves nothing.
 
 use crate::types::{Revision, WallTime};
 
@@ -24,10 +28,15 @@ const MIN_GAP: Revision = 1 << 20;
 /// No lost majority can have assigned this many.
 const GAP_WITHOUT_CLOCK: Revision = 1 << 40;
 
+/// Returns the revision that corresponds to a time of day.
+pub(super) fn revision_at(clock: WallTime) -> Revision {
+    (clock.0 / 1000).min(MAX_CLOCK)
+}
+
 /// Returns the revision at which a lineage starts. Its first command receives the next revision. For a recovery, `kept`
 /// is the last revision in the retained log.
 pub fn first_revision(clock: WallTime, floor: Revision, kept: Option<Revision>) -> Revision {
-    let clock = (clock.0 / 1000).min(MAX_CLOCK);
+    let clock = revision_at(clock);
     let above_lost = kept.map_or(0, |kept| kept + if clock + MIN_GAP > kept { MIN_GAP } else { GAP_WITHOUT_CLOCK });
     clock.max(floor).max(above_lost)
 }

@@ -102,10 +102,11 @@ impl Record {
         }
 
         let last_revision = self.committed.last().map_or(0, |(last, _)| last.entry.last_revision);
-        let ObservedEntry { kind, last_revision: revision, count, .. } = id.entry;
+        let ObservedEntry { kind, last_revision: revision, revision_before, count, .. } = id.entry;
         let is_numbered = match kind {
             EntryKind::BootstrapEntry => true,
             EntryKind::Recovery => revision > self.highest_revision,
+            EntryKind::NoOp => revision_before == last_revision && revision >= last_revision,
             // Entries that a recovery commits may reuse the revisions of entries that it loses.
             _ if index < self.last_recovery => revision == last_revision + u64::from(count),
             _ => revision == last_revision + u64::from(count) && (count == 0 || revision > self.highest_revision),

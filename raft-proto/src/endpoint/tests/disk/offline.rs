@@ -35,7 +35,7 @@ pub(in crate::endpoint::tests) fn request() -> RecoveryRequest {
 
 pub(in crate::endpoint::tests) fn options() -> StorageOptions {
     StorageOptions {
-        newest_format: Default::default(),
+        newest_format: crate::types::Format::NEWEST,
         first_segment_bytes: u64::MAX,
         cluster: cluster_id(),
         server: ME,
