@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import json
 import os
 import signal
+import subprocess
+import sys
 import threading
 import traceback
 import warnings
@@ -178,3 +181,12 @@ class Replicas:
 
     def leader(self) -> raft_engine.Node:
         return self.nodes[find_leader(self.nodes)]
+
+
+def undo(directory, is_mistake) -> str:
+    """Recover a stopped server to just before the first matching record of its log, and return what raftctl printed."""
+    raftctl = [sys.executable, "-m", "raft_engine"]
+    log = subprocess.check_output([*raftctl, "log", directory, "--json", "--decode", "python"], text=True)
+    revision = next(record["revision"] for record in map(json.loads, log.splitlines()) if is_mistake(record))
+    words = ["recover", directory, "--before", str(revision), "--i-accept-that-data-may-be-lost"]
+    return subprocess.check_output([*raftctl, *words], text=True)

@@ -1,5 +1,6 @@
 //! `raftctl backup`, `restore`, and `verify` for files.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
 use std::path::{Path, PathBuf};
@@ -242,34 +243,35 @@ pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> R
     let failed = |error| Failure::new(format_args!("cannot restore {}: {}", quoted(file.display()), plain(error)));
     let Restored { backup, cluster, server, groups, .. } = restored.map_err(failed)?;
 
-    let (first, revision) =
-        (&groups[0].configuration, groups.iter().map(|group| group.revision).max().unwrap_or_default());
+    let revision = groups.iter().map(|group| group.revision).max().unwrap_or_default();
+    let vacancies = groups.iter().flat_map(|group| &group.configuration.vacancies);
+    let names = BTreeSet::from_iter(vacancies.filter_map(|vacancy| vacancy.name));
     let mut others = match name {
-        Some(_) if first.vacancies.iter().all(|vacancy| vacancy.name.is_none()) => {
-            "Start other servers with empty directories and add each one".into()
-        }
+        Some(_) if names.is_empty() => "Start other servers with empty directories and add each one".into(),
         Some(_) => format!(
             "Start {} with empty directories. If the cluster uses a secret or certificates, they join automatically; \
              otherwise use `raftctl add`",
-            list(first.vacancies.iter().filter_map(|vacancy| vacancy.name))
+            list(names)
         ),
         None => format!(
             "Start the other servers with empty directories. They must join through {} instead of bootstrapping the \
-             group. Add each server to every group",
-            plain(&first.members[0].address)
+             group. Add each server to its groups",
+            plain(&groups[0].configuration.members[0].address)
         ),
     };
 
     // Include the metadata in the suggested commands, because the application may use it to redirect clients.
     let is_missing = |member: &&Member| cluster == backup.cluster && member.name.is_none() && member.id != server;
     let mut commands = String::new();
-    let mut missing = Vec::from_iter(groups[0].former_members.iter().filter(is_missing));
-    // A witness can become a voter only after enough full servers have.
-    missing.sort_by_key(|member| member.is_witness);
-    for Member { id, address, metadata, .. } in missing {
-        let metadata = Some(String::from_utf8_lossy(metadata)).filter(|text| !text.is_empty());
-        let metadata = metadata.map(|text| format!(" --metadata {}", quoted(text))).unwrap_or_default();
-        commands += &format!("\n         raftctl add {id} {}{metadata}", quoted(address));
+    for group in &groups {
+        let mut missing = Vec::from_iter(group.former_members.iter().filter(is_missing));
+        // A witness can become a voter only after enough full servers have.
+        missing.sort_by_key(|member| member.is_witness);
+        for Member { id, address, metadata, .. } in missing {
+            let metadata = Some(String::from_utf8_lossy(metadata)).filter(|text| !text.is_empty());
+            let metadata = metadata.map(|text| format!(" --metadata {}", quoted(text))).unwrap_or_default();
+            commands += &format!("\n         raftctl add {id} {}{metadata} --group {}", quoted(address), group.group);
+        }
     }
     others += if commands.is_empty() { "." } else { ". To re-add the members listed in the backup:" };
 
@@ -302,7 +304,7 @@ pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> R
         "Restored {} as the data directory of server {} in cluster {cluster}, with the state as of {}. \
          Revisions continue after {revision}.\n  What to do:\n    \
          1. {old}.\n    \
-         2. Start this server without any application-managed state on disk, and check your data.\n    \
+         2. Start this server with every group and without application-managed state on disk. Check your data.\n    \
          3. {others}{commands}{locks}{omitted}{unconfirmed}{}{}",
         quoted(directory.display()),
         name.as_ref().map_or(server.to_string(), plain),

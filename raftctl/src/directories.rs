@@ -1,6 +1,7 @@
 //! Commands that work on the data directories of stopped servers: `verify` and `inspect`.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::fs::DirEntry;
 use std::path::{Path, PathBuf};
 
@@ -368,10 +369,26 @@ fn recommend(directories: &[Inspection<'_>], groups: &[GroupCopy<'_>]) -> String
         let ids = list(intact.iter().map(|(_, _, group)| group.group));
         text += &format!("\nThese groups have a majority in these directories, so just start their servers: {ids}.\n");
     }
-    text += "\nOnly if a group has permanently lost its majority or every copy of an entry: compare LAST (TERM:INDEX, \
-             term first) across all remaining full servers, and recover the group on the server with the highest \
-             value. Among the directories listed here, the best choice is:\n";
-    for (path, report, group) in if lost.is_empty() { intact } else { lost } {
+    // A group with a majority needs a recovery only if its state has diverged, which the directories do not show.
+    let has_one_group = groups.iter().all(|(_, _, group)| group.group == groups[0].2.group);
+    let recommended = if lost.is_empty() && has_one_group { intact } else { lost };
+    if recommended.is_empty() {
+        return text;
+    }
+
+    let members = recommended.iter().flat_map(|(_, _, group)| &group.configuration.members);
+    let absent = members.filter(|member| !member.is_witness && groups.iter().all(|it| it.1.server != member.id));
+    let absent = BTreeSet::from_iter(absent.map(|member| member.name.map_or(member.id.to_string(), plain)));
+    if !absent.is_empty() {
+        text += &format!(
+            "\nSTOP unless these servers are lost for good: {}. Any of them may have more recent commands, so add \
+             every directory that still exists to this command first.\n",
+            list(absent)
+        );
+    }
+    text += "\nOnly if a group has permanently lost its majority or every copy of an entry, recover it on the server \
+             with the highest LAST (TERM:INDEX, term first). Among the directories listed here, the best choice is:\n";
+    for (path, report, group) in recommended {
         text += &format!("  {}\n", recovery(&quoted(path.display()), report, group));
     }
     text

@@ -4,7 +4,9 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use raft_engine::GroupId;
-use raft_engine::offline::{self, HistoryRecordKind, OfflineError, QuorumRecovery, RECOVERY_WARNING, RecoveryRefusal};
+use raft_engine::offline::{
+    self, GroupReport, HistoryRecordKind, OfflineError, QuorumRecovery, RECOVERY_WARNING, RecoveryRefusal,
+};
 use serde_json::json;
 
 use crate::arguments::{Recovery, Target};
@@ -22,8 +24,8 @@ Other members may have more recent commands, which are discarded as well. This s
   - If those directories also hold other groups, you must replace them one at a time, to preserve those groups.";
 
 /// What an operator must know after a recovery or restore that has paused timers.
-pub(crate) const PAUSED_TIMERS: &str = "\n  Timers are paused on this server. Before you add other servers, cancel any \
-    that must not fire, and run `raftctl set paused_timers=-`.";
+pub(crate) const PAUSED_TIMERS: &str = "\n  Timers are paused on this server, so locks and leases do not expire \
+    either. Before you add other servers, cancel any timer that must not fire, and run `raftctl set paused_timers=-`.";
 
 pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> Result<Exit, Failure> {
     let Recovery { directory, holders_gone, accept_replayed_state, .. } = recovery;
@@ -73,7 +75,9 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
     } else {
         String::new()
     };
-    let new = recovered.recovery.configuration.highest_id().0.saturating_add(1);
+    let groups = offline::inspect(directory).map(|report| report.groups).unwrap_or_default();
+    let configurations = groups.iter().map(|group| &group.configuration).chain([&recovered.recovery.configuration]);
+    let new = configurations.map(|configuration| configuration.highest_id().0).fold(0, u64::max).saturating_add(1);
     let (start, add) = match recovered.recovery.configuration.members.iter().find_map(|member| member.name) {
         Some(name) => (
             format!("Make sure that {name} is listed in `initial_members` on every server. Start this server"),
@@ -124,7 +128,7 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
         )
     }));
     let timers = if recovered.recovery.options.pauses_timers { PAUSED_TIMERS.into() } else { String::new() };
-    let warnings = [timers, corrupt, original, other_groups(directory, group), ahead_of_clock(revision)].concat();
+    let warnings = [timers, corrupt, original, other_groups(&groups, group), ahead_of_clock(revision)].concat();
     let text = format!(
         "{loss}Server {id} is now the only member of group {group}. Revisions continue after {revision}.\n  \
          What to do:\n    \
@@ -175,8 +179,7 @@ fn check_owner(directory: &Path, cluster: Option<&str>, id: Option<u64>) -> Resu
 }
 
 /// Describes how a recovery affects the other groups in the directory.
-fn other_groups(directory: &Path, recovered: GroupId) -> String {
-    let groups = offline::inspect(directory).map(|report| report.groups).unwrap_or_default();
+fn other_groups(groups: &[GroupReport], recovered: GroupId) -> String {
     let others: Vec<_> = groups.iter().filter(|group| group.group != recovered).collect();
     let stopped: Vec<_> = others.iter().filter(|group| group.needs_recovery).map(|group| group.group).collect();
 

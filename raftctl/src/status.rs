@@ -182,7 +182,8 @@ fn inactive_groups(survey: &Survey) -> String {
     };
 
     let stopped = note("have data, but are not running on any server that responded", |groups| &groups.stopped);
-    let omitted = note("were omitted from the backup that was restored", |groups| &groups.omitted);
+    let omitted =
+        note("were omitted from a restored backup, or were recovered on other servers", |groups| &groups.omitted);
     stopped.into_iter().chain(omitted).collect()
 }
 

@@ -138,7 +138,9 @@ fn an_empty_state_starts_from_the_snapshot_after_the_last_upgrade() {
     let calls = Calls::default();
     start(&mut cluster, 0, 1, &calls);
     cluster.nodes[0].group().read_barrier(raft_engine::Consistency::Linearizable, BOUND).unwrap();
-    assert_eq!(*calls.lock().unwrap(), [("restore", 1, first + 1)]);
+    let upgrade = cluster.nodes[0].status().applied_revision;
+    assert!(upgrade > first);
+    assert_eq!(*calls.lock().unwrap(), [("restore", 1, upgrade)]);
 }
 
 #[test]

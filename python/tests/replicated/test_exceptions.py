@@ -291,7 +291,7 @@ def test_a_failing_timer_is_rolled_back_logged_and_counted(cluster, caplog, is_i
     def logged():
         return [record.getMessage().split(" failed")[0] for record in caplog.records if record.levelno == logging.ERROR]
 
-    until(lambda: logged() == ["a timer for fail", "a timer for look_up"], "both failures in the log")
+    until(lambda: sorted(logged()) == ["a timer for fail", "a timer for look_up"], "both failures in the log")
     if not is_in_memory:
         shop.close()
         assert open_member(cluster, Faulty).timer_failures == 2

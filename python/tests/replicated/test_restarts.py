@@ -10,8 +10,8 @@ import threading
 import pytest
 import raft_engine
 from cluster import SECONDS, Process, until
-from raft_engine import Config, List, Replicated, command, recover, testing
-from support import SETTINGS, started
+from raft_engine import Config, Dict, List, Replicated, command, recover, testing
+from support import SETTINGS, started, undo
 
 from .test_replicated import close_without_snapshot, open_shop, open_shops
 
@@ -189,3 +189,30 @@ def test_ctrl_c_interrupts_the_replay(slow_site, request):
     started(lambda: until(is_waiting, "the replay") and signal.pthread_kill(main, signal.SIGINT))
     with pytest.raises(KeyboardInterrupt), opening:
         pass
+
+
+class Documents(Replicated):
+    texts: Dict[int, str]
+
+    @command
+    def put(self, key: int, text: str) -> None:
+        self.texts[key] = text
+
+    @command
+    def wipe(self) -> None:
+        self.texts.clear()
+
+
+def test_a_clean_stop_keeps_the_point_before_the_last_command(cluster):
+    addresses = cluster.addresses(1)
+    limits = {"max_history_bytes": 2_000_000, "segment_bytes": 1 << 20, "log_target_bytes": 4 << 20}
+    with open_shop(cluster, Documents, 1, addresses, **limits) as documents:
+        for number in range(60):
+            documents.put(number % 30, "x" * 100_000, timeout=SECONDS)
+        documents.node.snapshot(SECONDS)
+        documents.wipe(timeout=SECONDS)
+
+    undo(cluster.directory / "1", lambda record: "wipe" in str(record.get("decoded")))
+    with open_shop(cluster, Documents, 1, addresses, **limits) as documents:
+        documents.read_barrier(SECONDS)
+        assert len(documents.texts) == 30

@@ -10,6 +10,7 @@ import raft_engine
 from cluster import SECONDS, until
 from raft_engine import GroupTime, List, Lock, Rejected, Replicated, Timer, command
 from raft_engine.testing import simulate
+from support import undo
 
 from .test_replicated import copy_of, open_shop, open_shops
 
@@ -142,3 +143,19 @@ def test_a_lock_expires_without_another_command(kitchen):
     kitchen.oven.take(1, 0.2, "dead", timeout=SECONDS)
     until(lambda: kitchen.oven.holder is None, "the expiry")
     assert time.monotonic() - began >= 0.2
+
+
+def test_an_undone_timer_waits_until_timers_are_resumed(cluster):
+    addresses = cluster.addresses(1)
+    with open_shop(cluster, Kitchen, 1, addresses) as kitchen:
+        kitchen.set(0.01, "undone", timeout=SECONDS)
+        until(lambda: names(kitchen) == ["undone"], "the timer")
+
+    assert "Timers are paused" in undo(cluster.directory / "1", lambda record: record["kind"] == "tick")
+    with open_shop(cluster, Kitchen, 1, addresses) as kitchen:
+        due = kitchen.set(0.05, "later", timeout=SECONDS)[1]
+        until(lambda: kitchen.ring("clock", timeout=SECONDS) or kitchen.rung[-1][1] > due, "both deadlines")
+        assert set(names(kitchen)) == {"clock"}
+
+        kitchen.node.server.set({"paused_timers": "-"})
+        until(lambda: names(kitchen)[-2:] == ["undone", "later"], "both timers")

@@ -12,8 +12,9 @@ class account : public raft::state_machine {
     raft::result<raft::bytes> apply(const raft::command &command) override {
         CHECK(std::chrono::abs(command.wall_time - std::chrono::system_clock::now()) < std::chrono::minutes(10));
         // Only the fourth and fifth commands are submitted asynchronously. The others come from blocking calls.
-        static const std::uint64_t first = command.revision;
-        CHECK(command.is_proposed_here == (command.revision == first + 3 || command.revision == first + 4));
+        static int applied = 0;
+        ++applied;
+        CHECK(command.is_proposed_here == (applied == 4 || applied == 5));
         if (command.data == "fail") return raft::error(raft::errc::callback, "told to fail");
         if (balance == 0) return raft::rejected(1, "the account is empty");
         return std::to_string(--balance);

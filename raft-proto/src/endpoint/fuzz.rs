@@ -75,8 +75,8 @@ pub(crate) mod tests {
     use super::*;
     use crate::endpoint::MemberSpec;
     use crate::types::{
-        Change, ClusterId, DigestAnswer, GroupId, GroupSettings, HostDigest, Identity, Incarnation, Lineage, Reading,
-        ServerId, SessionId, SessionKey, StateDigest, WallTime,
+        Change, ClusterId, DigestAnswer, GroupId, GroupSettings, HostDigest, Identity, Incarnation, Lineage, ServerId,
+        SessionId, SessionKey, Skip, StateDigest, WallTime,
     };
 
     /// Returns a named example of each entry kind.
@@ -125,7 +125,7 @@ pub(crate) mod tests {
         commands.push(None, b"");
 
         let session = || SessionId(9).payload();
-        let skipping = Reading { earliest: WallTime(9_000), latest: WallTime(11_000) }.skipping_payload(0);
+        let skipping = Skip::entry(0, WallTime(9_000)).unwrap().payload;
         let example = |name, kind, payload: Bytes| ("entry", name, [&[kind as u8][..], &payload].concat());
         [
             (EntryKind::BootstrapEntry, first.to_entry().payload),

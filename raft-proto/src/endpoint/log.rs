@@ -14,7 +14,7 @@ use super::settings::Settings;
 use super::start_refusal::StartRefusal;
 use crate::raft::WriteId;
 use crate::storage::{ReadToken, Record, RecordNumber, Storage};
-use crate::stored::Omissions;
+use crate::stored::{BootstrapEntry, Omissions};
 use crate::types::{
     DiskDone, DiskError, DiskWorkId, Entry, GroupId, GroupMap, Index, Lineage, RequestId, ServerId, SnapshotMeta,
     TakeIf, Time, Trim,
@@ -161,6 +161,10 @@ impl Log {
     pub(super) fn bootstrap(&mut self, group: GroupId, bootstrap_entry: Entry, lineage: Lineage) {
         self.omitted.remove(group);
         self.creation.joined(&mut self.storage);
+        // The directory's format determines that of the next group, which may be bootstrapped before this one runs.
+        if let Ok(payload) = BootstrapEntry::read(&bootstrap_entry) {
+            self.storage.allow_format(payload.configuration().versions.format);
+        }
         self.storage.append(Record::Lineage { group, lineage });
         let number = self.storage.append(Record::Entries { group, entries: vec![bootstrap_entry] });
         self.bootstrapping.push((number, group));

@@ -78,7 +78,7 @@ fn the_bytes_of_a_format_do_not_change() {
     let mut examples = examples();
     examples.sort();
 
-    for (format, expected) in [(Format::FIRST, "485090ca4c7d496f"), (Format::THIRD, "e065d921df6af2ee")] {
+    for (format, expected) in [(Format::FIRST, "485090ca4c7d496f"), (Format::THIRD, "f92cc3399c346f55")] {
         let added = examples.iter().filter(|(_, name, _)| format_of(name) == format);
         let digest = Sha256::digest(added.flat_map(|(.., bytes)| bytes.clone()).collect::<Vec<_>>());
         let digest: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();

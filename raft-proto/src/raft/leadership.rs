@@ -67,6 +67,7 @@ impl Leader {
             last_reading: (Reading::ANY, LogTime(0)),
             has_doubted: false,
             is_reading_due: false,
+            skip_to: Reading::ANY.earliest,
             last_tick_or_no_op: 0,
             witnesses: Witnesses::default(),
         }

@@ -117,7 +117,7 @@ use self::replica::Replica;
 use self::suspicion::Suspicion;
 use self::transfer::Transfer;
 use self::witness::Witnesses;
-use crate::types::{Fitness, HealthReport, Index, LogTime, Message, NewEntry, Reading, ServerId, Term, Time};
+use crate::types::{Fitness, HealthReport, Index, LogTime, Message, NewEntry, Reading, ServerId, Term, Time, WallTime};
 
 /// The Raft state of one server in one group.
 #[derive(Clone, Debug)]
@@ -200,6 +200,8 @@ struct Leader {
     /// Whether a reading could not be appended, for example because the disk was full. If so, one is appended before
     /// the next command.
     is_reading_due: bool,
+    /// The time of day to which the revisions skip, if they have not reached it.
+    skip_to: WallTime,
     /// The index of the last tick or no-op that this leader appended.
     last_tick_or_no_op: Index,
     /// The total size of the entries that are not yet both committed and locally durable.
@@ -351,6 +353,7 @@ impl Raft {
         if leader.is_reading_due {
             leader.append_reading(replica, now, replica.read_clocks(now));
         }
+        leader.skip_revisions(replica, now);
 
         let first = replica.log.last().index + 1;
         let log_time = leader.log_time(replica, now);

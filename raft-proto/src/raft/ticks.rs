@@ -61,6 +61,7 @@ impl Leader {
         if self.is_reading_due {
             return self.append_reading(replica, now, replica.read_clocks(now));
         }
+        self.skip_revisions(replica, now);
         self.append(replica, replica.next_entries(self.log_time(replica, now), vec![NewEntry::tick()]));
     }
 }

@@ -102,6 +102,7 @@ impl Leader {
         if self.is_reading_due {
             self.append_reading(replica, now, replica.read_clocks(now));
         }
+        self.skip_revisions(replica, now);
         let entry = NewEntry::new(EntryKind::Upgrade, 1, codec::encode(&configuration).into());
         self.append(replica, replica.next_entries(self.log_time(replica, now), vec![entry]));
     }

@@ -26,7 +26,7 @@ use bytes::Bytes;
 
 use super::replica::Replica;
 use super::{Leader, Raft, quorum};
-use crate::types::{EntryKind, Format, GroupClock, LogTime, NewEntry, Reading, Time, WallTime};
+use crate::types::{EntryKind, Format, GroupClock, LogTime, NewEntry, Reading, Skip, Time, WallTime};
 
 /// The leader appends a new reading when either bound has moved inward by more than this since the last reading.
 const TOLERANCE: Duration = Duration::from_millis(250);
@@ -51,14 +51,6 @@ impl Replica {
         let time_left = quorum::agreed_value(self.configuration(), |id| WallTime::LAST.0 - of(id).latest.0);
         Reading { earliest: WallTime(earliest), latest: WallTime(WallTime::LAST.0 - time_left) }
     }
-
-    /// The payload of the next entry, which records `reading` and lets the revisions catch up with it.
-    fn payload_of(&self, reading: Reading) -> Bytes {
-        if self.versions().format < Format::THIRD {
-            return reading.payload();
-        }
-        reading.skipping_payload(self.log.last_revision())
-    }
 }
 
 impl Leader {
@@ -66,11 +58,8 @@ impl Leader {
     /// it immediately.
     pub(super) fn no_op_with_reading(&mut self, replica: &Replica, now: Time) -> NewEntry {
         let reading = replica.read_clocks(now);
-        self.last_reading = (reading, self.log_time(replica, now));
-        NewEntry::of_engine(
-            EntryKind::NoOp,
-            if reading == Reading::ANY { Bytes::new() } else { replica.payload_of(reading) },
-        )
+        (self.last_reading, self.skip_to) = ((reading, self.log_time(replica, now)), reading.earliest);
+        NewEntry::of_engine(EntryKind::NoOp, if reading == Reading::ANY { Bytes::new() } else { reading.payload() })
     }
 
     /// Appends a wall time reset. Earlier reports are discarded, because the clocks may have only just been corrected.
@@ -141,11 +130,25 @@ impl Leader {
     }
 
     pub(super) fn append_reading(&mut self, replica: &mut Replica, now: Time, reading: Reading) {
-        let log_time = self.log_time(replica, now);
+        let (log_time, (last, read_at)) = (self.log_time(replica, now), self.last_reading);
+        // The clocks at the election may have been wrong or unknown. Small corrections do not cause another skip.
+        let has_jumped = reading.earliest > last.earliest + log_time.since(read_at) + TOLERANCE;
+        self.skip_to = if has_jumped { reading.earliest } else { self.skip_to.min(reading.latest) };
+
         (self.last_reading, self.is_reading_due) = ((reading, log_time), false);
         // Clear the flag only if a quorum agrees with the local clock. Unknown clocks do not count as agreement.
         self.has_doubted &= replica.clocks.own_bounds(now).latest + DOUBT < reading.latest;
-        let no_op = NewEntry::of_engine(EntryKind::NoOp, replica.payload_of(reading));
+        let no_op = NewEntry::of_engine(EntryKind::NoOp, reading.payload());
         self.append(replica, replica.next_entries(log_time, vec![no_op]));
+    }
+
+    /// Lets the revisions catch up with the clocks (`types/log/beginning.rs`). This happens only before an entry that
+    /// consumes a revision, so an election does not change the revision of an idle group.
+    pub(super) fn skip_revisions(&mut self, replica: &mut Replica, now: Time) {
+        if let Some(skip) = Skip::entry(replica.log.last_revision(), self.skip_to)
+            && replica.versions().format >= Format::THIRD
+        {
+            self.append(replica, replica.next_entries(self.log_time(replica, now), vec![skip]));
+        }
     }
 }

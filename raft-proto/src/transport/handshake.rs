@@ -269,7 +269,7 @@ enum State {
     /// The acceptor is waiting for Hello and will respond with this challenge.
     Silent { challenge: u64 },
     /// The acceptor has sent Welcome, with a challenge and the incarnation that it has recorded for the dialer.
-    SentWelcome { peer: Peer, challenge: u64, remembered: Option<Incarnation> },
+    SentWelcome { peer: Peer, challenge: u64, remembered: Option<Incarnation>, is_wanted: bool },
 }
 
 /// The result of a received handshake message.
@@ -353,9 +353,10 @@ impl Handshake {
             (&State::SentHello { to, purpose, .. }, FrameKind::Welcome) => {
                 self.on_welcome(to, purpose, read_metadata(kind, metadata)?, registry)
             }
-            (State::SentWelcome { peer, challenge, remembered }, FrameKind::Confirm) => {
+            (State::SentWelcome { peer, challenge, remembered, is_wanted }, FrameKind::Confirm) => {
                 let confirm: Confirm = read_metadata(kind, metadata)?;
-                if confirm.challenge != *challenge {
+                // A dialer that wanted another server does not confirm, so the messages that follow are not for this one.
+                if confirm.challenge != *challenge || !is_wanted {
                     return Err(Violation::Replayed);
                 }
                 on_confirm(peer.clone(), *remembered, &confirm, registry)
@@ -425,6 +426,7 @@ impl Handshake {
             is_witness: self.local.is_witness,
         };
 
+        let is_wanted = self.is_wanted(&hello);
         let peer = Peer {
             id: hello.from,
             identity: hello.identity,
@@ -437,7 +439,7 @@ impl Handshake {
             is_witness: hello.is_witness,
             may_remember: false,
         };
-        self.state = State::SentWelcome { peer, challenge, remembered };
+        self.state = State::SentWelcome { peer, challenge, remembered, is_wanted };
         Step { replies: vec![handshake_frame(FrameKind::Welcome, &welcome)], event: None }
     }
 
@@ -463,10 +465,14 @@ impl Handshake {
         Ok(())
     }
 
+    fn is_wanted(&self, hello: &Hello) -> bool {
+        hello.to == self.local.id || hello.to == ANY_SERVER
+    }
+
     fn check_ids(&self, hello: &Hello) -> Result<(), Refusal> {
         // A named server leaves this check to the dialer, because only the dialer knows whether it wanted the previous
         // holder of the name.
-        if hello.to != self.local.id && hello.to != ANY_SERVER && self.local.name.is_none() {
+        if !self.is_wanted(hello) && self.local.name.is_none() {
             return Err(wrong_server(hello.to));
         }
         self.check_other(hello.from, hello.identity, hello.incarnation)

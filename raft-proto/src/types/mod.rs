@@ -45,6 +45,7 @@ pub use disk::{
 pub use group_map::GroupMap;
 pub use health::{Fitness, HealthReport, MemberHealth};
 pub use id::{ClusterId, ConnectionId, GroupId, Identity, Incarnation, Lineage, ServerId};
+pub(crate) use log::beginning::Skip;
 pub use log::beginning::{MAX_REVISION_FLOOR, first_revision};
 pub use log::commands::{Commands, CommandsBuilder, PackedCommand};
 pub use log::deadline::{AppliedTime, Deadline, GroupTime};

@@ -441,7 +441,8 @@ impl Profile {
         settings.snapshot_log_bytes = 512 << 10;
         settings.log_target_bytes = 1 << 20;
         settings.scrub_interval = None;
-        settings.revision_floor = 0;
+        // Revisions that are ahead of the clock are never skipped, so the logs have only the entries of the paper.
+        settings.revision_floor = MAX_REVISION_FLOOR;
 
         Self {
             servers: MAX_SERVERS,

@@ -199,14 +199,16 @@ fn no_quorum(survey: &Survey, configuration: &Configuration) -> Option<Finding> 
         None => finding,
     };
 
-    let directories =
-        remaining.map(|(asked, answer)| format!("`raftctl inspect {}` for {}", answer.directory(), asked.name()));
+    let remaining = Vec::from_iter(remaining);
+    let paths = BTreeSet::from_iter(remaining.iter().map(|(_, answer)| answer.directory()));
+    // Equal paths are on different machines.
+    let directories = if paths.len() == remaining.len() { Vec::from_iter(paths).join(" ") } else { "COPY...".into() };
     Some(finding.step(format!(
         "Only if they and their disks are permanently lost: recover the group from one remaining server. This can \
          lose data. Make sure that the lost servers cannot restart, and that this command still shows no corrupt \
-         data. Then stop the remaining servers, copy their data directories, and run the following on their \
-         machines: {}. The output includes the `raftctl recover` command to use.",
-        list(directories)
+         data. Then stop {}, copy their data directories to one machine, and compare them: `raftctl inspect \
+         {directories}`. The output includes the `raftctl recover` command to use.",
+        list(remaining.iter().map(|(asked, _)| asked.name()))
     )))
 }
 
@@ -237,9 +239,9 @@ fn no_state(survey: &Survey) -> Option<Finding> {
             .step(NOT_DETERMINISTIC)
             .step("Restart at least one full voter with the code that originally ran the commands.")
             .step(
-                "If no server can reproduce the state, restore a backup. Alternatively, stop all servers, run `raftctl \
-                 inspect DIRECTORY` on their data directories, and add --accept-replayed-state to the command that it \
-                 prints (see docs/operating/monitoring.md).",
+                "If no server can reproduce the state, restore a backup. Alternatively, stop all servers, and compare \
+                 the group's LAST in their data directories. For the highest, add --accept-replayed-state to the \
+                 command that `raftctl inspect DIRECTORY` prints (see docs/operating/monitoring.md).",
             ),
     )
 }
@@ -269,7 +271,9 @@ fn no_leader(survey: &Survey) -> Option<Finding> {
         } else {
             format!("group {group} is not running on any server that responded")
         };
-        return Some(Finding::unavailable("no-leader", cause).step("Fix the problems below."));
+        return Some(Finding::unavailable("no-leader", cause).step("Fix the problems below.").step(
+            "If the group existed and every copy is lost, see \"Restoring one group\" in docs/operating/backups.md.",
+        ));
     };
 
     let cause = format!(
@@ -330,6 +334,7 @@ fn paused_timers(survey: &Survey) -> Option<Finding> {
     let others = if others.is_empty() { "-".into() } else { quoted(others) };
     Some(
         Finding::degraded("timers-paused", format!("the timers of group {group} are paused on {}", asked.name()))
+            .evidence(["its locks and leases do not expire meanwhile".into()])
             .step("Cancel any timer that must not fire.")
             .step(format!("Resume them: `raftctl set paused_timers={others} --address {}`", quoted(&asked.address))),
     )

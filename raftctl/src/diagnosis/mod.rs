@@ -114,13 +114,10 @@ fn replaces_automatically(survey: &Survey) -> bool {
     leader.is_none_or(|leader| leader.setting("replace_after_ms") != Some("off"))
 }
 
-/// Returns an ID that neither the group nor any surveyed server uses, after skipping this many.
+/// Returns an ID that no surveyed group or server uses, after skipping this many.
 fn free_id(survey: &Survey, skipped: usize) -> u64 {
-    let of_group = survey.configuration.iter().flat_map(|configuration| {
-        configuration.vacancies.iter().map(|vacancy| vacancy.id).chain([configuration.highest_id()])
-    });
-    let highest = of_group.chain(survey.servers.iter().filter_map(QueriedServer::id)).max();
-    highest.map_or(0, |id| id.0).saturating_add(1 + skipped as u64)
+    let highest = survey.servers.iter().filter_map(QueriedServer::id).fold(survey.highest_id, ServerId::max);
+    highest.0.saturating_add(1 + skipped as u64)
 }
 
 /// Describes how an empty named server takes over from member `old`, as a clause that completes a sentence.

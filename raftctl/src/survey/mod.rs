@@ -181,6 +181,9 @@ pub(crate) struct Survey {
     pub(crate) has_credentials: bool,
     /// The surveys of the other groups, if the scope includes them.
     pub(crate) others: Vec<Survey>,
+    /// The highest ID that any surveyed group has used. A server rejects an ID that one of its groups has bound to
+    /// another directory.
+    pub(crate) highest_id: ServerId,
     /// The addresses of the servers that responded about this group, but not about their others.
     pub(crate) unlisted: Vec<(String, Absence)>,
 }
@@ -261,7 +264,22 @@ impl Survey {
         }
 
         let (has_credentials, others, unlisted) = Default::default();
-        Self { cluster, group, configuration, lineage, servers, other_addresses, has_credentials, others, unlisted }
+        let ids = configuration.iter().flat_map(|configuration| {
+            configuration.vacancies.iter().map(|vacancy| vacancy.id).chain([configuration.highest_id()])
+        });
+        let highest_id = ids.fold(ServerId(0), ServerId::max);
+        Self {
+            cluster,
+            group,
+            configuration,
+            lineage,
+            servers,
+            other_addresses,
+            has_credentials,
+            others,
+            highest_id,
+            unlisted,
+        }
     }
 
     /// The servers that responded.

@@ -62,6 +62,10 @@ pub(super) fn add(survey: &mut Survey, inquiry: &Inquiry) -> Result<(), Failure>
         survey.of_other_group(group, addresses.into_iter().filter_map(result_of).collect())
     };
     survey.others = servers.into_iter().map(survey_of).collect();
+    survey.highest_id = survey.others.iter().map(|other| other.highest_id).fold(survey.highest_id, Ord::max);
+    for other in &mut survey.others {
+        other.highest_id = survey.highest_id;
+    }
 
     let failure = |address: &String| Some((address.clone(), listings.get(address)?.as_ref().err()?.clone()));
     survey.unlisted = survey.answers().filter_map(|(asked, _)| failure(&asked.address)).collect();

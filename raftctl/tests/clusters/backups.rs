@@ -161,6 +161,18 @@ fn metadata_is_restored_only_for_the_same_cluster_and_address() {
 }
 
 #[test]
+fn a_backup_is_not_called_complete_while_a_server_may_have_other_groups() {
+    let mut cluster = Cluster::new();
+    cluster.make_leader(1);
+    cluster.stop(3);
+    let file = cluster.file("backup");
+    cluster
+        .change(1, &format!("backup {file}"))
+        .says(0, &["is a possibly partial backup", "did not list their groups"]);
+    assert_eq!(run(&format!("verify {file} --json")).json()["backups"][0]["complete"], false);
+}
+
+#[test]
 fn isolated_member_cannot_provide_a_backup() {
     let cluster = Cluster::without(&[2, 3]);
     let file = cluster.file("backup");
@@ -220,7 +232,7 @@ fn a_stopped_group_fails_the_backup_and_does_not_start_empty_after_a_partial_res
         cluster.node(1).server().start_group(GroupId(7), List::new(&Default::default()), mode)
     };
     assert!(start().is_err_and(|error| error.to_string().contains("start_empty_groups=7")));
-    cluster.until_says(1, "status", "omitted from the backup that was restored: 1 total, including 7");
+    cluster.until_says(1, "status", "or were recovered on other servers: 1 total, including 7");
     cluster.until_says(1, "status --group 7", "set start_empty_groups=7");
     cluster.change(1, "set start_empty_groups=7");
     start().unwrap().wait_for_leader(BOUND).unwrap();

@@ -64,12 +64,13 @@ fn losing_three_of_five_servers_keeps_every_command_that_a_survivor_had() {
     (1..=5).for_each(|id| cluster.stop(id));
 
     let inspect = format!("inspect {}", SURVIVORS.map(|id| cluster.directory(id)).join(" "));
-    let advice = all_advised(&RunResult::of(&mut raftctl(&inspect)), "recover");
+    let advice = all_advised(RunResult::of(&mut raftctl(&inspect)).says(0, &["are lost for good: "]), "recover");
     let has_majority = |&group: &u64| 2 * survivors_of(group).len() > members(group).len();
     assert_eq!(advice.len(), GROUPS.filter(|group| !has_majority(group)).count(), "{advice:?}");
     for command in advice {
-        RunResult::of(raftctl(&command).arg("--i-accept-that-data-may-be-lost")).says(0, &[]);
+        RunResult::of(raftctl(&command).arg("--i-accept-that-data-may-be-lost")).says(0, &["IDs starting at 6"]);
     }
+    assert_eq!(all_advised(&RunResult::of(&mut raftctl(&inspect)), "recover"), [""; 0]);
 
     let groups = start(&mut cluster, &SURVIVORS);
     for group in GROUPS {
@@ -79,4 +80,25 @@ fn losing_three_of_five_servers_keeps_every_command_that_a_survivor_had() {
         commit(&groups[&(group, leader)], "new");
         assert_eq!(commands(&cluster, leader, group), ["early", "late", "new"].map(Vec::from).into(), "group {group}");
     }
+
+    let status = cluster.until_says(SURVIVORS[1], "status", "raftctl add ");
+    for add in all_advised(&status, "add ") {
+        assert!(add.split(' ').nth(1).unwrap().parse::<u64>().unwrap() > 5, "a lost server had that ID: {add}");
+    }
+}
+
+#[test]
+fn a_server_restores_the_groups_of_other_servers_too() {
+    let mut cluster = Cluster::stopped();
+    let groups = start(&mut cluster, &[1, 2, 3, 4, 5]);
+    for group in GROUPS {
+        commit(&groups[&(group, *members(group).first().unwrap())], "early");
+    }
+
+    let [file, restored] = ["backup", "restored"].map(|name| cluster.path(name).display().to_string());
+    cluster.change(*members(1).first().unwrap(), &format!("backup {file}"));
+    let id = members(1).into_iter().find(|id| GROUPS.into_iter().any(|group| !members(group).contains(id))).unwrap();
+    let advice =
+        all_advised(RunResult::of(&mut raftctl(&format!("restore {file} {restored} --id {id}"))).says(0, &[]), "add");
+    assert_eq!(advice.len(), GROUPS.flat_map(members).filter(|&member| member != id).count());
 }

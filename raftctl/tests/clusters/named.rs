@@ -154,8 +154,9 @@ fn recovery_is_offered_if_a_majority_has_lost_its_directories() {
     cluster.start_named(2, "empty");
 
     // A stopped server may still have its files, and they may be the most recent ones.
-    let inspect = |directory| format!("raftctl inspect {}", cluster.path(directory).display());
+    let inspect =
+        format!("raftctl inspect {} {}", cluster.path("first-1").display(), cluster.path("first-3").display());
     let status = cluster.until_says(1, "status", "If the group already exists");
-    status.says(3, &["has lost its quorum", &inspect("first-1"), &inspect("first-3")]);
+    status.says(3, &["has lost its quorum", &inspect]);
     assert!(!status.text.contains("bootstrap a new, empty group"), "{}", status.text);
 }

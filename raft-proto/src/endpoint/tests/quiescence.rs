@@ -243,7 +243,7 @@ fn a_leader_with_a_slow_clock_does_not_append_an_extra_entry_on_each_wakeup() {
     cluster.advance(1_000);
 
     // The follower that forwards a command reports its clock before the other one.
-    let entries_and_days = [(); 3].map(|()| {
+    let entries_and_days = [(); 4].map(|()| {
         let before = cluster.status(leader).commit_index;
         cluster.propose_one(follower, b"wakes it");
         // By the next wakeup, the voters' clock reports have expired.
@@ -254,5 +254,6 @@ fn a_leader_with_a_slow_clock_does_not_append_an_extra_entry_on_each_wakeup() {
     });
 
     assert_eq!(entries_and_days[0].1, Some(0), "the first command uses the leader's time");
-    assert_eq!(entries_and_days[1..], [(1, Some(1)); 2]);
+    assert_eq!(entries_and_days[1], (2, Some(1)), "the revisions catch up with the other clocks once");
+    assert_eq!(entries_and_days[2..], [(1, Some(1)); 2]);
 }

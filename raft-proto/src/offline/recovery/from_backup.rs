@@ -176,6 +176,8 @@ impl<'a> Restore<'a> {
             ));
         }
 
+        // A server need not have been a member of every group.
+        let old = old.or(self.groups.first().map(|first| &first.configuration.members[0]));
         let Some(address) = address.clone().or(old.map(|old| old.address.clone())) else {
             let known = former
                 .members

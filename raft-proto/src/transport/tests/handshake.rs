@@ -318,6 +318,18 @@ fn replay_of_another_connection_is_rejected() {
 }
 
 #[test]
+fn a_named_server_rejects_a_connection_that_was_meant_for_another() {
+    let (hello, confirm) = record(TestRegistry::new(2, 1), &mut Side::accept(TestRegistry::new(1, 1), limits()));
+    let mut named = TestRegistry::new(3, 1);
+    named.local.name = crate::types::ServerName::new("shop-3");
+
+    let mut to = Side::accept(named, limits());
+    to.receive(hello);
+    to.receive(confirm);
+    assert!(to.established().is_none());
+}
+
+#[test]
 fn unsolicited_history_denial_is_a_violation() {
     let mut to = Side::accept(TestRegistry::new(1, 1).remembering(identity(2), pair(2, 9)), limits());
     let (hello, confirm_of_a_copy) = record(TestRegistry::new(2, 1), &mut to);

@@ -7,10 +7,12 @@
 //! every revision that the group assigned.
 //!
 //! A lineage also forgets revisions if every member is rolled back to an older copy of its directory, which no server
-//! can detect. A leader therefore skips to the clock whenever it records a clock reading, as it does when its term
-//! starts. It uses the time that a quorum has reached, so one wrong clock moves nothing.
+//! can detect. Each leader therefore [skips](Skip) to the time of its election before it assigns a revision. It uses
+//! the time that a quorum of clocks had reached, so one wrong clock moves nothing.
 
-use crate::types::{Revision, WallTime};
+use bytes::Bytes;
+
+use crate::types::{EntryKind, NewEntry, Revision, WallTime};
 
 /// Maximum revision floor that an operator may specify. It leaves 2^50 revisions below 2^53, the limit up to which a
 /// `double` represents integers exactly.
@@ -29,7 +31,7 @@ const MIN_GAP: Revision = 1 << 20;
 const GAP_WITHOUT_CLOCK: Revision = 1 << 40;
 
 /// Returns the revision that corresponds to a time of day.
-pub(super) fn revision_at(clock: WallTime) -> Revision {
+fn revision_at(clock: WallTime) -> Revision {
     (clock.0 / 1000).min(MAX_CLOCK)
 }
 
@@ -39,6 +41,33 @@ pub fn first_revision(clock: WallTime, floor: Revision, kept: Option<Revision>) 
     let clock = revision_at(clock);
     let above_lost = kept.map_or(0, |kept| kept + if clock + MIN_GAP > kept { MIN_GAP } else { GAP_WITHOUT_CLOCK });
     clock.max(floor).max(above_lost)
+}
+
+/// The payload of a no-op that advances the group's revision.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Skip {
+    pub(super) from: Revision,
+    pub(super) to: Revision,
+}
+
+impl Skip {
+    /// The first byte of the payload.
+    const TAG: u8 = 2;
+
+    /// Returns the no-op that advances a group from `revision` to `clock`, unless the group is already there.
+    pub(crate) fn entry(revision: Revision, clock: WallTime) -> Option<NewEntry> {
+        let to = Some(revision_at(clock)).filter(|&to| to > revision)?;
+        let payload = [&[Self::TAG][..], &revision.to_le_bytes(), &to.to_le_bytes()].concat();
+        Some(NewEntry::of_engine(EntryKind::NoOp, Bytes::from(payload)))
+    }
+
+    /// Decodes an entry's payload. No skip goes beyond [`MAX_CLOCK`], so skips cannot exhaust the revisions.
+    pub(super) fn read(kind: EntryKind, payload: &[u8]) -> Option<Self> {
+        let (EntryKind::NoOp, [Self::TAG, fields @ ..]) = (kind, payload) else { return None };
+        let (&[from, to], []) = fields.as_chunks() else { return None };
+        let [from, to] = [from, to].map(Revision::from_le_bytes);
+        (from < to && to <= MAX_CLOCK).then_some(Self { from, to })
+    }
 }
 
 #[cfg(test)]
@@ -63,6 +92,14 @@ mod tests {
         }
         for clock in [WallTime(0), WallTime((NOW - MIN_GAP) * 1000)] {
             assert_eq!(first_revision(clock, 0, Some(NOW)), NOW + GAP_WITHOUT_CLOCK);
+        }
+    }
+
+    #[test]
+    fn a_skip_goes_forward_and_not_beyond_the_last_clock() {
+        for (from, to, is_valid) in [(1, 2, true), (1, MAX_CLOCK, true), (2, 2, false), (1, MAX_CLOCK + 1, false)] {
+            let payload = [&[Skip::TAG][..], &u64::to_le_bytes(from), &to.to_le_bytes()].concat();
+            assert_eq!(EntryKind::NoOp.admits(&payload, 0), is_valid, "{from} to {to}");
         }
     }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::beginning::revision_at;
+use super::beginning::Skip;
 use crate::types::{
     ClientName, Commands, CommandsBuilder, Format, Index, LogTime, Position, Revision, SessionId, SessionKey, Term,
     Version, WallTime,
@@ -16,8 +16,8 @@ pub enum EntryKind {
     /// A group's first entry, which contains the bootstrap arguments and every member's identity.
     BootstrapEntry = 1,
     /// The first entry of a leader's term. Committing it also commits the entries of earlier terms (§5.4.2, §8). An
-    /// idle leader also appends one every hour to record the log time. The payload is empty, [`Reading::RESET`], or a clock
-    /// [`Reading`] that may skip revisions.
+    /// idle leader also appends one every hour to record the log time. The payload is empty, a clock [`Reading`],
+    /// [`Reading::RESET`], or a range of revisions that the group skips.
     NoOp = 2,
     /// A [`crate::types::Configuration`], which takes effect as soon as it is appended (§6).
     Configuration = 3,
@@ -75,7 +75,7 @@ impl EntryKind {
     pub fn first_format(self, payload: &[u8]) -> Format {
         match self {
             Self::NoOp if payload.len() == NewEntry::TRIAL_BYTES => Format::TRIAL,
-            Self::NoOp if skipped_revisions(self, payload).is_some() => Format::THIRD,
+            Self::NoOp if Skip::read(self, payload).is_some() => Format::THIRD,
             Self::BootstrapEntry
             | Self::NoOp
             | Self::Configuration
@@ -109,7 +109,7 @@ impl EntryKind {
         match self {
             Self::BootstrapEntry | Self::Configuration | Self::Recovery | Self::CheckResult => count == 0,
             Self::Upgrade => count == 1,
-            Self::NoOp if payload.len() == NewEntry::TRIAL_BYTES => count == 0,
+            Self::NoOp if payload.len() == NewEntry::TRIAL_BYTES || Skip::read(self, payload).is_some() => count == 0,
             Self::NoOp => (matches!(payload, [] | Reading::RESET) || Reading::read(payload).is_some()) && count == 0,
             Self::DigestRequest => payload.is_empty() && count == 0,
             Self::Tick | Self::Deletion => payload.is_empty() && count == 1,
@@ -141,37 +141,16 @@ impl Reading {
         [self.earliest, self.latest].map(|it| it.0.to_le_bytes()).concat().into()
     }
 
-    /// The payload of a no-op with this reading that follows `revision`. If the reading is ahead of that revision, the
-    /// no-op skips to it.
-    pub fn skipping_payload(self, revision: Revision) -> Bytes {
-        if revision_at(self.earliest) <= revision {
-            return self.payload();
-        }
-        [self.earliest.0, self.latest.0, revision].map(u64::to_le_bytes).concat().into()
-    }
-
     /// The reading in an entry, if it has one.
     pub fn in_entry(entry: &Entry) -> Option<Self> {
-        Self::read(&entry.payload).filter(|_| entry.kind == EntryKind::NoOp).map(|(reading, _)| reading)
+        Self::read(&entry.payload).filter(|_| entry.kind == EntryKind::NoOp)
     }
 
-    /// Returns the reading in a no-op's payload, and the revision from which the no-op skips, if any.
-    fn read(payload: &[u8]) -> Option<(Self, Option<Revision>)> {
-        let (&[earliest, latest, ref rest @ ..], []) = payload.as_chunks() else { return None };
+    fn read(payload: &[u8]) -> Option<Self> {
+        let (&[earliest, latest], []) = payload.as_chunks() else { return None };
         let [earliest, latest] = [earliest, latest].map(|bytes| WallTime(u64::from_le_bytes(bytes)));
-        let from = rest.first().map(|&bytes| Revision::from_le_bytes(bytes));
-        let is_valid = rest.len() <= 1 && from.is_none_or(|from| from < revision_at(earliest));
-        (is_valid && earliest <= latest && latest <= WallTime::LAST).then_some((Self { earliest, latest }, from))
+        (earliest <= latest && latest <= WallTime::LAST).then_some(Self { earliest, latest })
     }
-}
-
-/// For a no-op that skips revisions, returns the group's revision before and after it.
-fn skipped_revisions(kind: EntryKind, payload: &[u8]) -> Option<(Revision, Revision)> {
-    if kind != EntryKind::NoOp {
-        return None;
-    }
-    let (reading, from) = Reading::read(payload)?;
-    Some((from?, revision_at(reading.earliest)))
 }
 
 /// An entry to which the leader has not yet assigned an index, term, log time or revisions.
@@ -316,21 +295,20 @@ impl Entry {
     pub fn numbered(position: Position, log_time: LogTime, last_revision: Revision, new: NewEntry) -> Self {
         let NewEntry { kind, count, payload, .. } = new;
         let payload_crc = crc32c::crc32c(&payload);
-        let last_revision =
-            skipped_revisions(kind, &payload).map_or(last_revision + Revision::from(count), |(_, to)| to);
+        let last_revision = Skip::read(kind, &payload).map_or(last_revision + Revision::from(count), |skip| skip.to);
         Self { index: position.index, term: position.term, log_time, last_revision, count, kind, payload_crc, payload }
     }
 
     /// Returns the last revision before this entry. The result is not meaningful across an [`EntryKind::Recovery`].
     pub fn revision_before(&self) -> Revision {
-        let skipped = skipped_revisions(self.kind, &self.payload);
-        skipped.map_or(self.last_revision.saturating_sub(self.count.into()), |(from, _)| from)
+        let skip = Skip::read(self.kind, &self.payload);
+        skip.map_or(self.last_revision.saturating_sub(self.count.into()), |skip| skip.from)
     }
 
     /// Whether the entry is numbered correctly if the group's revision before it is `revision`.
     pub fn follows(&self, revision: Revision) -> bool {
-        match skipped_revisions(self.kind, &self.payload) {
-            Some(skipped) => skipped == (revision, self.last_revision),
+        match Skip::read(self.kind, &self.payload) {
+            Some(skip) => skip == Skip { from: revision, to: self.last_revision },
             None if self.kind == EntryKind::Recovery => self.last_revision > revision,
             None => self.last_revision == revision + Revision::from(self.count),
         }

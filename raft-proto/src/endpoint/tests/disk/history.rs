@@ -60,10 +60,9 @@ impl Cluster {
 
     /// Commits a command and returns its revision.
     fn commit_in(&mut self, group: GroupId, command: &[u8]) -> Revision {
-        let tag = self.propose_in(group, 1, &[command])[0];
+        self.propose_in(group, 1, &[command]);
         self.advance(5);
-        let Some(&End::Applied(index, _)) = self.result_of(1, tag) else { panic!("the command was not applied") };
-        self.endpoint(1).observe_entry(group, index).and_then(|(_, entry)| entry).expect("a cached entry").last_revision
+        self.endpoint(1).group_status(group).expect("a group").applied_revision
     }
 
     /// Writes enough to fill a few segments, and takes a snapshot.

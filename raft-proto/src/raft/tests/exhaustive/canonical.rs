@@ -323,6 +323,7 @@ impl Words<'_> {
             last_reading: _,    // No server has a wall clock.
             has_doubted: _,
             is_reading_due: _,
+            skip_to: _,
             last_tick_or_no_op: _, // No state machine has a deadline.
             uncommitted_bytes: _,  // Never near its budget.
             freed_through,
