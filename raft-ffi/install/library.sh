@@ -21,6 +21,15 @@ archive=libraft_ffi.a
 system=${SYSTEM:-$(uname -s)}
 if [ "$system" = Darwin ]; then suffix=dylib; else suffix=so; fi
 
+# soname STEM
+soname() {
+    if [ "$system" = Darwin ]; then echo "$1.$abi.dylib"; else echo "$1.so.$abi"; fi
+}
+
+# Programs linked in the build tree load a library by its soname, which a build with another LIBNAME may have taken.
+ln -sf "lib$name.$suffix" "$(soname "$stem")"
+ln -sf "lib$name-simulator.$suffix" "$(soname "$stem-simulator")"
+
 # Leave an up-to-date library untouched, to avoid rebuilding the programs that depend on it.
 if [ -f "lib$name.a" ] &&
     [ -z "$(find "$archive" "$root/include" "$root/raft-ffi/install" -type f -newer "lib$name.a")" ] &&
@@ -74,11 +83,8 @@ fi
 
 # library KIND NAME STEM
 library() {
-    if [ "$system" = Darwin ]; then runs_as=$3.$abi.dylib; else runs_as=$3.so.$abi; fi
-    shared "$1" "$2.$suffix" "$runs_as"
+    shared "$1" "$2.$suffix" "$(soname "$3")"
     mv "$work/$2.$suffix" .
-    # Programs linked in the build tree load the library by its soname.
-    ln -sf "$2.$suffix" "$runs_as"
 }
 
 combine

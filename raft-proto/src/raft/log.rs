@@ -24,6 +24,8 @@ pub(super) struct Log {
     last_log_time: LogTime,
     /// The group's revision at the last entry.
     last_revision: Revision,
+    /// The number of revisions that appended entries have skipped, and the index and share of the last such entry.
+    skipped: (Revision, Index, Revision),
     /// The most recent entries, contiguous and ending at `last`.
     cache: VecDeque<Entry>,
     /// The memory cost of the cached entries, in bytes.
@@ -47,7 +49,22 @@ impl Log {
         assert!(tail.last().is_none_or(|entry| entry.index == last));
 
         let cache_bytes = tail.iter().map(Entry::cost_bytes).sum();
-        Self { base, runs: runs.into(), last, last_log_time, last_revision, cache: tail.into(), cache_bytes }
+        Self {
+            base,
+            runs: runs.into(),
+            last,
+            last_log_time,
+            last_revision,
+            skipped: (0, 0, 0),
+            cache: tail.into(),
+            cache_bytes,
+        }
+    }
+
+    /// The number of revisions that were skipped up to `index`, which must not precede the last but one skip.
+    pub(super) fn skipped_through(&self, index: Index) -> Revision {
+        let (total, last_index, last) = self.skipped;
+        if index < last_index { total - last } else { total }
     }
 
     /// Index and term of the last forgotten entry.
@@ -116,6 +133,10 @@ impl Log {
 
             if self.runs.is_empty() || entry.term > last.term {
                 self.runs.push_back((entry.index, entry.term));
+            }
+            let skipped = entry.last_revision - self.last_revision - Revision::from(entry.count);
+            if skipped > 0 {
+                self.skipped = (self.skipped.0 + skipped, entry.index, skipped);
             }
             self.last = entry.index;
             self.last_revision = entry.last_revision;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::{Raft, RoleState, quorum};
 use crate::types::{
-    Configuration, Entry, EntryKind, HardState, Index, LogTime, Position, Priority, Revision, Role, ServerId, Term,
-    Time,
+    Configuration, Entry, EntryKind, HardState, Index, LogTime, Position, Priority, Reached, Revision, Role, ServerId,
+    Term, Time,
 };
 
 impl Raft {
@@ -160,6 +160,14 @@ impl Raft {
         // A recovery entry skips revisions, so the preceding revision cannot be derived from it.
         let own = || self.cached_entry(index).filter(|entry| entry.kind != EntryKind::Recovery);
         last_revision.or_else(|| own().map(|entry| entry.revision_before()))
+    }
+
+    /// Numbers the requests in the log consecutively, which revisions do not. Returns the numbers of the last request,
+    /// and of the last one up to `applied`.
+    pub fn request_numbers(&self, applied: Reached) -> (u64, u64) {
+        let log = &self.replica.log;
+        let number = |index, revision: Revision| revision.saturating_sub(log.skipped_through(index));
+        (number(Index::MAX, log.last_revision()), number(applied.index, applied.revision))
     }
 
     /// The group's revision at the last entry.

@@ -355,7 +355,8 @@ impl Handshake {
             }
             (State::SentWelcome { peer, challenge, remembered, is_wanted }, FrameKind::Confirm) => {
                 let confirm: Confirm = read_metadata(kind, metadata)?;
-                // A dialer that wanted another server does not confirm, so the messages that follow are not for this one.
+                // A dialer that wanted another server does not confirm, so the messages that follow are not for this
+                // one.
                 if confirm.challenge != *challenge || !is_wanted {
                     return Err(Violation::Replayed);
                 }

@@ -110,8 +110,8 @@ pub(crate) enum Notice<'a> {
     IterationEnded,
     /// The process exited. A power failure is silent.
     ProcessEnded { is_silent: bool },
-    /// A group was recovered from quorum loss, which skipped these revisions. `kept` is the last committed entry that it
-    /// kept, and the last entry of any kind.
+    /// A group was recovered from quorum loss, which skipped these revisions. `kept` is the last committed entry that
+    /// it kept, and the last entry of any kind.
     Recovered { group: usize, skipped: Range<Revision>, kept: (u64, u64), accepts_state: bool },
 }
 

@@ -2,7 +2,8 @@
 //! `quorum.rs`.
 //!
 //! The operator empties all directories, restores the backup onto one server, and has the others join that server under
-//! their old IDs or names. The run then continues with its faults and clients, and the usual checkers verify the new lineage.
+//! their old IDs or names. The run then continues with its faults and clients, and the usual checkers verify the new
+//! lineage.
 
 use super::recovery::{inspected, recovered};
 use super::{backups, volumes};

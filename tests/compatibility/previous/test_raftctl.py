@@ -242,7 +242,14 @@ def test_maintenance(cluster: Cluster, pairing: str) -> None:
 
 
 def test_backup_is_restored_by_the_current_build(cluster: Cluster, pairing: str) -> None:
-    group = start(cluster, pairing, is_named=True, has_secrets=True)
+    # A backup needs a raftctl that supports the group's format, so these servers have only just been upgraded.
+    is_upgraded = pairing == "previous-with-current-servers"
+    group = start(cluster, "previous-with-mixed-servers" if is_upgraded else pairing, is_named=True, has_secrets=True)
+    if is_upgraded:
+        group.servers[1].kill()
+        group.start(1, NEW)
+        group.wait_until_healthy()
+
     key = group.raftctl("kv", "get", "color")
     backup = group.raftctl("backup", "backup")
     assert [(saved["group"], saved["revision"] >= key["revision"]) for saved in backup["groups"]] == [(1, True)]

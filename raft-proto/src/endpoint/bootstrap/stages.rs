@@ -8,8 +8,8 @@
 //! *Joining:* a server that is started with the addresses of some members fetches the bootstrap entry from any of them
 //! and waits until a leader adds it.
 //!
-//! A *witness* always joins (`../lifecycle/witness.rs`) and agrees to any bootstrap arguments in the meantime. Only full members are
-//! considered when determining the lowest ID.
+//! A *witness* always joins (`../lifecycle/witness.rs`) and agrees to any bootstrap arguments in the meantime. Only
+//! full members are considered when determining the lowest ID.
 //!
 //! A *named* server always joins. If it is an initial member, it may bootstrap the group in the meantime (`named.rs`).
 //!

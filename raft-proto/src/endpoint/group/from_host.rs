@@ -102,9 +102,10 @@ impl Group {
     /// machine is catching up, the leader is unknown or the disk has stalled, so admission control then starts over.
     fn observe_backlog(&self, cx: &mut Context<'_>) {
         let is_serving = self.health.is_caught_up() && cx.common.leader().is_some() && cx.stall_reason().is_none();
-        let logged = cx.common.raft().filter(|_| is_serving).map(|raft| raft.last_revision());
-        let logged = logged.map(|logged| logged + cx.common.requests.validating);
-        let (logged, applied) = logged.map_or((0, 0), |logged| (logged, cx.common.machine.applied.revision));
+        let numbers =
+            cx.common.raft().filter(|_| is_serving).map(|raft| raft.request_numbers(cx.common.machine.applied));
+        let (logged, applied) =
+            numbers.map_or((0, 0), |(logged, applied)| (logged + cx.common.requests.validating, applied));
         cx.common.requests.admission.observe(cx.now, logged, applied);
     }
 

@@ -1,8 +1,8 @@
 //! Loads and unloads groups, and decides whether a group may run on this server.
 //!
-//! A group is either *stored* or *loaded*. A stored group has a [`Standing`](crate::stored::Standing), which says whether it can start. A loaded
-//! group has a [`Life`](super::life::Life), which says whether it has stopped and why. Only this module moves a group
-//! between the two, and nothing that a group runs depends on it.
+//! A group is either *stored* or *loaded*. A stored group has a [`Standing`](crate::stored::Standing), which says
+//! whether it can start. A loaded group has a [`Life`](super::life::Life), which says whether it has stopped and why.
+//! Only this module moves a group between the two, and nothing that a group runs depends on it.
 //!
 //! | Module | Responsibility |
 //! |---|---|

@@ -4,8 +4,8 @@
 //! restored server refuses to bootstrap a marked group, and reports its marks on each new connection. It also reports
 //! the groups that it has restored or recovered, because their usual servers may be empty.
 //!
-//! A server that receives a report stores the mark and reports it too, so that it outlives the restored server. It never
-//! creates an empty group with that ID, but it does start the group, which may be running elsewhere by now. The
+//! A server that receives a report stores the mark and reports it too, so that it outlives the restored server. It
+//! never creates an empty group with that ID, but it does start the group, which may be running elsewhere by now. The
 //! `start_empty_groups` setting overrides a mark, and the lineage of a bootstrap entry replaces it.
 
 use crate::endpoint::Endpoint;

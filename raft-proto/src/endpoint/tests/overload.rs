@@ -72,6 +72,19 @@ fn urgent_commands_and_those_with_enough_time_are_admitted_during_an_overload() 
 }
 
 #[test]
+fn skipped_revisions_do_not_count_as_commands() {
+    let mut cluster = Cluster::with_slow_commands();
+    let (leader, ..) = cluster.roles();
+    cluster.overload(leader, 3, DIRECTLY);
+
+    let now = cluster.now;
+    (1..=3).for_each(|id| cluster.endpoint(id).set_wall_clock(now, crate::types::WallTime(1 << 60)));
+    let (_, longest_wait) = cluster.overload(leader, 3, DIRECTLY);
+    assert!(cluster.status(leader).applied_revision > 1 << 49);
+    assert!(longest_wait < Duration::from_millis(TIMEOUT_MS), "{longest_wait:?}");
+}
+
+#[test]
 fn a_deposed_leader_does_not_report_an_overload() {
     let mut cluster = Cluster::with_slow_commands();
     let (leader, ..) = cluster.roles();

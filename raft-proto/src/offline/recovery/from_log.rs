@@ -21,8 +21,8 @@ pub struct RecoveryRequest {
     pub server: ServerId,
     /// The group.
     pub group: GroupId,
-    /// The last entry in the group's log, as reported by [`inspect`](crate::offline::inspect). It proves that the caller has inspected the
-    /// directory.
+    /// The last entry in the group's log, as reported by [`inspect`](crate::offline::inspect). It proves that the
+    /// caller has inspected the directory.
     pub last: Position,
     /// Additional options from the operator.
     pub options: RecoveryOptions,
