@@ -162,6 +162,9 @@ exemptions! {
     /// A quorum recovery loses committed entries or commits previously uncommitted ones.
     LostWithQuorum: "operating/disaster-recovery.md",
         "Entries that the lost majority committed, but that the chosen server does not have, are **lost**.";
+    /// The operator specifies a revision floor if the data lacks a leader's skip, and the clock has not passed it.
+    ClockBehindElection: "operating/disaster-recovery.md",
+        "The clock is behind the time of the old group's last election";
     /// A server that a quorum recovery has excluded is not replaced while another group cannot do without it.
     LastDirectoryKept: "operating/disaster-recovery.md",
         "Do not replace a server that has the last remaining copy of another group.";

@@ -11,7 +11,8 @@ use raft_proto::endpoint::{
 use raft_proto::memory_disk::Disk;
 use raft_proto::offline::{Restore, RestoreRequest};
 use raft_proto::types::{
-    FileName, Format, GroupId, Identity, Revision, ServerId, ServerName, SnapshotSection, Time, WallTime,
+    FileName, Format, GroupId, Identity, RecoveryOptions, Revision, ServerId, ServerName, SnapshotSection, Time,
+    WallTime,
 };
 
 use crate::checkers::violation::Violation;
@@ -53,7 +54,7 @@ impl Expected {
         world.coverage.backups_with_omissions += u64::from(!report.omitted.is_empty());
         world.coverage.backups_with_deletions += u64::from(!report.deleted.is_empty());
         world.coverage.backups_unconfirmed += u64::from(!report.unconfirmed.is_empty());
-        let restored = restore(report, output, (World::me(SPARE_SERVER).id, None, ADDRESS.into()), WallTime::default());
+        let restored = restore(report, output, (World::me(SPARE_SERVER).id, None, ADDRESS.into()), Default::default());
         let checked = restored.and_then(|mut disk| check_restored(world, report, &mut disk));
         checked.map_err(|error| Violation::new("a restore reproduces the backup", error.to_string()))
     }
@@ -83,7 +84,7 @@ pub(crate) fn restore(
     report: &BackupReport,
     output: &[u8],
     (server, name, address): (ServerId, Option<ServerName>, String),
-    clock: WallTime,
+    (clock, revision_floor): (WallTime, Revision),
 ) -> Result<Disk, Box<dyn Error>> {
     let mut reader = BackupReader::default();
     let parts = reader.push(Bytes::copy_from_slice(output))?;
@@ -98,7 +99,7 @@ pub(crate) fn restore(
         name,
         address: Some(address),
         metadata: None,
-        options: Default::default(),
+        options: RecoveryOptions::new(revision_floor, false),
         clock,
     };
     let mut disk = Disk::default();

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_proto::types::{Configuration, Deadline, Index, Priority, Revision, ServerId, Time};
+use raft_proto::types::{Configuration, Deadline, Index, Priority, Revision, Role, ServerId, Time};
 
 use crate::checkers::invariants::at as server_at;
 use crate::checkers::violation::Violation;
@@ -327,7 +327,9 @@ pub(crate) fn stable_configuration(world: &World, group: usize, leader: usize) -
             continue;
         };
         // A learner whose addition was never committed has not been removed, and can still be added.
-        let was_member = own.is_voter(id) || configuration.removed.contains(&id);
+        // The same goes for a named server that was replaced, once it reports that it is waiting for that.
+        let is_waiting = world.profile.has_names() && status.role == Role::Bootstrapping;
+        let was_member = (own.is_voter(id) && !is_waiting) || configuration.removed.contains(&id);
         let is_unaware = was_member && world.invariants[group].takes_part(server) && status.removed.is_none();
         let can_learn = own.voters().any(is_member);
         if is_unaware && !world.exemptions.grant(Exemption::RemovedUnawares, !can_learn) {

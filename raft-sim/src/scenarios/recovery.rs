@@ -3,7 +3,7 @@
 use raft_proto::endpoint::Endpoint;
 use raft_proto::memory_disk::{IoQueues, SteppingDisk};
 use raft_proto::offline::{GroupReport, Recovery, RecoveryRefusal, RecoveryRequest, inspect_in};
-use raft_proto::types::{ClusterId, Format, RecoveryOptions};
+use raft_proto::types::{ClusterId, Format, MAX_REVISION_FLOOR, RecoveryOptions, Revision};
 
 use crate::checkers::violation::Violation;
 use crate::cluster::extensions::{Extension, Notice};
@@ -69,11 +69,24 @@ pub(super) fn has_group(world: &mut World, server: usize, group: usize) -> bool 
 }
 
 /// Picks the operator's options. After fault injection, a state that may be wrong has to be accepted.
-pub(super) fn draw_options(world: &mut World, group: usize) -> RecoveryOptions {
+pub(super) fn draw_options(
+    world: &mut World,
+    (group, server): (usize, usize),
+    before: &GroupReport,
+) -> RecoveryOptions {
     let is_needed = world.states[group].is_corrupted && world.phase != Phase::Faults;
     let mut options = RecoveryOptions::default();
     options.accept_replayed_state = world.attack_rng.u8(..4) == 0 || is_needed;
+    options.revision_floor = revision_floor(world, (group, server), before.last_revision);
     options
+}
+
+/// The floor that the operator specifies to continue a group on `server` from the revision `kept`.
+pub(super) fn revision_floor(world: &World, (group, server): (usize, usize), kept: Revision) -> Revision {
+    let clock = world.wall_clocks.read(server, world.queue.now()).0 / 1000;
+    let highest = world.invariants[group].highest_revision_after_skipping(kept).filter(|&highest| clock <= highest);
+    world.exemptions.grant(Exemption::ClockBehindElection, highest.is_some());
+    highest.map_or(0, |highest| (highest + 1).min(MAX_REVISION_FLOOR))
 }
 
 /// Recovers the group on the survivor with the longest log, or occasionally on a random survivor.
@@ -110,7 +123,7 @@ pub(super) fn inspected(world: &mut World, group: usize, server: usize) -> Check
 /// contents, or `None` if the recovery is rejected.
 fn recover_on(world: &mut World, group: usize, server: usize) -> Checked<Option<GroupReport>> {
     let mut before = inspected(world, group, server)?;
-    let options = draw_options(world, group);
+    let options = draw_options(world, (group, server), &before);
     let id = Endpoint::id_in(&mut world.servers[server].disk).ok().flatten().expect("it was inspected");
     loop {
         // Like a server start, each earlier attempt has used up part of the reserve.

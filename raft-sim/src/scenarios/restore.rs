@@ -28,7 +28,13 @@ pub(super) fn replace_cluster(world: &mut World, server: usize) -> Checked<bool>
     let (place, clock) = (world.servers[server].place, world.wall_clocks.read(server, world.queue.now()));
     let (id, name) =
         volumes::new_id(world, server).map_or((server_id(server), None), |id| (id, Some(volumes::name(place))));
-    world.servers[server].disk = restore(&report, &output, (id, name, volumes::address(place)), clock)
+    let floors = report
+        .groups
+        .iter()
+        .enumerate()
+        .map(|(group, it)| super::recovery::revision_floor(world, (group, server), it.revision));
+    let floor = floors.max().unwrap_or(0);
+    world.servers[server].disk = restore(&report, &output, (id, name, volumes::address(place)), (clock, floor))
         .map_err(|error| Violation::new("a restore reproduces the backup", error.to_string()))?;
     world.restored = Some(server);
     world.coverage.clusters_restored += 1;

@@ -36,7 +36,7 @@ pub(crate) fn rewind(world: &mut World, group: usize, server: usize) -> Checked<
     }
     let mistake = &commands[world.attack_rng.usize(..commands.len())];
 
-    let options = draw_options(world, group);
+    let options = draw_options(world, (group, server), &before);
     let (plan, after) = loop {
         let clock = world.wall_clocks.read(server, world.queue.now());
         let newest_format = Format::TRIAL;

@@ -87,13 +87,13 @@ fn every_group_of_a_new_cluster_can_skip_revisions() {
     let mut cluster = Cluster::unstarted(3, 1, |_, _| {});
     (1..=3).for_each(|id| cluster.run(id, id, default_settings(), [id as u8; 32]));
 
-    // Each group starts at a different stage of the others' bootstraps.
+    // Each group starts while the bootstrap entries of earlier ones are being written.
+    cluster.slow_down_all(|delays| delays.write_ms = 50);
+    cluster.advance(500);
     let groups = Vec::from_iter((1..=40).map(GroupId));
     for &group in &groups {
-        for id in 1..=3 {
-            cluster.start_group(id, group, bootstrap(1..=3));
-            cluster.deliver_one();
-        }
+        (1..=3).for_each(|id| cluster.start_group(id, group, bootstrap(1..=3)));
+        cluster.advance(5);
     }
     cluster.advance(3_000);
     for group in groups {

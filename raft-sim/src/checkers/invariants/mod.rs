@@ -183,6 +183,11 @@ impl Invariants {
         self.record.committed(self.record.last_recovery.max(FIRST_INDEX)).map(|id| id.entry.last_revision)
     }
 
+    /// The highest revision ever issued, if a leader has skipped past `revision`.
+    pub(crate) fn highest_revision_after_skipping(&self, revision: Revision) -> Option<Revision> {
+        (self.record.highest_skip > revision).then_some(self.record.highest_revision)
+    }
+
     /// Whether a server has synced a bootstrap entry and still has it.
     pub fn has_bootstrap_entry(&self, server: usize) -> bool {
         self.copies[server].bootstrap_entry.is_some() && self.takes_part(server)

@@ -51,7 +51,9 @@ pub(super) struct Record {
     /// Session commands reported as never applied, each with the revision for which this was reported.
     abandoned: BTreeMap<(SessionId, u64), Revision>,
     /// The highest revision of any committed command, including commands lost in a recovery.
-    highest_revision: Revision,
+    pub(super) highest_revision: Revision,
+    /// The highest revision to which a leader has skipped, even if that entry was lost in a recovery.
+    pub(super) highest_skip: Revision,
     /// The indexes of the entries that recovered the group from quorum loss.
     recoveries: BTreeSet<Index>,
     /// The index of the latest recovery entry.
@@ -122,6 +124,9 @@ impl Record {
         }
 
         self.highest_revision = self.highest_revision.max(revision);
+        if kind == EntryKind::NoOp && revision > last_revision {
+            self.highest_skip = self.highest_skip.max(revision);
+        }
         self.committed.push((id, term));
         Ok(true)
     }

@@ -347,16 +347,22 @@ fn a_successor_is_found_at_the_address_of_its_member_or_of_its_initial_member() 
 }
 
 #[test]
-fn a_successor_is_admitted_after_a_manual_change_has_failed_at_another_address() {
-    let mut cluster = Cluster::with_named_servers(3);
-    cluster.lose_volume(3, 13);
-    cluster.names.insert("alias:1".into(), 13);
-    let (role, priority) = (MemberRole::Voter, Priority::DEFAULT);
-    let add = MemberChange::Add { id: ServerId(13), role, priority, address: "alias:1".into(), metadata: Vec::new() };
-    assert!(!cluster.change(vec![add]).contains("MembersChanged"));
+fn a_successor_is_admitted_at_the_address_at_which_another_group_has_found_it() {
+    let mut cluster = Cluster::with_slots(3);
+    cluster.groups = 2;
+    (1..=3).for_each(|slot| cluster.start_at(slot, slot));
+    cluster.wait_for_leader();
+    cluster.names.insert("elsewhere:1".into(), 3);
+    let moved = MemberChange::SetAddress { id: ServerId(3), address: "elsewhere:1".into() };
+    assert!(cluster.change(vec![moved]).contains("MembersChanged"));
 
-    cluster.advance(3 * AFTER_MS);
-    assert_eq!(cluster.voters_and_learners(1), [vec![1, 2, 13], vec![]]);
+    cluster.lose_volume(3, 13);
+    cluster.names.extend([("shop-3:1".into(), 0), ("elsewhere:1".into(), 13)]);
+    cluster.advance(6 * AFTER_MS);
+    for group in cluster.group_ids() {
+        let configuration = cluster.endpoint(1).group_status(group).unwrap().configuration.unwrap();
+        assert!(configuration.is_voter(ServerId(13)), "group {group}");
+    }
 }
 
 #[test]
