@@ -422,6 +422,7 @@ impl Endpoint {
 
     fn propose_commands(&mut self, now: Time, group: GroupId, commands: Vec<CommandCall>, candidates: Vec<Candidate>) {
         let mut entries: Vec<(CommandsBuilder, VecDeque<Caller>)> = Vec::new();
+        let max_bytes = self.shared.settings.uncommitted_bytes;
         let mut left_bytes: usize =
             candidates.iter().map(|it| CommandsBuilder::cost_bytes(Some(&SessionKey::PLACEHOLDER), &it.data)).sum();
         for ((caller, key, deadline), Candidate { data, refusal, .. }) in commands.into_iter().zip(candidates) {
@@ -446,7 +447,9 @@ impl Endpoint {
                 client.last_proposed = key.sequence;
             }
 
-            if entries.last().is_none_or(|(builder, _)| !builder.has_capacity(bytes)) {
+            let fits =
+                |builder: &CommandsBuilder| builder.has_capacity(bytes) && builder.payload_bytes() + bytes <= max_bytes;
+            if entries.last().is_none_or(|(builder, _)| !fits(builder)) {
                 let mut builder = CommandsBuilder::default();
                 builder.reserve(0, (bytes + left_bytes).min(CommandsBuilder::MAX_BYTES));
                 entries.push((builder, VecDeque::new()));
@@ -458,7 +461,10 @@ impl Endpoint {
 
         let entry = |(builder, callers)| (self.clients.begin(Pending::Entry(callers)), NewEntry::commands(builder));
         let entries: Vec<_> = entries.into_iter().map(entry).collect();
-        if !entries.is_empty() {
+        if entries.iter().map(|(_, entry)| entry.cost_bytes()).sum::<usize>() > max_bytes {
+            // An idle leader would accept all of them at once, whatever their size.
+            entries.into_iter().for_each(|entry| self.propose(now, group, vec![entry], None));
+        } else if !entries.is_empty() {
             self.propose(now, group, entries, None);
         }
     }
