@@ -68,6 +68,9 @@ impl SlowMinority {
         let (part, delay) = (self.rng.u8(..3), self.rng.millis(20..300));
         // With tiny segments, a slower disk would spend all its time on rotating them.
         let delay = if part == 0 { delay / 3 } else { delay };
+        // Only the simulator gives every record its own write. Such a disk must still keep up with all groups.
+        let is_unbatched = world.servers[server].process.as_ref().is_some_and(|it| it.settings.batch_bytes == 1);
+        let delay = if part == 0 && is_unbatched { delay / world.profile.groups as u32 } else { delay };
         world.note(server, Kind::StaysSlow, [part.into(), delay.as_millis() as u64]);
         match part {
             0 => world.servers[server].extra_disk_latency = delay,

@@ -228,10 +228,9 @@ impl Volumes {
         if !is_safe && self.rng.u8(..16) > 0 {
             return None;
         }
+        // The copy in a restored directory is not observed until its server starts.
         let has_last_copy = |group: &Invariants| {
-            group.committed() > FIRST_INDEX
-                && group.has_bootstrap_entry(self.holders[place])
-                && !others.iter().any(|&it| group.has_bootstrap_entry(it))
+            group.committed() > FIRST_INDEX && !others.iter().any(|&it| group.has_bootstrap_entry(it))
         };
         let is_last = world.invariants.iter().any(has_last_copy);
         let is_kept =
