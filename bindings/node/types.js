@@ -180,12 +180,14 @@ const WORK = Object.freeze({
   VALIDATE: 9,
   UPGRADE: 10,
   SET_GROUP_VERSION: 11,
+  EVALUATE: 12,
 });
 exports.WORK = WORK;
 
 const COMMAND = Object.freeze({
   PROPOSED_HERE: 1,
   TICK: 2,
+  EFFECT: 4,
 });
 exports.COMMAND = COMMAND;
 

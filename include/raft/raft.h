@@ -625,7 +625,7 @@ typedef struct raft_query {
     uint32_t reserved0;
 } raft_query;
 
-/** Collects results from `apply` and rejections from `validate`. Valid until the callback returns. */
+/** Collects results from `apply` and `evaluate`, and rejections from `validate`. Valid until the callback returns. */
 typedef struct raft_apply_results raft_apply_results;
 
 /** Receives the response from `query` or the serialized state from `save`. Valid until the callback returns. */
@@ -754,6 +754,11 @@ typedef struct raft_state_machine {
      * `restore`. Never called if `version` is 0.
      */
     void (*set_group_version)(void *user, uint32_t version);
+    /**
+     * Optional, and unstable. Runs commands on the leader, so that `apply` receives only their effects. See
+     * unstable/evaluate.h.
+     */
+    int32_t (*evaluate)(void *user, const raft_command *commands, size_t count, raft_apply_results *results);
 } raft_state_machine;
 
 /**
@@ -764,7 +769,7 @@ typedef struct raft_state_machine {
  * - `data`, `length`: the result, limited to the larger of `max_entry_bytes` and 1 MiB. If it exceeds the limit, the
  *   command is still applied, but the proposer receives RAFT_ERR_RESULT_TOO_LARGE instead of the result.
  *
- * Call only from `apply`, on the callback's thread.
+ * Call only from `apply` or `evaluate`, on the callback's thread.
  *
  * Errors: RAFT_ERR_ARGUMENT (`position` is out of range).
  */
@@ -784,7 +789,7 @@ int32_t raft_apply_results_set(raft_apply_results *results, size_t position, con
  *
  * In `validate`, a rejection keeps the command out of the log, and the reason is limited to 4 KiB.
  *
- * Call only from `apply` or `validate`, on the callback's thread.
+ * Call only from `apply`, `evaluate` or `validate`, on the callback's thread.
  *
  * Errors: RAFT_ERR_ARGUMENT (`position` is out of range).
  */

@@ -68,6 +68,8 @@ struct command {
     bool is_tick = false;
     /// The group's version at this command. Apply the command exactly as that version of the state machine did.
     std::uint32_t version = 0;
+    /// True if `data` is the effect that the leader gave a command or a tick (see unstable/evaluate.hpp).
+    bool is_effect = false;
 
     /// Reports that this command changed `key`, so that queries waiting on a prefix of `key` are run again.
     void wake(bytes_view key) const { raft_apply_results_wake(results, key.data(), key.size()); }
@@ -104,6 +106,8 @@ struct query {
 };
 
 namespace detail {
+
+struct callbacks;
 
 /// Whether a type points to its elements, like std::string or std::span, instead of storing them inline like an array.
 template <class Value, class = void>
@@ -156,7 +160,8 @@ public:
                 given.client == nullptr ? "" : given.client,
                 results_,
                 (given.flags & RAFT_COMMAND_TICK) != 0,
-                given.version};
+                given.version,
+                (given.flags & RAFT_COMMAND_EFFECT) != 0};
     }
 
     /// Stores the result of a command. Results must be stored in command order.
@@ -281,6 +286,12 @@ public:
         }
         return returned<void>();
     }
+
+private:
+    friend struct detail::callbacks;
+
+    /// Overridden in unstable/evaluate.hpp, so that other programs do not depend on unstable symbols.
+    virtual decltype(raft_state_machine::evaluate) raft_evaluate_callback() const noexcept { return nullptr; }
 };
 
 } // namespace throwing or returning

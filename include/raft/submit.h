@@ -211,6 +211,11 @@ enum {
      * data, and its result is discarded. Unlike RAFT_COMMAND_PROPOSED_HERE, this flag is the same on every server.
      */
     RAFT_COMMAND_TICK = 2,
+    /**
+     * The data is the effect that the leader's `evaluate` gave a command or a tick (see unstable/evaluate.h). This flag
+     * is the same on every server.
+     */
+    RAFT_COMMAND_EFFECT = 4,
 };
 
 /**

@@ -32,6 +32,7 @@ class Command:
         client: Optional[str] = None,
         is_tick: bool = False,
         version: int = 0,
+        is_effect: bool = False,
     ) -> Command: ...
     @property
     def revision(self) -> int:
@@ -63,6 +64,9 @@ class Command:
     def client(self) -> Optional[str]:
         """The name of the client that proposed the command, or None if a member proposed it."""
     @property
+    def is_effect(self) -> bool:
+        """Whether `data` is the effect that the leader's `EvaluatingStateMachine.evaluate` gave a command or a tick."""
+    @property
     def is_tick(self) -> bool:
         """Whether this is a tick, which the leader appends when `StateMachine.deadline` is reached.
 
@@ -89,7 +93,7 @@ class Server:
     def open(
         cluster: str, id: int, data_dir: str, listen: str, settings: list[tuple[str, str]], is_threaded: bool = False
     ) -> Server: ...
-    def start_group(self, group: int, bridge: Any, state: tuple[int, Any, Any], start: tuple[Any, ...]) -> Group: ...
+    def start_group(self, group: int, bridge: Any, state: tuple[Any, ...], start: tuple[Any, ...]) -> Group: ...
     def start_coordination(self, group: int, start: tuple[Any, ...], pairs: list[tuple[str, str]]) -> Kv: ...
     def dispatch(self, timeout_seconds: float) -> bool: ...
     def status(self) -> dict[str, Any]: ...

@@ -33,12 +33,16 @@ pub(crate) struct Command {
     is_tick: bool,
     /// The group's version at this command. Apply the command as that version of the state machine would.
     version: u32,
+    /// Whether `data` is the effect that the leader's `EvaluatingStateMachine.evaluate` gave a command or a tick.
+    is_effect: bool,
 }
 
 #[pymethods]
 impl Command {
     #[new]
-    #[pyo3(signature = (revision, term, log_time, data, wall_time = 0, client = None, is_tick = false, version = 0))]
+    #[pyo3(signature = (
+        revision, term, log_time, data, wall_time = 0, client = None, is_tick = false, version = 0, is_effect = false
+    ))]
     #[allow(clippy::too_many_arguments, reason = "one argument per field")]
     fn new(
         revision: u64,
@@ -49,25 +53,27 @@ impl Command {
         client: Option<String>,
         is_tick: bool,
         version: u32,
+        is_effect: bool,
     ) -> Self {
-        Self { revision, term, log_time, wall_time, data, client, is_tick, version }
+        Self { revision, term, log_time, wall_time, data, client, is_tick, version, is_effect }
     }
 
     fn __repr__(&self, py: Python<'_>) -> PyResult<String> {
-        let Self { revision, term, log_time, wall_time, data, client, is_tick, version } = self;
+        let Self { revision, term, log_time, wall_time, data, client, is_tick, version, is_effect } = self;
         let version = if *version > 0 { format!(", version={version}") } else { String::new() };
         let tick = if *is_tick { ", is_tick=True" } else { "" };
+        let effect = if *is_effect { ", is_effect=True" } else { "" };
         let data = data.bind(py).repr()?;
         let client = client.as_ref().map_or(String::new(), |name| format!(", client='{name}'"));
         Ok(format!(
             "Command(revision={revision}, term={term}, log_time={log_time}, data={data}, \
-             wall_time={wall_time}{client}{tick}{version})"
+             wall_time={wall_time}{client}{tick}{version}{effect})"
         ))
     }
 }
 
 impl Command {
-    /// Copies a command out of an apply batch.
+    /// Copies a command out of a batch.
     pub(crate) fn copy(py: Python<'_>, command: raft_engine::Command<'_>) -> Self {
         let data = PyBytes::new(py, command.data).unbind();
         let raft_engine::Command { revision, term, log_time, wall_time, .. } = command;
@@ -80,6 +86,7 @@ impl Command {
             client: command.client.map(str::to_owned),
             is_tick: command.is_tick,
             version: command.version,
+            is_effect: command.is_effect,
         }
     }
 }

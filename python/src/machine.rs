@@ -3,8 +3,8 @@
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList};
 use raft_engine::{
-    ApplyBatch, ApplyFailure, Completion, Deadline, Event, HostDigest, LogTime, Query, Revision, SnapshotReader,
-    SnapshotSource, SnapshotStep, StateMachine, ValidateBatch, Version, WallTime,
+    ApplyBatch, ApplyFailure, Completion, Deadline, EvaluateBatch, Event, HostDigest, LogTime, Query, Revision,
+    SnapshotReader, SnapshotSource, SnapshotStep, StateMachine, ValidateBatch, Version, WallTime,
 };
 
 use crate::command::Command;
@@ -18,17 +18,18 @@ pub(crate) struct PythonMachine {
     deadline: DeadlineRow,
     /// The oldest supported version and the current version.
     versions: (Version, Version),
+    evaluates: bool,
 }
 
 /// A log time and a wall time.
 pub(crate) type DeadlineRow = (Option<u64>, Option<u64>);
 
-/// A state machine's applied revision, deadline and versions at startup.
-pub(crate) type StateRow = (Revision, DeadlineRow, (Version, Version));
+/// A state machine's applied revision, deadline and versions at startup, and whether it evaluates.
+pub(crate) type StateRow = (Revision, DeadlineRow, (Version, Version), bool);
 
 impl PythonMachine {
-    pub(crate) fn new(bridge: Py<PyAny>, (applied, deadline, versions): StateRow) -> Self {
-        Self { bridge: Attached(Some(bridge)), applied, deadline, versions }
+    pub(crate) fn new(bridge: Py<PyAny>, (applied, deadline, versions, evaluates): StateRow) -> Self {
+        Self { bridge: Attached(Some(bridge)), applied, deadline, versions, evaluates }
     }
 }
 
@@ -122,6 +123,35 @@ impl StateMachine for PythonMachine {
             Ok(Some(failure)) => Err(failure),
             Err(message) => Err(ApplyFailure::new(0, message)),
         }
+    }
+
+    fn evaluates(&self) -> bool {
+        self.evaluates
+    }
+
+    fn evaluate(&mut self, batch: &mut EvaluateBatch<'_>) -> Result<(), String> {
+        keep_thread_state();
+        self.bridge.with(|bridge| {
+            let py = bridge.py();
+            let commands = (0..batch.len()).map(|position| Command::copy(py, batch.command(position)));
+            let outcomes = bridge.call_method1(pyo3::intern!(py, "evaluate"), (PyList::new(py, commands)?,))?;
+
+            for (position, outcome) in outcomes.cast::<PyList>()?.iter().enumerate() {
+                let stored = match outcome.extract::<(Bound<'_, PyBytes>, Bound<'_, PyBytes>)>() {
+                    Ok((effect, result)) => batch
+                        .set_effect(position, effect.as_bytes())
+                        .and_then(|()| batch.set_result(position, result.as_bytes())),
+                    Err(_) => {
+                        let (reason, code): (String, i32) = outcome.extract()?;
+                        batch.set_effect(position, &[]).and_then(|()| batch.reject(position, code, &reason))
+                    }
+                };
+                if stored.is_err() {
+                    return Ok(stored);
+                }
+            }
+            Ok(Ok(()))
+        })?
     }
 
     fn deadline(&self) -> Deadline {

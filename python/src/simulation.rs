@@ -41,8 +41,7 @@ pub(crate) fn simulate(
         }
         let result = Python::attach(|py| {
             let bridge = factory.call0(py)?;
-            let versions = bridge.call_method0(py, "versions")?.extract(py)?;
-            PyResult::Ok(((0, bridge.call_method0(py, "deadline")?.extract(py)?, versions), bridge))
+            PyResult::Ok((bridge.call_method1(py, "initial_state", (0,))?.extract(py)?, bridge))
         });
         match result {
             Ok((state, bridge)) => Ok(Box::new(PythonMachine::new(bridge, state))),
@@ -76,6 +75,7 @@ pub(crate) fn simulate(
             DifferenceKind::Time => "time",
             DifferenceKind::Model => "model",
             DifferenceKind::Failure => "failure",
+            DifferenceKind::Evaluation => "evaluation",
             _ => unreachable!("the lint ensures that every variant is matched"),
         };
         (kind, difference.seed, difference.what.clone())

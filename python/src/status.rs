@@ -11,6 +11,7 @@ pub(crate) fn of_group<'py>(py: Python<'py>, status: &GroupStatus) -> PyResult<B
     let fields = described::of_group(py, status)?;
     fields.set_item("version", status.versions.host)?;
     fields.set_item("format", status.versions.format.0)?;
+    fields.set_item("evaluates", status.versions.evaluates)?;
 
     let configuration = status.configuration.as_deref();
     let members = configuration.map_or(&[][..], |configuration| &configuration.members);

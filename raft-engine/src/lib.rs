@@ -208,6 +208,7 @@ pub use requests::proposal::{AsProposal, Proposal};
 // Clients.
 pub use client::config::ClientConfig;
 pub use client::handle::Client;
+pub use machine::evaluate::EvaluateBatch;
 pub use machine::validate::ValidateBatch;
 pub use net::tls::{Permissions, issue_credentials};
 #[doc(inline)]
@@ -318,6 +319,8 @@ pub mod offline {
     };
     #[doc(inline)]
     pub use raft_proto::stored::Standing;
+    #[doc(inline)]
+    pub use raft_proto::types::CommandOutcome;
     #[doc(inline)]
     pub use raft_proto::types::{QuorumRecovery, RecoveryOptions, ResourceShortage};
 }

@@ -27,13 +27,16 @@ soname() {
 }
 
 # Programs linked in the build tree load a library by its soname, which a build with another LIBNAME may have taken.
-ln -sf "lib$name.$suffix" "$(soname "$stem")"
-ln -sf "lib$name-simulator.$suffix" "$(soname "$stem-simulator")"
+link_sonames() {
+    ln -sf "lib$name.$suffix" "$(soname "$stem")"
+    ln -sf "lib$name-simulator.$suffix" "$(soname "$stem-simulator")"
+}
 
 # Leave an up-to-date library untouched, to avoid rebuilding the programs that depend on it.
 if [ -f "lib$name.a" ] &&
     [ -z "$(find "$archive" "$root/include" "$root/raft-ffi/install" -type f -newer "lib$name.a")" ] &&
     [ -f "lib$name.$suffix" ] && [ -f "lib$name-simulator.$suffix" ]; then
+    link_sonames
     exit 0
 fi
 
@@ -42,7 +45,7 @@ trap 'rm -rf "$work"' EXIT
 # shellcheck disable=SC2086 # Word splitting is intended for the headers, tools and flags.
 {
     version_script $frozen_headers $unstable_headers >"$work/simulator.versions"
-    version_script $frozen_headers unstable/bindings.h >"$work/plain.versions"
+    version_script $frozen_headers unstable/evaluate.h unstable/bindings.h >"$work/plain.versions"
 }
 
 # functions KIND PREFIX: prints the functions in a version script, each preceded by PREFIX.
@@ -90,4 +93,5 @@ library() {
 combine
 library plain "lib$name" "$stem"
 library simulator "lib$name-simulator" "$stem-simulator"
+link_sonames
 mv "$work/lib.a" "lib$name.a"

@@ -19,6 +19,7 @@ pub mod digest;
 pub mod directory;
 mod edge;
 pub mod error;
+pub mod evaluate;
 pub mod group;
 pub mod monitoring;
 pub mod names;

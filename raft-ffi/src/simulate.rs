@@ -29,6 +29,8 @@ pub const RAFT_DIFFERENCE_TIME: u32 = 3;
 pub const RAFT_DIFFERENCE_MODEL: u32 = 4;
 /// A callback reported a failure. In a group, this would stop the replica.
 pub const RAFT_DIFFERENCE_FAILURE: u32 = 5;
+/// `evaluate` changed the state, so the leader would differ from the other replicas.
+pub const RAFT_DIFFERENCE_EVALUATION: u32 = 6;
 
 /// Options for raft_simulate. Zero-initialize the struct, then set `size` and `command`.
 #[repr(C)]
@@ -46,7 +48,8 @@ pub struct raft_simulation_options {
     /// in state that is not visible in any result and is missing from the digest or snapshot.
     pub query: Option<unsafe extern "C" fn(user: *mut c_void, random: u64, query: *mut raft_reply)>,
     /// Optional. Like `create`, but creates a reference model: the simplest possible implementation of your state
-    /// machine. Every command's result is compared with the model's. Only the model's `apply` and `destroy` are called.
+    /// machine. Every command's result is compared with the model's. Only its `evaluate`, `apply` and `destroy` are
+    /// called.
     pub model: Option<unsafe extern "C" fn(user: *mut c_void, model: *mut raft_state_machine) -> i32>,
     /// The first seed.
     pub first_seed: u64,
@@ -79,6 +82,7 @@ impl raft_simulation_report {
             DifferenceKind::Snapshot => RAFT_DIFFERENCE_SNAPSHOT,
             DifferenceKind::Time => RAFT_DIFFERENCE_TIME,
             DifferenceKind::Model => RAFT_DIFFERENCE_MODEL,
+            DifferenceKind::Evaluation => RAFT_DIFFERENCE_EVALUATION,
             DifferenceKind::Failure => RAFT_DIFFERENCE_FAILURE,
             _ => unreachable!("Clippy checks that every variant is handled"),
         };

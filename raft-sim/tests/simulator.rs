@@ -140,6 +140,7 @@ impl Group {
             let kind = if index == 1 { EntryKind::BootstrapEntry } else { EntryKind::NoOp };
             let entry = ObservedEntry {
                 first_bytes: [0; 12],
+                proposal_crc: None,
                 kind,
                 payload_crc: crc,
                 last_revision: 0,
@@ -472,6 +473,7 @@ fn a_stale_read_is_caught() {
 fn entry_ids_compare_all_fields() {
     let entry = ObservedEntry {
         first_bytes: [0; 12],
+        proposal_crc: None,
         kind: EntryKind::NoOp,
         payload_crc: 0,
         last_revision: 0,

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use raft_engine::GroupId;
-use raft_engine::offline::{self, HistoryRecord, HistoryRecordKind};
+use raft_engine::offline::{self, CommandOutcome, HistoryRecord, HistoryRecordKind};
 use serde_json::{Value, json};
 
 use crate::arguments::{Decoding, LogOptions};
@@ -179,17 +179,36 @@ fn record_line(record: &HistoryRecord, decode: Decoding) -> String {
         let _ = write!(text, "... ({} bytes)", record.data.len());
     }
 
+    match &record.evaluated {
+        Some((CommandOutcome::Rejected(code), reason)) => {
+            _ = write!(text, " => rejected ({code}): {}", start_of(reason))
+        }
+        Some((_, result)) if !result.is_empty() => _ = write!(text, " => {}", start_of(result)),
+        _ => {}
+    }
+
     let client = record.client.as_ref().map_or("-".into(), plain);
     line(&record.revision.to_string(), known_time(record).as_deref().unwrap_or("-"), &client, &text)
 }
 
+/// Escapes and shortens a result.
+fn start_of(result: &[u8]) -> String {
+    let rest = if result.len() > MAX_COMMAND_CHARS { format!("... ({} bytes)", result.len()) } else { String::new() };
+    format!("{}{rest}", result[..result.len().min(MAX_COMMAND_CHARS)].escape_ascii())
+}
+
 fn record_json(record: &HistoryRecord, decode: Decoding) -> Value {
-    json!({
+    let mut value = json!({
         "revision": record.revision, "time": known_time(record), "client": record.client,
         "kind": kind_name(record.kind), "committed": record.is_committed,
         "term": record.position.term, "index": record.position.index,
         "data": value_as_json(&record.data), "decoded": decoded(record, decode),
-    })
+    });
+    if let Some((outcome, result)) = &record.evaluated {
+        value["result"] = json!(value_as_json(result));
+        value["rejection_code"] = if let CommandOutcome::Rejected(code) = outcome { json!(code) } else { Value::Null };
+    }
+    value
 }
 
 #[deny(clippy::wildcard_enum_match_arm)]

@@ -96,8 +96,20 @@ pub(crate) fn describe(survey: &Survey) -> Option<(Value, String)> {
     let versions =
         pending(survey, host, |supported| Some(supported.versions?.newest), |supported| supported.allowed_version());
 
-    let downgrade = downgrade(survey, status.versions, formats.as_ref(), versions.as_ref());
+    let evaluates = status.versions.evaluates;
+    let can_evaluate = |supported: SupportedVersions| supported.versions.map(|_| supported.evaluates.into());
+    let switch = pending(survey, evaluates.into(), can_evaluate, |supported| supported.allows_switch(host).into());
+
+    let downgrade = downgrade(survey, status.versions, formats.as_ref().or(switch.as_ref()), versions.as_ref());
     let mut text = format!("\nThe group uses format {format} and version {host}. {downgrade}\n");
+    match &switch {
+        None if evaluates => text += "It runs commands on the leader, so every build also needs `evaluate`.\n",
+        None => {}
+        Some(switch) if switch.held_by.is_empty() => {
+            text += "It is switching to `evaluate`, which every build will need.\n"
+        }
+        Some(Pending { causes, .. }) => text += &format!("The switch to `evaluate` is waiting for {causes}.\n"),
+    }
 
     if let Some(Pending { next, held_by, causes }) = &formats {
         let upgrade = command(survey, "upgrade");
@@ -125,6 +137,7 @@ pub(crate) fn describe(survey: &Survey) -> Option<(Value, String)> {
     Some((
         json!({
             "format": format.0, "version": host, "pending_format": json(formats), "pending_version": json(versions),
+            "evaluates": evaluates,
         }),
         text,
     ))

@@ -161,8 +161,8 @@ def run_programs(build):
 
 def run_stress(build, minutes):
     program = build.compile(STRESS)
-    for _ in range(minutes * 60 // SECONDS_PER_SEED):
-        seed = random.randrange(1 << 32)
+    for number in range(1, minutes * 60 // SECONDS_PER_SEED + 1):
+        seed = 2 * random.randrange(1 << 31) + number % 2  # Odd seeds evaluate commands.
         passed, output = build.run(program, SECONDS_PER_SEED, seed, seconds=SECONDS_PER_SEED)
         yield f"stress {SECONDS_PER_SEED} {seed}{': ' + output.strip() if passed else ''}", passed, output
 

@@ -40,6 +40,7 @@ struct callbacks {
         table.deadline = deadline;
         table.upgrade = upgrade;
         table.set_group_version = set_group_version;
+        table.evaluate = machine->raft_evaluate_callback();
 
         table.version = machine->version();
         table.oldest_version = machine->oldest_version();

@@ -67,6 +67,11 @@ enum {
      * data. The single item holds the `version`.
      */
     RAFT_WORK_SET_GROUP_VERSION = 11,
+    /**
+     * Evaluate the commands in `items`, like raft_state_machine.evaluate. Answer with one result per command, and with
+     * `effects`.
+     */
+    RAFT_WORK_EVALUATE = 12,
 };
 
 /** The destination for a snapshot's data. Release it with raft_snapshot_writer_end. */
@@ -107,7 +112,7 @@ typedef struct raft_work_item {
     uint32_t client_length;
     /** See raft_command.wall_time; 0 for a completion. */
     uint64_t wall_time;
-    /** RAFT_COMMAND_TICK, or 0. */
+    /** RAFT_COMMAND_TICK, RAFT_COMMAND_EFFECT, or 0. */
     uint32_t flags;
     /** See raft_command.version; 0 for a completion. */
     uint32_t version;
@@ -172,7 +177,10 @@ typedef struct raft_work_result {
 typedef struct raft_work_answer {
     /** sizeof(raft_work_answer). */
     size_t size;
-    /** For RAFT_WORK_APPLY, one result per applied command, in order. May be NULL if all results are empty. */
+    /**
+     * For RAFT_WORK_APPLY and RAFT_WORK_EVALUATE, one result per command, in order. May be NULL if all results are
+     * empty.
+     */
     const raft_work_result *results;
     /** The number of commands that were applied. */
     size_t result_count;
@@ -200,6 +208,13 @@ typedef struct raft_work_answer {
      * raft_state_machine.deadline), or NULL if there is none.
      */
     const raft_time *deadline;
+    /**
+     * For RAFT_WORK_EVALUATE, one effect per command, or any number for a tick (see raft_apply_results_set_effect).
+     * Each element specifies an `offset` and `length` in `data`. The stride is `result_stride`.
+     */
+    const raft_work_result *effects;
+    /** The number of effects. */
+    size_t effect_count;
 } raft_work_answer;
 
 /**
@@ -218,6 +233,15 @@ typedef struct raft_work_answer {
  */
 int32_t raft_server_start_polled_group(raft_server *server, const raft_group_options *start, const raft_time *deadline,
                                        uint32_t oldest_version, uint32_t version, raft_group **out, raft_error **error);
+
+/**
+ * Like raft_server_start_polled_group, but for a state machine that handles RAFT_WORK_EVALUATE.
+ *
+ * Errors: those of raft_server_start_group, and RAFT_ERR_MODE.
+ */
+int32_t raft_server_start_polled_evaluating_group(raft_server *server, const raft_group_options *start,
+                                                  const raft_time *deadline, uint32_t oldest_version, uint32_t version,
+                                                  raft_group **out, raft_error **error);
 
 /**
  * Fetches the next unit of work for a server's polled groups. Several threads can call this function concurrently.

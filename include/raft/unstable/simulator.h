@@ -37,6 +37,8 @@ enum {
     RAFT_DIFFERENCE_MODEL = 4,
     /** A callback reported a failure. In a group, this would stop the replica. */
     RAFT_DIFFERENCE_FAILURE = 5,
+    /** `evaluate` changed the state, so the leader would differ from the other replicas. */
+    RAFT_DIFFERENCE_EVALUATION = 6,
 };
 
 /** A summary of a simulation, including the first difference found, if any. */
@@ -61,7 +63,8 @@ typedef struct raft_simulation_options {
     void (*query)(void *user, uint64_t random, raft_reply *query);
     /**
      * Optional. Like `create`, but creates a reference model: the simplest possible implementation of your state
-     * machine. Every command's result is compared with the model's. Only the model's `apply` and `destroy` are called.
+     * machine. Every command's result is compared with the model's. Only its `evaluate`, `apply` and `destroy` are
+     * called.
      */
     int32_t (*model)(void *user, raft_state_machine *model);
     /** The first seed. */

@@ -26,6 +26,7 @@ enum class difference : std::uint32_t {
     time = RAFT_DIFFERENCE_TIME,
     model = RAFT_DIFFERENCE_MODEL,
     failure = RAFT_DIFFERENCE_FAILURE,
+    evaluation = RAFT_DIFFERENCE_EVALUATION,
 };
 
 inline const char *name(difference value) {

@@ -16,7 +16,7 @@ use crate::callback::{call, caught, is_in_callback};
 use crate::config::{Config, Dispatch, at_client_port, load_credentials};
 use crate::disk::lock::DirectoryLock;
 use crate::disk::opening::open_log;
-use crate::disk::{Directory, Disk};
+use crate::disk::{CrashRecords, Directory, Disk};
 use crate::error::{CloseError, DispatchError, OpenError, Refused, ReloadError, SetError, StartError};
 use crate::machine::backup_source::VerifiedBackup;
 use crate::machine::state_machine::StateMachine;
@@ -205,7 +205,9 @@ impl Server {
         let deadline = call(|| machine.deadline()).map_err(|panic| failed("deadline", panic))?;
         let versions = call(|| VersionRange { oldest: machine.oldest_version(), newest: machine.version() });
         let versions = versions.map_err(|panic| failed("version", panic))?;
-        self.start(group, Host::Called(machine), InitialState { applied_revision: applied, deadline, versions }, mode)
+        let evaluates = call(|| machine.evaluates()).map_err(|panic| failed("evaluates", panic))?;
+        let state = InitialState { applied_revision: applied, deadline, versions, evaluates };
+        self.start(group, Host::Called(machine), state, mode)
     }
 
     /// Like [`Server::start_group`], but starts the group in poll mode. Instead of receiving callbacks, the application
@@ -486,6 +488,7 @@ fn assemble(
         clients: for_clients.map(of_clients).transpose()?,
     };
 
+    let crash_records = Arc::new(CrashRecords::open(directory.clone()));
     let for_snapshots = inbox.clone();
     let report: SendReport = Arc::new(move |input| for_snapshots.report(input));
     let snapshots = match config.dispatch {
@@ -496,8 +499,13 @@ fn assemble(
             [threads.clone(), threads].map(SnapshotWriter::Threads)
         }
     };
-    let [called, polled] =
-        snapshots.map(|snapshots| Dispatcher::new(MachineResources { directory: directory.clone(), snapshots }));
+    let [called, polled] = snapshots.map(|snapshots| {
+        Dispatcher::new(MachineResources {
+            directory: directory.clone(),
+            snapshots,
+            crash_records: crash_records.clone(),
+        })
+    });
 
     let signal = Arc::new(Signal::new().map_err(OpenError::system("creating a file descriptor"))?);
     let status = ServerStatus {
@@ -519,6 +527,7 @@ fn assemble(
     let queue = Arc::new(WorkQueue::new(Box::new(called), announcer));
     let poller = Arc::new(Poller::new(polled, signal.clone()));
     let shared = Arc::new(Shared::new(inbox, signal, config, status, clock));
+    shared.pause_crashing_timers(crash_records.take_crashing_timers());
     Ok(EventLoop::new(endpoint, clock, poll, shared, (queue, poller), sockets, disk))
 }
 

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use raft_proto::types::Deadline;
 
+use super::evaluation::evaluated;
 use super::history::{History, Logged};
 use super::kind::DifferenceKind;
 use super::machine::{Machine, Seen, Shown, Snapshot};
@@ -31,13 +32,15 @@ pub(super) struct Found {
 }
 
 impl Found {
-    fn without_calls(kind: DifferenceKind, what: String) -> Self {
+    pub(super) fn without_calls(kind: DifferenceKind, what: String) -> Self {
         Self { kind, calls: 0, what }
     }
 }
 
 /// The output of a full replay.
 pub(super) struct Replay {
+    /// The history that was replayed, in which commands may have been evaluated.
+    history: History,
     /// The result of each command.
     results: Vec<Seen>,
     /// The observed states, keyed by the number of commands applied so far.
@@ -53,6 +56,7 @@ pub(super) struct DeterminismCheck<'t, 'a> {
 impl DeterminismCheck<'_, '_> {
     /// Replays a history. Returns the full replay if there is no difference.
     pub(super) fn run(&mut self, history: &History) -> Result<Replay, Found> {
+        let history = &evaluated(history, self.factory)?;
         let moves = script(history);
         let shown = moves
             .iter()
@@ -80,13 +84,14 @@ impl DeterminismCheck<'_, '_> {
             results.extend(machine.apply(&history.commands[results.len()..reached]).map_err(failed)?);
             shown.insert(reached, machine.show(&history.queries).map_err(failed)?);
         }
-        Ok(Replay { results, shown })
+        Ok(Replay { history: history.clone(), results, shown })
     }
 
     fn compare_with_model(&mut self, history: &History, replay: &Replay) -> Result<(), Found> {
         let Some(factory) = &mut self.model else { return Ok(()) };
         let found = |what| Found::without_calls(DifferenceKind::Model, what);
-        let expected = Machine::new(*factory).and_then(|mut model| model.apply(&history.commands));
+        let run_each = |mut model: Machine| history.commands.iter().map(|command| model.run(command)).collect();
+        let expected: Result<Vec<Seen>, _> = Machine::new(*factory).and_then(run_each);
         let expected = expected.map_err(|what| found(format!("the model: {what}")))?;
         for (command, (result, expected)) in history.commands.iter().zip(replay.results.iter().zip(&expected)) {
             compare_results(command, ("the state machine", result), ("the model", expected)).map_err(found)?;
@@ -177,7 +182,12 @@ fn compare_results(command: &Logged, one: (&str, &Seen), other: (&str, &Seen)) -
     Err(format!("{} answers command {} with {}, and {} with {}", one.0, command.revision, one.1, other.0, other.1))
 }
 
-fn compare_states(after: &str, queries: &[Vec<u8>], one: (&str, &Shown), other: (&str, &Shown)) -> Result<(), String> {
+pub(super) fn compare_states(
+    after: &str,
+    queries: &[Vec<u8>],
+    one: (&str, &Shown),
+    other: (&str, &Shown),
+) -> Result<(), String> {
     if one.1.state.differs(&other.1.state) {
         return Err(format!("{after}, {} has {}, and {} has {}", one.0, one.1.state, other.0, other.1.state));
     }
@@ -243,10 +253,10 @@ impl Earlier {
     /// Repeats the replay now.
     pub(super) fn repeat(&self, check: &mut DeterminismCheck<'_, '_>) -> Result<(), Found> {
         let found = |what| Found::without_calls(DifferenceKind::Time, what);
-        let replay = check.replay(&self.history, &self.replay.shown.keys().copied().collect())?;
+        let replay = check.replay(&self.replay.history, &self.replay.shown.keys().copied().collect())?;
         let (now, then) = ("a replay of the log", "a replay that started over a second earlier");
 
-        let commands = &self.history.commands;
+        let commands = &self.replay.history.commands;
         for (command, (result, earlier)) in commands.iter().zip(replay.results.iter().zip(&self.replay.results)) {
             compare_results(command, (now, result), (then, earlier)).map_err(found)?;
         }

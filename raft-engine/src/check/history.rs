@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fastrand::Rng;
-use raft_proto::types::{LogTime, Revision, Term, WallTime};
+use raft_proto::types::{LogTime, NewEntry, Revision, Term, WallTime};
 use raft_sim::{Call, Called, Calls, Committed};
 
 use super::options::{Generator, SimulationError, SimulationOptions};
@@ -28,6 +28,20 @@ pub(super) struct Logged {
     pub(super) wall_time: WallTime,
     /// `None` for a tick.
     pub(super) data: Option<Bytes>,
+    /// The entry that the leader's state machine has made of it, after its parts. Empty if it was not evaluated.
+    pub(super) evaluated: Vec<NewEntry>,
+}
+
+impl Logged {
+    /// Returns the entry that was proposed.
+    pub(super) fn proposal(&self) -> NewEntry {
+        self.data.as_ref().map_or_else(NewEntry::tick, |data| NewEntry::command(None, data))
+    }
+
+    /// Returns the last revision that the command consumes. A tick consumes one for each of its effects.
+    pub(super) fn last_revision(&self) -> Revision {
+        self.revision + self.evaluated.last().map_or(0, |entry| Revision::from(entry.count) - 1)
+    }
 }
 
 /// The calls made to a group's state machines, or a subset of them.
@@ -64,7 +78,7 @@ impl History {
 
         for &Committed { revision, term, log_time, wall_time } in &calls.commands {
             let data = Some(generate("commands", &mut options.commands, rng.u64(..))?.into());
-            commands.push(Logged { revision: lower(revision), term, log_time, wall_time, data });
+            commands.push(Logged { revision: lower(revision), term, log_time, wall_time, data, evaluated: Vec::new() });
         }
 
         let mut queries = Vec::new();

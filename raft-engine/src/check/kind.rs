@@ -19,6 +19,8 @@ pub enum DifferenceKind {
     Model,
     /// The state machine failed or panicked. In a group, this would stop the replica.
     Failure,
+    /// The state after `evaluate` differs from the state before it, so the leader would differ from the other replicas.
+    Evaluation,
 }
 
 impl fmt::Display for DifferenceKind {
@@ -29,6 +31,7 @@ impl fmt::Display for DifferenceKind {
             Self::Time => "the same log has a different effect when replayed over a second later",
             Self::Model => "a result does not match the model",
             Self::Failure => "the state machine failed",
+            Self::Evaluation => "`evaluate` changes the state",
         })
     }
 }
@@ -52,7 +55,13 @@ impl DifferenceKind {
                  every server."
             }
             Self::Model => "Either the state machine or the model is wrong.",
-            Self::Failure => "In a group, this replica would stop before the command that failed.",
+            Self::Failure => {
+                "In a group, this replica would stop before the command that failed. If `evaluate` failed, the command \
+                 would be rejected."
+            }
+            Self::Evaluation => {
+                "`evaluate` must undo its writes, or keep them apart from the state. Only `apply` may change the state."
+            }
         }
     }
 }

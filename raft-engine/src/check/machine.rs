@@ -5,7 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 use std::sync::OnceLock;
 
-use raft_proto::apply::{Applier, Completion, Outcome, Proposed, Queries, Results, StateAt};
+use raft_proto::apply::{Applier, Completion, Outcome, Proposals, Proposed, Queries, Results, StateAt};
 use raft_proto::types::{
     Deadline, Entry, EntryKind, HostDigest, NewEntry, Position, ReadPoint, Reading, RequestId, ServerId,
     SnapshotSection, Version,
@@ -15,6 +15,7 @@ use sha2::{Digest, Sha256};
 use super::history::Logged;
 use super::options::Factory;
 use crate::callback::call;
+use crate::machine::evaluate::EvaluateBatch;
 use crate::machine::snapshot_files::{Packing, SnapshotFile};
 use crate::machine::state_machine::{ApplyBatch, Query, SnapshotReader, SnapshotSource, StateMachine};
 use crate::requests::table::OpenRequests;
@@ -47,6 +48,7 @@ pub(super) struct Machine {
     machine: Option<Box<dyn StateMachine>>,
     /// The state machine's version, which the simulated group uses from the start.
     version: Version,
+    evaluates: bool,
     applier: Applier,
     results: Results,
 }
@@ -63,7 +65,9 @@ impl Machine {
             let set = call(|| machine.set_group_version(version)).and_then(|set| set);
             set.map_err(|message| format!("`set_group_version` failed: {message}"))?;
         }
-        let machine = Self { machine: Some(machine), version, applier: Applier::new(0).with_version(version), results };
+        let evaluates = call(|| machine.evaluates()).map_err(|message| format!("`evaluates` {message}"))?;
+        let applier = Applier::new(0).with_version(version);
+        let machine = Self { machine: Some(machine), version, evaluates, applier, results };
         if applied > 0 {
             return Err(format!(
                 "a new state machine reports that it has applied command {applied}, but it must start empty"
@@ -76,23 +80,77 @@ impl Machine {
         self.machine.as_deref_mut().expect("only `drop` takes it")
     }
 
+    pub(super) fn evaluates(&self) -> bool {
+        self.evaluates
+    }
+
+    /// Runs a command as the leader would, ignoring any earlier evaluation of it, and returns the result.
+    pub(super) fn run(&mut self, command: &Logged) -> Result<Seen, String> {
+        let mut batch = vec![Logged { evaluated: Vec::new(), ..command.clone() }];
+        if self.evaluates {
+            self.set_clocks(command);
+            batch = self.evaluate(&batch)?;
+        }
+        Ok(self.apply(&batch)?.remove(0))
+    }
+
+    /// Moves the applier to just before a command.
+    pub(super) fn set_clocks(&mut self, command: &Logged) {
+        self.pass(entries_of(command).take(2).collect());
+    }
+
+    /// Passes entries to the applier, to set its revision and clocks. The state machine does not see them.
+    fn pass(&mut self, entries: Vec<Entry>) {
+        let batch = self.applier.committed(LOCAL_SERVER, entries, Vec::new());
+        drop(self.applier.applied(batch, &self.results, None));
+    }
+
+    /// Evaluates a tick, or commands with consecutive revisions, after [`Machine::set_clocks`]. Returns at least the
+    /// first of them.
+    pub(super) fn evaluate(&mut self, commands: &[Logged]) -> Result<Vec<Logged>, String> {
+        let Logged { revision, term, log_time, .. } = commands[0];
+        let proposals = Proposals {
+            after: Position { term, index: revision },
+            revision: revision - 1,
+            log_time,
+            entries: commands.iter().map(Logged::proposal).collect(),
+            max_entry_bytes: Entry::MAX_COMMAND_BYTES,
+            max_batch_bytes: usize::MAX,
+        };
+        let mut evaluation = self.applier.evaluation(proposals, commands.len(), &self.results);
+
+        let within = format!("in a batch from command {revision} to {}", commands[commands.len() - 1].revision);
+        let called = call(|| self.machine().evaluate(&mut EvaluateBatch::new(&mut evaluation)));
+        called
+            .map_err(|message| format!("`evaluate` {message}, {within}"))?
+            .map_err(|message| format!("`evaluate` failed {within}: {message}"))?;
+        if !evaluation.end_call(Ok(())) {
+            return Err(format!("`evaluate` produced an effect that is too large, {within}"));
+        }
+
+        let (entries, _) = evaluation.finish();
+        let evaluated = entries.split_inclusive(|entry| entry.kind != EntryKind::EffectPart).zip(commands);
+        Ok(evaluated.map(|(entries, command)| Logged { evaluated: entries.into(), ..command.clone() }).collect())
+    }
+
     /// Applies a batch, and returns the results.
     pub(super) fn apply(&mut self, commands: &[Logged]) -> Result<Vec<Seen>, String> {
         let Some(last) = commands.last() else { return Ok(Vec::new()) };
 
         // Mark every command as proposed locally so that its result is kept. No client is waiting for these results.
-        let proposed = (0..commands.len()).map(|at| Proposed {
-            entry: 3 * at as u32 + 2,
-            request_id: RequestId(0),
-            is_from_session_object: false,
-        });
-        let batch =
-            self.applier.committed(LOCAL_SERVER, commands.iter().flat_map(entries_of).collect(), proposed.collect());
+        let (mut entries, mut proposed) = (Vec::new(), Vec::new());
+        for command in commands {
+            entries.extend(entries_of(command));
+            let entry = entries.len() as u32 - 1;
+            proposed.push(Proposed { entry, request_id: RequestId(0), is_from_session_object: false });
+        }
+        let batch = self.applier.committed(LOCAL_SERVER, entries, proposed);
 
         let machine = self.machine.as_deref_mut().expect("only `drop` takes it");
         batch.begin(&mut self.results);
         let (no_callers, parts) = (OpenRequests::new(), (&batch, &mut self.results, &mut Queries::default()));
-        match call(|| machine.apply(&mut ApplyBatch::new(parts, 0..batch.len(), &no_callers))) {
+        let apply = || machine.apply(&mut ApplyBatch::new(parts, 0..batch.len(), &no_callers));
+        match if batch.is_empty() { Ok(Ok(())) } else { call(apply) } {
             Ok(Ok(())) => {
                 let mut completions = Vec::with_capacity(commands.len());
                 self.applier.applied(batch, &self.results, None).end_requests(&mut self.results, |_, ends| {
@@ -101,7 +159,7 @@ impl Machine {
                 Ok(completions.iter().map(Seen::from).collect())
             }
             Ok(Err(failure)) => {
-                let failed = &commands[failure.applied.min(commands.len() - 1)];
+                let failed = batch.command(failure.applied.min(batch.len() - 1));
                 Err(format!("`apply` failed at command {}: {}", failed.revision, failure.message))
             }
             Err(message) => {
@@ -126,12 +184,10 @@ impl Machine {
 
     /// Restores the state from a snapshot whose last command is `last`.
     pub(super) fn restore(&mut self, pieces: &[Piece], last: Option<&Logged>) -> Result<(), String> {
-        let (revision, term) = last.map_or((0, 0), |last| (last.revision, last.term));
+        let (revision, term) = last.map_or((0, 0), |last| (last.last_revision(), last.term));
         self.applier = Applier::new(0).with_version(self.version);
         if let Some(last) = last {
-            // Pass the last command to the applier to set its revision and clocks. The state machine does not see it.
-            let batch = self.applier.committed(LOCAL_SERVER, entries_of(last).into(), Vec::new());
-            drop(self.applier.applied(batch, &self.results, None));
+            self.pass(entries_of(last).collect());
         }
 
         let mut reader = SnapshotReader::in_memory(pieces, revision, term, self.version);
@@ -182,15 +238,15 @@ impl Machine {
     }
 }
 
-/// Returns the command's entry, preceded by no-ops that reset the clock to the command's original wall time.
-fn entries_of(command: &Logged) -> [Entry; 3] {
+/// Returns the command's entries, preceded by two no-ops that reset the clock to the command's original wall time.
+fn entries_of(command: &Logged) -> impl Iterator<Item = Entry> {
     // Indexes may have gaps and duplicates here, so each command can use its revision as its index.
     let position = Position { term: command.term, index: command.revision };
     let reading = Reading { earliest: command.wall_time, latest: command.wall_time };
-    let entry = command.data.as_ref().map_or_else(NewEntry::tick, |data| NewEntry::command(None, data));
-    let reset = NewEntry::of_engine(EntryKind::NoOp, Reading::RESET.into());
-    let entries = [reset, NewEntry::of_engine(EntryKind::NoOp, reading.payload()), entry];
-    entries.map(|new| Entry::numbered(position, command.log_time, command.revision - 1, new))
+    let own = if command.evaluated.is_empty() { vec![command.proposal()] } else { command.evaluated.clone() };
+    let no_ops =
+        [Reading::RESET.into(), reading.payload()].map(|payload| NewEntry::of_engine(EntryKind::NoOp, payload));
+    no_ops.into_iter().chain(own).map(move |new| Entry::numbered(position, command.log_time, command.revision - 1, new))
 }
 
 impl Drop for Machine {

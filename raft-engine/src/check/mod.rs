@@ -15,6 +15,7 @@
 //! | `options`, `report`, `kind` | Public input and output types |
 //! | `history` | The commands in a log and all state machine calls, and subsets of them |
 //! | `ticks` | Inserts ticks into a log where the state machine's deadlines are due |
+//! | `evaluation` | Replaces the commands in a log with their effects, if the state machine evaluates |
 //! | `script` | Converts any subset of a history into a valid sequence of actions |
 //! | `machine` | Wraps one state machine and treats its failures and panics as results |
 //! | `compare` | Replays a history and finds the first difference |
@@ -25,6 +26,7 @@
 //! consensus.
 
 mod compare;
+mod evaluation;
 mod history;
 mod kind;
 mod machine;

@@ -62,6 +62,7 @@ use raft_proto::types::TakeIf;
 /// - Restoring a snapshot and applying the rest of the log is equivalent to replaying the whole log.
 /// - A replay of the log matches another replay that starts over a second later.
 /// - The results match those of the model, if you provide one.
+/// - [`evaluate`](StateMachine::evaluate) leaves the state unchanged. The other checks then apply to its effects.
 ///
 /// A state machine that reports deadlines receives ticks. Time occasionally jumps to the next deadline, by up to 30
 /// days.

@@ -37,7 +37,7 @@ pub(super) fn add_ticks(history: &mut History, factory: &mut Factory<'_>) {
         // A command may arrive before the tick, and a deadline that stays in the past must not crowd out all commands.
         was_tick = deadline.is_due(now) && rng.u8(..4) > u8::from(was_tick);
         let data = command.data.take().filter(|_| !was_tick);
-        *command = Logged { log_time: now.log_time, wall_time: now.wall_time, data, ..*command };
-        machine.take_if(|machine| machine.apply(std::slice::from_ref(command)).is_err());
+        *command = Logged { log_time: now.log_time, wall_time: now.wall_time, data, evaluated: Vec::new(), ..*command };
+        machine.take_if(|machine| machine.run(command).is_err());
     }
 }

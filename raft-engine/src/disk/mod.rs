@@ -7,6 +7,7 @@
 //!
 //! This module does not interpret the data.
 
+mod crash_records;
 mod directory;
 mod files;
 mod io_queue;
@@ -25,6 +26,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use raft_proto::types::{DiskDone, DiskError, DiskStep, DiskWork, DiskWorkId, FileName, Lacking, ResourceShortage};
 use rustix::fs::OFlags;
 
+pub(crate) use crash_records::CrashRecords;
 pub(crate) use directory::Directory;
 pub(crate) use files::DirectoryFiles;
 pub(crate) use log::{LogWrite, Written};

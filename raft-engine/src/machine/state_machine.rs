@@ -20,6 +20,7 @@ use raft_proto::types::{
     Deadline, GroupId, HostDigest, LogTime, RequestId, Revision, SnapshotMeta, SnapshotSection, Term, Version, WallTime,
 };
 
+use super::evaluate::EvaluateBatch;
 use super::snapshot_files::{ExtractedFiles, SnapshotFile};
 use super::validate::ValidateBatch;
 use crate::disk::Directory;
@@ -97,6 +98,33 @@ pub trait StateMachine: Send {
     /// [`Group::stop`](crate::Group::stop) or after reopening the server. To decline a command without stopping the
     /// group, use [`ApplyBatch::reject`].
     fn apply(&mut self, batch: &mut ApplyBatch<'_>) -> Result<(), ApplyFailure>;
+
+    /// Returns whether this state machine implements [`StateMachine::evaluate`]. The default is `false`. Called once,
+    /// at startup.
+    fn evaluates(&self) -> bool {
+        false
+    }
+
+    /// Runs commands on the leader, before they are appended to the log. This method is unstable.
+    ///
+    /// Give each command an *effect* and a result, or reject it. Every replica, including this one, later receives the
+    /// effects in `apply`, as commands with [`is_effect`](Command::is_effect) set. Only `apply` has to be
+    /// deterministic, so this method may use clocks and random numbers, and may change from one release to the next.
+    ///
+    /// Each command must see the writes of the earlier ones in the batch, and **the state must be unchanged when this
+    /// method returns**, even after an error. A transaction that is always rolled back does both. A command may be
+    /// evaluated more than once, so it must not have external side effects. It takes effect at most once.
+    ///
+    /// A group switches to evaluation once the state machines of all its members evaluate, and never switches back.
+    /// Commands from before the switch still go to `apply` as they were proposed.
+    ///
+    /// # Errors
+    /// After an error or a panic, the command that causes it is rejected with [`EvaluateBatch::FAILED`] and the
+    /// message. The other commands are evaluated again, and the group keeps running.
+    fn evaluate(&mut self, batch: &mut EvaluateBatch<'_>) -> Result<(), String> {
+        let _ = batch;
+        Err("this state machine does not evaluate commands".into())
+    }
 
     /// Returns when the state machine next has work to do without receiving a command. The default is never.
     ///

@@ -3,6 +3,7 @@
 
 use raft_proto::types::{Deadline, HostDigest, Revision, Version, VersionRange};
 
+use super::evaluate::EvaluateBatch;
 use super::state_machine::{ApplyBatch, ApplyFailure, Query, SnapshotReader, SnapshotSource, StateMachine};
 use super::validate::ValidateBatch;
 
@@ -16,18 +17,26 @@ pub struct InitialState {
     pub deadline: Deadline,
     /// See [`StateMachine::oldest_version`] and [`StateMachine::version`].
     pub versions: VersionRange,
+    /// See [`StateMachine::evaluates`].
+    pub evaluates: bool,
 }
 
 impl InitialState {
     /// Describes a state that includes all commands up to `applied_revision` and has the given deadline.
     pub fn new(applied_revision: Revision, deadline: Deadline) -> Self {
-        Self { applied_revision, deadline, versions: VersionRange::default() }
+        Self { applied_revision, deadline, ..Self::default() }
     }
 
     /// Sets the range of versions that the state machine supports.
     #[must_use]
     pub fn with_versions(self, versions: VersionRange) -> Self {
         Self { versions, ..self }
+    }
+
+    /// Sets whether the state machine evaluates commands.
+    #[must_use]
+    pub fn with_evaluation(self, evaluates: bool) -> Self {
+        Self { evaluates, ..self }
     }
 }
 
@@ -36,6 +45,8 @@ impl InitialState {
 pub enum Task<'a> {
     /// Apply these commands and set their results. Finish with [`TaskResult::Changed`].
     Apply(ApplyBatch<'a>),
+    /// Evaluate these commands, and leave the state unchanged. Finish with [`TaskResult::Evaluated`].
+    Evaluate(EvaluateBatch<'a>),
     /// Migrate the state to the next version. Finish with [`TaskResult::Changed`].
     Upgrade {
         /// The next version of the group.
@@ -63,6 +74,8 @@ pub enum TaskResult {
     /// The commands were applied, or the state was upgraded or restored. Contains the [next
     /// deadline](StateMachine::deadline).
     Changed(Deadline),
+    /// The commands were evaluated.
+    Evaluated,
     /// The group's version was stored.
     VersionSet,
     /// The commands were validated.
@@ -92,6 +105,9 @@ impl Task<'_> {
             Self::Apply(mut batch) => {
                 machine.apply(&mut batch).map_or_else(TaskResult::Failed, |()| TaskResult::Changed(machine.deadline()))
             }
+            Self::Evaluate(mut batch) => {
+                machine.evaluate(&mut batch).map_or_else(TaskResult::failed, |()| TaskResult::Evaluated)
+            }
             Self::Upgrade { to, revision } => machine
                 .upgrade(to, revision)
                 .map_or_else(TaskResult::failed, |()| TaskResult::Changed(machine.deadline())),
@@ -117,6 +133,7 @@ impl Task<'_> {
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::Apply(_) => "apply",
+            Self::Evaluate(_) => "evaluate",
             Self::Upgrade { .. } => "upgrade",
             Self::SetGroupVersion(_) => "set_group_version",
             Self::Query(_) => "query",

@@ -247,7 +247,7 @@ impl Dispatcher {
 
         match (work, self.machines.get_mut(&group)) {
             (Work::Start { cell, host, state, backup }, _) => {
-                _ = self.machines.insert(group, Machine::new(cell, host, state, backup))
+                _ = self.machines.insert(group, Machine::new(cell, host, state, backup, &self.resources))
             }
             (Work::Close { .. }, Some(machine)) => {
                 machine.close(shared);

@@ -12,7 +12,9 @@ use std::time::Duration;
 use mio::{Events, Poll, Token};
 use raft_proto::apply::{self, Completion, PendingQuery, Report, Unknown};
 use raft_proto::client::{CommandOptions, OperatorAnswer};
-use raft_proto::endpoint::{self, Effect, Endpoint, Event, HostEvent, NotApplied, Request, RequestId, StartRefusal};
+use raft_proto::endpoint::{
+    self, Abilities, Effect, Endpoint, Event, HostEvent, NotApplied, Request, RequestId, StartRefusal,
+};
 use raft_proto::types::{GroupId, GroupMap, NewEntry, Time, Trim};
 
 use super::cell::GroupCell;
@@ -442,7 +444,8 @@ impl EventLoop {
         self.polled_groups += usize::from(cell.is_polled);
         self.cells.insert(group, cell.clone());
         self.work_of(group).push(Work::Start { cell, host, state, backup });
-        self.events.push(Event::StartGroup { group, mode, applied: state.applied_revision, versions: state.versions });
+        let abilities = Abilities { versions: state.versions, evaluates: state.evaluates };
+        self.events.push(Event::StartGroup { group, mode, applied: state.applied_revision, abilities });
         self.starting.push((group, answer));
     }
 

@@ -20,8 +20,9 @@ use super::shared::Shared;
 use super::snapshots::{self, SnapshotWriter};
 use super::work::Work;
 use crate::callback::call;
-use crate::disk::{Directory, may_open_later};
+use crate::disk::{CrashRecords, Directory, may_open_later};
 use crate::machine::backup_source::VerifiedBackup;
+use crate::machine::evaluate::EvaluateBatch;
 use crate::machine::state_machine::{ApplyBatch, ApplyFailure, Query, SnapshotReader};
 use crate::machine::task::{InitialState, Task, TaskResult};
 use crate::machine::validate::ValidateBatch;
@@ -40,12 +41,15 @@ const MIN_RESULT_LIMIT_BYTES: usize = 1 << 20;
 pub(crate) struct MachineResources {
     pub(crate) directory: Arc<Directory>,
     pub(crate) snapshots: SnapshotWriter,
+    pub(crate) crash_records: Arc<CrashRecords>,
 }
 
 /// The task that the application must perform next, with its associated state.
 enum Current {
     /// Applies the batch from `part.start` onward. `part` is the range last presented to the application.
     Apply { part: Range<usize> },
+    /// Evaluates commands.
+    Evaluate,
     /// Runs a query against the state `at`. The application sets `prefix` if the query should wait.
     Query { at: StateAt, prefix: OnceLock<Bytes> },
     /// Validates client commands. `has_check` records whether the application implements `validate`.
@@ -83,6 +87,7 @@ pub(crate) struct Machine {
     outlet: Outlet,
     /// The source of the first snapshot, until a snapshot has been restored.
     backup: Option<Arc<VerifiedBackup>>,
+    crash_records: Arc<CrashRecords>,
     /// The work that the dispatcher has accepted for this group but has not processed yet, in order.
     pub(super) backlog: VecDeque<Work>,
     /// Whether the group is waiting for a turn or is having one.
@@ -115,9 +120,11 @@ impl Machine {
         host: Host,
         state: InitialState,
         backup: Option<Arc<VerifiedBackup>>,
+        resources: &MachineResources,
     ) -> Self {
         let mut executor = Executor::new(state.applied_revision, MIN_RESULT_LIMIT_BYTES);
         executor.set_deadline(state.deadline);
+        executor.set_suspects(resources.crash_records.suspects(cell.id));
         if running_digest(&host).is_some() {
             executor.use_running_digest();
         }
@@ -132,6 +139,7 @@ impl Machine {
             ready_at: Time(0),
             outlet,
             backup,
+            crash_records: resources.crash_records.clone(),
             backlog: VecDeque::new(),
             is_scheduled: false,
         }
@@ -176,6 +184,7 @@ impl Machine {
         delivery.outlet.deliver();
         while let Some(reason) = delivery.outlet.panicked.take() {
             self.current = None;
+            self.crash_records.set(delivery.outlet.cell.id, Vec::new());
             self.executor.fail(reason, &mut delivery);
             delivery.outlet.deliver();
         }
@@ -201,6 +210,10 @@ impl Machine {
                     self.outlet.answered_commands = 0;
                     self.current = Some(Current::Apply { part: 0..0 });
                 }
+                apply::Task::Evaluate => {
+                    self.crash_records.set(group, self.executor.crash_record());
+                    self.current = Some(Current::Evaluate);
+                }
                 apply::Task::Read { .. } => self.finish(apply::TaskResult::Read(Ok(Bytes::new())), shared),
                 apply::Task::Query { at } => self.current = Some(Current::Query { at, prefix: OnceLock::new() }),
                 apply::Task::Check => self.current = Some(Current::Check { has_check: true }),
@@ -223,7 +236,7 @@ impl Machine {
             }
         }
 
-        if matches!(self.current, Some(Current::Apply { .. } | Current::Digest)) {
+        if matches!(self.current, Some(Current::Apply { .. } | Current::Evaluate | Current::Digest)) {
             self.ready_at = shared.clock.now();
         }
         !matches!(self.current, Some(Current::Unopened(_)))
@@ -286,6 +299,7 @@ impl Machine {
                     None => Task::Apply(ApplyBatch::new(batch, part.clone(), &self.outlet.requests)),
                 }
             }
+            Current::Evaluate => Task::Evaluate(EvaluateBatch::new(self.executor.evaluation())),
             Current::Query { at, prefix } => {
                 let (query, StateAt { revision, log_time, wall_time }) = (self.executor.query(), *at);
                 let (request, client) = (query.request.as_deref()?, query.client.as_ref().map(|name| name.as_str()));
@@ -311,7 +325,8 @@ impl Machine {
         let (name, count) = (task.name(), if let Task::Apply(batch) = &task { batch.len() } else { 1 });
         // These tasks do not change the state. If a panic in them stopped the group, a client could bring down every
         // member in turn.
-        let is_for_client = matches!(task, Task::Validate(_) | Task::Query(Query { client: Some(_), .. }));
+        let is_for_client =
+            matches!(task, Task::Evaluate(_) | Task::Validate(_) | Task::Query(Query { client: Some(_), .. }));
 
         match call(|| task.run(machine.as_mut())) {
             Ok(result) => self.complete(result, resources, shared),
@@ -365,6 +380,13 @@ impl Machine {
                 let applied = applied.min(part.len().saturating_sub(1));
                 self.outlet.cell.counters.applied(applied);
                 apply::TaskResult::Apply(Some(Failure { applied: part.start + applied, message }))
+            }
+            (Current::Evaluate, result) => {
+                let result =
+                    if matches!(result, TaskResult::Evaluated) { Ok(()) } else { Err(failure(result).message) };
+                self.executor.set_evaluation_time(shared.clock.now().since(self.ready_at));
+                self.finish(apply::TaskResult::Evaluate(result), shared);
+                return self.crash_records.set(self.outlet.cell.id, self.executor.crash_record());
             }
             (Current::Query { prefix, .. }, TaskResult::Answer(answer)) => {
                 prefix.into_inner().map_or_else(|| apply::TaskResult::Read(Ok(answer.into())), apply::TaskResult::Wait)
@@ -437,6 +459,8 @@ impl Machine {
     pub(crate) fn close(&mut self, shared: &Shared) {
         self.current = None;
         self.execute(shared, |executor, delivery| executor.close(delivery));
+        // The next start may be that of a fixed release.
+        self.crash_records.set(self.outlet.cell.id, Vec::new());
     }
 
     /// Takes the items accumulated for the application in poll mode.
@@ -487,6 +511,7 @@ impl Recipient for Delivery<'_> {
                 self.outlet.publish(reached, time);
                 return inbox.report_quietly(Input::Event(Event::Report { group, report }));
             }
+            Report::Evaluating => return inbox.report_quietly(Input::Event(Event::Report { group, report })),
             // Publish the reason first, so that callers whose requests now fail can find it in the status.
             Report::Stopped(ref stop) => _ = cell.failure.get_or_init(|| stop.to_string()),
             Report::SessionExpired { request_id } => {

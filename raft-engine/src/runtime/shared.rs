@@ -127,6 +127,18 @@ impl Shared {
         self.max_entry_bytes.load(Ordering::Relaxed)
     }
 
+    /// Adds the groups whose ticks have crashed earlier processes to the `paused_timers` setting.
+    pub(crate) fn pause_crashing_timers(&self, groups: Vec<GroupId>) {
+        for group in groups {
+            let message = format!("group {group}: the process has ended twice while evaluating a tick");
+            self.record(&HostEvent::Warning { group: None, message });
+
+            let settings = &mut lock(&self.config).settings;
+            settings.paused_timers.push(group);
+            self.inbox.report(Input::Configure(Box::new(settings.clone())));
+        }
+    }
+
     /// Changes settings atomically. The loop applies them before any request submitted afterward.
     pub(crate) fn set<'a>(&self, settings: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<(), ConfigError> {
         let mut config = lock(&self.config);

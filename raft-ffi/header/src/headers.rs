@@ -14,7 +14,7 @@ struct Header {
     sections: &'static [(&'static str, &'static str)],
 }
 
-const HEADERS: [Header; 8] = [
+const HEADERS: [Header; 9] = [
     Header {
         path: "raft.h",
         opening: include_str!("openings/raft.h"),
@@ -137,13 +137,19 @@ const HEADERS: [Header; 8] = [
         ],
     },
     Header {
+        path: "unstable/evaluate.h",
+        opening: include_str!("openings/evaluate.h"),
+        sections: &[("Effects", "apply_results_set_effect")],
+    },
+    Header {
         path: "unstable/bindings.h",
         opening: include_str!("openings/bindings.h"),
         sections: &[
             (
                 "Poll mode",
-                "WORK snapshot_writer work_item work work_result work_answer server_start_polled_group server_poll \
-                 client_poll work_done work_read snapshot_writer_write snapshot_writer_end",
+                "WORK snapshot_writer work_item work work_result work_answer server_start_polled_group \
+                 server_start_polled_evaluating_group server_poll client_poll \
+                 work_done work_read snapshot_writer_write snapshot_writer_end",
             ),
             ("Packed proposals", "group_propose_packed client_propose_packed"),
             ("Resumable lock acquisition", "lock_wait lock_withdraw"),

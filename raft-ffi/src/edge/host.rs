@@ -7,8 +7,8 @@ use std::ptr;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use raft_engine::{
-    ApplyBatch, ApplyFailure, Completion, Deadline, Event, HostDigest, Query, Revision, SnapshotFile, SnapshotReader,
-    SnapshotSource, SnapshotStep, StateMachine, ValidateBatch, Version,
+    ApplyBatch, ApplyFailure, Command, Completion, Deadline, EvaluateBatch, Event, HostDigest, Query, Revision,
+    SnapshotFile, SnapshotReader, SnapshotSource, SnapshotStep, StateMachine, ValidateBatch, Version,
 };
 
 use crate::edge::call::InCallback;
@@ -108,6 +108,28 @@ impl<'a> Names<'a> {
     fn of(&mut self, client: Option<&'a str>) -> *const c_char {
         client.map_or(ptr::null(), |name| self.0.entry(name).or_insert_with(|| c_text(name)).as_ptr())
     }
+
+    /// Converts a command. The result points into the command's batch, and to these names.
+    #[inline]
+    fn convert(&mut self, command: Command<'a>) -> raft_command {
+        raft_command {
+            revision: command.revision,
+            term: command.term,
+            log_time: command.log_time.0,
+            data: command.data.as_ptr(),
+            length: command.data.len(),
+            tag: 0,
+            flags: flags_of(&command),
+            version: command.version,
+            wall_time: command.wall_time.0,
+            client: self.of(command.client),
+        }
+    }
+
+    /// Keeps the C strings alive while releasing the borrow of the batch.
+    fn into_strings(self) -> Vec<CString> {
+        self.0.into_values().collect()
+    }
 }
 
 /// A state machine implemented by C callbacks.
@@ -169,18 +191,7 @@ impl StateMachine for HostMachine {
 
         let (count, mut names) = (batch.len(), Names::default());
         self.commands.clear();
-        self.commands.extend(batch.commands().map(|command| raft_command {
-            revision: command.revision,
-            term: command.term,
-            log_time: command.log_time.0,
-            data: command.data.as_ptr(),
-            length: command.data.len(),
-            tag: 0,
-            flags: if command.is_tick { RAFT_COMMAND_TICK } else { 0 },
-            version: command.version,
-            wall_time: command.wall_time.0,
-            client: names.of(command.client),
-        }));
+        self.commands.extend(batch.commands().map(|command| names.convert(command)));
         batch.proposed_here().for_each(|(position, tag)| {
             let command = &mut self.commands[position];
             (command.tag, command.flags) = (tag, RAFT_COMMAND_PROPOSED_HERE);
@@ -188,8 +199,9 @@ impl StateMachine for HostMachine {
         assert_eq!(self.commands.len(), count);
 
         let unneeded = if batch.keeps_results() { 0 } else { count };
-        let mut results =
-            Lent::new(raft_apply_results { batch: ptr::from_mut(batch).cast(), checks: ptr::null_mut(), unneeded });
+        // SAFETY: `results` is dropped before the batch is used again.
+        let batch = Collecting::Apply(unsafe { &mut *ptr::from_mut(batch).cast() });
+        let mut results = Lent::new(raft_apply_results { batch, unneeded });
         let commands = stride.lay_out(&self.commands, &mut self.spare);
         let applied = {
             let call = self.table.enter_or_fail();
@@ -209,6 +221,30 @@ impl StateMachine for HostMachine {
             None => "`apply` failed without giving a reason".into(),
         };
         Err(ApplyFailure::new(if applied > count { 0 } else { applied }, message))
+    }
+
+    fn evaluates(&self) -> bool {
+        self.table.functions.evaluate.is_some()
+    }
+
+    fn evaluate(&mut self, batch: &mut EvaluateBatch<'_>) -> Result<(), String> {
+        let (Some(evaluate), Ok((stride, _))) = (self.table.functions.evaluate, self.strides()) else {
+            return Err("the state machine has no `evaluate`".into());
+        };
+
+        let (count, mut names) = (batch.len(), Names::default());
+        self.commands.clear();
+        self.commands.extend((0..count).map(|position| names.convert(batch.command(position))));
+        let _names = names.into_strings();
+
+        // SAFETY: `results` is dropped before the batch is used again.
+        let batch = Collecting::Evaluate(unsafe { &mut *ptr::from_mut(batch).cast() });
+        let mut results = Lent::new(raft_apply_results { batch, unneeded: 0 });
+        let commands = stride.lay_out(&self.commands, &mut self.spare);
+        // SAFETY: the application supplied the callback; commands and results outlive the call.
+        let result = self.table.call("evaluate", |user| unsafe { evaluate(user, commands, count, results.pointer()) });
+        self.commands.clear();
+        result
     }
 
     fn deadline(&self) -> Deadline {
@@ -290,11 +326,11 @@ impl StateMachine for HostMachine {
             ..raft_command::default()
         };
         let commands: Vec<_> = (0..batch.len()).map(|position| batch.command(position)).map(command).collect();
-        // Keep the C strings alive while releasing the borrow of `batch`.
-        let _names: Vec<_> = names.0.into_values().collect();
+        let _names = names.into_strings();
 
-        let mut results =
-            Lent::new(raft_apply_results { batch: ptr::null_mut(), checks: ptr::from_mut(batch).cast(), unneeded: 0 });
+        // SAFETY: `results` is dropped before the batch is used again.
+        let batch = Collecting::Validate(unsafe { &mut *ptr::from_mut(batch).cast() });
+        let mut results = Lent::new(raft_apply_results { batch, unneeded: 0 });
         let first = stride.lay_out(&commands, &mut self.spare);
         let _call = self.table.enter_or_fail()?;
         // SAFETY: the application supplied the callback; commands and results outlive the call.

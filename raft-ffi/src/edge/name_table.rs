@@ -3,7 +3,7 @@
 use std::ffi::CStr;
 
 /// The enum, value and name of each constant.
-pub(crate) const NAMES: [(u32, i32, &CStr); 103] = [
+pub(crate) const NAMES: [(u32, i32, &CStr); 104] = [
     (1, 0, c"RAFT_OK"),
     (1, -1, c"RAFT_ERR_ARGUMENT"),
     (1, -2, c"RAFT_ERR_HANDLE"),
@@ -107,4 +107,5 @@ pub(crate) const NAMES: [(u32, i32, &CStr); 103] = [
     (10, 3, c"time"),
     (10, 4, c"model"),
     (10, 5, c"failure"),
+    (10, 6, c"evaluation"),
 ];

@@ -6,7 +6,9 @@ use std::ffi::CString;
 use std::ptr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use raft_engine::{ApplyBatch, ApplyFailure, Completion, Deadline, HostDigest, PendingTask, Polled, Task, TaskResult};
+use raft_engine::{
+    ApplyBatch, ApplyFailure, Command, Completion, Deadline, HostDigest, PendingTask, Polled, Task, TaskResult,
+};
 
 use crate::edge::call::{argument, array, given_failure, reason_of};
 use crate::edge::completion;
@@ -18,7 +20,7 @@ use crate::error::{Failure, RAFT_ERR_HANDLE, RAFT_OUTCOME_APPLIED};
 use crate::poll::pipe::PipeSource;
 use crate::poll::work::raft_work_answer;
 use crate::poll::work_types::*;
-use crate::state_machine::{RAFT_COMMAND_TICK, given_deadline, raft_event};
+use crate::state_machine::{flags_of, given_deadline, raft_event};
 
 /// The allocation that backs a `raft_work` pointer: the C struct, followed by everything that it points to.
 #[repr(C)]
@@ -42,6 +44,7 @@ pub(crate) struct Piece {
 pub(crate) struct Answer<'a> {
     results: Cow<'a, [raft_work_result]>,
     keys: Cow<'a, [raft_work_result]>,
+    effects: Cow<'a, [raft_work_result]>,
     applied: usize,
     data: &'a [u8],
     deadline: Deadline,
@@ -68,6 +71,20 @@ fn item_of(client: Option<&str>, command: &[u8], data: &mut Vec<u8>) -> raft_wor
     let offset = data.len() as u64;
     data.extend_from_slice(command);
     raft_work_item { offset, length: command.len() as u64, client_length, ..raft_work_item::default() }
+}
+
+/// Like [`item_of`], for a command that has a place in the log.
+#[inline]
+fn numbered_item_of(command: Command<'_>, data: &mut Vec<u8>) -> raft_work_item {
+    raft_work_item {
+        revision: command.revision,
+        term: command.term,
+        log_time: command.log_time.0,
+        wall_time: command.wall_time.0,
+        flags: flags_of(&command),
+        version: command.version,
+        ..item_of(command.client, command.data, data)
+    }
 }
 
 impl Piece {
@@ -105,6 +122,10 @@ impl Piece {
                 self.copy_commands(&batch);
                 self.work.may_wait = batch.has_waiting_queries().into();
                 RAFT_WORK_APPLY
+            }
+            Task::Evaluate(batch) => {
+                self.items.extend((0..batch.len()).map(|at| numbered_item_of(batch.command(at), &mut self.data)));
+                RAFT_WORK_EVALUATE
             }
             Task::Validate(batch) => {
                 for (client, data) in (0..batch.len()).map(|position| batch.command(position)) {
@@ -145,15 +166,7 @@ impl Piece {
 
     fn copy_commands(&mut self, batch: &ApplyBatch<'_>) {
         self.data.reserve(batch.commands().map(|command| command.data.len()).sum());
-        self.items.extend(batch.commands().map(|command| raft_work_item {
-            revision: command.revision,
-            term: command.term,
-            log_time: command.log_time.0,
-            wall_time: command.wall_time.0,
-            flags: if command.is_tick { RAFT_COMMAND_TICK } else { 0 },
-            version: command.version,
-            ..item_of(command.client, command.data, &mut self.data)
-        }));
+        self.items.extend(batch.commands().map(|command| numbered_item_of(command, &mut self.data)));
 
         for (position, tag) in batch.tags() {
             let item = &mut self.items[position];
@@ -234,18 +247,20 @@ impl Piece {
     /// The pointers in `given` must meet the requirements in the header.
     pub(crate) unsafe fn check<'a>(&self, given: &raft_work_answer) -> Result<Answer<'a>, Failure> {
         // SAFETY: guaranteed by the caller.
-        let (results, keys, data, failure) = unsafe {
+        let (results, keys, effects, data, failure) = unsafe {
             let results = if given.results.is_null() {
                 Cow::default()
             } else {
                 elements(given.results, given.result_count, given.result_stride, "results")?
             };
             let keys = elements(given.keys, given.key_count, given.result_stride, "keys")?;
-            (results, keys, array(given.data, given.length, "data")?, given_failure(given.failure))
+            let effects = elements(given.effects, given.effect_count, given.result_stride, "effects")?;
+            (results, keys, effects, array(given.data, given.length, "data")?, given_failure(given.failure))
         };
 
         let (kind, items, applied) = (self.work.kind, self.items.len(), given.result_count);
-        let has_results = kind == RAFT_WORK_APPLY || kind == RAFT_WORK_VALIDATE && applied > 0;
+        let has_results =
+            matches!(kind, RAFT_WORK_APPLY | RAFT_WORK_EVALUATE) || kind == RAFT_WORK_VALIDATE && applied > 0;
         if has_results && (applied > items || applied < items && failure.is_none()) {
             return Err(argument(format!("there are {items} commands but {applied} results")));
         }
@@ -259,13 +274,16 @@ impl Piece {
         if !keys.iter().all(is_inside) {
             return Err(argument("a key extends past the end of `data`"));
         }
+        if !effects.iter().all(is_inside) {
+            return Err(argument("an effect extends past the end of `data`"));
+        }
         if kind == RAFT_WORK_DIGEST && data.len() > HostDigest::BYTES {
             return Err(argument(format!("a digest must not exceed {} bytes", HostDigest::BYTES)));
         }
 
         // SAFETY: guaranteed by the caller.
         let deadline = unsafe { given_deadline(given.deadline) }?;
-        Ok(Answer { results, keys, applied, data, deadline, failure })
+        Ok(Answer { results, keys, effects, applied, data, deadline, failure })
     }
 
     /// Completes the engine's task with the application's answer.
@@ -274,7 +292,17 @@ impl Piece {
 
         let bytes = |span: &raft_work_result| &answer.data[span.offset as usize..(span.offset + span.length) as usize];
         let mut results = answer.results.iter().enumerate();
+        let mut failure = answer.failure;
         let stored = task.with(|task| match task {
+            Task::Evaluate(mut batch) => {
+                let mut effects = answer.effects.iter().enumerate();
+                let stored = effects.try_for_each(|(position, effect)| batch.set_effect(position, bytes(effect)));
+                failure = failure.take().or(stored.err());
+                results.try_for_each(|(position, result)| match result.is_rejected {
+                    0 => batch.set_result(position, bytes(result)),
+                    _ => batch.reject(position, result.rejection_code, &reason_of(bytes(result))),
+                })
+            }
             Task::Apply(mut batch) => {
                 for key in answer.keys.iter() {
                     batch.wake(bytes(key));
@@ -284,7 +312,7 @@ impl Piece {
                     _ => batch.reject(position, result.rejection_code, &reason_of(bytes(result))),
                 })
             }
-            Task::Validate(mut batch) if answer.applied == 0 && answer.failure.is_none() => {
+            Task::Validate(mut batch) if answer.applied == 0 && failure.is_none() => {
                 batch.accept_all();
                 Ok(())
             }
@@ -303,13 +331,14 @@ impl Piece {
         });
         stored.transpose().expect("there are no more results than commands");
 
-        task.complete(match (answer.failure, self.source, self.work.kind) {
+        task.complete(match (failure, self.source, self.work.kind) {
             (Some(message), ..) => TaskResult::Failed(ApplyFailure::new(answer.applied, message)),
             (_, Some(source), _) => TaskResult::Snapshot(Box::new(source)),
             (_, _, RAFT_WORK_QUERY) => TaskResult::Answer(answer.data.to_vec()),
             (_, _, RAFT_WORK_DIGEST) => {
                 TaskResult::Digest(HostDigest::new(answer.data).filter(|_| !answer.data.is_empty()))
             }
+            (_, _, RAFT_WORK_EVALUATE) => TaskResult::Evaluated,
             (_, _, RAFT_WORK_VALIDATE) => TaskResult::Validated,
             (_, _, RAFT_WORK_SET_GROUP_VERSION) => TaskResult::VersionSet,
             _ => TaskResult::Changed(answer.deadline),

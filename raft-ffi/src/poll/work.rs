@@ -28,7 +28,8 @@ use crate::state_machine::{MAX_READ_BYTES, given_deadline, raft_time};
 pub struct raft_work_answer {
     /// sizeof(raft_work_answer).
     pub size: usize,
-    /// For RAFT_WORK_APPLY, one result per applied command, in order. May be NULL if all results are empty.
+    /// For RAFT_WORK_APPLY and RAFT_WORK_EVALUATE, one result per command, in order. May be NULL if all results are
+    /// empty.
     pub results: *const raft_work_result,
     /// The number of commands that were applied.
     pub result_count: usize,
@@ -50,6 +51,11 @@ pub struct raft_work_answer {
     /// For RAFT_WORK_APPLY, RAFT_WORK_UPGRADE and RAFT_WORK_RESTORE, the next deadline (see
     /// raft_state_machine.deadline), or NULL if there is none.
     pub deadline: *const raft_time,
+    /// For RAFT_WORK_EVALUATE, one effect per command, or any number for a tick (see raft_apply_results_set_effect).
+    /// Each element specifies an `offset` and `length` in `data`. The stride is `result_stride`.
+    pub effects: *const raft_work_result,
+    /// The number of effects.
+    pub effect_count: usize,
 }
 
 // SAFETY: only integers and pointers, starting with the size, with no padding.
@@ -80,25 +86,52 @@ pub unsafe extern "C" fn raft_server_start_polled_group(
     out: *mut *mut raft_group,
     error: *mut *mut raft_error,
 ) -> i32 {
-    let body = || {
-        // SAFETY: the caller guarantees that the options are valid.
-        let start = unsafe { sized(start) }?;
-        let live = live::server(server)?;
-        refuse_in_callback("raft_server_start_polled_group")?;
-        if !live.is_threaded {
-            let message = "poll mode requires the `dispatch` setting to be threaded";
-            return Err(Failure::new(RAFT_ERR_MODE, message));
-        }
+    let state = InitialState::default().with_versions(VersionRange { oldest: oldest_version, newest: version });
+    // SAFETY: the caller guarantees that the pointers are valid.
+    unsafe { entry(error, || store_required(out, || start_polled(server, start, deadline, state))) }
+}
 
-        // SAFETY: as above.
-        let state = InitialState::new(start.applied_revision, unsafe { given_deadline(deadline) }?);
-        let state = state.with_versions(VersionRange { oldest: oldest_version, newest: version });
-        // SAFETY: as above.
-        unsafe { start::run(server, &start, start::Machine::Polled(state)) }
-    };
+/// Like raft_server_start_polled_group, but for a state machine that handles RAFT_WORK_EVALUATE.
+///
+/// Errors: those of raft_server_start_group, and RAFT_ERR_MODE.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn raft_server_start_polled_evaluating_group(
+    server: *mut raft_server,
+    start: *const raft_group_options,
+    deadline: *const raft_time,
+    oldest_version: u32,
+    version: u32,
+    out: *mut *mut raft_group,
+    error: *mut *mut raft_error,
+) -> i32 {
+    let state = InitialState::default().with_versions(VersionRange { oldest: oldest_version, newest: version });
+    // SAFETY: the caller guarantees that the pointers are valid.
+    unsafe {
+        entry(error, || store_required(out, || start_polled(server, start, deadline, state.with_evaluation(true))))
+    }
+}
 
-    // SAFETY: the caller guarantees that `out` and `error` are valid.
-    unsafe { entry(error, || store_required(out, body)) }
+/// # Safety
+/// The arguments are those of [`raft_server_start_polled_group`].
+unsafe fn start_polled(
+    server: *mut raft_server,
+    start: *const raft_group_options,
+    deadline: *const raft_time,
+    mut state: InitialState,
+) -> Result<*mut raft_group, Failure> {
+    // SAFETY: the caller guarantees that the options are valid.
+    let start = unsafe { sized(start) }?;
+    let live = live::server(server)?;
+    refuse_in_callback("raft_server_start_polled_group")?;
+    if !live.is_threaded {
+        let message = "poll mode requires the `dispatch` setting to be threaded";
+        return Err(Failure::new(RAFT_ERR_MODE, message));
+    }
+
+    // SAFETY: as above.
+    (state.applied_revision, state.deadline) = (start.applied_revision, unsafe { given_deadline(deadline) }?);
+    // SAFETY: as above.
+    unsafe { start::run(server, &start, start::Machine::Polled(state)) }
 }
 
 /// Fetches the next unit of work for a server's polled groups. Several threads can call this function concurrently.

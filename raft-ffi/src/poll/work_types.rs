@@ -38,6 +38,9 @@ pub const RAFT_WORK_UPGRADE: u32 = 10;
 /// Store the group's version for the following work, like raft_state_machine.set_group_version, and answer without
 /// data. The single item holds the `version`.
 pub const RAFT_WORK_SET_GROUP_VERSION: u32 = 11;
+/// Evaluate the commands in `items`, like raft_state_machine.evaluate. Answer with one result per command, and with
+/// `effects`.
+pub const RAFT_WORK_EVALUATE: u32 = 12;
 
 /// A command or completion in a raft_work. It contains no pointers, so that bindings can read items in bulk.
 #[repr(C)]
@@ -72,7 +75,7 @@ pub struct raft_work_item {
     pub client_length: u32,
     /// See raft_command.wall_time; 0 for a completion.
     pub wall_time: u64,
-    /// RAFT_COMMAND_TICK, or 0.
+    /// RAFT_COMMAND_TICK, RAFT_COMMAND_EFFECT, or 0.
     pub flags: u32,
     /// See raft_command.version; 0 for a completion.
     pub version: u32,

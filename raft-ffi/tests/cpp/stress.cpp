@@ -3,13 +3,15 @@
 //   stress [SECONDS [SEED]]
 //
 // Three servers run in this process. Each time one opens, it chooses between library threads, host dispatch and poll
-// mode. The test checks that every accepted request completes exactly once, that every state machine is destroyed, and
-// that the replicas agree. Its main purpose is to give the sanitizers something to find (tests/sanitizers), so the
-// threads share data only through the library and through relaxed atomics, which do not order anything.
+// mode. With an odd seed, the state machines evaluate commands. The test checks that every accepted request completes
+// exactly once, that every state machine is destroyed, and that the replicas agree. Its main purpose is to give the
+// sanitizers something to find (tests/sanitizers), so the threads share data only through the library and through
+// relaxed atomics, which do not order anything.
 #include <random>
 #include <thread>
 
 #include <raft/unstable/bindings.h>
+#include <raft/unstable/evaluate.h>
 
 #include "support.hpp"
 
@@ -151,6 +153,22 @@ static void add_snapshot_callbacks(raft_state_machine &table) {
     };
 }
 
+static bool evaluates() {
+    return seed % 2 == 1;
+}
+
+static std::int32_t evaluate(void *user, const raft_command *commands, std::size_t count, raft_apply_results *results) {
+    std::uint64_t effect = enter(user).hash;
+    for (std::size_t i = 0; i < count; i++) {
+        const std::string_view client = commands[i].client == nullptr ? "" : commands[i].client;
+        effect += below(1000) + client.size() + (commands[i].length > 0 ? commands[i].data[commands[i].length - 1] : 0);
+        if (one_in(1000)) return raft_fail("a random failure");
+        raft_apply_results_set_effect(results, i, &effect, one_in(10) ? 0 : sizeof effect);
+        raft_apply_results_set(results, i, &effect, sizeof effect);
+    }
+    return 0;
+}
+
 static raft_state_machine new_machine(std::uint64_t group, mode runs_in) {
     raft_state_machine table{};
     table.size = sizeof table;
@@ -185,6 +203,7 @@ static raft_state_machine new_machine(std::uint64_t group, mode runs_in) {
         std::memcpy(digest, &enter(user).hash, sizeof(std::uint64_t));
         return 0;
     };
+    if (evaluates()) table.evaluate = evaluate;
     add_snapshot_callbacks(table);
     return table;
 }
@@ -201,6 +220,7 @@ static void execute(const raft_work *work, polled_machine &polled) {
     raft_snapshot_writer *writer = work->writer;
     std::uint64_t hash = 0;
     std::size_t length = 0;
+    std::vector<raft_work_result> effects;
 
     for (const raft_work_item *item = work->items; item < work->items + work->item_count; item++) {
         if (work->kind == RAFT_WORK_COMPLETIONS) {
@@ -220,6 +240,14 @@ static void execute(const raft_work *work, polled_machine &polled) {
         succeeded(raft_work_read(work, reinterpret_cast<std::uint8_t *>(&polled.state.hash), 8, &length, nullptr));
     } else if (work->kind == RAFT_WORK_END) {
         polled.has_ended = true;
+    } else if (work->kind == RAFT_WORK_EVALUATE) {
+        hash = polled.state.hash + below(1000);
+        effects.assign(work->item_count, raft_work_result{0, sizeof hash, 0, 0});
+        answer.data = reinterpret_cast<const std::uint8_t *>(&hash);
+        answer.length = sizeof hash;
+        answer.results = answer.effects = effects.data();
+        answer.result_count = answer.effect_count = effects.size();
+        answer.result_stride = sizeof(raft_work_result);
     }
     CHECK(raft_work_done(work, &answer, nullptr) == RAFT_OK);
 
@@ -335,8 +363,8 @@ private:
         if (group == PLAIN_GROUP && !is_host && one_in(2)) {
             polled.state = machine{group, POLLED};
             polled.has_ended = false;
-            const auto status = raft_server_start_polled_group(server, &options, nullptr, 0, 0, &started, nullptr);
-            if (!succeeded(status)) polled.has_ended = true;
+            const auto call = evaluates() ? raft_server_start_polled_evaluating_group : raft_server_start_polled_group;
+            if (!succeeded(call(server, &options, nullptr, 0, 0, &started, nullptr))) polled.has_ended = true;
         } else {
             const raft_state_machine table = new_machine(group, is_host ? HOST : THREADED);
             succeeded(raft_server_start_group(server, &options, &table, &started, nullptr));

@@ -111,7 +111,7 @@ fn exported(library: &str) -> BTreeSet<String> {
 
 #[test]
 fn the_shared_libraries_export_the_header_and_nothing_else() {
-    assert_eq!(exported("libraft.so"), functions_of(&support::text_of(&support::HEADERS[..7])));
+    assert_eq!(exported("libraft.so"), functions_of(&support::text_of(&support::HEADERS[..8])));
     assert_eq!(exported("libraft-simulator.so"), declared());
 }
 

@@ -98,6 +98,8 @@ fn uninstall_removes_exactly_the_installed_files() {
             "include/raft/submit.hpp",
             "include/raft/types.hpp",
             "include/raft/unstable/bindings.h",
+            "include/raft/unstable/evaluate.h",
+            "include/raft/unstable/evaluate.hpp",
             "include/raft/unstable/simulator.h",
             "include/raft/unstable/simulator.hpp",
             "include/raft/uv.h",

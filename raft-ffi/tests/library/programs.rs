@@ -22,7 +22,7 @@ fn a_program_with_larger_structs_runs() {
 fn programs_run_with_a_library_whose_structs_have_grown() {
     assert_eq!(support::run("abi/grown"), "0\n");
     assert_eq!(support::run_with_grown_structs("abi/grown"), "8\n");
-    let programs = "single members account tags timers digests coordination client directory polled simulate";
+    let programs = "single members account tags timers digests coordination client directory polled evaluate simulate";
     for name in programs.split(' ') {
         support::run_with_grown_structs(name);
     }
@@ -41,6 +41,11 @@ fn members_change_and_leadership_is_transferred() {
 #[test]
 fn a_timer_survives_a_stop_and_a_group_is_deleted() {
     support::run("timers");
+}
+
+#[test]
+fn commands_are_evaluated_with_callbacks_and_in_poll_mode() {
+    support::run("evaluate");
 }
 
 #[test]
@@ -141,6 +146,11 @@ fn cpp_simulates_and_recovers_directories() {
 #[test]
 fn cpp_has_versions_and_backups() {
     support::run_cpp("raft-ffi/tests/cpp/upgrade.cpp", &[], &[]);
+}
+
+#[test]
+fn cpp_evaluates_commands() {
+    support::run_cpp("raft-ffi/tests/cpp/evaluate.cpp", &[], &[]);
 }
 
 #[test]

@@ -20,7 +20,7 @@ pub(crate) fn read(path: &str) -> String {
 }
 
 /// The C headers, relative to include/raft. The last two are unstable.
-pub(crate) const HEADERS: [&str; 8] = [
+pub(crate) const HEADERS: [&str; 9] = [
     "raft.h",
     "submit.h",
     "snapshot.h",
@@ -28,6 +28,7 @@ pub(crate) const HEADERS: [&str; 8] = [
     "admin.h",
     "coordination.h",
     "unstable/bindings.h",
+    "unstable/evaluate.h",
     "unstable/simulator.h",
 ];
 

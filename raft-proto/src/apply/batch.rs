@@ -3,11 +3,13 @@
 use bytes::Bytes;
 
 use super::completion::{Completion, Outcome};
-use super::results::{CommandOutcome, Results, SharedResults};
+use super::results::{Results, SharedResults};
 use super::sessions::{Admitted, Command, Decision, Reply, ReplyChanges, Sessions};
 use super::stop::Stop;
 use super::{DigestRequest, Report};
-use crate::types::{Commands, Entry, EntryKind, Index, NotApplied, RequestId, Revision, ServerId, Unknown, Version};
+use crate::types::{
+    CommandOutcome, Commands, Entry, EntryKind, Index, NotApplied, RequestId, Revision, ServerId, Unknown, Version,
+};
 
 /// Committed entries that the state machine applies together.
 #[derive(Debug)]
@@ -246,13 +248,13 @@ fn outcome_of(end: CommandOutcome) -> Outcome {
     }
 }
 
-/// Builds the completion for a request that was committed but not passed to the state machine.
-#[cold]
+/// Builds the completion for a committed request whose outcome does not come from `apply`.
 fn without_state_machine(decision: Decision) -> Completion {
     let applied = |outcome, revision, term, result| Completion { term, result, ..Completion::new(outcome, revision) };
     match decision {
         Decision::Applied(_) => unreachable!("the command was passed to the state machine"),
         Decision::Opened { session, revision, term } => applied(Outcome::Applied, revision, term, session.payload()),
+        Decision::Evaluated { revision, term, outcome, result } => applied(outcome_of(outcome), revision, term, result),
         Decision::Done { revision, term } => applied(Outcome::Applied, revision, term, Bytes::new()),
         Decision::Repeated(Reply { revision, term, rejected, bytes }) => applied(
             outcome_of(rejected.map_or(CommandOutcome::Applied, CommandOutcome::Rejected)),

@@ -14,14 +14,14 @@ use super::checks::Checks;
 use super::pace::Pace;
 use super::ticks::Ticks;
 use super::{
-    Applier, Batch, Beginning, Candidate, Completion, DigestKind, DigestRequest, DigestTiming, EntryOutcomes, Failure,
-    FrozenSessions, HaltReason, OnMismatch, Outcome, PendingQuery, Proposed, Queries, Results, Sessions, StateAt, Stop,
-    Ticket, Turn,
+    Applier, Batch, Beginning, Candidate, Completion, DigestKind, DigestRequest, DigestTiming, EntryOutcomes,
+    Evaluation, Failure, FrozenSessions, HaltReason, OnMismatch, Outcome, PendingQuery, Proposals, Proposed, Queries,
+    Results, Sessions, StateAt, Stop, Suspects, Ticket, Turn,
 };
 use crate::types::{
     AppliedTime, ConnectionId, ConsistencyCheck, Deadline, Divergence, Entry, EntryKind, FileName, HostDigest, Index,
-    LogTime, NotApplied, Reached, ReadPoint, RequestId, Revision, ServerId, SessionId, SnapshotMeta, SnapshotSection,
-    StateDigest, Time, Trim, Unknown, Version,
+    LogTime, NewEntry, NotApplied, Reached, ReadPoint, RequestId, Revision, ServerId, SessionId, SnapshotMeta,
+    SnapshotSection, StateDigest, Time, Trim, Unknown, Version,
 };
 
 /// Work that the endpoint queues for a state machine.
@@ -34,6 +34,9 @@ pub enum Work {
     /// it has already applied. The sessions need those commands, although the state machine does not. A digest request
     /// or check result is always last in its batch, and an upgrade is always the only entry in its batch.
     Apply { me: ServerId, entries: Vec<Entry>, proposed: Vec<Proposed> },
+    /// Have the application evaluate proposals, then send [`Report::Evaluated`]. Earlier work has advanced the state to
+    /// the end of the log.
+    Evaluate(Proposals),
     /// Serve a read. Earlier work has already advanced the state to `after`.
     Read { request_id: RequestId, after: ReadPoint },
     /// Run these queries against the state machine. Earlier work has already advanced the state to `after`.
@@ -76,6 +79,8 @@ pub enum Task {
     /// Apply the commands in [`Executor::batch`], which may be empty, and set their results. If there are more than
     /// [`Executor::max_commands`], apply them in parts and call [`Executor::applied_part`] in between.
     Apply,
+    /// Evaluate the commands in [`Executor::evaluation`], and leave the state unchanged.
+    Evaluate,
     /// Serve a read from the current state, whose position is `at`.
     Read { request_id: RequestId, after: ReadPoint, at: StateAt },
     /// Answer [`Executor::query`] from the current state, whose position is `at`. The task completes like a read, or
@@ -101,6 +106,8 @@ pub enum Task {
 pub enum TaskResult {
     /// `None` if all commands were applied. A failure stops the group.
     Apply(Option<Failure>),
+    /// A failure rejects one command. The others are evaluated again.
+    Evaluate(Result<(), String>),
     /// The response to a read or query.
     Read(Result<Bytes, String>),
     /// The query cannot be answered yet. Run it again when a key with this prefix changes.
@@ -122,6 +129,11 @@ pub enum Report {
     /// The position through which the state machine has applied the log, the group's clocks at that position, and how
     /// long the application took for the batch, if it was called.
     Applied(Reached, AppliedTime, Option<Duration>),
+    /// The executor has reached [`Work::Evaluate`]. The endpoint does not need to learn this promptly.
+    Evaluating,
+    /// The entries for the first proposals of [`Work::Evaluate`], and a description of any failure. There are none if
+    /// the state machine has stopped.
+    Evaluated { entries: Vec<NewEntry>, failure: Option<String> },
     /// The response to [`Work::Ping`].
     Pong,
     /// The state machine has spent this long on a part of a batch, and has not finished the batch yet.
@@ -183,6 +195,7 @@ pub trait Recipient {
 #[derive(Debug)]
 enum Running {
     Apply(Batch),
+    Evaluate(Box<Evaluation>),
     Read(RequestId),
     Query(PendingQuery),
     Check(Checks),
@@ -198,6 +211,11 @@ pub struct Executor {
     applier: Applier,
     results: Results,
     pace: Pace,
+    /// The same limit for evaluations.
+    evaluation_pace: Pace,
+    /// An evaluation that needs another call.
+    evaluation: Option<Box<Evaluation>>,
+    suspects: Suspects,
     work: VecDeque<Work>,
     /// Whether the current turn belongs to the ready queries rather than to `work`.
     is_turn_of_queries: bool,
@@ -250,6 +268,9 @@ impl Executor {
             applier: Applier::new(included),
             results: Results::new(result_bytes),
             pace: Pace::default(),
+            evaluation_pace: Pace::default(),
+            evaluation: None,
+            suspects: Suspects::default(),
             work: VecDeque::new(),
             is_turn_of_queries: false,
             turn: Turn::default(),
@@ -285,6 +306,11 @@ impl Executor {
         self.call_time += time;
     }
 
+    /// Records the time that the application spent on the current evaluation, like [`Executor::add_apply_time`].
+    pub fn set_evaluation_time(&mut self, time: Duration) {
+        self.call_time = time;
+    }
+
     /// Records the time that the application spent on the current digest, like [`Executor::add_apply_time`].
     pub fn set_digest_time(&mut self, time: Duration) {
         self.digest_time = time;
@@ -309,7 +335,8 @@ impl Executor {
     /// Whether any work other than ready queries is unfinished.
     pub fn has_ordered_work(&self) -> bool {
         let is_running = self.running.as_ref().is_some_and(|running| !matches!(running, Running::Query(_)));
-        is_running || !self.work.is_empty() || self.checks.is_some() || self.digest_request.is_some()
+        let is_interrupted = self.checks.is_some() || self.evaluation.is_some();
+        is_running || is_interrupted || !self.work.is_empty() || self.digest_request.is_some()
     }
 
     /// Whether no task is running and none is left.
@@ -333,6 +360,8 @@ impl Executor {
 
             let task = if let Some(request) = self.digest_request.take() {
                 self.begin_digest(request, recipient)
+            } else if let Some(evaluation) = self.evaluation.take() {
+                self.begin_evaluation(evaluation, recipient)
             } else if let Some(query) = self.next_query(now, recipient) {
                 self.begin_query(now, query, recipient)
             } else if let Some(checks) = self.checks.take() {
@@ -391,11 +420,32 @@ impl Executor {
                 }
                 let batch = self.applier.committed(me, entries, proposed);
                 batch.begin(&mut self.results);
-                if is_over {
+                if let Some(index) = batch.admitted.inconsistent_at {
+                    self.fail(
+                        format!("the outcomes in entry {index} are incomplete or contradict the sessions"),
+                        recipient,
+                    );
+                }
+                if self.applier.is_over() {
                     self.applied(batch, None, recipient);
                     return None;
                 }
                 (Running::Apply(batch), Task::Apply)
+            }
+            Work::Evaluate(proposals) => {
+                // The sessions of a state machine that has stopped may be at any point.
+                if is_over {
+                    recipient.report(Report::Evaluated { entries: Vec::new(), failure: None });
+                    return None;
+                }
+                assert_eq!(self.applier.reached().index, proposals.after.index, "the state is at the end of the log");
+                recipient.report(Report::Evaluating);
+                self.suspects.pass(proposals.log_time);
+                let waiting = proposals.entries.iter().map(|entry| entry.count as usize).sum();
+                let max_commands = self.evaluation_pace.max_evaluated(waiting);
+                let mut evaluation = self.applier.evaluation(proposals, max_commands, &self.results);
+                evaluation.beware_of(&self.suspects);
+                return self.begin_evaluation(Box::new(evaluation), recipient);
             }
             Work::Read { request_id, after } => match self.applier.read(after) {
                 Ok(at) => (Running::Read(request_id), Task::Read { request_id, after, at }),
@@ -477,6 +527,19 @@ impl Executor {
 
         self.running = Some(running);
         Some(task)
+    }
+
+    /// Starts the next call of an evaluation, or reports its entries if it does not need one.
+    fn begin_evaluation(&mut self, evaluation: Box<Evaluation>, recipient: &mut dyn Recipient) -> Option<Task> {
+        if self.applier.is_over() {
+            recipient.report(Report::Evaluated { entries: Vec::new(), failure: None });
+        } else if evaluation.is_empty() {
+            let (entries, failure) = evaluation.finish();
+            recipient.report(Report::Evaluated { entries, failure });
+        } else {
+            self.running = Some(Running::Evaluate(evaluation));
+        }
+        self.running.as_ref().map(|_| Task::Evaluate)
     }
 
     fn begin_query(&mut self, now: Time, query: PendingQuery, recipient: &mut dyn Recipient) -> Option<Task> {
@@ -626,6 +689,29 @@ impl Executor {
         }
     }
 
+    /// Returns the commands for [`Task::Evaluate`], which also receive the outcomes.
+    ///
+    /// # Panics
+    /// If the running task is not [`Task::Evaluate`].
+    pub fn evaluation(&mut self) -> &mut Evaluation {
+        let Some(Running::Evaluate(evaluation)) = &mut self.running else { panic!("there is nothing to evaluate") };
+        evaluation
+    }
+
+    /// Takes over what earlier processes have left in their [`Executor::crash_record`].
+    pub fn set_suspects(&mut self, suspects: Suspects) {
+        self.suspects = suspects;
+    }
+
+    /// Returns what the next process needs to know if this one ends now. It changes when a [`Task::Evaluate`] starts
+    /// and when it completes.
+    pub fn crash_record(&self) -> Vec<u8> {
+        match &self.running {
+            Some(Running::Evaluate(evaluation)) => self.suspects.record_during(evaluation.fingerprints()),
+            _ => self.suspects.record(),
+        }
+    }
+
     /// Returns the query for [`Task::Query`].
     ///
     /// # Panics
@@ -651,6 +737,19 @@ impl Executor {
     pub fn complete(&mut self, result: TaskResult, recipient: &mut dyn Recipient) {
         match (self.take_running(), result) {
             (Some(Running::Apply(batch)), TaskResult::Apply(failure)) => self.applied(batch, failure, recipient),
+            (Some(Running::Evaluate(mut evaluation)), TaskResult::Evaluate(result)) => {
+                let took = std::mem::take(&mut self.call_time);
+                if !evaluation.is_tick() && result.is_ok() {
+                    self.evaluation_pace.record(evaluation.len(), evaluation.produced_bytes(), took);
+                }
+                if evaluation.end_call(result) {
+                    self.suspects.acquit(evaluation.fingerprints());
+                    let (entries, failure) = evaluation.finish();
+                    recipient.report(Report::Evaluated { entries, failure });
+                } else {
+                    self.evaluation = Some(evaluation);
+                }
+            }
             (Some(Running::Read(request_id)), TaskResult::Read(answer)) => {
                 recipient.read_ended(request_id, self.completion_of(answer));
             }
@@ -790,6 +889,7 @@ impl Executor {
             }
             Some(Running::Query(query)) => self.queries.extend(vec![query]),
             Some(Running::Check(checks)) => self.checks = Some(checks),
+            Some(Running::Evaluate(evaluation)) => self.evaluation = Some(evaluation),
             Some(Running::BeginSnapshot | Running::Restore(_) | Running::Digest(..)) | None => {}
         }
     }

@@ -23,6 +23,8 @@
 //! | Fairness among clients | `turns.rs` |
 //! | Client memory, and queries that nobody wants | `account.rs` |
 //! | Validation of client commands | `checks.rs` |
+//! | Evaluation of commands on the leader | `evaluation.rs` |
+//! | Commands that crash the leader | `suspects.rs` |
 //! | Kinds of digests | `digest.rs` |
 //! | Tick scheduling | `ticks.rs` |
 //! | Possible outcomes | `completion.rs` |
@@ -40,12 +42,14 @@ mod batch;
 mod checks;
 mod completion;
 mod digest;
+mod evaluation;
 mod executor;
 mod pace;
 mod queries;
 mod results;
 pub mod sessions;
 mod stop;
+mod suspects;
 #[cfg(test)]
 mod tests;
 mod ticks;
@@ -56,13 +60,15 @@ pub use self::batch::{Applied, Batch, EntryOutcomes, Proposed};
 pub use self::checks::Candidate;
 pub use self::completion::{Completion, Outcome};
 pub use self::digest::{DigestKind, DigestTiming};
+pub use self::evaluation::{EVALUATION_FAILED, Evaluation, MAX_EFFECT_BYTES, Proposals};
 pub use self::executor::{Executor, Recipient, Report, Task, TaskResult, Work};
 pub use self::queries::{PendingQuery, Queries};
-pub use self::results::{CommandOutcome, Results};
+pub use self::results::Results;
 pub use self::sessions::{Beginning, Command, FrozenSessions, Sessions, SessionsReader, consistency_check};
 pub use self::stop::{OnMismatch, Stop};
+pub use self::suspects::Suspects;
 pub use self::turns::Turn;
-pub use crate::types::Unknown;
+pub use crate::types::{CommandOutcome, Unknown};
 
 use self::sessions::Admitted;
 use crate::types::{
@@ -172,6 +178,12 @@ impl Applier {
     }
 
     // ---- commands ----
+
+    /// Prepares the evaluation of as many proposals as fit in `max_commands`, but at least one. They directly follow
+    /// the applied entries.
+    pub fn evaluation(&self, proposals: Proposals, max_commands: usize, results: &Results) -> Evaluation {
+        Evaluation::new(proposals, (&self.sessions, self.version), (max_commands, results.limit_bytes))
+    }
 
     /// Builds a batch from the next committed entries on server `me`. `proposed` lists the locally proposed entries in
     /// ascending order. The caller must apply the batch's commands and then call [`Applier::applied`].

@@ -31,6 +31,9 @@ const MAX_COMMANDS: usize = 4096;
 const MAX_SESSION_COMMANDS: usize = 256;
 /// A call takes at most the queued work divided by this, because its first command completes only with its last one.
 const MERGE_DIVISOR: usize = 4;
+/// A call of `evaluate` may always take the commands that it needs this long for, because each call also costs a
+/// commit.
+const SHORT_TIME: Duration = Duration::from_millis(50);
 /// A call may always take this many queued batches.
 const MIN_MERGED_BATCHES: usize = 8;
 
@@ -38,13 +41,15 @@ const MIN_MERGED_BATCHES: usize = 8;
 #[derive(Debug)]
 pub(super) struct Pace {
     commands: usize,
+    /// The number of commands that fit in [`SHORT_TIME`].
+    quick_commands: usize,
     /// The number of batches that the last call took from the queue.
     merged_batches: usize,
 }
 
 impl Default for Pace {
     fn default() -> Self {
-        Self { commands: FIRST_COMMANDS, merged_batches: 0 }
+        Self { commands: FIRST_COMMANDS, quick_commands: 1, merged_batches: 0 }
     }
 }
 
@@ -54,12 +59,18 @@ impl Pace {
         if has_sessions { self.commands.min(MAX_SESSION_COMMANDS) } else { self.commands }
     }
 
+    /// Returns the maximum number of commands for the next call of `evaluate`, if this many are waiting.
+    pub(super) fn max_evaluated(&self, waiting: usize) -> usize {
+        self.commands.min(self.quick_commands.max(waiting / MERGE_DIVISOR))
+    }
+
     /// Records that a call with this many commands produced this many bytes of results, and took this long.
     pub(super) fn record(&mut self, commands: usize, result_bytes: usize, took: Duration) {
         if commands > 0 {
             let fitting = TARGET_BYTES / result_bytes.div_ceil(commands).max(1);
-            let in_time = (TARGET_TIME.as_micros() as u64 * commands as u64 / (took.as_micros() as u64).max(1))
-                .clamp(FIRST_COMMANDS as u64, MAX_COMMANDS as u64);
+            let within = |time: Duration| time.as_micros() as u64 * commands as u64 / (took.as_micros() as u64).max(1);
+            let in_time = within(TARGET_TIME).clamp(FIRST_COMMANDS as u64, MAX_COMMANDS as u64);
+            self.quick_commands = within(SHORT_TIME).min(MAX_COMMANDS as u64) as usize;
             self.commands = fitting.min(in_time as usize).min(self.commands.max(2 * commands)).clamp(1, MAX_COMMANDS);
         }
     }
@@ -67,7 +78,7 @@ impl Pace {
     /// Moves batches from the front of `queue` to the end of this batch. Only commands are merged, because other
     /// entries may have to end a batch.
     pub(super) fn merge(&mut self, entries: &mut Vec<Entry>, proposed: &mut Vec<Proposed>, queue: &mut VecDeque<Work>) {
-        let is_command = |entry: &Entry| entry.kind == EntryKind::Commands;
+        let is_command = |entry: &Entry| matches!(entry.kind, EntryKind::Commands | EntryKind::Effects);
         if !entries.last().is_some_and(is_command) {
             return;
         }

@@ -8,21 +8,10 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::sessions::Answer;
+use crate::types::CommandOutcome;
 
 /// If the buffer grows beyond this size, small results are copied out of it and its memory is released.
 const SHARED_BYTES: usize = 4 << 20;
-
-/// The outcome of a command in the state machine.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum CommandOutcome {
-    /// The command was applied and its result is retained.
-    #[default]
-    Applied,
-    /// The command was applied, but its result is too large to retain.
-    ResultTooLarge,
-    /// The state machine rejected the command with this code.
-    Rejected(i32),
-}
 
 /// A command's outcome and the location of its result in the buffer. The range is empty if there is no result.
 #[derive(Clone, Copy, Debug, Default)]

@@ -37,8 +37,8 @@ impl Ticks {
     /// Called after `entries` have been applied and the state machine has set its deadline. A tick is counted only if
     /// it is the last entry.
     pub(super) fn applied(&mut self, entries: &[Entry], time: AppliedTime) {
-        self.is_awaited |= entries.iter().any(|entry| matches!(entry.kind, EntryKind::NoOp | EntryKind::Tick));
-        if entries.last().is_some_and(|entry| entry.kind == EntryKind::Tick) {
+        self.is_awaited |= entries.iter().any(|entry| entry.kind == EntryKind::NoOp || entry.kind.is_tick());
+        if entries.last().is_some_and(|entry| entry.kind.is_tick()) {
             self.last = Some(time.at(time.log_time));
             self.ineffective_ticks = self.ineffective_ticks.saturating_add(1);
         }

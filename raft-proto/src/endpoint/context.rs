@@ -9,7 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use super::counts::Counts;
-use super::event::{ConnectionId, Effect, HostEvent};
+use super::event::{Abilities, ConnectionId, Effect, HostEvent};
 use super::event_throttle::{About, Topic};
 use super::life::{Life, StopCause};
 use super::log::Log;
@@ -111,6 +111,8 @@ pub(super) struct Delivered {
     pub(super) log_time: LogTime,
     /// The revision of the last command.
     pub(super) last_revision: Revision,
+    /// Whether the last entry is a part of an evaluated entry.
+    pub(super) is_part: bool,
 }
 
 /// The endpoint's view of a group's state machine.
@@ -125,6 +127,16 @@ pub(super) struct Machine {
     pub(super) recovered_index: Index,
     /// The group versions that the state machine supports.
     pub(super) versions: VersionRange,
+    /// Whether the state machine can evaluate commands.
+    pub(super) evaluates: bool,
+    /// Whether the state machine has been asked to evaluate commands, and has not finished.
+    pub(super) owes_evaluation: bool,
+    /// Whether this leader is waiting for a call of `evaluate`, which may take any time (`group/evaluation.rs`).
+    pub(super) is_evaluating: bool,
+    /// Whether that call is taking long enough to be reported.
+    pub(super) is_evaluation_long: bool,
+    /// The index of the last evaluated entry whose parts have been next in line for delivery.
+    pub(super) parts_end: Index,
     pub(super) delivered: Delivered,
     /// Whether the state machine is being restored from a snapshot.
     pub(super) is_restoring: bool,
@@ -144,7 +156,7 @@ impl Machine {
     /// kept and only the sessions are restored, unless the snapshot is the replacement for a diverged state.
     pub(super) fn restore(&mut self, group: GroupId, file: FileName, meta: SnapshotMeta) -> Effect {
         self.is_restoring = true;
-        self.delivered = Delivered { log_time: meta.log_time, last_revision: meta.last_revision };
+        self.delivered = Delivered { log_time: meta.log_time, last_revision: meta.last_revision, is_part: false };
         let is_past_divergence = self.diverged_at.is_some_and(|index| index <= meta.position.index);
         let is_replacement = is_past_divergence && meta.last_revision == self.included;
         let with_host = self.included == 0 || meta.last_revision > self.included || is_replacement;
@@ -186,7 +198,11 @@ pub(super) struct GroupState {
 }
 
 impl GroupState {
-    pub(super) fn new(id: GroupId, versions: VersionRange, bootstrapped: Option<Bootstrapped>) -> Self {
+    pub(super) fn new(
+        id: GroupId,
+        Abilities { versions, evaluates }: Abilities,
+        bootstrapped: Option<Bootstrapped>,
+    ) -> Self {
         Self {
             id,
             bootstrapped: bootstrapped.map(Box::new),
@@ -197,7 +213,7 @@ impl GroupState {
             left_out: None,
             offer: None,
             outdated: None,
-            machine: Machine { versions, ..Machine::default() },
+            machine: Machine { versions, evaluates, ..Machine::default() },
             contact: LeaderContact::default(),
             requests: Requests::default(),
         }

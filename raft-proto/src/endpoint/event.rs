@@ -167,7 +167,7 @@ pub enum Event {
     Untrusted { connection: ConnectionId, reason: String },
     /// The application starts a group. `applied` is the last command that its own durable state already includes, or 0.
     /// `versions` is the range of versions that its state machine supports.
-    StartGroup { group: GroupId, mode: StartMode, applied: Revision, versions: VersionRange },
+    StartGroup { group: GroupId, mode: StartMode, applied: Revision, abilities: Abilities },
     /// The application proposes entries, which it can do on any server in the group. Each entry completes under its own
     /// request ID, regardless of its contents.
     ///
@@ -352,5 +352,20 @@ impl fmt::Display for HostEvent {
             Self::Deleted { group } => write!(f, "group {group} has been deleted"),
             Self::Writable => f.write_str("the server is accepting requests again"),
         }
+    }
+}
+
+/// What a state machine supports.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Abilities {
+    /// The group versions that it can run.
+    pub versions: VersionRange,
+    /// Whether it can evaluate commands.
+    pub evaluates: bool,
+}
+
+impl From<VersionRange> for Abilities {
+    fn from(versions: VersionRange) -> Self {
+        Self { versions, evaluates: false }
     }
 }

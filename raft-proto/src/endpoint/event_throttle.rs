@@ -51,6 +51,8 @@ pub enum Topic {
     Snapshot(GroupId),
     /// The state machine failed to compute a digest.
     Digest(GroupId),
+    /// The state machine failed to evaluate a command.
+    Evaluation(GroupId),
     /// The connection should be encrypted but is not.
     Plaintext,
     /// A voter is missing from the `initial_members` setting.
@@ -78,7 +80,8 @@ impl Topic {
             | Self::LostData(group)
             | Self::Outdated(group)
             | Self::Snapshot(group)
-            | Self::Digest(group) => Some(group),
+            | Self::Digest(group)
+            | Self::Evaluation(group) => Some(group),
             Self::Refusal
             | Self::Violation
             | Self::Plaintext

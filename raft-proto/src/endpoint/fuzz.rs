@@ -9,8 +9,8 @@ use crate::apply::Sessions;
 use crate::codec;
 use crate::stored::BootstrapEntry;
 use crate::types::{
-    Commands, CommandsBuilder, Configuration, ConsistencyCheck, Entry, EntryKind, LogTime, NewEntry, Position,
-    QuorumRecovery,
+    Commands, CommandsBuilder, Configuration, ConsistencyCheck, Entry, EntryKind, Evaluated, LogTime, NewEntry,
+    Position, QuorumRecovery,
 };
 
 /// Fuzzes an entry received from a peer. `input` is the entry kind followed by the payload. If the entry passes message
@@ -27,10 +27,11 @@ pub fn entry(input: &[u8]) -> bool {
     }
 
     let payload = Bytes::copy_from_slice(payload);
+    let count = Evaluated::read(kind, &payload).map(|evaluated| evaluated.verdicts().count() as u32);
     let engine_entry = NewEntry {
         min_version: 0,
         is_urgent: false,
-        count: matches!(kind, EntryKind::Tick | EntryKind::Upgrade).into(),
+        count: count.unwrap_or(matches!(kind, EntryKind::Tick | EntryKind::Upgrade).into()),
         ..NewEntry::of_engine(kind, payload.clone())
     };
     let new = NewEntry::proposed(kind, payload).unwrap_or(engine_entry);
@@ -75,8 +76,8 @@ pub(crate) mod tests {
     use super::*;
     use crate::endpoint::MemberSpec;
     use crate::types::{
-        Change, ClusterId, DigestAnswer, GroupId, GroupSettings, HostDigest, Identity, Incarnation, Lineage, ServerId,
-        SessionId, SessionKey, Skip, StateDigest, WallTime,
+        Change, ClusterId, CommandOutcome, DigestAnswer, GroupId, GroupSettings, HostDigest, Identity, Incarnation,
+        Lineage, ServerId, SessionId, SessionKey, Skip, StateDigest, Verdict, WallTime,
     };
 
     /// Returns a named example of each entry kind.
@@ -123,6 +124,11 @@ pub(crate) mod tests {
         commands.push(None, b"hello");
         commands.push(Some(&SessionKey { session: SessionId(9), sequence: 7, lowest_outstanding: 5 }), b"again");
         commands.push(None, b"");
+        let commands = commands.into_payload();
+
+        let outcomes = [Some(CommandOutcome::Applied), None, Some(CommandOutcome::Rejected(7))];
+        let verdicts = outcomes.map(|outcome| Verdict { outcome, result: 0..2, effect: 2..outcome.map_or(2, |_| 5) });
+        let evaluated = |proposed| Evaluated::encode(proposed, &verdicts, b"okset", usize::MAX).remove(0).payload;
 
         let session = || SessionId(9).payload();
         let skipping = Skip::entry(0, WallTime(9_000)).unwrap().payload;
@@ -131,7 +137,7 @@ pub(crate) mod tests {
             (EntryKind::BootstrapEntry, first.to_entry().payload),
             (EntryKind::NoOp, Bytes::new()),
             (EntryKind::Configuration, codec::encode(&joint).into()),
-            (EntryKind::Commands, commands.into_payload()),
+            (EntryKind::Commands, commands.clone()),
             (EntryKind::SessionOpen, Bytes::new()),
             (EntryKind::SessionRenewal, session()),
             (EntryKind::SessionClose, session()),
@@ -141,6 +147,9 @@ pub(crate) mod tests {
             (EntryKind::Tick, Bytes::new()),
             (EntryKind::Upgrade, codec::encode(&joint).into()),
             (EntryKind::Deletion, Bytes::new()),
+            (EntryKind::Effects, evaluated(Some(&commands))),
+            (EntryKind::TickEffects, evaluated(None)),
+            (EntryKind::EffectPart, Bytes::from_static(b"part\x02\0\0\0\x01\0\0\0")),
         ]
         .map(|(kind, payload)| example(format!("{kind:?}"), kind, payload))
         .into_iter()

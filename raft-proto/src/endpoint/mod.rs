@@ -71,7 +71,7 @@ pub use self::clients::SLOTS_WHILE_SCARCE;
 pub use self::context::LocalServer;
 pub use self::counts::{ForwardCounts, RareCounts};
 pub use self::event::{
-    AdminQuery, BackupSource, ConnectionId, Consistency, Effect, Event, HostEvent, Request, StartMode,
+    Abilities, AdminQuery, BackupSource, ConnectionId, Consistency, Effect, Event, HostEvent, Request, StartMode,
 };
 pub use self::event_throttle::{About, EventLimit, Topic};
 pub use self::observe::{Observed, ObservedEntry, answer_challenge, frame_of, raft_messages};
@@ -337,11 +337,11 @@ impl Endpoint {
                 self.is_settled = was_settled && !self.shared.peers.continues(connection);
             }
             Event::Closed { connection, refused } => self.on_closed(now, connection, refused),
-            Event::StartGroup { group, mode, applied, versions } => {
+            Event::StartGroup { group, mode, applied, abilities } => {
                 let result = if self.shared.settings.is_witness {
                     Err(StartRefusal::Witness)
                 } else {
-                    self.start_group(now, group, mode, (applied, versions))
+                    self.start_group(now, group, mode, (applied, abilities))
                 };
 
                 let warnings = if result.is_ok() { std::mem::take(&mut self.warnings) } else { Vec::new() };

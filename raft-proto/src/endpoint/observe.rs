@@ -58,6 +58,8 @@ pub struct ObservedEntry {
     pub kind: EntryKind,
     /// CRC32C of its payload.
     pub payload_crc: u32,
+    /// CRC32C of the commands that were proposed, if it has any.
+    pub proposal_crc: Option<u32>,
     /// The group's revision after this entry.
     pub last_revision: Revision,
     /// The group's revision before this entry, according to the entry itself.
@@ -71,10 +73,13 @@ pub struct ObservedEntry {
 impl From<&Entry> for ObservedEntry {
     fn from(entry: &Entry) -> Self {
         let &Entry { kind, payload_crc, last_revision, count, .. } = entry;
-        let commands = crate::types::Commands::read(&entry.payload).filter(|_| kind == EntryKind::Commands);
-        let first = commands.and_then(|commands| commands.iter().next()).map_or(&[][..], |it| &entry.payload[it.range]);
-        let first_bytes = std::array::from_fn(|at| first.get(at).copied().unwrap_or(0));
-        Self { kind, payload_crc, last_revision, revision_before: entry.revision_before(), count, first_bytes }
+        let proposed = entry.proposed_commands();
+        let first = proposed.as_ref().and_then(|it| Some(&it[crate::types::Commands::read(it)?.iter().next()?.range]));
+        let first_bytes = std::array::from_fn(|at| first.unwrap_or_default().get(at).copied().unwrap_or(0));
+        let proposal_crc =
+            proposed.map(|it| if kind == EntryKind::Commands { payload_crc } else { crc32c::crc32c(&it) });
+        let revision_before = entry.revision_before();
+        Self { kind, payload_crc, proposal_crc, last_revision, revision_before, count, first_bytes }
     }
 }
 

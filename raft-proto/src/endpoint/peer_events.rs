@@ -351,8 +351,8 @@ impl Endpoint {
         }
 
         match message {
-            PeerMessage::Versions { range, limit, first_format } => {
-                let announced = range.map(|range| Announcement { range, limit, first_format });
+            PeerMessage::Versions { range, limit, first_format, evaluates } => {
+                let announced = range.map(|range| Announcement { range, limit, first_format, evaluates });
                 self.shared.peers.note_versions(connection, id, announced);
                 self.with_group(now, id, |_, _| ());
             }

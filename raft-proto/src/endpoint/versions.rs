@@ -10,6 +10,7 @@
 //! stop, because the peer may be wrong.
 
 use super::context::{Context, GroupState, Outdated};
+use super::event::Abilities;
 use super::event_throttle::Topic;
 use super::settings::Settings;
 use crate::apply::Work;
@@ -24,17 +25,17 @@ use crate::types::{
 const OUTDATED_TIMEOUTS: u32 = 5;
 
 impl Settings {
-    /// The formats and versions that this server supports, given the `versions` of its state machine.
-    pub(super) fn program(&self, versions: VersionRange) -> SupportedVersions {
+    /// The formats and versions that this server supports, given those of its state machine.
+    pub(super) fn program(&self, Abilities { versions, evaluates }: Abilities) -> SupportedVersions {
         let versions = Some(versions).filter(|_| !self.is_witness);
-        SupportedVersions { format: self.newest_format, versions, version_limit: self.version_limit }
+        SupportedVersions { format: self.newest_format, versions, version_limit: self.version_limit, evaluates }
     }
 }
 
 impl GroupState {
     /// The formats and versions that this server supports.
     pub(super) fn program(&self, settings: &Settings) -> SupportedVersions {
-        settings.program(self.machine.versions)
+        settings.program(Abilities { versions: self.machine.versions, evaluates: self.machine.evaluates })
     }
 }
 
@@ -59,7 +60,7 @@ impl Context<'_> {
         self.peers.program(self.id(), id, identity).unwrap_or_else(|| {
             let (format, is_witness) =
                 self.peers.peer(id).map(|peer| (peer.format, peer.is_witness)).unwrap_or_default();
-            SupportedVersions { format, versions: (!is_witness).then(VersionRange::default), version_limit: None }
+            SupportedVersions { format, versions: (!is_witness).then(VersionRange::default), ..Default::default() }
         })
     }
 
@@ -75,7 +76,10 @@ impl Context<'_> {
         let others = members.iter().filter(|member| member.id != self.me());
         let formats = others.map(|member| self.peers.first_format(self.id(), member.id, member.identity));
         let format = formats.chain(programs().map(|program| program.format)).fold(self.first_format(), Format::min);
-        Versions { format, host: allowed.min(self.common.machine.versions.newest), ready_since: None }
+        // A state machine that evaluates may be unable to apply plain commands, so it does not wait for the format.
+        let evaluates = programs().all(|program| program.allows_evaluation());
+        let format = if evaluates { format.max(Format::THIRD) } else { format };
+        Versions { format, host: allowed.min(self.common.machine.versions.newest), ready_since: None, evaluates }
     }
 
     /// The newest format in which this server lets a group start. If the directory holds other groups, a newer format
@@ -112,13 +116,18 @@ impl Context<'_> {
     pub(super) fn announce(&mut self, to: ServerId) {
         let versions = self.common.machine.versions;
         let has_format = self.settings.newest_format == Format::FIRST || self.common.bootstrapped.is_some();
-        let is_assumed = versions.newest == 0 && !self.settings.is_witness && has_format;
-        if is_assumed || self.peers.peer(to).is_none() {
+        let Some(peer) = self.peers.peer(to) else { return };
+        let evaluates = self.common.machine.evaluates && peer.format >= Format::THIRD;
+        if versions.newest == 0 && !self.settings.is_witness && has_format && !evaluates {
             return;
         }
         let range = Some(versions).filter(|_| !self.common.life.is_stopped());
-        let message =
-            PeerMessage::Versions { range, limit: self.settings.version_limit, first_format: self.first_format() };
+        let message = PeerMessage::Versions {
+            range,
+            limit: self.settings.version_limit,
+            first_format: self.first_format(),
+            evaluates,
+        };
         // If the message cannot be sent, reconnect, because every new connection starts with the announcement.
         if !self.peers.send(self.id(), None, (to, None), &message) {
             self.peers.hang_up(to, self.effects);

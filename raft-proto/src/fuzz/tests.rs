@@ -73,12 +73,12 @@ fn every_target_has_an_example() {
 /// bytes.
 #[test]
 fn the_bytes_of_a_format_do_not_change() {
-    let format_of =
-        |name: &str| if ["Revocations", "SkippingNoOp"].contains(&name) { Format::THIRD } else { Format::FIRST };
+    let third = ["Revocations", "SkippingNoOp", "Effects", "TickEffects", "EffectPart"];
+    let format_of = |name: &str| if third.contains(&name) { Format::THIRD } else { Format::FIRST };
     let mut examples = examples();
     examples.sort();
 
-    for (format, expected) in [(Format::FIRST, "485090ca4c7d496f"), (Format::THIRD, "f92cc3399c346f55")] {
+    for (format, expected) in [(Format::FIRST, "485090ca4c7d496f"), (Format::THIRD, "a2a5f50a21ca8d85")] {
         let added = examples.iter().filter(|(_, name, _)| format_of(name) == format);
         let digest = Sha256::digest(added.flat_map(|(.., bytes)| bytes.clone()).collect::<Vec<_>>());
         let digest: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();

@@ -13,7 +13,8 @@ use super::report::inspect;
 use crate::apply::sessions::{Decision, Sessions, SessionsReader};
 use crate::storage::{BaseSnapshot, GroupHistory, corrupt_history};
 use crate::types::{
-    Commands, Entry, EntryKind, GroupId, Index, Position, ReadFiles, Revision, SnapshotSection, WallTime,
+    CommandOutcome, Commands, Entry, EntryKind, GroupId, Index, Position, ReadFiles, Revision, SnapshotSection,
+    WallTime,
 };
 
 /// An item in the log that can change the application's state.
@@ -32,6 +33,8 @@ pub struct HistoryRecord {
     pub client: Option<String>,
     /// The bytes that were proposed. Empty if the record is not a command.
     pub data: Bytes,
+    /// If the leader evaluated the command, its outcome, with the result or the reason for its rejection.
+    pub evaluated: Option<(CommandOutcome, Bytes)>,
     /// Whether the directory records the entry as committed. This can lag, so other entries may be committed too.
     pub is_committed: bool,
 }
@@ -126,29 +129,37 @@ impl LogReader {
             kind,
             client: None,
             data: Bytes::new(),
+            evaluated: None,
             is_committed: entry.index <= self.history.commit_index(),
         };
 
         let kind = match entry.kind {
-            EntryKind::Commands => HistoryRecordKind::Command,
-            EntryKind::Tick => HistoryRecordKind::Tick,
+            EntryKind::Commands | EntryKind::Effects => HistoryRecordKind::Command,
+            EntryKind::Tick | EntryKind::TickEffects => HistoryRecordKind::Tick,
             EntryKind::Upgrade => HistoryRecordKind::Upgrade,
             EntryKind::Recovery => HistoryRecordKind::Recovery,
             _ => return,
         };
-        let Some(commands) = Commands::read(&entry.payload).filter(|_| kind == HistoryRecordKind::Command) else {
-            return self.records.push_back(record(entry.last_revision, kind));
+        let proposed = entry.proposed_commands().unwrap_or_default();
+        let Some(commands) = Commands::read(&proposed) else {
+            // A tick with several effects is listed at the first of its revisions.
+            return self.records.push_back(record(entry.last_revision.min(entry.revision_before() + 1), kind));
         };
 
         for (position, command) in commands.iter().enumerate() {
+            let mut evaluated = None;
             let (kind, client) = match admitted.decision(position) {
+                Decision::Evaluated { outcome, result, .. } => {
+                    evaluated = Some((outcome, result));
+                    (HistoryRecordKind::Command, command.key.and_then(|key| self.sessions.client_of(key.session)))
+                }
                 Decision::Applied(at) => (HistoryRecordKind::Command, admitted.command(at).client.map(str::to_owned)),
                 Decision::Pending | Decision::Repeated(_) | Decision::Forgotten => (HistoryRecordKind::Duplicate, None),
                 _ => (HistoryRecordKind::Skipped, None),
             };
             let revision = entry.revision_before() + 1 + position as u64;
-            let data = entry.payload.slice(command.range);
-            self.records.push_back(HistoryRecord { client, data, ..record(revision, kind) });
+            let data = proposed.slice(command.range);
+            self.records.push_back(HistoryRecord { client, data, evaluated, ..record(revision, kind) });
         }
     }
 }

@@ -29,6 +29,13 @@ impl Raft {
         Ok(replica.log.cached(from, through, max_bytes))
     }
 
+    /// Whether delivery can continue from `part` to the entry at `end` without waiting for more entries, or else past
+    /// the point at which a later leader has cut the log.
+    pub fn can_deliver_rest_of(&self, part: &Entry, end: Index) -> bool {
+        let through = self.replica.commit.min(self.replica.durability.durable());
+        through >= end || self.term_at(through).is_some_and(|term| term > part.term)
+    }
+
     /// Records that every entry up to and including `index` has been delivered to the state machine.
     pub fn delivered(&mut self, index: Index) {
         let replica = &mut self.replica;

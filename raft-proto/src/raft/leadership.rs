@@ -68,6 +68,7 @@ impl Leader {
             has_doubted: false,
             is_reading_due: false,
             skip_to: Reading::ANY.earliest,
+            evaluating: Default::default(),
             last_tick_or_no_op: 0,
             witnesses: Witnesses::default(),
         }
@@ -81,10 +82,10 @@ impl Leader {
                 "an entry must not be appended before its format is committed"
             );
             self.note_step(replica, first.log_time);
-            // Ticks and no-ops are never batched, so checking the first entry is enough.
-            if matches!(first.kind, EntryKind::Tick | EntryKind::NoOp) {
-                self.last_tick_or_no_op = first.index;
-            }
+        }
+        // Nothing follows a tick or a no-op in the same call.
+        if let Some(last) = entries.last().filter(|last| last.kind.is_tick() || last.kind == EntryKind::NoOp) {
+            (self.last_tick_or_no_op, self.evaluating.is_tick_waiting) = (last.index, false);
         }
         self.uncommitted_bytes += entries.iter().map(Entry::cost_bytes).sum::<usize>();
         replica.append(entries);
@@ -94,7 +95,8 @@ impl Leader {
     pub(super) fn deadline(&self, replica: &Replica) -> Time {
         let retry = self.peers.values().map(|peer| peer.deadline(replica.options.election_timeout)).min();
         let retry = retry.unwrap_or(Time::NEVER).min(self.witnesses.deadline(replica));
-        self.heartbeat_at.min(retry).min(self.tick_due_at(replica))
+        let tick = if self.evaluating.is_tick_waiting { Time::NEVER } else { self.tick_due_at(replica) };
+        self.heartbeat_at.min(retry).min(tick)
     }
 
     /// Handles all of the leader's timeouts.
@@ -112,11 +114,17 @@ impl Leader {
             self.refresh_reading(replica, now);
             self.append_trial(replica, now);
             self.send_heartbeats(replica, now);
-            self.advance_change(replica, now)?;
-            self.advance_replacement(replica, now);
+            let is_reserved = self.evaluating.is_reserved;
+            self.evaluating.is_upkeep_due = is_reserved;
+            if !is_reserved {
+                self.advance_change(replica, now)?;
+                self.advance_replacement(replica, now);
+            }
             self.repeat_transfer(replica, now);
             self.transfer_if_unfit(replica, now);
-            self.return_leadership(replica, now);
+            if !is_reserved {
+                self.return_leadership(replica, now);
+            }
             self.transfer_from_witness(replica, now)?;
             self.choose_log_start(replica);
         }

@@ -111,7 +111,7 @@ impl Leader {
 
     /// Appends a no-op if the last entry is at least [`Leader::idle_interval`] old. State machines do not see it.
     pub(super) fn append_idle_entry(&mut self, replica: &mut Replica, now: Time) {
-        if self.time_until_idle_entry(replica, now).is_zero() && replica.can_write() && self.transfer.is_none() {
+        if self.time_until_idle_entry(replica, now).is_zero() && self.may_append(replica) {
             let log_time = self.log_time(replica, now);
             let no_op = replica.next_entries(log_time, vec![NewEntry::of_engine(EntryKind::NoOp, Bytes::new())]);
             self.append(replica, no_op);

@@ -30,6 +30,7 @@
 //! | Log time | `log_time.rs` |
 //! | Wall time that all replicas agree on (extension) | `wall_time.rs` |
 //! | Ticks, which wake the state machine at its deadline (extension) | `ticks.rs` |
+//! | Running commands on the leader before they are appended (extension) | `evaluation.rs` |
 //! | AppendEntries on the leader: sending entries and handling replies (§5.3) | `replication.rs` |
 //! | Per-peer replication state: probe, replicate, snapshot (§5.3) | `progress.rs` |
 //! | AppendEntries on a follower: consistency check, truncation only on conflict (§5.3) | `append.rs` |
@@ -63,6 +64,7 @@ mod commit;
 mod durability;
 mod effect;
 mod election;
+mod evaluation;
 mod first_snapshot;
 mod fitness;
 mod heartbeat;
@@ -97,6 +99,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use durability::WriteId;
 pub use effect::{ChangeEnd, Effect, Persist, TransferEnd};
+pub use evaluation::Reservation;
 pub use joint::{Directories, Directory};
 pub use log_time::MAX_PAUSE;
 pub use membership::ChangeRefusal;
@@ -202,6 +205,7 @@ struct Leader {
     is_reading_due: bool,
     /// The time of day to which the revisions skip, if they have not reached it.
     skip_to: WallTime,
+    evaluating: evaluation::Evaluating,
     /// The index of the last tick or no-op that this leader appended.
     last_tick_or_no_op: Index,
     /// The total size of the entries that are not yet both committed and locally durable.
@@ -350,10 +354,7 @@ impl Raft {
             return Err(Refusal::Overloaded);
         }
 
-        if leader.is_reading_due {
-            leader.append_reading(replica, now, replica.read_clocks(now));
-        }
-        leader.skip_revisions(replica, now);
+        leader.prepare_for_command(replica, now);
 
         let first = replica.log.last().index + 1;
         let log_time = leader.log_time(replica, now);

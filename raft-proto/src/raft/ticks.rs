@@ -43,7 +43,7 @@ impl Leader {
     /// When to append the next tick, on the leader's monotonic clock.
     pub(super) fn tick_due_at(&self, replica: &Replica) -> Time {
         let Some(NextTick { index, due, .. }) = replica.next_tick else { return Time::NEVER };
-        let may_append = replica.can_write() && self.transfer.is_none() && due <= replica.latest_log_time();
+        let may_append = self.may_append(replica) && due <= replica.latest_log_time();
         let (origin, began_at) = self.log_time_origin;
         if may_append && !replica.are_ticks_paused && index >= self.last_tick_or_no_op {
             began_at + due.since(origin)
@@ -55,7 +55,9 @@ impl Leader {
     /// Appends a tick if one is due. Ticks are exempt from the `uncommitted_bytes` limit, because proposals can wait
     /// and only one tick is in flight at a time.
     pub(super) fn append_tick(&mut self, replica: &mut Replica, now: Time) {
-        if now < self.tick_due_at(replica) {
+        let (is_due, evaluates) = (now >= self.tick_due_at(replica), replica.configuration().versions.evaluates);
+        self.evaluating.is_tick_waiting = is_due && evaluates;
+        if !is_due || evaluates {
             return;
         }
         if self.is_reading_due {

@@ -5,6 +5,7 @@
 //! reports what all of them support.
 //!
 //! - The application version is raised immediately, one step at a time. Each step is an entry that consumes a revision.
+//! - The group switches to evaluation immediately, which also raises the format if necessary.
 //! - The format is raised once all members have supported a newer one for a waiting period. The configuration records
 //!   when the period started, so elections and restarts do not reset it. Downgrading a member to an older release does.
 //! - An upgrade takes effect when it is committed. Until then, it blocks other changes just as a membership change
@@ -27,6 +28,8 @@ pub struct Announced {
     pub format: Format,
     /// The highest application version that all connected members allow.
     pub host: Version,
+    /// Whether all connected members allow the group to evaluate.
+    pub evaluates: bool,
     /// Whether every member is connected.
     pub is_complete: bool,
 }
@@ -56,16 +59,17 @@ impl Raft {
     /// where `None` means forever. Returns when to call this again even if no event occurs.
     pub fn upgrade(&mut self, now: Time, announced: Announced, wait: Option<Duration>) -> Time {
         let Some((leader, replica)) = self.leading() else { return Time::NEVER };
-        let is_busy =
-            replica.configuration().change.is_some() || leader.change.is_ending() || leader.transfer.is_some();
-        if is_busy || leader.check_ready(replica).is_err() || !replica.can_write() {
+        let is_busy = replica.configuration().change.is_some() || leader.change.is_ending();
+        if is_busy || leader.check_ready(replica).is_err() || !leader.may_append(replica) {
             return Time::NEVER;
         }
 
         let (versions, log_time) = (replica.versions(), leader.log_time(replica, now));
         let is_ready = announced.is_complete && announced.format > versions.format;
         let left = wait.map(|wait| wait.saturating_sub(log_time.since(versions.ready_since.unwrap_or(log_time))));
-        let next = if announced.is_complete && announced.host > versions.host {
+        let next = if announced.is_complete && announced.evaluates && !versions.evaluates {
+            Versions { evaluates: true, format: versions.format.max(Format::THIRD), ..versions }
+        } else if announced.is_complete && announced.host > versions.host {
             Versions { host: versions.host + 1, ..versions }
         } else if is_ready && left == Some(Duration::ZERO) {
             Versions { format: announced.format, ready_since: None, ..versions }
@@ -98,19 +102,14 @@ impl Leader {
             return;
         }
 
-        // Like a command, an upgrade entry needs an accurate wall time.
-        if self.is_reading_due {
-            self.append_reading(replica, now, replica.read_clocks(now));
-        }
-        self.skip_revisions(replica, now);
+        self.prepare_for_command(replica, now);
         let entry = NewEntry::new(EntryKind::Upgrade, 1, codec::encode(&configuration).into());
         self.append(replica, replica.next_entries(self.log_time(replica, now), vec![entry]));
     }
 
     /// Exercises the entry field added by [`Format::TRIAL`] if the log has grown. Called at every heartbeat.
     pub(super) fn append_trial(&mut self, replica: &mut Replica, now: Time) {
-        let is_due =
-            replica.log.last().index > self.last_tick_or_no_op && self.transfer.is_none() && replica.can_write();
+        let is_due = replica.log.last().index > self.last_tick_or_no_op && self.may_append(replica);
         if is_due && replica.versions().format >= Format::TRIAL && !replica.options.is_witness {
             let field: [u8; NewEntry::TRIAL_BYTES] = replica.id.0.to_le_bytes();
             let entry = NewEntry::of_engine(EntryKind::NoOp, field.to_vec().into());

@@ -122,7 +122,7 @@ impl Leader {
 
     /// Appends a reading or, if the log is not accepting commands, schedules one before the next command.
     fn append_or_hold(&mut self, replica: &mut Replica, now: Time, reading: Reading) {
-        if replica.can_write() && self.transfer.is_none() {
+        if self.may_append(replica) {
             self.append_reading(replica, now, reading);
         } else {
             self.is_reading_due = true;
@@ -145,10 +145,25 @@ impl Leader {
     /// Lets the revisions catch up with the clocks (`types/log/beginning.rs`). This happens only before an entry that
     /// consumes a revision, so an election does not change the revision of an idle group.
     pub(super) fn skip_revisions(&mut self, replica: &mut Replica, now: Time) {
-        if let Some(skip) = Skip::entry(replica.log.last_revision(), self.skip_to)
-            && replica.versions().format >= Format::THIRD
-        {
+        if let Some(skip) = self.next_skip(replica) {
             self.append(replica, replica.next_entries(self.log_time(replica, now), vec![skip]));
         }
+    }
+
+    fn next_skip(&self, replica: &Replica) -> Option<NewEntry> {
+        let skip = Skip::entry(replica.log.last_revision(), self.skip_to);
+        skip.filter(|_| replica.versions().format >= Format::THIRD)
+    }
+
+    /// Appends the entries that give the next command an accurate wall time and a revision that cannot repeat.
+    pub(super) fn prepare_for_command(&mut self, replica: &mut Replica, now: Time) {
+        if self.is_reading_due {
+            self.append_reading(replica, now, replica.read_clocks(now));
+        }
+        self.skip_revisions(replica, now);
+    }
+
+    pub(super) fn is_prepared_for_command(&self, replica: &Replica) -> bool {
+        !self.is_reading_due && self.next_skip(replica).is_none()
     }
 }

@@ -238,6 +238,8 @@ pub enum PeerMessage {
         limit: Option<Version>,
         /// The newest format in which the group may be bootstrapped without raising that of the sender's directory.
         first_format: Format,
+        /// Whether the sender's state machine can evaluate commands. Requires [`Format::THIRD`].
+        evaluates: bool,
     },
     /// Sent in place of a message for a group whose format the receiver does not support.
     FormatNeeded {
@@ -484,7 +486,9 @@ impl PeerMessage {
             | Self::LineageQuery(lineage) => plain!(lineage),
             Self::Omitted => plain!(Mark::ReportedOmitted.encode()),
             Self::DeletionQuery | Self::NotStored | Self::Trial => plain!(),
-            Self::Versions { range, limit, first_format } => plain!(range, limit, first_format),
+            Self::Versions { range, limit, first_format, evaluates } => {
+                plain!(range, limit, first_format.with_flag(*evaluates))
+            }
             Self::FormatNeeded { format, release } => plain!(format, cut(release)),
             Self::Introduce { digest, bootstrapped, offer } => plain!(digest, bootstrapped, offer),
             Self::BootstrapEntryRequest { digest } => plain!(digest),
@@ -635,7 +639,10 @@ impl PeerMessage {
             FrameKind::ForwardReply => plain!(|request, answer| Self::ForwardReply { request, answer }),
             FrameKind::ReadIndex => plain!(|request, term| Self::ReadIndex { request, term }),
             FrameKind::ReadIndexReply => plain!(|request, index| Self::ReadIndexReply { request, index }),
-            FrameKind::Versions => plain!(|range, limit, first_format| Self::Versions { range, limit, first_format }),
+            FrameKind::Versions => plain!(|range, limit, field| {
+                let (first_format, evaluates) = Format::and_flag(field);
+                Self::Versions { range, limit, first_format, evaluates }
+            }),
             FrameKind::FormatNeeded => {
                 plain!(|format, release| Self::FormatNeeded { format, release: received(release) })
             }

@@ -257,8 +257,8 @@ impl fmt::Display for Divergence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{}. A command was probably changed without a new version, or is not deterministic. Restart this server \
-             with the code that originally ran these commands",
+            "{}. A command was probably changed without a new version, or is not deterministic, or \
+             `evaluate` changed the state. Restart this server with the code that originally ran these commands",
             self.summary()
         )?;
         if self.own.is_none() {

@@ -49,6 +49,7 @@ pub(crate) use log::beginning::Skip;
 pub use log::beginning::{MAX_REVISION_FLOOR, first_revision};
 pub use log::commands::{Commands, CommandsBuilder, PackedCommand};
 pub use log::deadline::{AppliedTime, Deadline, GroupTime};
+pub use log::effects::{CommandOutcome, Evaluated, Parts, Verdict};
 pub use log::entry::{Entry, EntryKind, NewEntry, Reading};
 pub use log::group_clock::GroupClock;
 pub(crate) use log::origin::Origin;

@@ -20,7 +20,7 @@ impl Format {
     /// The first stable format, which every release since 1.0.0-rc.2 supports. Data in format 1 is read as this format.
     pub const FIRST: Self = Self(2);
 
-    /// Adds the Revocations frame, and the no-op that skips revisions.
+    /// Adds the Revocations frame, the no-op that skips revisions, and evaluation.
     pub const THIRD: Self = Self(3);
 
     /// The newest format that this release supports.
@@ -30,6 +30,20 @@ impl Format {
     /// field in no-ops, and one field in snapshots. A server supports it only if a test enables it.
     #[doc(hidden)]
     pub const TRIAL: Self = Self(Self::NEWEST.0 + 1);
+
+    /// In a format field, the bit that marks a group or a state machine as evaluating. To an older release, that is a
+    /// format which it does not support.
+    const EVALUATES: u16 = 1 << 15;
+
+    /// Encodes this format together with the evaluation flag.
+    pub(crate) fn with_flag(self, evaluates: bool) -> u16 {
+        if evaluates { self.0 | Self::EVALUATES } else { self.0 }
+    }
+
+    /// The reverse of [`Format::with_flag`].
+    pub(crate) fn and_flag(field: u16) -> (Self, bool) {
+        (Self(field & !Self::EVALUATES), field & Self::EVALUATES != 0)
+    }
 
     /// Returns the first release that supports this format. Only meaningful for formats that this release supports.
     pub fn first_release(self) -> &'static str {
@@ -63,6 +77,7 @@ const MAX_VERSION: Version = 10_000;
 
 /// A group's format and version. They never decrease, and an increase takes effect when it is committed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(into = "StoredVersions", from = "StoredVersions")]
 #[non_exhaustive]
 pub struct Versions {
     /// The library's format.
@@ -71,6 +86,23 @@ pub struct Versions {
     pub host: Version,
     /// The log time since which all members have supported a newer format, or `None` if they do not.
     pub ready_since: Option<LogTime>,
+    /// Whether the leader evaluates the group's commands. Once set, it stays set.
+    pub evaluates: bool,
+}
+
+type StoredVersions = (u16, Version, Option<LogTime>);
+
+impl From<Versions> for StoredVersions {
+    fn from(Versions { format, host, ready_since, evaluates }: Versions) -> Self {
+        (format.with_flag(evaluates), host, ready_since)
+    }
+}
+
+impl From<StoredVersions> for Versions {
+    fn from((field, host, ready_since): StoredVersions) -> Self {
+        let (format, evaluates) = Format::and_flag(field);
+        Self { format, host, ready_since, evaluates }
+    }
 }
 
 /// The range of group versions that a state machine supports.
@@ -103,6 +135,7 @@ impl VersionRange {
 
 /// The formats and versions that a server supports for one group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(into = "SentVersions", from = "SentVersions")]
 #[non_exhaustive]
 pub struct SupportedVersions {
     /// The newest format that the server's library supports.
@@ -111,6 +144,23 @@ pub struct SupportedVersions {
     pub versions: Option<VersionRange>,
     /// The server prevents the group from upgrading beyond this application version (`version_limit`).
     pub version_limit: Option<Version>,
+    /// Whether the server's state machine can evaluate commands.
+    pub evaluates: bool,
+}
+
+type SentVersions = (u16, Option<VersionRange>, Option<Version>);
+
+impl From<SupportedVersions> for SentVersions {
+    fn from(SupportedVersions { format, versions, version_limit, evaluates }: SupportedVersions) -> Self {
+        (format.with_flag(evaluates), versions, version_limit)
+    }
+}
+
+impl From<SentVersions> for SupportedVersions {
+    fn from((field, versions, version_limit): SentVersions) -> Self {
+        let (format, evaluates) = Format::and_flag(field);
+        Self { format, versions, version_limit, evaluates }
+    }
 }
 
 impl SupportedVersions {
@@ -120,17 +170,33 @@ impl SupportedVersions {
         newest.min(self.version_limit.unwrap_or(Version::MAX))
     }
 
+    /// Whether the server can be a member of a group that evaluates.
+    pub(crate) fn allows_evaluation(&self) -> bool {
+        self.format >= Format::THIRD && (self.evaluates || self.versions.is_none())
+    }
+
+    /// Whether the server lets a group at this version switch to evaluation. That rules out a downgrade, as a new
+    /// version does, so `version_limit` holds it back too.
+    #[doc(hidden)]
+    pub fn allows_switch(&self, version: Version) -> bool {
+        self.allows_evaluation() && self.version_limit.is_none_or(|limit| limit > version)
+    }
+
     /// Checks that the server is new enough for this format and version.
     ///
     /// # Errors
     /// Returns a message that describes the incompatibility and how to fix it.
     #[doc(hidden)]
-    pub fn check_new_enough(&self, Versions { format, host, .. }: Versions) -> Result<(), String> {
+    pub fn check_new_enough(&self, Versions { format, host, evaluates, .. }: Versions) -> Result<(), String> {
         match self.versions.map(|versions| versions.newest) {
             _ if self.format < format => Err(format!(
                 "its library supports formats up to {}, {GROUP_NEEDS} format {format}: start it with a newer \
                  release of libraft",
                 self.format
+            )),
+            _ if evaluates && !self.allows_evaluation() => Err(format!(
+                "its state machine does not evaluate commands, {GROUP_NEEDS} one that does: start it with a build of \
+                 the application that has `evaluate`"
             )),
             Some(newest) if newest < host => Err(format!(
                 "its state machine has version {newest}, {GROUP_NEEDS} version {host}: start it with a build of \

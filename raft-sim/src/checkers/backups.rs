@@ -132,8 +132,8 @@ fn check_restored(world: &World, report: &BackupReport, disk: &mut Disk) -> Resu
     }
 
     let mut start = |group| {
-        let versions = crate::scenarios::upgrades::ALL_VERSIONS;
-        endpoint.handle(Time(0), Event::StartGroup { group, mode: mode.clone(), applied: 0, versions });
+        let abilities = crate::scenarios::upgrades::ALL_ABILITIES;
+        endpoint.handle(Time(0), Event::StartGroup { group, mode: mode.clone(), applied: 0, abilities });
         endpoint.take_effects()
     };
 

@@ -192,16 +192,6 @@ impl Convergence {
             let seen = self.leader_seen.get(&group).copied().unwrap_or_default();
             if passed > seen + LEADER_WITHIN {
                 let what = format!("group {group} has had no leader for {:?}", passed - seen);
-                for s in 0..world.profile.servers {
-                    let i = &world.invariants[group];
-                    eprintln!(
-                        "DBG {s} {} {} {} {:?}",
-                        i.takes_part(s),
-                        i.was_left_behind(s),
-                        i.has_other_bootstrap_entry(s),
-                        i.view(s)
-                    );
-                }
                 return Err(Violation::new("a connected majority has a leader within ten election timeouts", what));
             }
             if passed > seen + remedies::WAIT && remedies::recover_if_stuck(world, group)? {

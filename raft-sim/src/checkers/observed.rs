@@ -19,7 +19,7 @@ use crate::faults::damage;
 use crate::faults::moments::Moment;
 use crate::run::features::Feature;
 use crate::run::trace::Kind;
-use crate::scenarios::upgrades::ALL_VERSIONS;
+use crate::scenarios::upgrades::ALL_ABILITIES;
 
 /// The stage of a membership change that a leader has just reached.
 fn moment_of(
@@ -276,7 +276,12 @@ fn check_synced(
     } else {
         endpoint.handle(
             Time(0),
-            Event::StartGroup { group: group_id(group), mode: StartMode::Restart, applied: 0, versions: ALL_VERSIONS },
+            Event::StartGroup {
+                group: group_id(group),
+                mode: StartMode::Restart,
+                applied: 0,
+                abilities: ALL_ABILITIES,
+            },
         );
     }
 

@@ -104,6 +104,7 @@ impl World {
             | Work::ExpireWaits { .. }
             | Work::EndWaits { .. }
             | Work::Check { .. }
+            | Work::Evaluate(_)
             | Work::SetOnMismatch(_)
             | Work::RequireDigestAt(_)
             | Work::TimeDigest

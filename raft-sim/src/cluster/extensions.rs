@@ -14,8 +14,8 @@ use std::ops::{Index, IndexMut, Range};
 use bytes::Bytes;
 use raft_proto::apply::{Batch, Command, Completion, Executor, Task, TaskResult};
 use raft_proto::client::OperatorAnswer;
-use raft_proto::endpoint::{ConnectionId, HostEvent, LocalServer, OpenError, Outcome, Report, Settings};
-use raft_proto::types::{Divergence, Entry, FileName, GroupId, Message, Revision, SessionKey, VersionRange, WallTime};
+use raft_proto::endpoint::{Abilities, ConnectionId, HostEvent, LocalServer, OpenError, Outcome, Report, Settings};
+use raft_proto::types::{Divergence, Entry, FileName, GroupId, Message, Revision, SessionKey, WallTime};
 
 use super::{Checked, World};
 use crate::faults::moments::Moment;
@@ -73,8 +73,8 @@ pub(crate) trait Extension: Any {
 pub(crate) struct Arguments {
     pub(crate) settings: Settings,
     pub(crate) me: LocalServer,
-    /// The versions that its state machines support.
-    pub(crate) versions: VersionRange,
+    /// What its state machines support.
+    pub(crate) abilities: Abilities,
 }
 
 /// Why a server cannot take part.

@@ -7,10 +7,11 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use raft_proto::apply::{CommandOutcome, Completion, Executor, FrozenSessions, Outcome, Work};
+use raft_proto::apply::{CommandOutcome, Completion, EVALUATION_FAILED, Executor, FrozenSessions, Outcome, Work};
 use raft_proto::endpoint::{Extent, ListedFile, Listing, Packer, SessionHandle};
 use raft_proto::types::{Index, Reached, Revision, SnapshotSection, Version};
 
+use super::evaluator::FAILURE;
 use super::timers::Timers;
 use crate::checkers::operations::Command;
 use crate::random::Rng;
@@ -126,6 +127,7 @@ pub(crate) fn has_expected_outcome(Completion { outcome, result, .. }: &Completi
     match (outcome, end_with(result)) {
         // The state machine never returns an empty response.
         _ if result.is_empty() => false,
+        (Outcome::Rejected { rejection_code: EVALUATION_FAILED }, _) => result == FAILURE.as_bytes(),
         (Outcome::Applied, CommandOutcome::Applied) => true,
         (Outcome::Rejected { rejection_code: code }, CommandOutcome::Rejected(given)) => *code == given,
         _ => false,
@@ -163,6 +165,16 @@ impl State {
     /// where upgrades occur.
     pub(crate) fn apply_version(&mut self, revision: Revision, version: Version) {
         (self.revision, self.chain) = (revision, mix(self.chain, version.into()));
+    }
+
+    /// Mixes a number that the leader has drawn into the state.
+    pub(crate) fn apply_random(&mut self, revision: Revision, random: u64) {
+        (self.revision, self.chain) = (revision, mix(self.chain, random));
+    }
+
+    /// A digest of everything that has been applied. Corruption does not affect it.
+    pub(crate) fn chain(&self) -> u64 {
+        self.chain
     }
 
     /// A copy of the state at another index. There must be no commands between the two indexes.

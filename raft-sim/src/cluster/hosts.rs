@@ -9,7 +9,7 @@ use raft_proto::apply::{
     self, Batch, Completion, EntryOutcomes, Executor, Failure, FrozenSessions, Outcome, Proposed, Queries, Recipient,
     Results, Sessions, SessionsReader, Stop, Task, TaskResult, Unknown, Work,
 };
-use raft_proto::endpoint::{Event, Listing, NotApplied, Report, RequestId, SnapshotReader};
+use raft_proto::endpoint::{Event, Listing, NotApplied, ObservedEntry, Report, RequestId, SnapshotReader};
 use raft_proto::types::{
     Commands, Entry, EntryKind, FIRST_INDEX, FileName, Index, Reached, ReadFiles, Revision, SessionKey, SnapshotMeta,
     SnapshotSection, TakeIf,
@@ -54,7 +54,7 @@ impl Recipient for ExecutorOutput {
 
 impl World {
     /// The application for a group. The server must be running.
-    fn host(&mut self, server: usize, group: usize) -> &mut Host {
+    pub(super) fn host(&mut self, server: usize, group: usize) -> &mut Host {
         &mut self.servers[server].process.as_mut().expect("the process is running").hosts[group]
     }
 
@@ -113,7 +113,7 @@ impl World {
 
         // A dispatcher that was busy passes on several batches together, and the executor merges them.
         while let Work::Apply { entries, .. } = &work
-            && entries.last().is_some_and(|entry| entry.kind == EntryKind::Commands)
+            && entries.last().is_some_and(|entry| matches!(entry.kind, EntryKind::Commands | EntryKind::Effects))
             && self.servers[server].command_cost.is_none()
             && matches!(self.host(server, group).work.front(), Some(Work::Apply { .. }))
             && self.rng.u8(..4) == 0
@@ -181,6 +181,7 @@ impl World {
                     }
                     TaskResult::Apply(failure)
                 }
+                Task::Evaluate => self.evaluate(server, group, executor.evaluation()),
                 Task::Read { request_id, at, .. } => {
                     if let Some(key) = self.operations[group].key_of(tag_of(request_id)) {
                         let value = self.host(server, group).state.value(key);
@@ -237,7 +238,7 @@ impl World {
                     }
                 }
                 Report::Suspended(_) => self.coverage.replicas_resynchronized += 1,
-
+                Report::Evaluated { entries, .. } => self.invariants[group].evaluated(entries),
                 Report::SessionExpired { .. } => self.coverage.session_objects_expired += 1,
                 _ => {}
             }
@@ -325,67 +326,21 @@ impl World {
         batch: &Batch,
         (results, queries): (&mut Results, &mut Queries),
     ) -> Checked<Option<Failure>> {
-        let mut requests = 0;
+        let (mut requests, mut next) = (0, 0);
         for entry in batch.entries() {
-            let keys = keys_of(entry);
-            for (position, revision) in (0..entry.count as usize).zip(entry.revision_before() + 1..) {
-                let at = batch.command_of(requests);
-                requests += 1;
-                let Some(at) = at else { continue };
-                let command = batch.command(at);
-                if command.revision != revision {
-                    let what = format!("server {server} applies {} instead of {revision}", command.revision);
-                    return Err(Violation::new("every command has a unique revision", what));
-                }
-                if self.fails_at(server, revision) {
-                    return Ok(Some(Failure { applied: at, message: "as the simulator wants".to_owned() }));
-                }
+            let first = requests;
+            requests += entry.count as usize;
+            self.coverage.effect_parts += u64::from(entry.kind == EntryKind::EffectPart);
 
-                if command.version > 0 {
-                    self.host(server, group).state.apply_version(revision, command.version);
-                }
-                if batch.upgrade().is_some() {
-                    self.coverage.upgrades += 1;
-                    continue;
-                }
-                if command.is_tick {
-                    self.apply_tick(server, group, &command)?;
-                    continue;
-                }
-
-                if self.profile.has_timers {
-                    self.host(server, group).state.timers.apply(&command);
-                }
-                let answer = self.host(server, group).state.apply(revision, command.data);
-                results.set(at, end_with(&answer), &answer);
-                queries.wake(&Command::read(command.data).key.to_le_bytes());
-
-                self.check(server, &Output::Command(&command))?;
-                let label = Label::of(command.data);
-                match label {
-                    _ if !self.invariants[group].takes_part(server) => {}
-                    _ if Label::is_in(command.data) => {
-                        self.exactly_once[group].applies(command.data, revision, &self.history)?
-                    }
-                    _ => self.history.check_order(entry.payload_crc, position as u64, revision)?,
-                }
-                if let Some(key) = keys[position] {
-                    self.coverage.session_commands_applied += 1;
-                    let tag =
-                        label.map(|it| it.tag).or_else(|| Some(self.history.tag(entry.payload_crc)? + position as u64));
-                    if let Some(tag) = tag {
-                        self.history.applied(tag, revision);
-                    }
-                    self.invariants[group].effect(server, key, revision, &answer)?;
-                }
-
-                // The application may stop after any command and resume with the next one.
-                if self.profile.durable_host && revision < entry.last_revision && self.rng.u8(..8) == 0 {
-                    self.coverage.states_saved_inside_an_entry += 1;
-                    self.save_state(server, group);
-                }
+            let failure = if matches!(entry.kind, EntryKind::Effects | EntryKind::TickEffects) {
+                self.apply_effects((server, group), (batch, &mut next), entry, queries)?
+            } else {
+                next += (first..requests).filter_map(|position| batch.command_of(position)).count();
+                self.apply_entry((server, group), (batch, first), entry, (results, queries))?
+            };
+            if failure.is_some() {
+                return Ok(failure);
             }
-
             if entry.kind != EntryKind::CheckResult {
                 self.has_reached(server, group, entry)?;
             }
@@ -393,7 +348,87 @@ impl World {
         Ok(None)
     }
 
-    fn apply_tick(&mut self, server: usize, group: usize, tick: &apply::Command<'_>) -> Checked {
+    /// Applies the commands of an entry. `first` is the position of its first request among those of the batch.
+    fn apply_entry(
+        &mut self,
+        (server, group): (usize, usize),
+        (batch, first): (&Batch, usize),
+        entry: &Entry,
+        (results, queries): (&mut Results, &mut Queries),
+    ) -> Checked<Option<Failure>> {
+        let keys = keys_of(entry);
+        for (position, revision) in (0..entry.count as usize).zip(entry.revision_before() + 1..) {
+            let Some(at) = batch.command_of(first + position) else { continue };
+            let command = batch.command(at);
+            if command.revision != revision {
+                let what = format!("server {server} applies {} instead of {revision}", command.revision);
+                return Err(Violation::new("every command has a unique revision", what));
+            }
+            if self.fails_at(server, revision) {
+                return Ok(Some(Failure { applied: at, message: "as the simulator wants".to_owned() }));
+            }
+
+            if command.version > 0 {
+                self.host(server, group).state.apply_version(revision, command.version);
+            }
+            if batch.upgrade().is_some() {
+                self.coverage.upgrades += 1;
+                continue;
+            }
+            if command.is_tick {
+                self.apply_tick(server, group, &command)?;
+                continue;
+            }
+
+            if self.profile.has_timers {
+                self.host(server, group).state.timers.apply(&command);
+            }
+            let answer = self.host(server, group).state.apply(revision, command.data);
+            results.set(at, end_with(&answer), &answer);
+            queries.wake(&Command::read(command.data).key.to_le_bytes());
+
+            self.check(server, &Output::Command(&command))?;
+            self.took_effect((server, group), (entry, revision), (keys[position], command.data), &answer)?;
+            if revision < entry.last_revision {
+                self.may_save_state(server, group);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Checks and records that a command has taken effect, or has been rejected by the state machine.
+    pub(super) fn took_effect(
+        &mut self,
+        (server, group): (usize, usize),
+        (entry, revision): (&Entry, Revision),
+        (key, data): (Option<SessionKey>, &[u8]),
+        answer: &[u8],
+    ) -> Checked {
+        let (label, position) = (Label::of(data), revision - entry.revision_before() - 1);
+        let crc = ObservedEntry::from(entry).proposal_crc.expect("the entry has commands");
+        match label {
+            _ if !self.invariants[group].takes_part(server) => {}
+            _ if Label::is_in(data) => self.exactly_once[group].applies(data, revision, &self.history)?,
+            _ => self.history.check_order(crc, position, revision)?,
+        }
+
+        let Some(key) = key else { return Ok(()) };
+        self.coverage.session_commands_applied += 1;
+        if let Some(tag) = label.map(|it| it.tag).or_else(|| Some(self.history.tag(crc)? + position)) {
+            self.history.applied(tag, revision);
+        }
+        self.invariants[group].effect(server, key, revision, answer)
+    }
+
+    /// Called within an entry. The application may stop after any command and resume with the next one.
+    pub(super) fn may_save_state(&mut self, server: usize, group: usize) {
+        if self.profile.durable_host && self.rng.u8(..8) == 0 {
+            self.coverage.states_saved_inside_an_entry += 1;
+            self.save_state(server, group);
+        }
+    }
+
+    pub(super) fn apply_tick(&mut self, server: usize, group: usize, tick: &apply::Command<'_>) -> Checked {
         let state = &mut self.host(server, group).state;
         state.revision = tick.revision;
         let early =
@@ -405,7 +440,7 @@ impl World {
     }
 
     /// Whether the state machine fails on this command. Some runs inject a few such failures, which a restart clears.
-    fn fails_at(&mut self, server: usize, revision: Revision) -> bool {
+    pub(super) fn fails_at(&mut self, server: usize, revision: Revision) -> bool {
         let Some(one_in) = self.profile.attacks.failing_commands.filter(|_| self.phase == Phase::Faults) else {
             return false;
         };
@@ -475,12 +510,12 @@ impl World {
         completions: Vec<Completion>,
     ) -> Checked {
         let first = tag_of(proposed);
-        let commands = Commands::read(&entry.payload).filter(|_| entry.kind == EntryKind::Commands);
-        let label = commands.and_then(|commands| Label::of(&entry.payload[commands.iter().next()?.range]));
-        let expected = match entry.kind {
+        let payload = entry.proposed_commands().unwrap_or_default();
+        let label = Commands::read(&payload).and_then(|commands| Label::of(&payload[commands.iter().next()?.range]));
+        let expected = match ObservedEntry::from(entry).proposal_crc {
             _ if label.is_some_and(|label| label.tag == first) => Request::InSessionObject,
-            EntryKind::Commands => Request::Propose { payload_crc: entry.payload_crc },
-            _ => Request::Session,
+            Some(payload_crc) => Request::Propose { payload_crc },
+            None => Request::Session,
         };
         if self.history.request(first) != Some(expected) || self.history.count_with(first) != u64::from(entry.count) {
             let what = format!("server {server}: request id {first} with entry {}", entry.index);
@@ -507,7 +542,7 @@ impl World {
                 _ => Ended::Unknown,
             };
 
-            let is_command = entry.kind == EntryKind::Commands && ended != Ended::Unknown;
+            let is_command = !payload.is_empty() && ended != Ended::Unknown;
             if is_command && !has_expected_outcome(&completion) {
                 let what = format!("server {server}: {completion:?}");
                 return Err(Violation::new("a completion carries the state machine's response", what));
@@ -676,6 +711,6 @@ impl World {
 
 /// The session keys of the commands in an entry.
 fn keys_of(entry: &Entry) -> Vec<Option<SessionKey>> {
-    let commands = Commands::read(&entry.payload).filter(|_| entry.kind == EntryKind::Commands);
-    commands.into_iter().flat_map(|commands| commands.iter()).map(|command| command.key).collect()
+    let payload = entry.proposed_commands().unwrap_or_default();
+    Commands::read(&payload).into_iter().flat_map(|commands| commands.iter()).map(|command| command.key).collect()
 }

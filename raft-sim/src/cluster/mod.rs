@@ -7,6 +7,7 @@
 pub(crate) mod clients;
 mod controls;
 mod effects;
+mod evaluator;
 pub(crate) mod extensions;
 pub(crate) mod host;
 mod hosts;
@@ -25,9 +26,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use raft_proto::endpoint::{ConnectionId, Endpoint, Event, ForwardCounts, RareCounts, Settings};
+use raft_proto::endpoint::{Abilities, ConnectionId, Endpoint, Event, ForwardCounts, RareCounts, Settings};
 use raft_proto::memory_disk::{Disk, IoQueues};
-use raft_proto::types::{GroupId, Identity, Lineage, ServerId, Time, VersionRange};
+use raft_proto::types::{GroupId, Identity, Lineage, ServerId, Time};
 
 use self::host::{Host, State};
 use self::scheduled::{Due, Scheduled};
@@ -60,8 +61,8 @@ pub(crate) struct Process {
     pub(crate) endpoint: Endpoint,
     /// The settings that the endpoint was opened with.
     pub(crate) settings: Settings,
-    /// The versions that its state machines support.
-    pub(crate) versions: VersionRange,
+    /// What its state machines support.
+    pub(crate) abilities: Abilities,
     /// The reading of the process's clock at time 0.
     pub(crate) clock_offset: u64,
     /// The rate of the process's clock, where 1,024 is the nominal rate.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use raft_proto::endpoint::{Endpoint, Event, ForwardCounts, LocalServer, MemberSpec, RareCounts, StartMode};
+use raft_proto::endpoint::{Abilities, Endpoint, Event, ForwardCounts, LocalServer, MemberSpec, RareCounts, StartMode};
 use raft_proto::memory_disk::{Ending, is_undone};
 use raft_proto::types::{ClusterId, DiskDone, DiskWorkId, ResourceShortage, Time, VersionRange};
 
@@ -54,11 +54,11 @@ impl World {
         let mut arguments = Arguments {
             settings: self.profile.server_settings(),
             me: Self::me(server),
-            versions: VersionRange { oldest: 0, newest: 0 },
+            abilities: Abilities { versions: VersionRange::default(), evaluates: self.profile.evaluates },
         };
         arguments.settings.is_witness = self.is_witness(server);
         self.each_extension(&mut |extension, world| extension.configure(world, server, &mut arguments));
-        let Arguments { settings, me, versions } = arguments;
+        let Arguments { settings, me, abilities } = arguments;
 
         let this = &mut self.servers[server];
         this.epoch += 1;
@@ -76,7 +76,7 @@ impl World {
         this.process = Some(Process {
             endpoint,
             settings,
-            versions,
+            abilities,
             clock_offset,
             clock_rate,
             hosts: (0..groups).map(|_| Host::new(State::default())).collect(),
@@ -156,14 +156,14 @@ impl World {
         let process = self.servers[server].process.as_mut().expect("the process is running");
         process.hosts[group] = Host { contacts, ..Host::new(state) };
         process.started[group] = true;
-        let versions = process.versions;
+        let abilities = process.abilities;
         self.notify(server, &Notice::GroupStarting { group });
         self.states[group].started(server, held.index > 0);
         if let Some(calls) = &mut self.calls {
             calls.start(server);
         }
 
-        self.feed(server, Event::StartGroup { group: group_id(group), mode, applied, versions })
+        self.feed(server, Event::StartGroup { group: group_id(group), mode, applied, abilities })
     }
 
     /// Handles a group being stopped or deleted on a server. The application finishes its pending work and then

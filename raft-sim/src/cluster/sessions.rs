@@ -149,7 +149,7 @@ impl SessionClients {
                 client.session.get_or_insert_with(|| PortableSession::new(id));
                 world.extensions[LINEAGES].check_opening(server, group, id)?;
             }
-            EntryKind::Commands => {
+            EntryKind::Commands | EntryKind::Effects => {
                 let Some(key) = key else { return Ok(()) };
                 if is_expired {
                     client.gone(key.session);

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raft_proto::apply::Batch;
+use raft_proto::endpoint::ObservedEntry;
 use raft_proto::types::{Entry, EntryKind, GroupTime, Revision, Term, Time, WallTime};
 
 use super::moments::Clocks;
@@ -235,7 +236,8 @@ impl WallTimes {
     /// Checks that an entry's wall time lies between when it was proposed and when it was first applied, because it was
     /// appended in that interval.
     fn check_accuracy(&mut self, world: &World, group: usize, entry: &Entry, time: WallTime) -> Checked {
-        let Some(proposed) = self.proposed.remove(&entry.payload_crc) else { return Ok(()) };
+        let crc = ObservedEntry::from(entry).proposal_crc;
+        let Some(proposed) = crc.and_then(|crc| self.proposed.remove(&crc)) else { return Ok(()) };
         let Proposed { at: proposed_at, follows_quiescence } = proposed;
         let (clocks, now) = (&world.wall_clocks, world.queue.now());
         let (behind, ahead) =

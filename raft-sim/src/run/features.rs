@@ -131,6 +131,8 @@ features! {
     Adoption = "adoption", 15;
     /// After convergence, clients that offer more commands than the group can apply.
     Overload = "overload", 8;
+    /// State machines that run their commands on the leader, with random results.
+    Evaluation = "evaluation", 35;
 }
 
 /// The features that cannot be combined. A seed that picks both keeps the one that comes first in [`Feature::ALL`].

@@ -68,6 +68,8 @@ pub(crate) struct Profile {
     pub(crate) has_files: bool,
     /// The state machines have timers.
     pub(crate) has_timers: bool,
+    /// The state machines evaluate commands. In a run with upgrades, only the newer ones do.
+    pub(crate) evaluates: bool,
     /// Mean time between administrative actions (stopping or deleting a group, or changing settings), if enabled.
     pub(crate) administration_interval: Option<Duration>,
     /// When applications start trying to delete a group, and which group.
@@ -264,6 +266,7 @@ impl Profile {
                 }
             }
             Feature::Timers => self.has_timers = true,
+            Feature::Evaluation => self.evaluates = true,
             Feature::Files => self.has_files = true,
             Feature::DurableState => self.durable_host = true,
             Feature::FailingCommands => attacks.failing_commands = Some(rng.u64(100..2_000)),

@@ -13,8 +13,8 @@ use std::time::Duration;
 use raft_proto::apply::{DigestKind, Stop, consistency_check};
 use raft_proto::endpoint::{HostEvent, Outcome, Report, Request as EndpointRequest, Role};
 use raft_proto::types::{
-    CheckResult, Configuration, ConsistencyCheck, DigestAnswer, Divergence, Entry, EntryKind, GroupStatus, HostDigest,
-    Index, Revision, ServerId, StateDigest,
+    CheckResult, Configuration, ConsistencyCheck, DigestAnswer, Divergence, Entry, GroupStatus, HostDigest, Index,
+    Revision, ServerId, StateDigest,
 };
 
 use crate::checkers::history::Request;
@@ -114,7 +114,7 @@ impl Extension for Digests {
                 Ok(())
             }
             Output::Batch { group, batch, .. } => {
-                if let Some(entry) = batch.entries().iter().rfind(|entry| entry.kind == EntryKind::Commands) {
+                if let Some(entry) = batch.entries().iter().rfind(|entry| entry.proposed_commands().is_some()) {
                     self.groups[group].last_command[server] = entry.index;
                 }
                 Ok(())

@@ -5,14 +5,16 @@
 //! - No server holds a configuration with a format or version that its software does not support.
 //! - A server is only considered outdated if some log contains a format or version that it does not support.
 //! - A directory's manifest has at least the format of every snapshot in that directory.
-//! - Once all servers run the newest software, both the format and the version are upgraded to match.
+//! - Once all servers run the newest software, both the format and the version are upgraded to match, and the group
+//!   evaluates if its state machines do.
 //!
 //! If older software fails to start, the operator starts the newest software instead.
 
 use std::time::Duration;
 
+use raft_proto::endpoint::Abilities;
 use raft_proto::offline::inspect_in;
-use raft_proto::types::{FileName, Format, Version, VersionRange, phrases};
+use raft_proto::types::{FileName, Format, Version, VersionRange, Versions, phrases};
 
 use crate::checkers::convergence::is_rejected_after_wipe;
 use crate::checkers::invariants::at as server_at;
@@ -29,8 +31,17 @@ type Program = (Format, Version);
 const OLDEST: Program = (Format::FIRST, 0);
 const NEWEST: Program = (Format::TRIAL, 3);
 
-/// A state machine version range that is compatible with every run.
-pub(crate) const ALL_VERSIONS: VersionRange = VersionRange { oldest: 0, newest: NEWEST.1 };
+/// In runs with evaluation, the oldest software that supports it.
+const EVALUATING: Program = (Format::THIRD, 2);
+
+/// Describes a state machine that is compatible with every run.
+pub(crate) const ALL_ABILITIES: Abilities =
+    Abilities { versions: VersionRange { oldest: 0, newest: NEWEST.1 }, evaluates: true };
+
+/// The oldest software that can run a group.
+fn needed_for(versions: Versions) -> Program {
+    newest_of((versions.format, versions.host), if versions.evaluates { EVALUATING } else { OLDEST })
+}
 
 fn newest_of(one: Program, other: Program) -> Program {
     (one.0.max(other.0), one.1.max(other.1))
@@ -65,7 +76,8 @@ impl Programs {
 
 impl Extension for Programs {
     fn configure(&mut self, _: &mut World, server: usize, arguments: &mut Arguments) {
-        (arguments.settings.newest_format, arguments.versions.newest) = self.installed[server].0;
+        (arguments.settings.newest_format, arguments.abilities.versions.newest) = self.installed[server].0;
+        arguments.abilities.evaluates &= arguments.abilities.versions.newest >= EVALUATING.1;
         arguments.settings.upgrade_after = Some(self.wait);
     }
 
@@ -110,7 +122,7 @@ impl Extension for Programs {
 
         for &id in *groups {
             let Some((_, configuration)) = process.endpoint.observe_configurations(id).last() else { continue };
-            let numbers = (configuration.versions.format, configuration.versions.host);
+            let numbers = needed_for(configuration.versions);
             let knows = |program: Program, is_witness| numbers.0 <= program.0 && (is_witness || numbers.1 <= program.1);
             if !knows(installed, is_witness) {
                 return broken(
@@ -180,7 +192,7 @@ impl Extension for Programs {
             .members
             .iter()
             .all(|member| (0..world.profile.servers).any(|server| is_member(server, member.id)));
-        if all_run && (versions.format, versions.host) != NEWEST {
+        if all_run && ((versions.format, versions.host) != NEWEST || versions.evaluates != world.profile.evaluates) {
             Err(format!("group {group} is still at {versions:?}"))
         } else {
             Ok(())
@@ -193,7 +205,7 @@ impl Extension for Programs {
 fn newest_on_disk(world: &mut World, server: usize) -> Program {
     let groups = inspect_in(&mut world.servers[server].disk, Format::TRIAL).map(|report| report.groups);
     let versions = groups.into_iter().flatten().map(|group| group.configuration.versions);
-    versions.map(|versions| (versions.format, versions.host)).fold(OLDEST, newest_of)
+    versions.map(needed_for).fold(OLDEST, newest_of)
 }
 
 /// Restarts some servers, usually with a newer library or state machine but sometimes with an older one.

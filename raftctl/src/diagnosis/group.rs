@@ -328,14 +328,18 @@ fn wall_time(survey: &Survey) -> Option<Finding> {
 
 fn paused_timers(survey: &Survey) -> Option<Finding> {
     let group = survey.group.to_string();
-    let mut paused = survey.answers().filter_map(|(asked, answer)| Some((asked, answer.setting("paused_timers")?)));
-    let (asked, ids) = paused.find(|(_, ids)| ids.split(',').any(|id| id == group))?;
-    let others = Vec::from_iter(ids.split(',').filter(|id| *id != group)).join(",");
-    let others = if others.is_empty() { "-".into() } else { quoted(others) };
-    Some(
-        Finding::degraded("timers-paused", format!("the timers of group {group} are paused on {}", asked.name()))
-            .evidence(["its locks and leases do not expire meanwhile".into()])
-            .step("Cancel any timer that must not fire.")
-            .step(format!("Resume them: `raftctl set paused_timers={others} --address {}`", quoted(&asked.address))),
-    )
+    let settings = survey.answers().filter_map(|(asked, answer)| Some((asked, answer.setting("paused_timers")?)));
+    let paused = Vec::from_iter(settings.filter(|(_, ids)| ids.split(',').any(|id| id == group)));
+    let names = list(paused.iter().map(|(asked, _)| asked.name()));
+    let mut finding = Finding::degraded("timers-paused", format!("the timers of group {group} are paused on {names}"))
+        .evidence(["its locks and leases do not expire meanwhile".into()])
+        .step("Cancel any timer that must not fire, or that has crashed the process.");
+
+    for (asked, ids) in &paused {
+        let others = Vec::from_iter(ids.split(',').filter(|id| *id != group)).join(",");
+        let others = if others.is_empty() { "-".into() } else { quoted(others) };
+        let resume = format!("raftctl set paused_timers={others} --address {}", quoted(&asked.address));
+        finding = finding.step(format!("Resume them on {}: `{resume}`", asked.name()));
+    }
+    (!paused.is_empty()).then_some(finding)
 }

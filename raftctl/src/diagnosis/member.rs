@@ -50,6 +50,24 @@ pub(super) fn slow(survey: &Survey, asked: &QueriedServer, status: &GroupStatus)
             Finding::degraded("slow-disk", format!("the disk of {name} is slow compared with another member's"))
                 .step(format!("Check the disk that holds {directory}, and look for other programs that use it."))
         }
+        // A transfer would take a command that hangs to the next leader.
+        MemberHealth::SlowStateMachine
+            if status.versions.evaluates
+                && survey.leader() == asked.id()
+                && status.applied_index == status.commit_index =>
+        {
+            let cause =
+                format!("{name} is busy with a command or another callback, and all requests are waiting for it");
+            let finding = Finding::degraded("slow-state-machine", cause)
+                .evidence(latest_event(asked, |event| event.kind == EventKind::Warning))
+                .step(format!(
+                    "Take a stack dump of {name}. If the work is expected, such as a migration, wait for it."
+                ))
+                .step(format!(
+                    "If it hangs, stop the caller, which would retry on the next leader. Then restart {name}."
+                ));
+            return Some(finding);
+        }
         MemberHealth::SlowStateMachine => {
             let cause = format!("the state machine of {name} is slow; {}", unapplied(status));
             Finding::degraded("slow-state-machine", cause)

@@ -196,5 +196,6 @@ fn diverged(asked: &QueriedServer) -> Finding {
 
 const OTHER_RELEASE: &str = "If the protocol versions differ, use raftctl from the same release as that server.";
 
-const NOT_DETERMINISTIC: &str = "Find the cause. Look for a command that was changed without a new version, and for clock \
-                                 reads, random numbers and hash table iteration order.";
+const NOT_DETERMINISTIC: &str = "Find the cause. Look for a command that was changed without a new version, for clock \
+                                 reads, random numbers and hash table iteration order in `apply`, and for an \
+                                 `evaluate` that keeps its writes.";

@@ -31,7 +31,7 @@ pub(super) fn findings(survey: &Survey, reported: &[Finding]) -> Vec<Finding> {
         let first = groups[0];
         let cause = match &groups[1..] {
             [] => format!("group {first} has a problem: {cause}"),
-            more => format!("group {first} has a problem, as do {}: {cause}", name_groups(more)),
+            more => format!("group {first} has a problem, like {}: {cause}", name_groups(more)),
         };
         Finding::degraded("other-groups", cause).step(format!("Run `raftctl status --group {first}`."))
     };

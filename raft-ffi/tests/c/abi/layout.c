@@ -199,7 +199,7 @@ AT(raft_work_result, length, 8);
 AT(raft_work_result, rejection_code, 16);
 AT(raft_work_result, is_rejected, 20);
 
-SIZE(raft_work_answer, 80);
+SIZE(raft_work_answer, 96);
 AT(raft_work_answer, size, 0);
 AT(raft_work_answer, results, 8);
 AT(raft_work_answer, result_count, 16);
@@ -210,6 +210,8 @@ AT(raft_work_answer, failure, 48);
 AT(raft_work_answer, keys, 56);
 AT(raft_work_answer, key_count, 64);
 AT(raft_work_answer, deadline, 72);
+AT(raft_work_answer, effects, 80);
+AT(raft_work_answer, effect_count, 88);
 
 SIZE(raft_command, 72);
 AT(raft_command, revision, 0);
@@ -235,7 +237,7 @@ AT(raft_query, waited_through, 56);
 AT(raft_query, may_wait, 64);
 AT(raft_query, reserved0, 68);
 
-SIZE(raft_state_machine, 168);
+SIZE(raft_state_machine, 176);
 AT(raft_state_machine, size, 0);
 AT(raft_state_machine, command_stride, 8);
 AT(raft_state_machine, completion_stride, 16);
@@ -258,6 +260,7 @@ AT(raft_state_machine, upgrade, 144);
 AT(raft_state_machine, version, 152);
 AT(raft_state_machine, oldest_version, 156);
 AT(raft_state_machine, set_group_version, 160);
+AT(raft_state_machine, evaluate, 168);
 
 SIZE(raft_simulation_options, 56);
 AT(raft_simulation_options, size, 0);

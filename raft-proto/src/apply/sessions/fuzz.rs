@@ -16,7 +16,7 @@ pub fn sessions(input: &[u8]) -> bool {
 fn read(input: &[u8], piece_bytes: usize) -> Option<Bytes> {
     let mut reader = SessionsReader::default();
     input.chunks(piece_bytes).try_for_each(|piece| reader.push(piece)).ok()?;
-    let Sessions { table, replies, digests, clock } = reader.finish().ok()?;
+    let Sessions { table, replies, digests, clock, parts: _ } = reader.finish().ok()?;
     Some(FrozenSessions::new(&table, &replies, &digests, clock).next_piece(usize::MAX).0)
 }
 

@@ -11,6 +11,7 @@
 //! |---|---|
 //! | Live sessions, their applied commands, and expiry | `table.rs` |
 //! | Session IDs, which differ between lineages | `beginning.rs` |
+//! | Commands that the leader evaluates | `evaluated.rs` |
 //! | Cached replies | `replies.rs` |
 //! | State digests, which are stored in every snapshot alongside the sessions | `digests.rs` |
 //! | Snapshot encoding | `stored.rs` |
@@ -23,6 +24,7 @@
 
 mod beginning;
 mod digests;
+mod evaluated;
 pub mod fuzz;
 mod replies;
 mod stored;
@@ -42,8 +44,9 @@ use self::replies::Replies;
 use self::table::{Bounds, Classification, Table};
 use crate::codec;
 use crate::types::{
-    Ballot, ClientName, ClusterId, Commands, Configuration, Entry, EntryKind, GroupClock, GroupId, GroupTime, Index,
-    LogTime, Origin, PackedCommand, Reached, Revision, SessionId, SessionKey, Term, Version, WallTime,
+    Ballot, ClientName, ClusterId, CommandOutcome, Commands, Configuration, Entry, EntryKind, GroupClock, GroupId,
+    GroupTime, Index, LogTime, Origin, PackedCommand, Parts, Reached, Revision, SessionId, SessionKey, Term, Version,
+    WallTime,
 };
 
 /// Maximum size of a reply that is cached for retries, in bytes.
@@ -82,6 +85,17 @@ pub struct Reply {
 pub enum Decision {
     /// The application applies the command, which is at this position in [`Admitted`].
     Applied(usize),
+    /// The leader has evaluated the command. Its effect, if it has one, is among the commands in [`Admitted`].
+    Evaluated {
+        /// The revision of the command.
+        revision: Revision,
+        /// The term of the command's entry.
+        term: Term,
+        /// The outcome that the entry records.
+        outcome: CommandOutcome,
+        /// The result, or the reason for a rejection.
+        result: Bytes,
+    },
     /// The request opened a session.
     Opened {
         /// The session ID.
@@ -136,7 +150,7 @@ pub struct Command<'a> {
     /// it lags, for example after all servers were stopped, it jumps forward by up to 40 days. If it is ahead, it runs
     /// at half speed.
     pub wall_time: WallTime,
-    /// The bytes that were proposed.
+    /// The bytes that were proposed, or the effect if `is_effect` is set.
     pub data: &'a [u8],
     /// The name of the client that proposed the command, or `None` if the application proposed it on a member. It is
     /// the same on every server. The name is authenticated if the client port is configured with credentials.
@@ -144,6 +158,9 @@ pub struct Command<'a> {
     /// Whether this is a tick, which the leader generates when the state machine's deadline arrives. A tick has no
     /// data, and its result is discarded. Only state machines that set deadlines receive ticks.
     pub is_tick: bool,
+    /// Whether this is the effect that the leader's `evaluate` gave a command or a tick. Only state machines that
+    /// evaluate receive effects. They also receive any commands and ticks from before the group switched to evaluation.
+    pub is_effect: bool,
     /// The group's version at this command. It is the same on every server, and may be lower than the state machine's
     /// version. Apply the command exactly as that version would.
     pub version: Version,
@@ -188,6 +205,8 @@ pub struct Admitted {
     pub(super) max_reply_bytes: u32,
     /// The last entry that evicted a session, and the number of sessions that the entries evicted.
     pub(super) evicted: (Index, u64),
+    /// The first evaluated entry whose outcomes are incomplete, or contradict the sessions.
+    pub(super) inconsistent_at: Option<Index>,
 }
 
 impl Admitted {
@@ -223,7 +242,8 @@ impl Admitted {
         let wall_time = self.wall_times[place.entry as usize];
         let client = self.clients.get(place.client as usize).map(ClientName::as_str);
         let (revision, is_tick, version) = (place.revision, entry.kind == EntryKind::Tick, self.version);
-        Command { revision, term: entry.term, log_time: entry.log_time, wall_time, data, client, is_tick, version }
+        let (term, is_effect) = (entry.term, matches!(entry.kind, EntryKind::Effects | EntryKind::TickEffects));
+        Command { revision, term, log_time: entry.log_time, wall_time, data, client, is_tick, is_effect, version }
     }
 
     /// Returns the position of the state after applying the entries through `index`.
@@ -264,6 +284,8 @@ impl Admitted {
 enum ReplyChange {
     /// Cache the reply to this command.
     Keep { command: usize, session: SessionId, revision: Revision, term: Term },
+    /// Cache a reply that is in the log.
+    KeepEvaluated { session: SessionId, reply: Box<Reply> },
     /// Remove the reply to this command, because its client no longer needs it.
     Forget { session: SessionId, revision: Revision },
     /// The session has ended. Remove all its replies.
@@ -282,6 +304,8 @@ pub struct Sessions {
     digests: Digests,
     /// Stored here because, like the sessions, the clock depends on every entry and is part of every snapshot.
     clock: GroupClock,
+    /// Not part of a snapshot, because none ends at a part.
+    parts: Parts,
 }
 
 /// The reply cache operations that [`Sessions::admit`] defers to [`Sessions::keep_replies`], in log order.
@@ -301,7 +325,10 @@ impl Sessions {
     ///
     /// Application-managed state may already contain the commands through revision `included`. These commands are not
     /// applied again, but they still update the sessions.
-    pub fn admit(&mut self, entries: Vec<Entry>, included: Revision) -> (Admitted, ReplyChanges) {
+    pub fn admit(&mut self, mut entries: Vec<Entry>, included: Revision) -> (Admitted, ReplyChanges) {
+        for entry in &mut entries {
+            self.parts.join(entry);
+        }
         let mut admitted = Admitted { wall_times: self.pass_wall_time(&entries), entries, ..Admitted::default() };
         admitted.max_reply_bytes = self.replies.bound;
         let mut changes = ReplyChanges::default();
@@ -327,7 +354,9 @@ impl Sessions {
     fn pass_wall_time(&mut self, entries: &[Entry]) -> Vec<WallTime> {
         let mut before = self.table.now;
         let pass = |entry: &Entry| {
-            self.clock.pass(entry, entry.log_time.since(std::mem::replace(&mut before, entry.log_time)));
+            if entry.kind != EntryKind::EffectPart {
+                self.clock.pass(entry, entry.log_time.since(std::mem::replace(&mut before, entry.log_time)));
+            }
             self.clock.shown()
         };
         entries.iter().map(pass).collect()
@@ -364,7 +393,9 @@ impl Sessions {
     ) {
         let (revision, term) = (entry.last_revision, entry.term);
         let ended = &mut |session| changes.0.push(ReplyChange::End { session });
-        self.table.pass(entry.log_time);
+        if entry.kind != EntryKind::EffectPart {
+            self.table.pass(entry.log_time);
+        }
 
         let decision = match entry.kind {
             EntryKind::Commands => {
@@ -380,7 +411,14 @@ impl Sessions {
                 let place = CommandLocation { revision, entry: at, start: 0, end: 0, client: u32::MAX };
                 self.admit_command(place, term, None, included, admitted, changes)
             }
-            EntryKind::NoOp | EntryKind::DigestRequest | EntryKind::CheckResult | EntryKind::Deletion => return,
+            EntryKind::Effects | EntryKind::TickEffects => {
+                return self.admit_evaluated(at, entry, included, admitted, changes);
+            }
+            EntryKind::NoOp
+            | EntryKind::DigestRequest
+            | EntryKind::CheckResult
+            | EntryKind::Deletion
+            | EntryKind::EffectPart => return,
             // End all sessions, because the lost majority may have applied commands from any of them. The settings are
             // preserved.
             EntryKind::Recovery => {
@@ -441,40 +479,55 @@ impl Sessions {
         changes: &mut ReplyChanges,
     ) -> Decision {
         let revision = place.revision;
-        let is_included = revision <= included;
-
-        if let Some(key) = key {
-            let session = key.session;
-            self.table.expire(&mut |session| changes.0.push(ReplyChange::End { session }));
-            let forgotten = &mut |revision| changes.0.push(ReplyChange::Forget { session, revision });
-            match self.table.decide(key, revision, forgotten) {
-                Classification::Unknown => return Decision::Expired,
-                Classification::Forgotten => return Decision::Forgotten,
-                Classification::Abandoned => return Decision::Abandoned,
-                Classification::Ignored => return Decision::Ignored,
-                Classification::Early => return Decision::Early,
-                Classification::Repeats { revision } => {
-                    changes.0.push(ReplyChange::Repeat { position: admitted.decisions.len(), session, revision });
-                    return Decision::Pending;
-                }
-                Classification::New if is_included => {}
-                Classification::New => {
-                    changes.0.push(ReplyChange::Keep { command: admitted.commands.len(), session, revision, term });
-                    if let Some(client) = self.table.client_of(session) {
-                        if admitted.clients.last() != Some(client) {
-                            admitted.clients.push(*client);
-                        }
-                        place.client = admitted.clients.len() as u32 - 1;
-                    }
-                }
-            }
+        if let Some(decision) = key.and_then(|key| self.decline(key, revision, admitted, changes)) {
+            return decision;
+        }
+        if revision <= included {
+            return Decision::Done { revision, term };
         }
 
-        if is_included {
-            return Decision::Done { revision, term };
+        if let Some(SessionKey { session, .. }) = key {
+            changes.0.push(ReplyChange::Keep { command: admitted.commands.len(), session, revision, term });
+            place.client = self.list_client(session, admitted);
         }
         admitted.commands.push(place);
         Decision::Applied(admitted.commands.len() - 1)
+    }
+
+    /// Records a session command. Returns the decision if the command must not take effect.
+    #[inline]
+    fn decline(
+        &mut self,
+        key: SessionKey,
+        revision: Revision,
+        admitted: &Admitted,
+        changes: &mut ReplyChanges,
+    ) -> Option<Decision> {
+        let session = key.session;
+        self.table.expire(&mut |session| changes.0.push(ReplyChange::End { session }));
+        let forgotten = &mut |revision| changes.0.push(ReplyChange::Forget { session, revision });
+        match self.table.decide(key, revision, forgotten) {
+            Classification::New => None,
+            Classification::Unknown => Some(Decision::Expired),
+            Classification::Forgotten => Some(Decision::Forgotten),
+            Classification::Abandoned => Some(Decision::Abandoned),
+            Classification::Ignored => Some(Decision::Ignored),
+            Classification::Early => Some(Decision::Early),
+            Classification::Repeats { revision } => {
+                changes.0.push(ReplyChange::Repeat { position: admitted.decisions.len(), session, revision });
+                Some(Decision::Pending)
+            }
+        }
+    }
+
+    /// Returns the value of [`CommandLocation::client`] for a command of this session.
+    #[inline]
+    fn list_client(&self, session: SessionId, admitted: &mut Admitted) -> u32 {
+        let Some(client) = self.table.client_of(session) else { return u32::MAX };
+        if admitted.clients.last() != Some(client) {
+            admitted.clients.push(*client);
+        }
+        admitted.clients.len() as u32 - 1
     }
 
     /// Records that the application has applied the first `applied` commands, and caches their replies. `answer`
@@ -497,6 +550,10 @@ impl Sessions {
                         self.replies.keep(session, revision, term, answer);
                     }
                 }
+                ReplyChange::KeepEvaluated { session, reply } => {
+                    let answer = Answer { rejected: reply.rejected, bytes: &reply.bytes };
+                    self.replies.keep(session, reply.revision, reply.term, answer);
+                }
                 ReplyChange::Forget { session, revision } => self.replies.forget(session, revision),
                 ReplyChange::End { session } => self.replies.end(session),
                 ReplyChange::Bound { bytes } => self.replies.set_bound(bytes),
@@ -511,6 +568,11 @@ impl Sessions {
     /// Returns the start of the lineage as of the last processed entry.
     pub(super) fn beginning(&self) -> Beginning {
         self.table.beginning
+    }
+
+    /// The name of the client that owns a session.
+    pub(crate) fn client_of(&self, session: SessionId) -> Option<String> {
+        self.table.client_of(session).map(|client| client.as_str().to_owned())
     }
 
     /// The revision at which the lineage began.

@@ -213,7 +213,7 @@ impl SessionsReader {
     }
 
     fn take(&mut self, record: Record) -> Result<(), StoredError> {
-        let Sessions { table, replies, digests, clock } = &mut self.sessions;
+        let Sessions { table, replies, digests, clock, parts: _ } = &mut self.sessions;
         let has_checks = digests.confirmed > 0 || digests.dispute.is_some();
         match (record, &mut self.missing) {
             (Record::Head(head), missing @ None) => {

@@ -125,6 +125,17 @@ impl Table {
         self.sessions.len()
     }
 
+    /// Returns a copy with only these sessions. It decides about their commands as this table would.
+    pub(super) fn subset(&self, ids: impl Iterator<Item = SessionId>) -> Self {
+        let mut copy = Self { bounds: self.bounds, beginning: self.beginning, now: self.now, ..Self::default() };
+        for id in ids {
+            if let Some(session) = self.sessions.get(&id).filter(|_| !copy.sessions.contains_key(&id)) {
+                copy.insert(id, Session::clone(session));
+            }
+        }
+        copy
+    }
+
     /// Advances the time to the next entry's log time. Expired sessions are removed lazily by [`Table::expire`], which
     /// is called before they could affect a decision.
     pub(super) fn pass(&mut self, log_time: LogTime) {

@@ -128,7 +128,12 @@ fn find(cx: &mut Context<'_>, peer: &Peer, name: ServerName, holder: Option<&Mem
     }
 
     let turn = cx.now.since(Time(0)).div_duration_f64(cx.settings.election_timeout * TIMEOUTS_PER_ADDRESS) as usize;
-    cx.know_peer(peer.id, &places[turn.checked_rem(places.len())?].0);
+    let at = turn.checked_rem(places.len())?;
+    // A group that knows only one address leaves every other turn to the groups that know a second.
+    let is_repeated = places[at + 1..].iter().any(|(address, _)| *address == places[at].0);
+    if !is_repeated || cx.peers.address_of(peer.id).is_none() {
+        cx.know_peer(peer.id, &places[at].0);
+    }
     None
 }
 

@@ -55,6 +55,8 @@ impl Backlog {
         let storage = &shared.log.storage;
         // On a witness, entries are freed only by a snapshot or a log start.
         let applied = if raft.is_witness() { raft.compacted_index() } else { common.machine.applied.index };
+        // One effect may be larger than the limit, which does not indicate a slow state machine either.
+        let applied = applied.max(common.machine.parts_end.min(through));
         unapplied.advance(applied, through, |from, through| storage.entry_bytes(id, from, through));
         self.total_bytes += unapplied.bytes;
 

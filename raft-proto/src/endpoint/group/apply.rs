@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use crate::endpoint::context::{Context, Delivered};
 use crate::endpoint::log::ReadPurpose;
 use crate::storage::ReadError;
-use crate::types::{Entry, EntryKind, Index, Reached, TakeIf};
+use crate::types::{Entry, EntryKind, Index, Parts, Reached, TakeIf};
 
 /// Approximate size of a batch delivered to the state machine, in bytes.
 const BATCH_BYTES: usize = 1 << 20;
@@ -51,7 +51,9 @@ pub(crate) fn check_version(cx: &Context<'_>, entries: &[Entry]) -> Result<(), S
 impl Apply {
     /// Returns the next batch of committed entries, or `None` if the state machine is busy or no batch is available.
     pub(crate) fn next_batch(&mut self, cx: &mut Context<'_>) -> Option<Vec<Entry>> {
-        let is_busy = cx.common.machine.is_restoring || self.is_reading || self.outstanding_bytes >= OUTSTANDING_BYTES;
+        // Delivery does not pause among the parts of an entry, where no snapshot can be taken.
+        let is_full = self.outstanding_bytes >= OUTSTANDING_BYTES && !cx.common.machine.delivered.is_part;
+        let is_busy = cx.common.machine.is_restoring || self.is_reading || is_full;
         let is_at_barrier = cx.common.machine.applied.index < self.barrier;
         if is_busy || is_at_barrier || self.is_at_deletion || cx.server.is_closed {
             return None;
@@ -89,22 +91,39 @@ impl Apply {
     /// Takes the fetched entries up to the first one that must end a batch, and records them as delivered to the state
     /// machine.
     fn cut_batch(&mut self, cx: &mut Context<'_>) -> Option<Vec<Entry>> {
-        let mut entries: Vec<Entry> = match self.fetched.iter().position(|entry| entry.kind.ends_batch()) {
-            Some(end) if end + 1 < self.fetched.len() => self.fetched.drain(..=end).collect(),
-            _ => std::mem::take(&mut self.fetched).into(),
+        let length = self.batch_length(cx)?;
+        if let Some(end) = self.fetched.front().and_then(Parts::end_of) {
+            cx.common.machine.parts_end = end;
+        }
+        let mut entries: Vec<Entry> = if length < self.fetched.len() {
+            self.fetched.drain(..length).collect()
+        } else {
+            std::mem::take(&mut self.fetched).into()
         };
         if let Some(end) = entries.iter().position(|entry| entry.kind == EntryKind::Deletion) {
             entries.truncate(end);
             self.is_at_deletion = true;
         }
 
-        let &Entry { index: last, log_time, last_revision, .. } = entries.last()?;
+        let &Entry { index: last, log_time, last_revision, kind, .. } = entries.last()?;
         cx.common.run(|raft| raft.delivered(last))?;
         let bytes = entries.iter().map(Entry::cost_bytes).sum();
         self.outstanding.push_back((last, bytes));
         self.outstanding_bytes += bytes;
-        cx.common.machine.delivered = Delivered { log_time, last_revision };
+        cx.common.machine.delivered = Delivered { log_time, last_revision, is_part: kind == EntryKind::EffectPart };
         Some(entries)
+    }
+
+    /// The number of fetched entries that form the next batch. Each part of an evaluated entry is a batch of its own,
+    /// and is held back until the rest can follow it.
+    fn batch_length(&self, cx: &Context<'_>) -> Option<usize> {
+        let is_boundary = |entry: &Entry| entry.kind.ends_batch() || entry.kind == EntryKind::EffectPart;
+        let Some(at) = self.fetched.iter().position(is_boundary) else { return Some(self.fetched.len()) };
+        Some(match Parts::end_of(&self.fetched[at]) {
+            None => at + 1,
+            Some(end) if at == 0 => cx.common.raft()?.can_deliver_rest_of(&self.fetched[at], end).into(),
+            Some(_) => at,
+        })
     }
 
     /// Records that the state machine has applied the log up to `reached`.

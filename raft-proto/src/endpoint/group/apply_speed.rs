@@ -90,6 +90,8 @@ impl ApplySpeed {
         let machine = &cx.common.machine;
         let has_entries = cx.common.raft().is_some_and(|raft| raft.delivered_index() > machine.applied.index);
         let is_waiting = machine.is_restoring || self.ping == Ping::Sent || (has_entries && !cx.is_suspended());
+        // Only the leader evaluates, so that time cannot be compared with another member's.
+        let is_waiting = (is_waiting || machine.owes_evaluation) && !machine.is_evaluating;
         self.waiting_since = is_waiting.then(|| self.waiting_since.unwrap_or(cx.now));
     }
 

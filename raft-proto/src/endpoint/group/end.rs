@@ -86,6 +86,7 @@ impl Group {
     /// Fails all pending requests.
     pub(crate) fn end_requests(&mut self, cx: &mut Context<'_>, unknown: Unknown, not_applied: &NotApplied) {
         self.proposals.end(cx, unknown);
+        self.give_up_queue(cx, not_applied.clone());
         self.forwarding.end(cx, unknown, not_applied);
         let mut rest = self.reads.end();
         rest.extend(cx.common.requests.take_waiting_reads());

@@ -16,6 +16,7 @@
 
 use std::collections::BTreeMap;
 
+use super::evaluation::{self, Evaluation, Proposer};
 use crate::endpoint::context::Context;
 use crate::endpoint::event::ConnectionId;
 use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId, Unknown};
@@ -45,6 +46,8 @@ struct Forward {
     /// Empty if the requests already failed because an earlier forward was rejected.
     request_ids: Vec<RequestId>,
     bytes: usize,
+    /// The number of commands and session requests in the proposals.
+    requests: u64,
 }
 
 /// The requests that a group forwards to its leader.
@@ -61,6 +64,8 @@ pub(crate) struct Forwarding {
     reads: BTreeMap<u64, Vec<RequestId>>,
     /// Total size of all unanswered proposals, in bytes.
     bytes: usize,
+    /// The sum of [`Forward::requests`].
+    requests: u64,
     /// On a leader, the last forward accepted from each server. Disconnected servers are pruned whenever a new server
     /// is added.
     taken: BTreeMap<ServerId, ForwardId>,
@@ -132,6 +137,11 @@ impl Forwarding {
         self.bytes
     }
 
+    /// The number of commands and session requests that have been sent, and that the leader has not responded to.
+    pub(crate) fn unanswered_requests(&self) -> u64 {
+        self.requests
+    }
+
     /// Whether there are no pending requests.
     pub(crate) fn is_idle(&self) -> bool {
         self.fresh.is_empty() && self.fresh_reads.is_empty() && self.proposals.is_empty() && self.reads.is_empty()
@@ -175,6 +185,8 @@ impl Forwarding {
         // A leader accepts or rejects a message as a whole, so a message must not exceed the leader's limit on
         // uncommitted bytes.
         let max_bytes = MESSAGE_BYTES.min(cx.settings.uncommitted_bytes);
+        // Evaluated entries need not be adjacent in the log, so each needs its own response.
+        let max_bytes = if cx.common.raft().is_some_and(Raft::evaluates) { 0 } else { max_bytes };
         let mut rest = entries.into_iter();
         while !rest.as_slice().is_empty() {
             let mut total_bytes = 0;
@@ -187,14 +199,16 @@ impl Forwarding {
             let (request_ids, proposals): (Vec<_>, Vec<_>) = rest.by_ref().take(count).unzip();
 
             let request = next_request(cx);
-            let previous = self.proposals.last_key_value().filter(|(_, last)| !last.request_ids.is_empty());
+            let requests = proposals.iter().map(|entry| u64::from(entry.count)).sum();
+            let previous = self.proposals.iter().rfind(|(_, forward)| !forward.request_ids.is_empty());
             let previous = previous.map(|(&number, _)| ForwardId { number, ..request });
             let message = PeerMessage::Forward { request, previous, term: route.term, proposals };
 
             let may_forward = cx.peers.may_forward(route.outgoing, cx.common.id, bytes);
             if may_forward && cx.send_on(route.outgoing, &message) {
                 cx.peers.forwarded(route.outgoing, bytes);
-                self.proposals.insert(request.number, Forward { request_ids, bytes });
+                self.proposals.insert(request.number, Forward { request_ids, bytes, requests });
+                self.requests += requests;
             } else if !may_forward || cx.peers.pending_on(route.outgoing) > 0 {
                 // These proposals and all later ones wait until the connection has capacity.
                 let PeerMessage::Forward { proposals, .. } = message else { return };
@@ -232,8 +246,8 @@ impl Forwarding {
         answer: ForwardAnswer,
     ) -> Option<Taken> {
         let route = self.route_of(cx, connection, request)?;
-        let Forward { request_ids, bytes } = self.proposals.remove(&request.number)?;
-        self.bytes -= bytes;
+        let Forward { request_ids, bytes, requests } = self.proposals.remove(&request.number)?;
+        (self.bytes, self.requests) = (self.bytes - bytes, self.requests - requests);
         cx.peers.answered(route.outgoing, bytes);
 
         let count = request_ids.len() as u64;
@@ -316,7 +330,7 @@ impl Forwarding {
     fn take_unanswered(&mut self, cx: &mut Context<'_>) -> (Vec<RequestId>, Vec<RequestId>) {
         let forwards = std::mem::take(&mut self.proposals);
         let bytes: usize = forwards.values().map(|forward| forward.bytes).sum();
-        self.bytes -= bytes;
+        (self.bytes, self.requests) = (self.bytes - bytes, 0);
         if let Some(route) = self.route {
             cx.peers.answered(route.outgoing, bytes);
         }
@@ -340,54 +354,73 @@ impl Forwarding {
     pub(crate) fn on_forward(
         &mut self,
         cx: &mut Context<'_>,
-        from: ServerId,
+        (from, term): (ServerId, Term),
         (request, previous): (ForwardId, Option<ForwardId>),
-        term: Term,
-        proposals: Vec<NewEntry>,
+        mut proposals: Vec<NewEntry>,
+        evaluation: &mut Evaluation,
     ) {
+        let Some(raft) = cx.common.raft() else { return };
         let is_next = previous.is_none_or(|previous| self.taken.get(&from) == Some(&previous));
-        let Some(answer) = append(cx, from, term, is_next, proposals) else { return };
-        if matches!(answer, ForwardAnswer::Taken(_)) && self.taken.insert(from, request).is_none() {
+        let answer = if let Some(refusal) = check(cx, raft, (from, term), is_next, &proposals) {
+            Some(ForwardAnswer::Refused(refusal))
+        } else if !evaluation::is_in_use(cx) {
+            let Some(answer) = append(cx, (from, term), proposals) else { return };
+            Some(answer)
+        } else if matches!(&proposals[..], [entry] if evaluation.has_room(cx, entry.cost_bytes())) {
+            evaluation.push(cx, Proposer::Follower(from, request), proposals.remove(0));
+            None
+        } else {
+            // A follower that sends several proposals at once is about to learn that the group evaluates.
+            Some(ForwardAnswer::Refused(ForwardRefusal::Overloaded))
+        };
+
+        if !matches!(answer, Some(ForwardAnswer::Refused(_))) && self.taken.insert(from, request).is_none() {
             self.taken.retain(|id, _| *id == from || cx.peers.peer(*id).is_some());
         }
-        answer_follower(cx, from, &PeerMessage::ForwardReply { request, answer });
+        if let Some(answer) = answer {
+            answer_follower(cx, from, &PeerMessage::ForwardReply { request, answer });
+        }
+    }
+
+    /// Rejects all forwards that follow an accepted one, because those have been given up after all.
+    pub(crate) fn forget_taken(&mut self) {
+        self.taken.clear();
     }
 }
 
-fn append(
-    cx: &mut Context<'_>,
-    from: ServerId,
-    term: Term,
+/// Returns why this server cannot accept a forward.
+fn check(
+    cx: &Context<'_>,
+    raft: &Raft,
+    (from, term): (ServerId, Term),
     is_next: bool,
-    proposals: Vec<NewEntry>,
-) -> Option<ForwardAnswer> {
-    let (now, max_bytes) = (cx.now, cx.settings.max_entry_bytes);
-    let raft = cx.common.raft()?;
-
-    let refusal = if !raft.is_leader() || raft.hard_state().term != term {
-        ForwardRefusal::NotLeader(raft.leader())
+    proposals: &[NewEntry],
+) -> Option<ForwardRefusal> {
+    if !raft.is_leader() || raft.hard_state().term != term {
+        Some(ForwardRefusal::NotLeader(raft.leader()))
     } else if raft.has_lost_data(from) {
         // The follower does not receive entries, so its proposals would never complete.
-        ForwardRefusal::NotLeader(None)
-    } else if proposals.iter().any(|entry| entry.has_longer_command(max_bytes)) {
-        ForwardRefusal::TooLarge
+        Some(ForwardRefusal::NotLeader(None))
+    } else if proposals.iter().any(|entry| entry.has_longer_command(cx.settings.max_entry_bytes)) {
+        Some(ForwardRefusal::TooLarge)
     } else if let Some(refusal) = cx.lacks_capacity() {
-        if refusal == NotApplied::DiskFull { ForwardRefusal::DiskFull } else { ForwardRefusal::Overloaded }
-    } else if !is_next {
-        ForwardRefusal::Overloaded
+        Some(if refusal == NotApplied::DiskFull { ForwardRefusal::DiskFull } else { ForwardRefusal::Overloaded })
     } else {
-        let appended = cx.common.run(|raft| {
-            let indexes = raft.propose(now, proposals)?;
-            raft.peer_awaits_commit(from, indexes.end - 1);
-            Ok(indexes.start)
-        });
-        match appended? {
-            Ok(index) => return Some(ForwardAnswer::Taken(Position { term, index })),
-            Err(refusal) => crate::raft::Refusal::into(refusal),
-        }
-    };
+        (!is_next).then_some(ForwardRefusal::Overloaded)
+    }
+}
 
-    Some(ForwardAnswer::Refused(refusal))
+fn append(cx: &mut Context<'_>, (from, term): (ServerId, Term), proposals: Vec<NewEntry>) -> Option<ForwardAnswer> {
+    let now = cx.now;
+    let appended = cx.common.run(|raft| {
+        let indexes = raft.propose(now, proposals)?;
+        raft.peer_awaits_commit(from, indexes.end - 1);
+        Ok(indexes.start)
+    });
+    Some(match appended? {
+        Ok(index) => ForwardAnswer::Taken(Position { term, index }),
+        Err(refusal) => ForwardAnswer::Refused(crate::raft::Refusal::into(refusal)),
+    })
 }
 
 /// Sends the read index to a follower. Does nothing if the connection that carried the request has closed, because the

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Group, check_version, forwarding, prospect};
+use super::{Group, check_version, evaluation, forwarding, prospect};
 use crate::apply::{Report, Stop, resynchronizing};
 use crate::endpoint::context::Context;
 use crate::endpoint::event::{Consistency, Request};
@@ -72,6 +72,7 @@ impl Group {
     /// overtake their retries.
     fn end_lost_attempts(&mut self, cx: &mut Context<'_>) {
         self.proposals.resolve(cx);
+        self.give_up_outdated_queue(cx);
         self.forwarding.end_lost(cx);
     }
 
@@ -102,10 +103,12 @@ impl Group {
     /// machine is catching up, the leader is unknown or the disk has stalled, so admission control then starts over.
     fn observe_backlog(&self, cx: &mut Context<'_>) {
         let is_serving = self.health.is_caught_up() && cx.common.leader().is_some() && cx.stall_reason().is_none();
+        let evaluates = cx.common.raft().is_some_and(|raft| raft.evaluates());
+        let forwarded = if evaluates { self.forwarding.unanswered_requests() } else { 0 };
+        let unlogged = cx.common.requests.validating + self.evaluation.requests + forwarded;
         let numbers =
             cx.common.raft().filter(|_| is_serving).map(|raft| raft.request_numbers(cx.common.machine.applied));
-        let (logged, applied) =
-            numbers.map_or((0, 0), |(logged, applied)| (logged + cx.common.requests.validating, applied));
+        let (logged, applied) = numbers.map_or((0, 0), |(logged, applied)| (logged + unlogged, applied));
         cx.common.requests.admission.observe(cx.now, logged, applied);
     }
 
@@ -153,6 +156,9 @@ impl Group {
 
         if let Some(reason) = cx.stall_reason().or_else(|| take_too_new(cx, &mut entries)) {
             return cx.refuse(entries.into_iter().map(|(request_id, _)| request_id), reason);
+        }
+        if evaluation::is_in_use(cx) {
+            return self.evaluation.propose(cx, entries);
         }
         if !forwarding::forwards(cx) {
             return self.proposals.propose(cx, entries);
@@ -251,6 +257,12 @@ impl Group {
     /// Handles a report from the state machine.
     pub(crate) fn report(&mut self, cx: &mut Context<'_>, report: Report) {
         match report {
+            Report::Evaluating => self.evaluation.called(cx.now),
+            Report::Evaluated { entries, failure } => {
+                self.give_up_outdated_queue(cx);
+                let appended = self.evaluation.evaluated(cx, entries, failure);
+                self.wait_for(cx, appended);
+            }
             Report::Pong => self.health.speed.ping_answered(cx),
             Report::Progressed(took) => self.health.speed.progressed(cx, Some(took)),
             Report::Applied(reached, time, took) => {

@@ -15,7 +15,7 @@ use crate::endpoint::requests::outcome::{Outcome, Unknown};
 use crate::raft::Raft;
 use crate::transport::PeerMessage;
 use crate::types::phrases::GROUP_NEEDS;
-use crate::types::{Entry, Message, ServerId, Term};
+use crate::types::{Entry, Message, Parts, ServerId, Term};
 
 /// A group that has missed at most this many bytes never pauses its catch-up. With hundreds of groups, a pause can last
 /// for many seconds, during which this server would not count toward the group's quorum.
@@ -137,7 +137,8 @@ impl Group {
                     self.snapshots.free_part(cx);
                 }
 
-                let has_capacity = has_capacity && !self.outruns_snapshot(cx, &message);
+                let has_capacity = (has_capacity && !self.outruns_snapshot(cx, &message))
+                    || (continues_parts(cx, &message) && cx.log.storage.has_capacity());
                 cx.common.run(|raft| {
                     raft.note_capacity(has_capacity);
                     raft.receive(now, from, message);
@@ -158,7 +159,8 @@ impl Group {
                 self.snapshots.on_receiver_refusal(cx, from, number, reason);
             }
             PeerMessage::Forward { request, previous, term, proposals } => {
-                self.forwarding.on_forward(cx, from, (request, previous), term, proposals);
+                self.give_up_outdated_queue(cx);
+                self.forwarding.on_forward(cx, (from, term), (request, previous), proposals, &mut self.evaluation);
             }
             PeerMessage::ForwardReply { request, answer } => {
                 if let Some(taken) = self.forwarding.on_reply(cx, connection, request, answer) {
@@ -219,4 +221,11 @@ impl Group {
             cx.complete(request_ids, Outcome::Unknown(Unknown::LeadershipLost));
         }
     }
+}
+
+/// Whether the first new entry in a message continues a large effect. Nothing can apply or free the earlier parts
+/// without it, so it must be accepted however long the log is.
+fn continues_parts(cx: &Context<'_>, message: &Message) -> bool {
+    let (Message::Append { entries, .. }, Some(raft)) = (message, cx.common.raft()) else { return false };
+    entries.iter().find(|entry| raft.term_at(entry.index) != Some(entry.term)).is_some_and(Parts::continue_with)
 }

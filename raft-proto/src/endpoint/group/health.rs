@@ -159,7 +159,10 @@ impl Health {
             (self.is_stalled(), MemberHealth::StateMachineStalled),
             (self.catch_up != CatchUp::Done, MemberHealth::CatchingUp),
             (confirmed == Some(Symptom::SlowDisk), MemberHealth::SlowDisk),
-            (confirmed == Some(Symptom::SlowApply) || is_overloaded, MemberHealth::SlowStateMachine),
+            (
+                confirmed == Some(Symptom::SlowApply) || is_overloaded || machine.is_evaluation_long,
+                MemberHealth::SlowStateMachine,
+            ),
         ];
 
         let mut conditions = of_log.iter().chain(if raft.is_witness() { &[][..] } else { &of_state_machine });

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `../bootstrap/` | Obtains the bootstrap entry by bootstrapping the group, joining it, or replacing a member |
 //! | `proposals` | Completes proposals whose entries are in the log |
+//! | `evaluation` | Has the leader's state machine evaluate proposals before they are appended |
 //! | `reads` | Determines when a read may be served |
 //! | `forwarding` | Forwards proposals and reads to the leader |
 //! | `apply` | Delivers committed entries to the state machine |
@@ -34,6 +35,7 @@ mod digest_cost;
 mod digests;
 mod elections;
 mod end;
+mod evaluation;
 mod forwarding;
 mod from_host;
 mod from_peers;
@@ -54,6 +56,7 @@ use self::apply::Apply;
 use self::confirmation::Confirmation;
 use self::digests::Digests;
 use self::elections::Elections;
+use self::evaluation::{Appended, Evaluation};
 use self::forwarding::Forwarding;
 pub(super) use self::from_host::propose_in_session;
 use self::health::Health;
@@ -75,7 +78,7 @@ use super::log::ReadPurpose;
 use super::multi::campaigns::Campaign;
 use super::peers::Served;
 use super::peers::validation::Claims;
-use super::requests::outcome::Unknown;
+use super::requests::outcome::{NotApplied, Unknown};
 use super::requests::table::Prospect;
 use crate::apply::Work;
 use crate::raft::{self, Capacity, Persist, Raft};
@@ -113,6 +116,7 @@ pub(super) struct Group {
     /// Whether this named server, which already has the group, has requested membership since it last had a leader.
     pub(super) asks_for_place: bool,
     proposals: Proposals,
+    evaluation: Evaluation,
     reads: Reads,
     pub(super) forwarding: Forwarding,
     apply: Apply,
@@ -154,7 +158,8 @@ impl Group {
             self.quiescence.until().unwrap_or_else(|| raft.deadline())
         };
         let deadline = deadline.min(self.repair.deadline()).min(self.upgrade.deadline()).min(self.health.deadline());
-        deadline.min(self.membership.deadline()).min(self.snapshots.deadline()).min(self.digests.deadline())
+        let digests = if self.evaluation.is_running() { Time::NEVER } else { self.digests.deadline() };
+        deadline.min(self.membership.deadline()).min(self.snapshots.deadline()).min(digests)
     }
 
     // ---- the end of an iteration, in three steps ----
@@ -166,7 +171,10 @@ impl Group {
         }
 
         self.advance_requests(cx);
-        self.digests.advance(cx);
+        // The entries of a check would make a running evaluation start over.
+        if !self.evaluation.is_running() {
+            self.digests.advance(cx);
+        }
         self.membership.begin_if_ready(cx);
         self.upgrade.advance(cx);
         self.health.check(cx, self.snapshots.load(cx));
@@ -178,8 +186,40 @@ impl Group {
             if may_tick {
                 raft.tick(now);
             }
-            raft.flush(now);
+            if !raft.evaluates() {
+                raft.flush(now);
+            }
         });
+
+        if cx.common.raft().is_some_and(Raft::evaluates) {
+            self.give_up_outdated_queue(cx);
+            let appended = self.evaluation.prepare(cx);
+            self.wait_for(cx, appended);
+            cx.replicate(|raft| raft.flush(now));
+        }
+    }
+
+    /// Tracks the proposals that have left the evaluation queue.
+    fn wait_for(&mut self, cx: &mut Context<'_>, appended: Appended) {
+        for (position, request_id) in appended {
+            self.proposals.wait_for(cx, position, vec![request_id]);
+        }
+    }
+
+    /// Rejects the proposals that were waiting for evaluation if this server has lost the leadership or is giving it
+    /// away.
+    fn give_up_outdated_queue(&mut self, cx: &mut Context<'_>) {
+        if let Some(reason) = self.evaluation.obstacle(cx) {
+            self.give_up_queue(cx, reason);
+        }
+    }
+
+    /// Rejects the proposals that are waiting for evaluation, and the forwarded ones that follow them.
+    fn give_up_queue(&mut self, cx: &mut Context<'_>, reason: NotApplied) {
+        if !self.evaluation.is_idle() {
+            self.evaluation.give_up(cx, reason);
+            self.forwarding.forget_taken();
+        }
     }
 
     /// Whether a Raft timeout is due and may be handled now. Starting a campaign requires a permit.
@@ -208,6 +248,7 @@ impl Group {
         }
 
         self.proposals.resolve(cx);
+        self.give_up_outdated_queue(cx);
         Reads::end_without_leader(cx);
         self.membership.resolve(cx);
         self.upgrade.resolve(cx);
@@ -287,6 +328,8 @@ impl Group {
             self.deliver(cx, entries);
         }
         cx.release_reads();
+        self.evaluation.begin(cx);
+        self.evaluation.note_progress(cx);
         self.health.finish(cx);
         self.notify(cx);
         if cx.common.requests.are_refused() {
@@ -294,7 +337,7 @@ impl Group {
             cx.common.requests.plan(cx.now, prospect);
         }
         if cx.peers.has_heartbeats() {
-            let may_sleep = !self.health.needs_reports(cx.common.role());
+            let may_sleep = !self.health.needs_reports(cx.common.role()) && self.evaluation.is_idle();
             self.quiescence.decide(cx, may_sleep, self.wall_time.is_behind());
         }
     }
@@ -308,7 +351,7 @@ impl Group {
         }
 
         // Split the batch so that the executor sees the state machine's deadline right after the last tick.
-        if let Some(tick) = entries.iter().rposition(|entry| entry.kind == EntryKind::Tick)
+        if let Some(tick) = entries.iter().rposition(|entry| entry.kind.is_tick())
             && tick + 1 < entries.len()
         {
             let rest = entries.split_off(tick + 1);
@@ -329,9 +372,7 @@ impl Group {
             self.snapshots.take_after_upgrade(index);
         }
 
-        let changes_state =
-            |entry: &&Entry| matches!(entry.kind, EntryKind::Commands | EntryKind::Tick | EntryKind::Upgrade);
-        if let Some(&Entry { index, .. }) = entries.iter().rfind(changes_state) {
+        if let Some(&Entry { index, .. }) = entries.iter().rfind(|entry| entry.kind.changes_state()) {
             self.digests.command_delivered(cx, index);
             self.snapshots.command_delivered(cx, index);
         }
@@ -512,6 +553,7 @@ impl Group {
         cx.common.run(|raft| raft.note_stuck_disk(cx.now, is_stalled));
         let Some(reason) = cx.stall_reason() else { return };
         self.proposals.end(cx, Unknown::DiskStalled);
+        self.give_up_queue(cx, reason.clone());
         self.forwarding.end(cx, Unknown::DiskStalled, &reason);
         let reads = self.reads.end();
         cx.refuse(reads, reason.clone());

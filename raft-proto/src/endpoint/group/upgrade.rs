@@ -21,11 +21,17 @@ pub(crate) struct Upgrade {
 
 fn announced(cx: &Context<'_>, configuration: &Configuration) -> Announced {
     let own = cx.program();
-    let mut announced = Announced { format: own.format, host: own.allowed_version(), is_complete: true };
+    let mut announced = Announced {
+        format: own.format,
+        host: own.allowed_version(),
+        evaluates: own.allows_switch(configuration.versions.host),
+        is_complete: true,
+    };
     for program in configuration.members.iter().map(|member| cx.program_of(member)) {
         announced.is_complete &= program.is_some();
         announced.format = announced.format.min(program.unwrap_or(own).format);
         announced.host = announced.host.min(program.unwrap_or(own).allowed_version());
+        announced.evaluates &= program.unwrap_or(own).allows_switch(configuration.versions.host);
     }
     announced
 }
@@ -35,7 +41,7 @@ fn is_blocked(cx: &Context<'_>, raft: &Raft) -> bool {
     let (configuration, committed) = (raft.configuration(), raft.versions());
     let raised = configuration.versions;
     let program = |id: ServerId| cx.program_of(configuration.member(id)?);
-    (raised.format, raised.host) != (committed.format, committed.host)
+    (raised.format, raised.host, raised.evaluates) != (committed.format, committed.host, committed.evaluates)
         && !raft.is_quorum(|id| program(id).is_none_or(|program| program.check_new_enough(raised).is_ok()))
 }
 
@@ -100,8 +106,10 @@ impl Upgrade {
 
         let Some(raft) = cx.common.raft() else { return };
         let (own, versions, is_blocked) = (cx.program(), raft.versions(), is_blocked(cx, raft));
-        let may_rise =
-            own.format > versions.format || own.allowed_version() > versions.host || versions.ready_since.is_some();
+        let may_rise = own.format > versions.format
+            || own.allowed_version() > versions.host
+            || versions.ready_since.is_some()
+            || (own.allows_evaluation() && !versions.evaluates);
         let announced = (may_rise && raft.is_leader()).then(|| announced(cx, raft.configuration()));
 
         if std::mem::replace(&mut self.is_blocked, is_blocked) || is_blocked {

@@ -56,7 +56,7 @@ impl WallTimeWarnings {
         if !std::mem::replace(&mut self.is_stuck, is_stuck) && is_stuck {
             cx.warn(
                 "the state machine's deadline is still in the past after a tick, so ticks are limited to one per \
-                 second. On a tick, `apply` must do all work that is due, and then set a later deadline or none",
+                 second. A tick must do all work that is due, and leave a later deadline or none",
             );
         }
     }

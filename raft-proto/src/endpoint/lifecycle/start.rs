@@ -6,6 +6,7 @@ use crate::endpoint::bootstrap::fixed::Bootstrapping;
 use crate::endpoint::bootstrap::named::{NamedBootstrap, check_voters};
 use crate::endpoint::bootstrap::stages::{Bootstrap, Joining};
 use crate::endpoint::context::{Bootstrapped, GroupState, Machine};
+use crate::endpoint::event::Abilities;
 use crate::endpoint::event::StartMode;
 use crate::endpoint::event_throttle::Topic;
 use crate::endpoint::group::Group;
@@ -15,7 +16,7 @@ use crate::raft::{Raft, Restored};
 use crate::stored::{Decoded, Standing, StoredGroup, lineage_of};
 use crate::types::{
     Entry, FIRST_INDEX, FirstState, GroupId, GroupSettings, MemberRole, Position, QuorumRecovery, Reached, Revision,
-    SupportedVersions, Time, Version, VersionRange,
+    SupportedVersions, Time, Version,
 };
 
 impl Endpoint {
@@ -48,15 +49,15 @@ impl Endpoint {
     }
 
     /// Starts a group. `applied` is the revision of the last command included in the application-managed state, and
-    /// `versions` is the range of versions that the state machine supports.
+    /// `abilities` is what the state machine supports.
     pub(crate) fn start_group(
         &mut self,
         now: Time,
         id: GroupId,
         mode: StartMode,
-        (applied, versions): (Revision, VersionRange),
+        (applied, abilities): (Revision, Abilities),
     ) -> Result<(), StartRefusal> {
-        versions.check().map_err(StartRefusal::Invalid)?;
+        abilities.versions.check().map_err(StartRefusal::Invalid)?;
         self.check_standing(id, &mode)?;
 
         let me = &self.shared.server.me;
@@ -89,11 +90,11 @@ impl Endpoint {
         match (stored, bootstrapping, mode) {
             (Some((group, decoded)), bootstrapping, _) => {
                 check_restart(group, decoded, bootstrapping.as_ref(), applied)?;
-                check_program(group, decoded, self.shared.settings.program(versions), applied)?;
+                check_program(group, decoded, self.shared.settings.program(abilities), applied)?;
                 check_recovered_initial_member(group, &self.shared.settings)?;
                 let group = self.stored.0.remove(&id).expect("the group was found above");
                 self.announce_recovery(&group);
-                self.continue_group(now, group, applied, (versions, offer));
+                self.continue_group(now, group, applied, (abilities, offer));
                 Ok(())
             }
             (None, _, _) if applied > 0 => {
@@ -113,17 +114,17 @@ impl Endpoint {
             }
             (None, Some(bootstrapping), _) => {
                 bootstrapping.check_new(&self.shared.settings)?;
-                self.begin_bootstrapping(now, (id, versions, offer), bootstrapping);
+                self.begin_bootstrapping(now, (id, abilities, offer), bootstrapping);
                 Ok(())
             }
             (None, None, StartMode::Join { contacts }) => {
-                check_contacts(&contacts).map(|()| self.begin_joining(now, (id, versions, offer), contacts, None))
+                check_contacts(&contacts).map(|()| self.begin_joining(now, (id, abilities, offer), contacts, None))
             }
             (None, None, StartMode::Bootstrap { settings, .. }) => {
-                self.begin_named_bootstrap(now, (id, versions, offer), settings)
+                self.begin_named_bootstrap(now, (id, abilities, offer), settings)
             }
             (None, None, _) if self.shared.settings.name.is_some() => {
-                self.begin_named_bootstrap(now, (id, versions, offer), GroupSettings::default())
+                self.begin_named_bootstrap(now, (id, abilities, offer), GroupSettings::default())
             }
             (None, None, _) => Err(StartRefusal::Invalid(
                 "the group is not in the data directory: specify its members to bootstrap it, or join it".into(),
@@ -135,13 +136,13 @@ impl Endpoint {
     fn begin_bootstrapping(
         &mut self,
         now: Time,
-        (id, versions, offer): (GroupId, VersionRange, Option<FirstState>),
+        (id, abilities, offer): (GroupId, Abilities, Option<FirstState>),
         bootstrapping: Bootstrapping,
     ) {
         let me = self.shared.server.me.id;
         let members = bootstrapping.members.clone();
         self.groups.insert(
-            GroupState { offer, ..GroupState::new(id, versions, None) },
+            GroupState { offer, ..GroupState::new(id, abilities, None) },
             Group::new(now, Bootstrap::Bootstrapping(bootstrapping)),
         );
 
@@ -162,7 +163,7 @@ impl Endpoint {
     fn begin_named_bootstrap(
         &mut self,
         now: Time,
-        (id, versions, offer): (GroupId, VersionRange, Option<FirstState>),
+        (id, abilities, offer): (GroupId, Abilities, Option<FirstState>),
         group: GroupSettings,
     ) -> Result<(), StartRefusal> {
         let settings = &self.shared.settings;
@@ -177,7 +178,7 @@ impl Endpoint {
         if named.is_none() {
             check_contacts(&contacts)?;
         }
-        self.begin_joining(now, (id, versions, offer), contacts, named);
+        self.begin_joining(now, (id, abilities, offer), contacts, named);
         Ok(())
     }
 
@@ -192,13 +193,13 @@ impl Endpoint {
     pub(super) fn begin_joining(
         &mut self,
         now: Time,
-        (id, versions, offer): (GroupId, VersionRange, Option<FirstState>),
+        (id, abilities, offer): (GroupId, Abilities, Option<FirstState>),
         contacts: Vec<String>,
         named: Option<NamedBootstrap>,
     ) {
         let joining = Joining::new(contacts.clone(), named);
         self.groups.insert(
-            GroupState { offer, ..GroupState::new(id, versions, None) },
+            GroupState { offer, ..GroupState::new(id, abilities, None) },
             Group::new(now, Bootstrap::Joining(joining)),
         );
         for address in contacts {
@@ -222,7 +223,7 @@ impl Endpoint {
         now: Time,
         stored: StoredGroup,
         applied: Revision,
-        (versions, offer): (VersionRange, Option<FirstState>),
+        (abilities, offer): (Abilities, Option<FirstState>),
     ) {
         let lineage = stored.lineage().expect("a startable group has a lineage");
         let StoredGroup { log: recovered, bootstrap_entry, decoded, .. } = stored;
@@ -250,7 +251,7 @@ impl Endpoint {
         let are_holders_gone = recovery.is_some_and(|(_, recovery)| recovery.options.are_holders_gone);
         let bootstrapped = Bootstrapped::new(raft, (bootstrap_entry, &payload), lineage, are_holders_gone);
 
-        let mut common = GroupState { offer, ..GroupState::new(id, versions, Some(bootstrapped)) };
+        let mut common = GroupState { offer, ..GroupState::new(id, abilities, Some(bootstrapped)) };
         common.machine =
             Machine { applied: Reached { index: 0, revision: applied }, included: applied, ..common.machine };
         common.machine.diverged_at = self.shared.log.storage.divergence(id).map(|at| at.index);

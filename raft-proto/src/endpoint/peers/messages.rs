@@ -14,6 +14,7 @@ pub(crate) struct Announcement {
     pub(crate) range: VersionRange,
     pub(crate) limit: Option<Version>,
     pub(crate) first_format: Format,
+    pub(crate) evaluates: bool,
 }
 
 impl Peers {
@@ -152,6 +153,7 @@ impl Peers {
             format: peer.format,
             versions: Some(range).filter(|_| !peer.is_witness),
             version_limit,
+            evaluates: announced.is_some_and(|announced| announced.evaluates),
         })
     }
 

@@ -13,6 +13,7 @@ pub(super) struct Delays {
     pub(super) bytes_per_ms: usize,
     /// The time per command.
     pub(super) apply_ms: u64,
+    pub(super) evaluate_ms: u64,
     pub(super) snapshot_ms: u64,
     pub(super) digest_ms: u64,
     pub(super) restore_ms: u64,

@@ -8,6 +8,7 @@ mod digests;
 mod disk;
 mod divergence;
 mod elections;
+mod evaluation;
 mod forwarding;
 mod groups;
 mod health;
@@ -73,6 +74,8 @@ fn unknown_connection(number: u64) -> ConnectionId {
 enum End {
     /// The proposal was applied as the entry at this index, with this payload.
     Applied(Index, Bytes),
+    /// The proposal was evaluated, and its commands completed in this way.
+    Evaluated(Vec<Completion>),
     /// The read may be answered once this index is applied.
     Read(ReadPoint),
     /// Any other outcome.
@@ -105,6 +108,7 @@ struct Server {
     timers: BTreeSet<LogTime>,
     /// The log times of the applied ticks.
     ticks: Vec<LogTime>,
+    counter: evaluation::Counter,
     /// Collects the errors from starting groups. If `None`, such an error fails the test.
     refusals: Option<Vec<String>>,
     /// The events reported to the application.
@@ -174,6 +178,8 @@ struct Cluster {
     waits_for_init: bool,
     /// If set, work is only passed to the executors, and the test runs their tasks.
     defers_work: bool,
+    /// The servers whose state machine evaluates from its next start.
+    evaluators: BTreeSet<u64>,
     /// If set, the state machines never remove their timers.
     ignores_ticks: bool,
     /// The size of every state machine snapshot, in bytes.
@@ -271,7 +277,8 @@ impl Cluster {
     fn start_group(&mut self, id: u64, group: GroupId, mode: StartMode) {
         let versions = self.versions.get(&id).copied().unwrap_or_default();
         let applied = self.included.get(&id).copied().unwrap_or(0);
-        self.handle(id, Event::StartGroup { group, mode, applied, versions });
+        let abilities = super::Abilities { versions, evaluates: self.evaluators.contains(&id) };
+        self.handle(id, Event::StartGroup { group, mode, applied, abilities });
     }
 
     fn group_ids(&self) -> Vec<GroupId> {
@@ -388,7 +395,7 @@ impl Cluster {
             Effect::Send { connection, frame } => self.send(id, connection, &frame),
             Effect::Close { connection } => self.end_stream(id, connection),
             Effect::Execute { group, work } if self.defers_work => {
-                server.executors.entry(group).or_insert_with(|| Executor::new(0, 0)).push(work)
+                server.executors.entry(group).or_insert_with(|| Executor::new(0, 1 << 20)).push(work)
             }
             Effect::Execute { group, work } => self.execute(id, group, work),
             Effect::Complete { request_ids, outcome, .. } => {
@@ -421,7 +428,7 @@ impl Cluster {
         }
 
         let included = self.included.get(&id).copied().unwrap_or(0);
-        let mut executor = server.executors.remove(&group).unwrap_or_else(|| Executor::new(included, 0));
+        let mut executor = server.executors.remove(&group).unwrap_or_else(|| Executor::new(included, 1 << 20));
         executor.set_deadline(server.timers.first().map_or(Deadline::NEVER, |&at| at.into()));
         if self.running_digests.contains_key(&id) {
             executor.use_running_digest();
@@ -432,12 +439,16 @@ impl Cluster {
             if let Some(delays) = self.delays.get_mut(&id) {
                 let delay_ms = match task {
                     Task::Apply => delays.apply_ms * executor.batch().0.len() as u64,
+                    Task::Evaluate => delays.evaluate_ms * executor.evaluation().len() as u64,
                     Task::BeginSnapshot { .. } => delays.snapshot_ms,
                     Task::Digest { .. } => delays.digest_ms,
                     Task::Restore { .. } => delays.restore_ms,
                     _ => 0,
                 };
                 delays.busy_until = delays.busy_until.max(self.now) + Duration::from_millis(delay_ms);
+                if matches!(task, Task::Evaluate) {
+                    executor.set_evaluation_time(Duration::from_millis(delay_ms));
+                }
             }
             if matches!(task, Task::Apply) && !executor.batch().0.is_empty() {
                 let command_ms = self.delays.get(&id).map_or(0, |delays| delays.apply_ms);
@@ -446,7 +457,11 @@ impl Cluster {
             }
 
             let result = match task {
-                Task::Apply => TaskResult::Apply(None),
+                Task::Apply => {
+                    self.server(id).counter.apply(executor.batch().0);
+                    TaskResult::Apply(None)
+                }
+                Task::Evaluate => TaskResult::Evaluate(self.server(id).counter.evaluate(executor.evaluation())),
                 Task::Read { request_id, after, .. } => {
                     self.server(id).end(request_id, End::Read(after));
                     TaskResult::Read(Ok(Bytes::new()))
@@ -487,6 +502,9 @@ impl Cluster {
                     TaskResult::Digest(Ok(digest.map(Into::into)))
                 }
             };
+            if let Some(deadline) = self.server(id).counter.deadline() {
+                executor.set_deadline(deadline);
+            }
             executor.complete(result, self.server(id));
         }
 
@@ -822,6 +840,7 @@ impl Server {
             batches: Vec::new(),
             timers: BTreeSet::new(),
             ticks: Vec::new(),
+            counter: Default::default(),
             refusals: None,
             host_events: Vec::new(),
             dialed: Vec::new(),
@@ -855,6 +874,10 @@ impl Recipient for Server {
     }
 
     fn entry_ended(&mut self, request_id: RequestId, ends: EntryOutcomes<'_>) {
+        if ends.entry().kind == EntryKind::Effects {
+            let completions = (0..ends.entry().count as usize).map(|position| ends.of(position, 0));
+            return self.end(request_id, End::Evaluated(completions.collect()));
+        }
         assert_eq!(ends.of(0, 0).outcome, apply::Outcome::Applied);
         self.end(request_id, End::Applied(ends.entry().index, Bytes::copy_from_slice(command_in(ends.entry()))));
     }

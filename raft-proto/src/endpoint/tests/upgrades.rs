@@ -46,7 +46,7 @@ impl Cluster {
         let settings = Settings { newest_format: format, ..self.settings[&id].clone() };
         match self.open(id, id, settings, [99; 32]) {
             Ok(mut endpoint) => {
-                endpoint.start_group(Time(0), GROUP, StartMode::Restart, (0, versions)).unwrap_err().to_string()
+                endpoint.start_group(Time(0), GROUP, StartMode::Restart, (0, versions.into())).unwrap_err().to_string()
             }
             Err(error) => error.to_string(),
         }

@@ -91,7 +91,8 @@ pub(super) fn plan(
     };
 
     // The timer is still due, and would fire again before the operator could cancel it.
-    options.pauses_timers |= history.kind_at(files, cut).map_err(RecoveryRefusal::Directory)? == Some(EntryKind::Tick);
+    options.pauses_timers |=
+        history.kind_at(files, cut).map_err(RecoveryRefusal::Directory)?.is_some_and(EntryKind::is_tick);
 
     let base = choose_base(files, &storage, &mut history, group, cut)?;
     let (kept, end) = replay(files, &mut history, group, base.as_ref().map(|(base, _)| base), cut)?;

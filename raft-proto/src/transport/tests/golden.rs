@@ -381,6 +381,7 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
                 range: Some(VersionRange { oldest: 1, newest: 3 }),
                 limit: Some(2),
                 first_format: Format::FIRST,
+                evaluates: false,
             },
         ),
         ("FormatNeeded", PeerMessage::FormatNeeded { format: Format(2), release: "1.1.0".into() }),

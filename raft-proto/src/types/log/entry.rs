@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use super::beginning::Skip;
 use crate::types::{
-    ClientName, Commands, CommandsBuilder, Format, Index, LogTime, Position, Revision, SessionId, SessionKey, Term,
-    Version, WallTime,
+    ClientName, Commands, CommandsBuilder, Evaluated, Format, Index, LogTime, Parts, Position, Revision, SessionId,
+    SessionKey, Term, Version, WallTime,
 };
 
 /// The kind of an entry, which determines the meaning of its payload. The values are part of the disk and wire formats.
@@ -47,6 +47,12 @@ pub enum EntryKind {
     /// A [`crate::types::Configuration`] that increments the application version. It consumes a revision, at which the
     /// state machine is upgraded.
     Upgrade = 13,
+    /// Commands that the leader has evaluated, with their effects and results ([`Evaluated`]).
+    Effects = 14,
+    /// The effects of a tick that the leader has evaluated, each of which consumes a revision.
+    TickEffects = 15,
+    /// A part of the next evaluated entry, which is too large for one entry. It has no meaning by itself.
+    EffectPart = 16,
 }
 
 impl EntryKind {
@@ -66,6 +72,9 @@ impl EntryKind {
             11 => Some(Self::Tick),
             12 => Some(Self::Deletion),
             13 => Some(Self::Upgrade),
+            14 => Some(Self::Effects),
+            15 => Some(Self::TickEffects),
+            16 => Some(Self::EffectPart),
             _ => None,
         }
     }
@@ -76,6 +85,7 @@ impl EntryKind {
         match self {
             Self::NoOp if payload.len() == NewEntry::TRIAL_BYTES => Format::TRIAL,
             Self::NoOp if Skip::read(self, payload).is_some() => Format::THIRD,
+            Self::Effects | Self::TickEffects | Self::EffectPart => Format::THIRD,
             Self::BootstrapEntry
             | Self::NoOp
             | Self::Configuration
@@ -97,6 +107,16 @@ impl EntryKind {
         matches!(self, Self::Commands | Self::SessionOpen | Self::SessionRenewal | Self::SessionClose | Self::Deletion)
     }
 
+    /// Whether entries of this kind reach the state machine.
+    pub fn changes_state(self) -> bool {
+        matches!(self, Self::Commands | Self::Tick | Self::Upgrade | Self::Effects | Self::TickEffects)
+    }
+
+    /// Whether this is a tick, evaluated or not.
+    pub fn is_tick(self) -> bool {
+        matches!(self, Self::Tick | Self::TickEffects)
+    }
+
     /// Whether an entry of this kind must be last in an apply batch, because it refers to the state at exactly that
     /// point.
     pub fn ends_batch(self) -> bool {
@@ -114,6 +134,8 @@ impl EntryKind {
             Self::DigestRequest => payload.is_empty() && count == 0,
             Self::Tick | Self::Deletion => payload.is_empty() && count == 1,
             Self::Commands => Commands::read(payload).is_some_and(|commands| commands.count() == count),
+            Self::Effects | Self::TickEffects => Evaluated::read(self, payload).is_some_and(|it| it.has_count(count)),
+            Self::EffectPart => payload.len() > Parts::TRAILER_BYTES && count == 0,
             Self::SessionOpen => ClientName::read(payload).is_some() && count == 1,
             Self::SessionRenewal | Self::SessionClose => SessionId::read_with_client(payload).is_some() && count == 1,
         }
@@ -311,6 +333,16 @@ impl Entry {
             Some(skip) => skip == Skip { from: revision, to: self.last_revision },
             None if self.kind == EntryKind::Recovery => self.last_revision > revision,
             None => self.last_revision == revision + Revision::from(self.count),
+        }
+    }
+
+    /// Returns the [`Commands`] that were proposed, whether or not the leader has evaluated them. Returns `None` for
+    /// other entries.
+    pub fn proposed_commands(&self) -> Option<Bytes> {
+        match self.kind {
+            EntryKind::Commands => Some(self.payload.clone()),
+            EntryKind::Effects => Some(self.payload.slice_ref(Evaluated::read(self.kind, &self.payload)?.proposed())),
+            _ => None,
         }
     }
 

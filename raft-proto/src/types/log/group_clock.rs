@@ -54,7 +54,7 @@ impl GroupClock {
 
     /// Processes the next entry. `step` is the log time elapsed since the previous entry.
     pub fn pass(&mut self, entry: &Entry, step: Duration) {
-        let has_commands = matches!(entry.kind, EntryKind::Commands | EntryKind::Tick | EntryKind::Upgrade);
+        let has_commands = entry.kind.changes_state();
         self.run(if has_commands { step } else { step.min(Self::MAX_TIME_STEP) });
 
         if has_commands {

@@ -3,6 +3,7 @@
 pub(super) mod beginning;
 pub(super) mod commands;
 pub(super) mod deadline;
+pub(super) mod effects;
 pub(super) mod entry;
 pub(super) mod group_clock;
 pub(super) mod origin;

@@ -22,7 +22,8 @@ use super::history::History;
 use super::violation::{Checked, LEADER_COMPLETENESS, STATE_MACHINE_SAFETY, Violation};
 use raft_proto::endpoint::{Observed, ObservedEntry, Role};
 use raft_proto::types::{
-    Configuration, Entry, EntryKind, FIRST_INDEX, FIRST_SNAPSHOT, Index, Position, Revision, ServerId, SessionKey, Term,
+    Configuration, Entry, EntryKind, FIRST_INDEX, FIRST_SNAPSHOT, Index, NewEntry, Position, Revision, ServerId,
+    SessionKey, Term,
 };
 
 /// The identity of the entry at some index.
@@ -85,6 +86,8 @@ pub struct Invariants {
     /// The number of lowest-numbered servers that may be initial members. With named servers, this is all of them.
     initial_members: usize,
     limits: Limits,
+    /// The size of the largest proposal after evaluation, by which a leader may exceed the limits.
+    evaluated_bytes: usize,
     record: Record,
     copies: Vec<Copy>,
     /// The logs of the named servers whose directories the operator has emptied, by their former IDs. A leader may
@@ -110,6 +113,7 @@ impl Invariants {
             initial,
             initial_members: initial,
             limits,
+            evaluated_bytes: 0,
             record: Record::default(),
             copies,
             former_copies: BTreeMap::new(),
@@ -375,8 +379,8 @@ impl Invariants {
         for index in appended {
             let (previous, id) = (copy.term_at(index - 1), copy.entry(index).expect("the entry was just appended"));
             self.record.saw(server, index, previous, id)?;
-            if id.entry.kind == EntryKind::Commands && !Label::is_in(&id.entry.first_bytes) {
-                history.appended(id.entry.payload_crc)?;
+            if let Some(crc) = id.entry.proposal_crc.filter(|_| !Label::is_in(&id.entry.first_bytes)) {
+                history.appended(crc)?;
             }
         }
         copy.check_recovered(server)?;
@@ -493,8 +497,8 @@ impl Invariants {
             };
             if self.record.commit(server, index, id, view.term)? {
                 newly_committed += 1;
-                if id.entry.kind == EntryKind::Commands && !Label::is_in(&id.entry.first_bytes) {
-                    history.committed(id.entry.payload_crc, id.entry.last_revision)?;
+                if let Some(crc) = id.entry.proposal_crc.filter(|_| !Label::is_in(&id.entry.first_bytes)) {
+                    history.committed(crc, id.entry.last_revision)?;
                 }
                 if id.entry.kind == EntryKind::Deletion && self.record.deletion.is_none() {
                     let members = configurations.iter().rfind(|(at, _)| *at < index).or(configurations.first());
@@ -588,10 +592,10 @@ impl Invariants {
         // amount again. A follower that stayed up keeps all of them in memory until one is committed, and may learn of
         // the commit late.
         let leaders = (view.last.term - view.base.term + 1).max(2) as usize;
-        let cached_bytes = self.limits.cached_bytes + leaders * self.limits.leader_bytes;
+        let cached_bytes = self.limits.cached_bytes + leaders * (self.limits.leader_bytes + self.evaluated_bytes);
         // If that follower is elected, they become its uncommitted entries, and it does not accept proposals.
         let inherited_bytes = as_leader.map_or(view.cached_bytes, |before| before.uncommitted_bytes);
-        if view.uncommitted_bytes > self.limits.uncommitted_bytes.max(inherited_bytes)
+        if view.uncommitted_bytes > (self.limits.uncommitted_bytes + self.evaluated_bytes).max(inherited_bytes)
             || view.cached_bytes > cached_bytes
         {
             return broken("queues stay within their budgets", format!("server {server}: {view:?}, {:?}", self.limits));
@@ -599,9 +603,15 @@ impl Invariants {
         Ok(())
     }
 
+    /// Records the entries of an evaluation. Those of the first proposal are appended whatever their size.
+    pub(crate) fn evaluated(&mut self, entries: &[NewEntry]) {
+        let first = entries.split_inclusive(|entry| entry.kind != EntryKind::EffectPart).next().unwrap_or_default();
+        self.evaluated_bytes = self.evaluated_bytes.max(first.iter().map(NewEntry::cost_bytes).sum());
+    }
+
     /// Whether a server uses more memory than the entries of a single leader account for.
     pub(crate) fn exceeds_one_leader(&self, view: &Observed) -> bool {
-        view.cached_bytes > self.limits.cached_bytes + self.limits.leader_bytes
+        view.cached_bytes > self.limits.cached_bytes + self.limits.leader_bytes + self.evaluated_bytes
     }
 
     /// Checks the entries that an endpoint delivers to its application.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use raft_proto::apply::{Report, Work};
 use raft_proto::endpoint::Event;
-use raft_proto::types::{Commands, EntryKind, Index, SessionId, Time};
+use raft_proto::types::{Commands, Entry, Index, SessionId, Time};
 
 use super::{REMOTE, RemoteClients, broken, client_proposes, running_clients, start_client};
 use crate::checkers::liveness;
@@ -45,8 +45,8 @@ impl CommandCost {
     pub(crate) fn charge(&mut self, work: &Work) -> Duration {
         let Work::Apply { entries, .. } = work else { return Duration::ZERO };
         let mut time = Duration::ZERO;
-        for entry in entries.iter().filter(|entry| entry.kind == EntryKind::Commands && entry.index > self.after) {
-            for key in Commands::read(&entry.payload).iter().flat_map(|it| it.iter()).filter_map(|it| it.key) {
+        for commands in entries.iter().filter(|entry| entry.index > self.after).filter_map(Entry::proposed_commands) {
+            for key in Commands::read(&commands).iter().flat_map(|it| it.iter()).filter_map(|it| it.key) {
                 let highest = self.charged.entry(key.session).or_default();
                 if key.sequence > *highest {
                     (*highest, time) = (key.sequence, time + COMMAND_TIME);
@@ -68,6 +68,9 @@ struct Case {
     timeout: Duration,
     /// The number of times that [`COMMAND_TIME`] has passed.
     steps: u64,
+    /// The steps in which an evaluating leader was waiting for a commit. It has one batch in flight, and cannot use
+    /// them.
+    committing_steps: u64,
     kill_at: Option<Time>,
     pause_at: Option<Time>,
     pause: Duration,
@@ -137,6 +140,7 @@ impl Scenario for Overload {
             loads: loads.collect(),
             timeout,
             steps: 0,
+            committing_steps: 0,
             kill_at,
             pause_at,
             pause,
@@ -207,6 +211,10 @@ impl Case {
 
     fn offer(&mut self, world: &mut World) -> Checked {
         self.steps += 1;
+        let leader = world.leader(GROUP).and_then(|leader| world.observed(leader, GROUP));
+        let is_committing = leader.is_some_and(|it| it.applied == it.delivered && it.delivered < it.last.index);
+        self.committing_steps += u64::from(world.profile.evaluates && is_committing);
+
         for &Load { client, percent } in &self.loads {
             for _ in (self.steps - 1) * percent / 100..self.steps * percent / 100 {
                 client_proposes(world, client, self.timeout)?;
@@ -218,6 +226,7 @@ impl Case {
     fn check(&self, world: &World) -> Checked {
         let applied = self.applied(world);
         let capacity = (LENGTH + world.queue.now().since(self.ends_at)).as_millis() / COMMAND_TIME.as_millis();
+        let capacity = capacity.saturating_sub(self.committing_steps.into());
         if 100 * u128::from(applied.iter().sum::<u64>()) >= GOAL_PERCENT * capacity && !applied.contains(&0) {
             return Ok(());
         }

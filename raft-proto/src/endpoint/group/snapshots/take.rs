@@ -211,6 +211,7 @@ impl Snapshots {
         // it.
         let is_host_ahead = machine.delivered.last_revision < machine.included;
         let is_busy = is_host_ahead
+            || machine.delivered.is_part
             || self.is_in_progress()
             || machine.is_restoring
             || self.waits_for_replay(cx, &bootstrapped.raft)

@@ -229,7 +229,7 @@ fn a_rewound_group_does_not_start_on_application_state_that_includes_the_mistake
 
     for applied in [mistake + 5, mistake, mistake - 1] {
         let (mode, versions) = (StartMode::Restart, Default::default());
-        cluster.handle(1, Event::StartGroup { group: GROUP, mode, applied, versions });
+        cluster.handle(1, Event::StartGroup { group: GROUP, mode, applied, abilities: versions });
         cluster.advance(100);
         assert_eq!(cluster.endpoint(1).group_status(GROUP).is_some(), applied < mistake);
     }

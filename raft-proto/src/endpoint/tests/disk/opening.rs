@@ -24,7 +24,7 @@ fn a_truncated_log_is_reported_when_the_first_group_starts() {
     let mut start = |group| {
         endpoint.handle(
             Time(0),
-            Event::StartGroup { group, mode: StartMode::Restart, applied: 0, versions: Default::default() },
+            Event::StartGroup { group, mode: StartMode::Restart, applied: 0, abilities: Default::default() },
         );
         let host_events = endpoint.take_effects().into_iter().filter_map(|effect| match effect {
             Effect::HostEvent(HostEvent::Warning { message, .. }) => Some(message),

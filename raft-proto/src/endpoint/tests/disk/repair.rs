@@ -385,7 +385,7 @@ fn a_leader_replaces_a_corrupt_snapshot_although_its_application_is_ahead_of_the
 
     cluster.run(leader, leader, cluster.settings[&leader].clone(), [9; 32]);
     let (mode, versions) = (StartMode::Restart, Default::default());
-    cluster.handle(leader, Event::StartGroup { group: GROUP, mode, applied, versions });
+    cluster.handle(leader, Event::StartGroup { group: GROUP, mode, applied, abilities: versions });
     cluster.advance(100);
     assert!(cluster.status(leader).commit_index < commit);
     let file = cluster.snapshot_of(leader);

@@ -32,7 +32,9 @@ impl Cluster {
 
     fn try_start_with(&mut self, id: u64, mode: StartMode, applied: Revision) -> Result<(), String> {
         let (now, versions) = (self.now, self.versions.get(&id).copied().unwrap_or_default());
-        self.endpoint(id).start_group(now, GROUP, mode, (applied, versions)).map_err(|refusal| refusal.to_string())
+        self.endpoint(id)
+            .start_group(now, GROUP, mode, (applied, versions.into()))
+            .map_err(|refusal| refusal.to_string())
     }
 
     /// Starts three servers, of which the `adopters` have existing data.

@@ -324,6 +324,7 @@ impl Words<'_> {
             has_doubted: _,
             is_reading_due: _,
             skip_to: _,
+            evaluating: _,
             last_tick_or_no_op: _, // No state machine has a deadline.
             uncommitted_bytes: _,  // Never near its budget.
             freed_through,

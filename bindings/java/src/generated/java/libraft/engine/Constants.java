@@ -32,8 +32,10 @@ final class Constants {
     static final int WORK_VALIDATE = 9;
     static final int WORK_UPGRADE = 10;
     static final int WORK_SET_GROUP_VERSION = 11;
+    static final int WORK_EVALUATE = 12;
     static final int COMMAND_PROPOSED_HERE = 1;
     static final int COMMAND_TICK = 2;
+    static final int COMMAND_EFFECT = 4;
     static final int OP_GET = 1;
     static final int OP_LIST = 2;
     static final int OP_PUT = 3;
