@@ -42,6 +42,9 @@ from .client import Client as Client
 from .client import issue_credentials as issue_credentials
 from .config import Config as Config
 from .errors import *
+from .evaluation import EVALUATION_FAILED as EVALUATION_FAILED
+from .evaluation import Evaluated as Evaluated
+from .evaluation import EvaluatingStateMachine as EvaluatingStateMachine
 from .group import Group as Group
 from .machine import Command as Command
 from .machine import Request as Request

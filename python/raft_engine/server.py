@@ -25,6 +25,7 @@ from ._recovery import abandonment, wait_until_applied
 from .aio import AsyncGroup
 from .config import Config, Settings, to_members
 from .errors import ClosedError, ConfigError, InCallbackError, StoppedError
+from .evaluation import EvaluatingStateMachine
 from .group import Group
 from .machine import StateMachine
 from .types import BackupSource, GroupSettings, Member, ServerStatus
@@ -157,6 +158,8 @@ class Server(ProcessLocal):
         kind = type(state_machine)
         if kind.apply is StateMachine.apply and kind.apply_command is StateMachine.apply_command:
             raise TypeError(f"{kind.__qualname__} must override `apply` or `apply_command`")
+        if issubclass(kind, EvaluatingStateMachine) and kind.evaluate is EvaluatingStateMachine.evaluate:
+            raise TypeError(f"{kind.__qualname__} must override `evaluate`")
         lacks_restore = (adopt or restore is not None) and not overrides(state_machine, "restore")
         if lacks_restore or (adopt and not overrides(state_machine, "snapshot")):
             raise TypeError(f"{kind.__qualname__} must override `snapshot` and `restore` to start from existing data")
@@ -169,7 +172,7 @@ class Server(ProcessLocal):
         start = start_row(initial, group_settings, join, adopt, restore)
         bridge = Bridge(state_machine, initial or (), is_joining=join is not None, directory=self._directory)
 
-        native = self._native.start_group(group, bridge, (applied, bridge.deadline(), bridge.versions()), start)
+        native = self._native.start_group(group, bridge, bridge.initial_state(applied), start)
         self._running.add(group, bridge)
         started = Group(native, Requester(bridge, self), group)
         status = started.status()

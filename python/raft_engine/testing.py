@@ -36,6 +36,7 @@ from ._edge.methods import call_for_effect, refuse_lazy_methods
 from ._snapshots import take_snapshot
 from .config import Config
 from .errors import ClosedError, Rejected, StoppedError, StoppedWhilePendingError
+from .evaluation import Evaluated, EvaluatingStateMachine
 from .machine import Command, Request, SnapshotReader, StateMachine, StreamedSnapshot, Wait
 from .replicated import Replicated
 from .replicated._command import Version
@@ -70,7 +71,8 @@ class Report:
         difference: The kind of difference found, or None. `"replicas"` means that servers diverged after applying the
             same commands. `"snapshot"` means that a server diverged after restoring a snapshot. `"time"` means that the
             same log had a different effect a second later. `"model"` means that the results differ from the model's.
-            `"failure"` means that an exception stopped a replica or the invariant was violated.
+            `"failure"` means that an exception stopped a replica or the invariant was violated. `"evaluation"` means
+            that `evaluate` changed the state.
         seed: The seed that reproduces the difference, or 0 if there is none.
     """
 
@@ -117,7 +119,7 @@ def simulate(
     text = ""
     for first, end in _ranges(chosen):
         text, difference = _native.simulate(
-            lambda: _Simulated(_Checked(_Subject(create), invariant, shows_state=model is None), interrupts),
+            lambda: _Simulated(_checked(_Subject(create), invariant, shows_state=model is None), interrupts),
             lambda bits: generate(random.Random(bits)),
             None if queries is None else lambda bits: queries(random.Random(bits)),
             None if model is None else lambda: _Simulated(_Subject(model).machine, interrupts),
@@ -155,6 +157,13 @@ class _Simulated(Bridge):
         if self.failure is not None and not isinstance(self.failure, Exception):
             self._interrupts.append(self.failure)
         return done
+
+    def evaluate(self, commands: list[Command]) -> Any:
+        try:
+            return super().evaluate(commands)
+        except KeyboardInterrupt as interrupt:
+            self._interrupts.append(interrupt)
+            raise
 
 
 class _CommandGenerator:
@@ -283,6 +292,17 @@ class _Checked(StateMachine):
 
     def digest(self) -> Optional[bytes]:
         return self._subject.digest()
+
+
+class _CheckedEvaluating(_Checked, EvaluatingStateMachine):
+    def evaluate(self, commands: Sequence[Command]) -> Iterable[Union[Evaluated, Rejected]]:
+        assert isinstance(self._subject.machine, EvaluatingStateMachine)
+        return self._subject.machine.evaluate(commands)
+
+
+def _checked(subject: _Subject, invariant: Optional[Callable[[Any], None]], shows_state: bool) -> _Checked:
+    evaluates = isinstance(subject.machine, EvaluatingStateMachine)
+    return (_CheckedEvaluating if evaluates else _Checked)(subject, invariant, shows_state)
 
 
 def replay(directory: Union[str, os.PathLike[str]], create: Callable[[], _Instance]) -> _Instance:
@@ -416,7 +436,10 @@ def _work() -> None:
     module, name, directory, commands = json.load(sys.stdin)
     create: Any = functools.reduce(getattr, name.split("."), importlib.import_module(module))
     subject = _Subject(create)
-    machine = _ResultRecorder(subject)
+    evaluates = isinstance(subject.machine, EvaluatingStateMachine)
+    if evaluates and directory is None:
+        raise TypeError("only the effects of this state machine have to be deterministic: pass a data directory")
+    machine = (_EffectRecorder if evaluates else _ResultRecorder)(subject)
 
     if directory is None:
         if machine.version() > 0:
@@ -449,3 +472,7 @@ class _ResultRecorder(_Checked):
 
     def digest(self) -> Optional[bytes]:
         return None  # The processes are compared with each other, not with the digests in the log.
+
+
+class _EffectRecorder(_ResultRecorder, _CheckedEvaluating):
+    """A `_ResultRecorder` that can be a member of a group that evaluates."""

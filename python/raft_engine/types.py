@@ -341,10 +341,12 @@ class GroupStatus(GroupState):
         version: The group's state machine version, as far as it is known to be committed. Commands proposed from now on
             are applied at this version or a later one.
         format: The version of the library's disk and wire format that the group uses.
+        evaluates: Whether the group runs its commands on the leader (see `EvaluatingStateMachine`).
     """
 
     version: int
     format: int
+    evaluates: bool
     members: tuple[Member, ...]
     outgoing_voters: tuple[int, ...]
     highest_id: int

@@ -19,11 +19,12 @@ from functools import wraps
 from typing import Any, Optional, TypeVar, Union
 
 from .. import errors
-from .._log import report_unraisable
+from .._log import logger, report_unraisable
 from .._native import Command
 from .._native import SnapshotReader as NativeReader
 from .._snapshots import SnapshotReader, take_snapshot
 from .._text import encodable, printable
+from ..evaluation import Evaluated, EvaluatingStateMachine
 from ..machine import Request, StateMachine, Wait, applying
 from ..types import Applied, Deadline, EventKind, Member
 from .methods import call_for_effect
@@ -135,6 +136,7 @@ class Bridge:
         self._last_problem: Optional[str] = None  # The most recent problem. Cleared once a leader is known.
         self.requests = Requests(lambda: self.failure, self.grace)
         self.failure: Optional[BaseException] = None
+        self._last_evaluation_error = ""
         self.leader: Optional[int] = None
         self._end: Optional[errors.ClosedError] = None  # Why the group was closed or stopped, if it was.
         self._leader_waits: list[Waiter] = []
@@ -184,6 +186,33 @@ class Bridge:
             return results, keys, _NEVER, describe(error)
         finally:
             applying.keys = None
+
+    @_task
+    def evaluate(self, commands: list[Command]) -> list[Union[Evaluated, tuple[str, int]]]:
+        """Evaluate a batch. Return the effect and result of each command, or a rejection's reason and code."""
+        assert isinstance(self._machine, EvaluatingStateMachine)
+        try:
+            produced = self._machine.evaluate(commands)
+            if produced is None or isinstance(produced, (Evaluated, errors.Rejected)):
+                raise TypeError("`evaluate` must yield an outcome for each command, or return a list of them")
+            # A generator must reach its end, where it undoes its writes, before anything below can raise an exception.
+            outcomes = list(produced)
+        except errors.Rejected as rejected:
+            raise TypeError(f"`evaluate` must yield a `Rejected` instead of raising it: {rejected.reason}") from None
+        except Exception as error:
+            # The engine calls again to find the command, and a tick is repeated every second.
+            if (described := describe(error)) != self._last_evaluation_error:
+                self._last_evaluation_error = described
+                logger.warning("`evaluate` raised an exception", exc_info=error)
+            raise
+
+        if len(outcomes) != len(commands) and not commands[0].is_tick:
+            raise ValueError(f"`evaluate` produced {len(outcomes)} outcomes for {len(commands)} commands")
+        return list(map(_convert_outcome, outcomes))
+
+    def initial_state(self, applied: int) -> tuple[int, Deadline, tuple[int, int], bool]:
+        """Return what the native module needs to know about a state that includes the commands through `applied`."""
+        return applied, self.deadline(), self.versions(), isinstance(self._machine, EvaluatingStateMachine)
 
     def versions(self) -> tuple[int, int]:
         """Return the state machine's oldest supported version and its current version."""
@@ -410,6 +439,23 @@ class Pieces:
                 close()
             except BaseException as error:
                 report_unraisable(error, close)
+
+
+def _convert_outcome(outcome: object) -> Union[Evaluated, tuple[str, int]]:
+    if isinstance(outcome, Evaluated):
+        effect, result = outcome
+        if type(effect) is bytes and type(result) is bytes:
+            return outcome
+        return Evaluated(_field_as_bytes(effect, "effect"), _field_as_bytes(result, "result"))
+    if isinstance(outcome, errors.Rejected):
+        return encodable(outcome.reason), outcome.rejection_code
+    raise TypeError(f"`evaluate` must produce an `Evaluated` or a `Rejected`, not {type(outcome).__qualname__}")
+
+
+def _field_as_bytes(value: object, field: str) -> bytes:
+    if value is None or isinstance(value, (bytes, bytearray, memoryview)):
+        return bytes(value or b"")
+    raise TypeError(f"the {field} from `evaluate` must be bytes, not {type(value).__qualname__}")
 
 
 def _as_bytes(value: object, name: str) -> bytes:

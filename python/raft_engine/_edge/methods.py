@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable
 
+from ..evaluation import EvaluatingStateMachine
 from ..machine import StateMachine
 
 _MAY_YIELD = ("apply", "snapshot")
@@ -23,7 +24,8 @@ _INSTEAD_OF_RETURNING = {
 
 def refuse_lazy_methods(machine: StateMachine) -> None:
     """Raise `TypeError` if calling a method would not run its body."""
-    for name in (*_MAY_YIELD, *_MUST_NOT_YIELD):
+    evaluating = ("evaluate",) if isinstance(machine, EvaluatingStateMachine) else ()
+    for name in (*_MAY_YIELD, *evaluating, *_MUST_NOT_YIELD):
         method, full_name = getattr(machine, name), f"{type(machine).__qualname__}.{name}"
         if inspect.iscoroutinefunction(method) or inspect.isasyncgenfunction(method):
             raise TypeError(f"{full_name} would never run: remove `async` from it")
