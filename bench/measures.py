@@ -108,6 +108,11 @@ def measures() -> dict[str, Measure]:
         Measure("callers_threads_64", "64 blocking threads vs. arrays", "commands/s", 0.55, True),
         Measure("callers_session_256", "256 outstanding in a session vs. arrays", "commands/s", 0.67, True),
         *steady,
+        # The floor is a state machine that does not evaluate.
+        Measure("evaluating_throughput_256x128", "256 outstanding, evaluating vs. plain", "commands/s", 0.75, True),
+        Measure("evaluating_latency_p50_1x128", "1 outstanding, p50, evaluating vs. plain", "us", 1.1, False),
+        # The floor is the leader.
+        Measure("evaluating_follower_cpu", "100 us per command, follower vs. leader", "cores", 0.2, False),
         Measure("empty_server", "disk usage of an empty server", "MB", 4.0, False),
         Measure("first_seconds_p99", "256 outstanding in a new cluster, p99", "us", None, False),
         *read_measures(),

@@ -103,6 +103,7 @@ class Bench:
         began, busy = time.monotonic(), busy_seconds()
         self.workloads()
         self.callers()
+        self.evaluation()
         self.empty()
         self.first_seconds()
         self.reads()
@@ -372,6 +373,25 @@ class Bench:
                             self.record(name, *(figures[names[name]] for figures in found))
                 first.check_replicas()
                 second.check_replicas()
+
+    def evaluation(self) -> None:
+        """Compares a state machine that evaluates with a plain one, and its followers with its leader."""
+        trivial, costly = ({**os.environ, "BENCH_EVALUATE_US": microseconds} for microseconds in ("0", "100"))
+        self.compare_builds(
+            "evaluating", WRITES, Build("evaluation", self.node, env=trivial), Build("plain", self.node)
+        )
+        if "evaluating_follower_cpu" not in self.wanted:
+            return
+
+        with Servers(self.node, self.config, env=costly) as servers:
+            for _ in range(self.rounds):
+                leader, _ = servers.settled()
+                began_ns, before = time.monotonic_ns(), {node: node.cpu_ns() for node in servers.nodes.values()}
+                leader.ask(f"run 256 128 {RUN_MS}")
+                cores = {node: (node.cpu_ns() - ns) / (time.monotonic_ns() - began_ns) for node, ns in before.items()}
+                of_leader = cores.pop(leader)
+                self.record("evaluating_follower_cpu", max(cores.values()), of_leader)
+            servers.check_replicas()
 
     def encryption(self) -> None:
         """Compares encrypted with unencrypted connections."""

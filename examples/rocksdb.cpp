@@ -1,5 +1,6 @@
-// A replicated key-value store that keeps its data in RocksDB, and uses checkpoints as snapshots. Build it (Debian:
-// librocksdb-dev), create a secret, and start three servers named a, b and c, each with its own peer address:
+// A replicated key-value store that keeps its data in RocksDB, and uses checkpoints as snapshots. Commands run only on
+// the leader, and the group replicates their write batches. Build it (Debian: librocksdb-dev), create a secret, and
+// start three servers named a, b and c, each with its own peer address:
 //
 //   c++ -std=c++17 -pthread -Iinclude examples/rocksdb.cpp target/release/libraft.a -lrocksdb -o rocksdb
 //   raftctl secret secret
@@ -9,18 +10,20 @@
 // to store-a/db and add --adopt to that server's arguments. The other servers start empty and receive a copy. This
 // example uses only the default column family, so it cannot open a database that has others.
 //
-// Each line that you type is a request: `put KEY VALUE`, `append KEY VALUE`, `delete KEY`, `get KEY` or `list PREFIX`.
-// With the `client_listen` and `client_secret_file` settings, clients can send the first three as commands and the last
-// two as queries.
+// Each line that you type is a request. The commands are `put KEY VALUE`, `append KEY VALUE`, `delete KEY`, `touch
+// KEY`, which stores the time, and `insert PREFIX VALUE`, which chooses a random key. The queries are `get KEY` and
+// `list PREFIX`. With the `client_listen` and `client_secret_file` settings, clients can send them too.
 //
-// See docs/developing/databases.md for the reasons behind the design.
+// See docs/developing/databases.md and docs/developing/evaluation.md for the reasons behind the design.
 
 #include <filesystem>
 #include <iostream>
+#include <random>
 
-#include <raft/raft.hpp>
+#include <raft/unstable/evaluate.hpp>
 #include <rocksdb/db.h>
 #include <rocksdb/utilities/checkpoint.h>
+#include <rocksdb/utilities/write_batch_with_index.h>
 #include <unistd.h>
 
 namespace fs = std::filesystem;
@@ -40,7 +43,7 @@ static void sync_directory(const fs::path &path) {
 struct request {
     explicit request(std::string_view line) : verb(take_word(line)), key(take_word(line)), value(line) {}
 
-    bool is_command() const { return verb == "put" || verb == "append" || verb == "delete"; }
+    bool is_query() const { return verb == "get" || verb == "list"; }
 
     static std::string take_word(std::string_view &line) {
         const std::string word(line.substr(0, line.find(' ')));
@@ -51,7 +54,7 @@ struct request {
     std::string verb, key, value;
 };
 
-class store : public raft::state_machine {
+class store : public raft::evaluating_state_machine {
 public:
     explicit store(const fs::path &home) : db_path(home / "db"), scratch(home / "scratch") {
         fs::remove_all(scratch); // A crash may have left a checkpoint behind.
@@ -63,27 +66,54 @@ private:
     /// Holds the revision of the last command. A request cannot name this key, because it contains a space.
     static constexpr const char *revision_key = "raft revision";
 
-    raft::bytes apply(const raft::command &command) override {
-        const request change(command.data);
-        if (!change.is_command() || change.key.empty()) throw raft::rejected(1, "expected put, append or delete KEY");
+    /// Later commands see the writes of earlier ones through `pending`, which never reaches the database.
+    void evaluate(raft::evaluation &batch) override {
+        rocksdb::WriteBatchWithIndex pending(rocksdb::BytewiseComparator(), 0, /* overwrite_key */ true);
+        batch.for_each([&](const raft::command &command) { return run(request(command.data), pending); });
+    }
 
-        // The revision is stored atomically with the change. The write is not synced, because the library applies
-        // the commands again if a power failure loses them.
-        rocksdb::WriteBatch batch;
-        check(batch.Put(revision_key, std::to_string(command.revision)));
+    /// Only the leader runs a command, so it may use the clock and random numbers, and any release may change it.
+    raft::evaluated run(request change, rocksdb::WriteBatchWithIndex &pending) {
+        if (change.key.empty()) throw raft::rejected(1, "expected a verb and a key");
+
+        rocksdb::WriteBatch effect;
         if (change.verb == "delete") {
-            check(batch.Delete(change.key));
-        } else {
-            check(batch.Put(change.key, (change.verb == "append" ? get(change.key) : "") + change.value));
+            check(pending.Delete(change.key));
+            check(effect.Delete(change.key));
+            return {effect.Data(), "ok"};
         }
+
+        if (change.verb == "append") {
+            std::string old;
+            const rocksdb::Status status = pending.GetFromBatchAndDB(db.get(), {}, change.key, &old);
+            if (!status.IsNotFound()) check(status);
+            change.value = old + change.value;
+        } else if (change.verb == "touch") {
+            change.value = std::to_string(std::chrono::system_clock::now().time_since_epoch().count());
+        } else if (change.verb == "insert") {
+            change.key += std::to_string(random());
+        } else if (change.verb != "put") {
+            throw raft::rejected(1, "expected put, append, delete, touch, insert, get or list");
+        }
+        check(pending.Put(change.key, change.value));
+        check(effect.Put(change.key, change.value));
+        return {effect.Data(), change.key + "=" + change.value};
+    }
+
+    /// An effect is a serialized write batch. The revision is stored atomically with it. The write is not synced,
+    /// because the library applies the effects again if a power failure loses them.
+    raft::bytes apply(const raft::command &command) override {
+        if (!command.is_effect) throw std::runtime_error("the group has commands that were not evaluated");
+        rocksdb::WriteBatch batch{std::string(command.data)};
+        check(batch.Put(revision_key, std::to_string(command.revision)));
         check(db->Write({}, &batch));
-        return "ok";
+        return {};
     }
 
     raft::bytes query(const raft::query &query) const override {
         const request read(query.data);
         if (read.verb == "get") return get(read.key);
-        if (read.verb != "list") throw std::invalid_argument("expected put, append, delete, get or list");
+        if (read.verb != "list") throw std::invalid_argument("expected get or list");
 
         std::string found;
         scan(read.key, [&](const std::string &key, const std::string &value) { found += key + "=" + value + " "; });
@@ -161,14 +191,15 @@ private:
     const fs::path db_path, scratch;
     std::unique_ptr<rocksdb::DB> db;
     mutable std::uint64_t checkpoints = 0;
+    std::mt19937_64 random{std::random_device()()};
 };
 
 static void serve_standard_input(raft::group &group) {
     auto session = group.new_session();
     for (std::string line; std::getline(std::cin, line);) {
         try {
-            const bool is_command = request(line).is_command();
-            const auto answer = is_command ? session.propose(line, 10s) : group.query(line, raft::linearizable, 10s);
+            const bool is_query = request(line).is_query();
+            const auto answer = is_query ? group.query(line, raft::linearizable, 10s) : session.propose(line, 10s);
             std::cout << answer.data << std::endl;
         } catch (const raft::error &error) {
             std::cout << "error: " << error.what() << std::endl;

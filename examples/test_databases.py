@@ -67,17 +67,17 @@ class Service:
         return until(lambda: next(filter(is_leader, self.peers), None), "a leader", despite=raft_engine.RaftError)
 
     def propose(self, commands):
-        self.client.propose_many(commands, timeout=SECONDS)
+        return self.client.propose_many(commands, timeout=SECONDS)
 
     def kill_leader_during(self, commands):
         leader = self.leader()
         pending = [self.client.propose_submit(command, timeout=SECONDS) for command in commands]
         pending[0].result()
         self.processes[leader].kill()
-        for future in pending:
-            future.result()
+        results = [future.result() for future in pending]
         self.start(leader)
         self.wait_until_healthy()
+        return results
 
     def wipe(self, server):
         self.processes[server].kill()
@@ -135,6 +135,10 @@ def test_rocksdb_replicas_stay_equal(cluster):
             expected[key] = expected.get(key, "") + text
         return [f"append {key} {text}".encode() for key in keys]
 
+    def record(results):
+        """Expect what the commands reported that they had stored."""
+        expected.update(applied.result.decode().split("=") for applied in results)
+
     def check_replicas():
         for server in service.processes.values():
             assert dict(pair.split("=") for pair in server.ask("list").split()) == expected
@@ -151,6 +155,8 @@ def test_rocksdb_replicas_stay_equal(cluster):
 
     for text in "klm":
         service.kill_leader_during(appends(text))
+    record(service.kill_leader_during([b"insert random- 1", b"touch time"] * 100))
+    assert len(expected) == 1 + 50 + 100 + 1
     assert service.processes["a"].ask("delete old") == "ok"
     del expected["old"]
     check_replicas()
@@ -166,6 +172,21 @@ def test_rocksdb_replicas_stay_equal(cluster):
     service.restore("backup")
     expected.update(backed_up)
     service.propose(appends("r"))
+    check_replicas()
+
+    # A release changes what a command does, without a version.
+    release = cluster.directory / "release.cpp"
+    release.write_text((EXAMPLES / "rocksdb.cpp").read_text().replace("old + change.value", 'old + "," + change.value'))
+    service.command = [compile_with_rocksdb(cluster, release)]
+    for server in service.peers:
+        record(service.propose([b"append released " + server.encode()] * 3))
+        service.processes[server].end(signal.SIGTERM)
+        service.start(server)
+        service.wait_until_healthy()
+    record(service.propose([b"append released z"]))
+    assert expected["released"].startswith("aaa")
+    assert expected["released"].endswith(",z")
+    assert expected["released"].replace(",", "") == "aaabbbcccz"
     check_replicas()
     until(lambda: not list(cluster.directory.glob("?/scratch/*")), "the checkpoints to be removed")
 

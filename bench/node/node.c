@@ -8,8 +8,12 @@
  *
  * Usage: bench-node --cluster NAME --id N --data DIR --member ID=HOST:PORT ... [--config KEY=VALUE ...] [--lease MS]
  *        bench-node --secret      prints a value for the `secret` setting
+ *
+ * If the environment has BENCH_EVALUATE_US, the state machine evaluates commands, and spends that long on each.
  */
 #include "common.h"
+
+#include <raft/unstable/evaluate.h>
 
 enum { PROBE_RETRY_MS = 1 };
 
@@ -58,6 +62,7 @@ static struct {
 
     pthread_mutex_t state_lock;
     struct state state;
+    uint64_t evaluate_ns;
 
     struct load load;
     bool loading;
@@ -99,6 +104,23 @@ static size_t apply(void *user, const struct raft_command *commands, size_t coun
     node.state = state;
     pthread_mutex_unlock(&node.state_lock);
     return count;
+}
+
+/* The effect of a command is its first eight bytes, and the result is the same as without evaluation. */
+static int32_t evaluate(void *user, const struct raft_command *commands, size_t count,
+                        struct raft_apply_results *results) {
+    (void)user;
+    uint64_t number = node.state.commands;
+    for (size_t i = 0; i < count; i++) {
+        if (node.evaluate_ns > 0) {
+            for (uint64_t end_ns = now_ns() + node.evaluate_ns; now_ns() < end_ns;) {
+            }
+        }
+        number++;
+        raft_apply_results_set_effect(results, i, commands[i].data, commands[i].length < 8 ? commands[i].length : 8);
+        raft_apply_results_set(results, i, &number, sizeof number);
+    }
+    return 0;
 }
 
 /* A snapshot is a copy of the state. */
@@ -477,6 +499,11 @@ int main(int argc, char **argv) {
                                          .restore = restore,
                                          .completed = completed,
                                          .event = on_event};
+    const char *evaluate_us = getenv("BENCH_EVALUATE_US");
+    if (evaluate_us != NULL) {
+        machine.evaluate = evaluate;
+        node.evaluate_ns = strtoull(evaluate_us, NULL, 10) * 1000;
+    }
     node.group = start_group(&host, GROUP, &machine);
 
     serve_requests(&while_waiting);

@@ -130,7 +130,14 @@ class Server:
 
         program = [sys.executable, HERE / "member.py"] if self.language == "python" else [PROGRAMS / "member"]
         max_sessions = services.FEW_SESSIONS if topology.has_small_limits else 4096
-        place = [topology.service, self.id, self.name, self.address, mode, peers]
+        place = [
+            "evaluating" if topology.evaluates else topology.service,
+            self.id,
+            self.name,
+            self.address,
+            mode,
+            peers,
+        ]
         application = [",".join(map(str, deployment.groups)), self.version, max_sessions]
         return [*program, *place, *application, *(f"{key}={value}" for key, value in settings.items())]
 

@@ -1,11 +1,13 @@
 // A server of the system test. See member.py for the arguments and requests, and services.py for the state machine.
 #include <iostream>
 #include <map>
+#include <random>
 #include <set>
 #include <sstream>
 #include <thread>
 
 #include <raft/coordination.hpp>
+#include <raft/unstable/evaluate.hpp>
 
 #include "controls.h"
 
@@ -27,18 +29,19 @@ static std::string join(const words &parts, std::size_t start) {
     return text;
 }
 
-class machine : public raft::state_machine {
+template <class Base>
+class machine : public Base {
 public:
     machine(std::uint32_t version, const volatile controls *faults) : newest_version(version), faults(faults) {}
 
-private:
+protected:
     std::uint32_t version() const noexcept override { return newest_version; }
 
     void apply_batch(raft::batch &batch) override {
         std::this_thread::sleep_for(faults->apply_delay_ms * 1ms);
         while (faults->is_hung) std::this_thread::sleep_for(10ms);
         if (faults->is_failing) throw std::runtime_error("the test made this state machine fail");
-        state_machine::apply_batch(batch);
+        Base::apply_batch(batch);
     }
 
     raft::bytes apply(const raft::command &command) override {
@@ -110,6 +113,65 @@ private:
     std::set<std::tuple<std::chrono::nanoseconds, std::string, std::string>> timers;
 };
 
+/// See EvaluatingMachine in services.py.
+class evaluating_machine : public machine<raft::evaluating_state_machine> {
+public:
+    using machine::machine;
+
+private:
+    void evaluate(raft::evaluation &batch) override {
+        if (batch[0].is_tick) {
+            std::size_t count = 0;
+            for (const auto &timer : timers) {
+                if (std::get<0>(timer) <= batch[0].log_time) batch.set_effect(count++, "fire");
+            }
+            return;
+        }
+
+        std::map<std::string, std::size_t> added;
+        batch.for_each([&](const raft::command &command) -> raft::evaluated {
+            words word = split(command.data, ' ');
+            if (word[0] == "refuse") throw raft::rejected(1, "refused");
+            if (word[0] == "append") {
+                word.push_back(std::to_string(length(word[1]) + added[word[1]]++));
+            } else if (word[0] == "later") {
+                const auto at = command.log_time + std::stoi(word[3]) * 1ms;
+                word[3] = std::to_string(at.count() + std::random_device()() % 1'000'000);
+            } else {
+                return {};
+            }
+            return {join(word, 0), ""};
+        });
+    }
+
+    raft::bytes apply(const raft::command &command) override {
+        words word = split(command.data, ' ');
+        if (!command.is_effect || (word[0] == "append" && std::stoul(word[3]) != length(word[1]))) {
+            throw std::logic_error("the effect was made for another state");
+        }
+        if (word[0] == "later") {
+            timers.emplace(std::stoll(word[3]), word[1], word[2]);
+            return "";
+        }
+
+        if (word[0] == "fire") {
+            word = {"append", std::get<1>(*timers.begin()), std::get<2>(*timers.begin())};
+            timers.erase(timers.begin());
+        }
+        logs[word[1]].push_back(word[2]);
+        command.wake(word[1]);
+        return "";
+    }
+
+    std::size_t length(const std::string &key) const { return logs.count(key) ? logs.at(key).size() : 0; }
+};
+
+static std::unique_ptr<raft::state_machine> new_machine(bool evaluates, std::uint32_t version,
+                                                        const volatile controls *faults) {
+    if (evaluates) return std::make_unique<evaluating_machine>(version, faults);
+    return std::make_unique<machine<raft::state_machine>>(version, faults);
+}
+
 template <class Respond>
 static void serve(Respond respond) {
     std::cout << "ready" << std::endl;
@@ -176,7 +238,8 @@ int main(int argc, char **argv) try {
     std::vector<raft::group> groups;
     for (const std::string &name : split(argument[7], ',')) {
         const std::uint64_t id = std::stoull(name);
-        auto state = std::make_unique<machine>(std::stoul(argument[8]), id == 1 ? map_controls() : &no_faults);
+        const auto faults = id == 1 ? map_controls() : &no_faults;
+        auto state = new_machine(argument[1] == "evaluating", std::stoul(argument[8]), faults);
         groups.push_back(joins ? server.join_group(id, contacts, std::move(state))
                                : server.bootstrap_group(id, members, std::move(state), settings));
     }

@@ -35,8 +35,9 @@ def start(stack, service, id, directory, listen, mode, peers, groups, version, m
         return services.ObjectLogs(logs)
 
     server = stack.enter_context(raft_engine.Server(**common))
+    machine = services.EvaluatingMachine if service == "evaluating" else services.Machine
     first, *_ = [
-        server.start_group(services.Machine(int(version), has_faults=group == 1), group=group, **how)
+        server.start_group(machine(int(version), has_faults=group == 1), group=group, **how)
         for group in map(int, groups.split(","))
     ]
     return services.MachineLogs(first, first.session())

@@ -129,6 +129,7 @@ def main() -> int:
     parser.add_argument("--first-seed", type=int, default=random.randrange(1 << 30), help="otherwise, where to start")
     parser.add_argument("--minutes", type=float, default=10, help="the total duration of the runs, without --seeds")
     parser.add_argument("--events", type=int, default=8, help="the number of events for each seed")
+    parser.add_argument("--evaluate", action="store_true", help="only run state machines that evaluate")
     parser.add_argument("--jobs", type=int, default=1, help="the number of concurrent runs")
     parser.add_argument("--schedule", type=Path, help="run this file instead of a seed")
     parser.add_argument("--reduce", action="store_true", help="shorten the schedule while it keeps failing")
@@ -140,9 +141,8 @@ def main() -> int:
         results = [(reduce if options.reduce else run)(Schedule.load(options.schedule))]
         print(results[0].report)
     else:
-        schedules = map(
-            lambda seed: generate(seed, options.events), options.seeds or itertools.count(options.first_seed)
-        )
+        seeds = options.seeds or itertools.count(options.first_seed)
+        schedules = map(lambda seed: generate(seed, options.events, options.evaluate), seeds)
         results = run_all(schedules, options.jobs, float("inf") if options.seeds else 60 * options.minutes)
 
     failed = sum(result.check is not None for result in results)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import random
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 
@@ -18,6 +18,8 @@ class Topology:
     has_tls: bool
     groups: int
     has_small_limits: bool
+    # Whether the state machine of the low-level API runs its commands on the leader.
+    evaluates: bool = False
 
     @property
     def full_servers(self) -> int:
@@ -95,9 +97,12 @@ def possible_events(topology: Topology) -> list[str]:
     return kinds
 
 
-def generate(seed: int, event_count: int) -> Schedule:
+def generate(seed: int, event_count: int, evaluates: bool = False) -> Schedule:
+    """With `evaluates`, the application is an evaluating state machine. Otherwise, half of the state machines are."""
     choices = random.Random(seed)
     topology = choose_topology(choices)
+    if evaluates or (topology.service == "machine" and seed % 2 == 1):
+        topology = replace(topology, service="machine", evaluates=True)
 
     events = []
     for _ in range(event_count):

@@ -12,8 +12,10 @@ import contextlib
 import ctypes
 import mmap
 import os
+import random
 import time
 import zlib
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -116,6 +118,43 @@ class Machine(raft_engine.StateMachine):
 
     def digest(self):
         return zlib.adler32(self.snapshot()).to_bytes(4, "little")
+
+
+class EvaluatingMachine(Machine, raft_engine.EvaluatingStateMachine):
+    """Runs commands on the leader. An effect is one of the following:
+
+    append KEY TOKEN POSITION    POSITION is the length of the log that the leader saw, which `apply` checks
+    later KEY TOKEN LOG_TIME     sets a timer, which the leader delays by a random time
+    fire                         fires the first timer
+    """
+
+    def evaluate(self, commands):
+        if commands[0].is_tick:
+            yield from [raft_engine.Evaluated(b"fire") for at, *_ in self.timers if at <= commands[0].log_time]
+            return
+
+        added = Counter()
+        for each in commands:
+            verb, *words = each.data.split(b" ")
+            if verb == b"append":
+                yield raft_engine.Evaluated(b"%s %d" % (each.data, len(self.logs.get(words[0], [])) + added[words[0]]))
+                added[words[0]] += 1
+            elif verb == b"later":
+                at = each.log_time + int(words[2]) * 1_000_000 + random.randrange(1_000_000)
+                yield raft_engine.Evaluated(b"later %s %s %d" % (words[0], words[1], at))
+            else:
+                yield raft_engine.Rejected("refused", 1) if verb == b"refuse" else raft_engine.Evaluated()
+
+    def apply_command(self, command):
+        assert command.is_effect
+        verb, *words = command.data.split(b" ")
+        if verb == b"append":
+            assert int(words[2]) == len(self.logs.get(words[0], [])), "the effect was made for another state"
+            self.append(*words[:2])
+        elif verb == b"later":
+            self.timers = sorted([*self.timers, (int(words[2]), words[0], words[1])])
+        else:
+            self.append(*self.timers.pop(0)[1:])
 
 
 class MachineLogs:
