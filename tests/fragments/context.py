@@ -52,6 +52,8 @@ class Methods(Replicated):
     prices: Dict[str, float]
     cents: Dict[str, int]
     sweep: Any
+    db: Any
+    run: Any
 
 
 def raft_sim(create: type[Machine], commands: Callable[[Machine, Random], object]) -> None: ...
