@@ -2,7 +2,7 @@
 # as find_package(libraft): libraft::shared and libraft::static. See docs/developing/embedding.md.
 #
 # Cargo does the actual work, and all output goes to the build directory. To work on libraft itself, use the Makefile.
-cmake_minimum_required(VERSION 3.16...3.31)
+cmake_minimum_required(VERSION 4.4)
 project(libraft LANGUAGES NONE)
 
 set(LIBRAFT_PROFILE release CACHE STRING "The Cargo profile for libraft, such as release or dev")

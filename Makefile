@@ -28,7 +28,6 @@ BUILD_DRIVER := $(if $(filter checked,$(PROFILE)),$(BUILD_CHECKED),--profile $(P
 BUILT := $(TARGET)/$(if $(filter dev,$(PROFILE)),debug,$(PROFILE))
 SHARED := $(if $(filter Darwin,$(shell uname -s)),dylib,so)
 PROCESSORS = $(shell getconf _NPROCESSORS_ONLN)
-OLDEST_RUST := $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
 
 LIST_TARGETS := awk -F':.*\#\# ' '/^[a-z-]+:.*\#\# / { printf "  make %-12s %s\n", $$1, $$2 }'
 
@@ -61,7 +60,7 @@ demo: ## Run a group with servers in several languages, and kill its leader
 	@cp -r python/raft_engine "$(TARGET)/demo" && cp "$(TARGET)/demo/lib_native.$(SHARED)" "$(TARGET)/demo/raft_engine/_native.abi3.so"
 	@$(MAKE) --silent --no-print-directory -C bindings BUILT="$(TARGET)/demo" $(ROOT)/build/bindings/driver-c
 	@$(PYTHON) -m venv build/demo
-	@build/demo/bin/python -m pip install --quiet --disable-pip-version-check -c tests/requirements.txt msgspec typing_extensions
+	@build/demo/bin/python -m pip install --quiet --disable-pip-version-check -c tests/requirements.txt msgspec
 	@PROFILE=demo PYTHONPATH="$(TARGET)/demo" build/demo/bin/python examples/demo.py
 
 fmt: ## Format the sources in every language

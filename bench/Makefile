@@ -13,7 +13,7 @@ PROFILE ?= release
 # Use the same cargo arguments as the top-level Makefile to avoid rebuilding the engine.
 ENGINE := $(if $(filter checked,$(PROFILE)),--workspace --all-features --profile checked,--profile $(PROFILE) -p libraft-engine)
 CFLAGS ?= -O2 -g
-WARNINGS := -std=c11 -Wall -Wextra -Werror
+WARNINGS := -std=c23 -Wall -Wextra -Werror
 
 .PHONY: all peers run clean library
 

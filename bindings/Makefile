@@ -62,11 +62,11 @@ drivers: $(BUILD)/driver-c $(BUILD)/driver-cpp $(PRESENT:%=driver-%)
 
 $(BUILD)/driver-c: $(DRIVERS)/c/driver.c $(HEADERS) $(LIBRARY)
 	@mkdir -p $(BUILD)
-	$(CC) -std=gnu11 $(STRICT) $< $(BUILT)/libraft.a $(SYSTEM) -o $@
+	$(CC) -std=gnu23 $(STRICT) $< $(BUILT)/libraft.a $(SYSTEM) -o $@
 
 $(BUILD)/driver-cpp: $(DRIVERS)/cpp/driver.cpp $(HEADERS) $(LIBRARY)
 	@mkdir -p $(BUILD)
-	$(CXX) -std=c++17 $(STRICT) $< $(BUILT)/libraft.a $(SYSTEM) -o $@
+	$(CXX) -std=c++23 $(STRICT) $< $(BUILT)/libraft.a $(SYSTEM) -o $@
 
 # ---- Go ----
 
@@ -89,7 +89,7 @@ driver-go: go
 
 $(JNI): java/src/main/native/raft_jni.c $(HEADERS) $(LIBRARY)
 	@mkdir -p $(@D)
-	$(CC) -std=gnu11 -shared $(STRICT) -I$(JDK)/include -I$(JDK)/include/$(OS) $< $(BUILT)/libraft.a $(SYSTEM) -o $@
+	$(CC) -std=gnu23 -shared $(STRICT) -I$(JDK)/include -I$(JDK)/include/$(OS) $< $(BUILT)/libraft.a $(SYSTEM) -o $@
 
 java: $(JNI)
 	cd java && mvn -B -ntp -q package -DskipTests
@@ -106,7 +106,7 @@ driver-java: java
 
 $(ADDON): $(wildcard node/src/*) $(HEADERS) $(LIBRARY)
 	@mkdir -p $(@D)
-	$(CC) -std=gnu11 -shared $(OF_THE_HOST) $(STRICT) -I$(NODE_HEADERS) $(filter %.c,$^) $(BUILT)/libraft.a $(SYSTEM) -o $@
+	$(CC) -std=gnu23 -shared $(OF_THE_HOST) $(STRICT) -I$(NODE_HEADERS) $(filter %.c,$^) $(BUILT)/libraft.a $(SYSTEM) -o $@
 
 node: $(ADDON)
 

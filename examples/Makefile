@@ -10,7 +10,7 @@ include $(ROOT)/examples/library.mk
 PYTEST := $(ROOT)/.venv/bin/python -m pytest
 
 CFLAGS ?= -O2 -g
-STRICT := -std=c11 -Wall -Wextra -Wno-unused-parameter -Wpedantic -Werror -I$(ROOT)/include
+STRICT := -std=c23 -Wall -Wextra -Wno-unused-parameter -Wpedantic -Werror -I$(ROOT)/include
 HAS_SQLITE := $(shell $(CC) -E -include sqlite3.h -x c /dev/null >/dev/null 2>&1 && echo yes)
 PROGRAMS := counter jobs standby $(if $(HAS_SQLITE),sqlite)
 TESTS := jobs $(if $(HAS_SQLITE),sqlite sqlite_files)

@@ -1,7 +1,7 @@
 // A replicated counter that serves TCP clients from a single-threaded Asio event loop. Build it (Debian: libasio-dev),
 // then start three processes (`./asio 1`, `./asio 2` and `./asio 3`):
 //
-//   c++ -std=c++17 -pthread -Iinclude examples/asio.cpp target/release/libraft.a -o asio
+//   c++ -std=c++23 -pthread -Iinclude examples/asio.cpp target/release/libraft.a -o asio
 //
 // Send lines to port 7311, 7312 or 7313, for example with `nc 127.0.0.1 7311`. The server responds to each line with
 // the total number of bytes that all clients have sent.

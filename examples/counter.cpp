@@ -1,7 +1,7 @@
 // A counter replicated across three servers. Build it, then start three processes: `./counter 1`, `./counter 2` and
 // `./counter 3`. If you kill one of them, the other two continue.
 //
-//   c++ -std=c++17 -pthread -Iinclude examples/counter.cpp target/release/libraft.a -o counter
+//   c++ -std=c++23 -pthread -Iinclude examples/counter.cpp target/release/libraft.a -o counter
 
 #include <iostream>
 #include <thread>

@@ -181,7 +181,7 @@ def sell_tickets(cluster):
             while status not in (200, 409):  # No response or no quorum: retry on any server.
                 try:
                     status, _ = ask(random.choice(list(ports.values())), "PUT", f"/seats/{seat}", name)
-                except (OSError, http.client.HTTPException):
+                except OSError, http.client.HTTPException:
                     continue
             if status == 200:
                 mine.add(seat)

@@ -135,7 +135,7 @@ class Shop(raft_engine.StateMachine):
     def change_order(self, command: raft_engine.Command) -> Optional[raft_engine.Rejected]:
         try:
             change = json.decode(command.data, type=Union[Place, Cancel])
-        except (msgspec.DecodeError, UnicodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeError, RecursionError:
             # Which error occurs depends on the Python version, so it must not affect the result. For the same reason,
             # commands forbid unknown fields, which only some versions could skip if they are deeply nested.
             return raft_engine.Rejected("malformed command")

@@ -2,7 +2,7 @@
 // the leader, and the group replicates their write batches. Build it (Debian: librocksdb-dev), create a secret, and
 // start three servers named a, b and c, each with its own peer address:
 //
-//   c++ -std=c++17 -pthread -Iinclude examples/rocksdb.cpp target/release/libraft.a -lrocksdb -o rocksdb
+//   c++ -std=c++23 -pthread -Iinclude examples/rocksdb.cpp target/release/libraft.a -lrocksdb -o rocksdb
 //   raftctl secret secret
 //   ./rocksdb store-a 127.0.0.1:7501 name=a secret_file=secret initial_members=a=127.0.0.1:7501,b=...,c=...
 //

@@ -102,7 +102,7 @@ class Service:
 
 def compile_with_rocksdb(cluster, source):
     program = cluster.directory / source.stem
-    options = ["-std=c++17", "-Wall", "-Wextra", "-Werror", "-pthread", f"-I{EXAMPLES.parent}/include"]
+    options = ["-std=c++23", "-Wall", "-Wextra", "-Werror", "-pthread", f"-I{EXAMPLES.parent}/include"]
     libraries = [f"-L{BUILT}", f"-Wl,-rpath,{BUILT}", "-lraft", "-lrocksdb"]
     subprocess.run(["c++", *options, source, *libraries, "-o", program], check=True)
     return program

@@ -33,7 +33,7 @@ def test_asio_recovers_from_descriptor_exhaustion(cluster):
         .read_text()
         .replace("7310 + self.id", "std::array{%d, %d, %d}[self.id - 1]" % tuple(ports))
     )
-    program = build(cluster, "asio.cpp", source, ["c++", "-std=c++17"])
+    program = build(cluster, "asio.cpp", source, ["c++", "-std=c++23"])
     first, *_ = [Process(cluster, f"asio-{id}", program, id) for id in (1, 2, 3)]
 
     def connect(port):

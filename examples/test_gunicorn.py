@@ -112,7 +112,7 @@ class Machine:
                         self.acknowledged.append(order)
                     else:
                         self.failed.append(order)
-                except (OSError, http.client.HTTPException):
+                except OSError, http.client.HTTPException:
                     self.failed.append(order)
                     self.is_over.wait(0.02)  # Back off before the next order.
 

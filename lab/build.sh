@@ -11,12 +11,7 @@ built=$root/lab/built
 target=wasm32-unknown-unknown
 mutants="votes-twice commit-counts-old-terms"
 
-has_target() {
-    [ -d "$(rustc --print target-libdir --target $target 2>/dev/null)" ]
-}
-
-has_target || PATH=$root/.tools/wasm32/bin:$PATH
-if ! has_target; then
+if [ ! -d "$(rustc --print target-libdir --target $target 2>/dev/null)" ]; then
     rm -rf "$built"
     echo "not run: the lab build, because the Rust target $target is missing (rustup target add $target)"
     exit 0

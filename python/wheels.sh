@@ -15,7 +15,7 @@ passed=0 failed=0 seen=
 for python in $(ls ${PYTHONS:-} /usr/bin/python3.* /usr/local/bin/python3.* "${PYENV_ROOT:-$HOME/.pyenv}"/versions/*/bin/python3.* 2>/dev/null); do
     version=$("$python" -c 'import sys; print("%d.%d" % sys.version_info[:2])' 2>/dev/null) || continue
     case " $seen " in *" $version "*) continue ;; esac
-    "$python" -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 9))' 2>/dev/null || continue
+    "$python" -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 15))' 2>/dev/null || continue
     seen="$seen $version"
 
     environment=$environments/$version

@@ -56,7 +56,7 @@ def link(target: Target, file: Path, *words: object) -> None:
     exports.write_text("{ global: Java_*; JNI_*; napi_register_*; node_api_module_*; local: *; };")
 
     flags = [
-        "-std=gnu11",
+        "-std=gnu23",
         "-O2",
         "-fPIC",
         "-shared",
@@ -167,7 +167,7 @@ def python(work: Path) -> None:
         (info,) = directory.parent.glob("*.dist-info")
         copy_licenses(info / "licenses")
         remove_links(info / "METADATA", "python")
-        tag = f"Tag: cp39-abi3-{target.wheel}_{target.processor}\n"
+        tag = f"Tag: cp315-abi3-{target.wheel}_{target.processor}\n"
         (info / "WHEEL").write_text(re.sub("^Tag: .*\n", "", (info / "WHEEL").read_text(), flags=re.M) + tag)
         run("wheel", "pack", "--dest-dir", DIST, directory.parent)
 

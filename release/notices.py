@@ -5,9 +5,9 @@ from __future__ import annotations
 import html
 import json
 import re
+import tomllib
 from pathlib import Path
 
-import tomllib
 from stamp import REPOSITORY, VERSION
 from targets import RELEASED, ROOT, TOOLS
 from toolchain import run

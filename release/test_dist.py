@@ -212,7 +212,7 @@ def test_the_wheel_runs_on_glibc_2_17(cluster: Cluster, target: Target) -> None:
 
     # Patch Python to use the old dynamic loader, as it would on a glibc 2.17 system.
     *emulator, loader, _, directories = target.runner(prefix / "lib")
-    python = [*emulator, shutil.copy(prefix / "bin/python3.11", cluster.directory)]
+    python = [*emulator, shutil.copy(prefix / "bin/python3.15", cluster.directory)]
     run("patchelf", "--set-interpreter", loader, "--force-rpath", "--set-rpath", directories, python[-1])
 
     variables = {"PYTHONHOME": prefix, "PYTHONPATH": cluster.directory}

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Installs the toolchain for `make release` and `make cross` into .tools/cross. Requires Debian on x86-64 and
-# micromamba.
+# Installs the toolchain for `make release` and `make cross` into .tools/cross. Requires Debian on x86-64, rustup
+# and micromamba.
 set -eu
 
 root=$(cd "$(dirname "$0")/.." && pwd)
@@ -33,10 +33,12 @@ debian() {
     rm ./*.deb
 }
 
-# The standard library is built from source, because conda-forge provides it for only a few targets.
-conda rust linux-64 --no-deps rust=1.96.0 rust-src=1.96.0 rust-std-x86_64-unknown-linux-gnu=1.96.0
-conda glibc-x86_64 linux-64 sysroot_linux-64=2.17 python=3.11
-conda glibc-aarch64 linux-aarch64 --no-pyc sysroot_linux-aarch64=2.17 python=3.11
+# The standard library is built from source, because Rust does not distribute it for every target.
+rust=1.100.1
+RUSTUP_HOME=$tools/rustup rustup toolchain install --no-self-update --profile minimal --component rust-src,llvm-tools $rust
+ln -sfn "rustup/toolchains/$rust-x86_64-unknown-linux-gnu" rust
+conda glibc-x86_64 linux-64 sysroot_linux-64=2.17 python=3.15
+conda glibc-aarch64 linux-aarch64 --no-pyc sysroot_linux-aarch64=2.17 python=3.15
 debian musl-x86_64 amd64 musl
 debian musl-aarch64 arm64 musl
 debian glibc-s390x amd64 libc6-s390x-cross

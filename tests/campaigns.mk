@@ -65,7 +65,7 @@ campaign-hostile: ## Attack real servers under load, repeating each attack ROUND
 
 campaign-sanitizers: ## Run the threaded tests and MINUTES=10 of stress with an engine built for TSan and for ASan
 	@tests/tools.sh c++ rust-src
-	@PATH="$(ROOT)/.tools/rust-src/bin:$$PATH" $(PYTHON) tests/sanitizers/run.py --minutes $(MINUTES) $(ARGS)
+	@$(PYTHON) tests/sanitizers/run.py --minutes $(MINUTES) $(ARGS)
 
 campaign-mutants: ## Break one rule at a time and check that a test fails; SHARD=i/n runs a subset
 	@$(PYTHON) tests/mutants/run.py $(if $(SHARD),--shard $(SHARD)) $(ARGS)

@@ -4,7 +4,7 @@
         server = Process(cluster, "server-1", PROGRAM, cluster.address(), talks=True)
         until(lambda: server.ask("role") == "leader", "a leader")
 
-Tests use the `cluster` fixture from conftest.py. This module requires only the Python 3.9 standard library.
+Tests use the `cluster` fixture from conftest.py. This module requires only the Python standard library.
 """
 
 from __future__ import annotations
@@ -151,7 +151,7 @@ class Process(subprocess.Popen):
         try:
             self.stdin.write(f"{line}\n")
             self.stdin.flush()
-        except (BrokenPipeError, ValueError):
+        except BrokenPipeError, ValueError:
             return False
         return True
 

@@ -25,10 +25,10 @@ alone() {
 for header in include/raft/*.h include/raft/*/*.h; do
     alone "$header" c
     alone "$header" cpp
-    for standard in c99 c11 c17 c2x gnu17; do
+    for standard in c99 c11 c17 c23 gnu23; do
         compile "${CC:-cc} -Wstrict-prototypes" "$standard" "$directory/alone.c"
     done
-    for standard in c++11 c++14 c++17 c++20; do
+    for standard in c++11 c++17 c++20 c++23; do
         compile "${CXX:-c++}" "$standard" "$directory/alone.cpp"
     done
 done
@@ -37,7 +37,7 @@ for header in include/raft/*.hpp include/raft/unstable/*.hpp; do
     compile "${CXX:-c++}" c++17 "$directory/alone.cpp"
     sed -n 1p "$directory/alone.cpp" >>"$directory/all.cpp"
 done
-for standard in c++17 c++20 c++2b; do
+for standard in c++17 c++20 c++23 c++26; do
     compile "${CXX:-c++}" "$standard" "$directory/all.cpp"
     compile "${CXX:-c++} -fno-exceptions -fno-rtti" "$standard" "$directory/all.cpp"
 done

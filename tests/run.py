@@ -154,7 +154,7 @@ STEPS = [
     ),
     Step(
         "standards",
-        "each header compiles standalone: C headers as C99 to C++20, C++ headers as C++17 to C++23",
+        "each header compiles standalone: C headers as C99 to C++23, C++ headers as C++17 to C++26",
         ["sh", "tests/header.sh"],
         ("tools",),
         queue=BACK,
@@ -196,14 +196,6 @@ STEPS = [
     Step("wheel", "the Python package installs from a wheel", make("wheel"), ("build", "venv"), queue=BACK, extra=True),
     # These steps are last in the back queue, because they can use all CPUs once the others have finished.
     LINT,
-    Step(
-        "oldest-rust",
-        "everything builds with the minimum supported Rust version",
-        make("oldest-rust"),
-        ("tools",),
-        queue=BACK,
-        extra=True,
-    ),
     Step(
         "sim",
         f"{SEEDS} simulator seeds",

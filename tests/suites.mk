@@ -1,6 +1,6 @@
 # Individual test suites and their prerequisites. `make test` and `make test-all` run most of them via tests/run.py.
 
-.PHONY: readme test-unix build kubernetes monitoring oldest-rust workflows grown deny kv-c mypy pytests gunicorn \
+.PHONY: readme test-unix build kubernetes monitoring workflows grown deny kv-c mypy pytests gunicorn \
     scheduler event-loops fragments patroni patroni-installed bindings browser lab-budgets runtimes drivers tools \
     coverage databases embedding cmake system-programs system-test stored-data test-previous
 
@@ -20,10 +20,6 @@ kubernetes: kv-c $(VENV)/ready ## Validate the Kubernetes example and simulate i
 monitoring: ## Test the Prometheus alert rules
 	@tests/tools.sh promtool
 	promtool test rules examples/monitoring/alerts.test.yml
-
-oldest-rust: ## Check the sources with the minimum Rust version in Cargo.toml
-	@tests/tools.sh oldest-rust
-	PATH="$(ROOT)/.tools/rust-$(OLDEST_RUST)/bin:$$PATH" cargo check --quiet --locked --target-dir "$(TARGET)/oldest" --workspace --all-features
 
 workflows: ## Lint the GitHub Actions workflows
 	@tests/tools.sh actionlint

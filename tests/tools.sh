@@ -4,13 +4,12 @@
 # creates a wrapper in .tools/bin that runs the executable with those libraries. `make` puts .tools/bin first in PATH.
 #
 #     tests/tools.sh redis-cli redis-benchmark strace c++ pkg-config cmake abidiff abidw sqlite3.h
-#     tests/tools.sh valkey-server chromium postgresql etcd wasm32 oldest-rust rust-src ivy
+#     tests/tools.sh valkey-server chromium postgresql etcd wasm32 rust-src ivy
 set -eu
 
 root=$(cd "$(dirname "$0")/.." && pwd)
 tools=$root/.tools
 mkdir -p "$tools/bin"
-oldest_rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' "$root/Cargo.toml")
 
 package_of() {
     case $1 in
@@ -29,10 +28,9 @@ package_of() {
 
 is_installed() {
     case $1 in
-        wasm32) [ -d "$(rustc --print target-libdir --target wasm32-unknown-unknown)" ] || [ -x "$tools/wasm32/bin/rustc" ] ;;
-        oldest-rust) [ -x "$tools/rust-$oldest_rust/bin/rustc" ] ;;
+        wasm32) [ -d "$(rustc --print target-libdir --target wasm32-unknown-unknown)" ] ;;
         ivy) [ -x "$tools/ivy/bin/ivy_check" ] ;;
-        rust-src) [ -d "$(rustc --print sysroot)/lib/rustlib/src/rust/library" ] || [ -x "$tools/rust-src/bin/rustc" ] ;;
+        rust-src) [ -d "$(rustc --print sysroot)/lib/rustlib/src/rust/library" ] ;;
         rocksdb/db.h) ${CXX:-c++} -E -include "$1" -x c++ /dev/null >/dev/null 2>&1 ;;
         *.h) ${CC:-cc} -E -include "$1" -x c /dev/null >/dev/null 2>&1 ;;
         *.hpp) ${CXX:-c++} -E -include "$1" -x c++ /dev/null >/dev/null 2>&1 ;;
@@ -76,30 +74,6 @@ get_from_conda_forge() {
     done
 }
 
-# Installs the Rust standard library for WebAssembly. The conda-forge build only works with the conda-forge compiler, so
-# in that case lab/build.sh uses that compiler too.
-get_wasm32() {
-    echo "tests/tools.sh: Rust's target wasm32-unknown-unknown is missing: installing it"
-    if rustup target add wasm32-unknown-unknown && is_installed wasm32; then
-        return
-    elif ! command -v micromamba >/dev/null 2>&1; then
-        echo "tests/tools.sh: rustup cannot add the target, and micromamba is missing" >&2
-        exit 1
-    fi
-    micromamba create --quiet --yes --prefix "$tools/wasm32" --override-channels --channel conda-forge \
-        rust=1.96 rust-std-wasm32-unknown-unknown=1.96
-}
-
-# Installs the sources of the Rust standard library. Without rustup, they come with a matching compiler in .tools.
-get_rust_src() {
-    echo "tests/tools.sh: the sources of the Rust standard library are missing: installing them"
-    if rustup component add rust-src && is_installed rust-src; then
-        return
-    fi
-    micromamba create --quiet --yes --prefix "$tools/rust-src" --override-channels --channel conda-forge --no-deps \
-        rust=1.95 rust-src=1.95 "rust-std-$(uname -m)-unknown-linux-gnu=1.95"
-}
-
 for program in "$@"; do
     if is_installed "$program"; then
         continue
@@ -108,10 +82,6 @@ for program in "$@"; do
         continue
     elif [ "$program" = etcd ]; then
         get_from_conda_forge etcd etcd
-        continue
-    elif [ "$program" = oldest-rust ]; then
-        micromamba create --quiet --yes --prefix "$tools/rust-$oldest_rust" --override-channels --channel conda-forge --no-deps \
-            "rust=$oldest_rust" "rust-std-$(uname -m)-unknown-linux-gnu=$oldest_rust"
         continue
     elif [ "$program" = actionlint ]; then
         get_from_conda_forge actionlint actionlint
@@ -122,10 +92,10 @@ for program in "$@"; do
             dpkg -x prometheus_*.deb prometheus && rm prometheus_*.deb && cp prometheus/usr/bin/promtool bin && rm -r prometheus)
         continue
     elif [ "$program" = wasm32 ]; then
-        get_wasm32
+        rustup target add wasm32-unknown-unknown
         continue
     elif [ "$program" = rust-src ]; then
-        get_rust_src
+        rustup component add rust-src
         continue
     elif [ "$program" = ivy ]; then
         # Ivy has a wheel only for Python 3.10.

@@ -1,3 +1,3 @@
 module example.org/libraft/bindings/go
 
-go 1.21
+go 1.27

@@ -9,7 +9,7 @@ LIBRARY ?= $(TARGET)/release/libraft.a
 include $(ROOT)/examples/library.mk
 
 CFLAGS ?= -O2 -g
-STRICT := -std=c11 -D_POSIX_C_SOURCE=200809L -Wall -Wextra -Werror -I$(ROOT)/include
+STRICT := -std=c23 -D_POSIX_C_SOURCE=200809L -Wall -Wextra -Werror -I$(ROOT)/include
 SANITIZE := -O1 -g -fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer
 SYSTEM := -lpthread -ldl -lm
 

@@ -12,7 +12,7 @@ PYTEST := $(ROOT)/.venv/bin/python -m pytest
 export PATH := $(PATH):$(ROOT)/.tools/bin
 
 CFLAGS ?= -O2 -g
-STRICT := -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wno-unused-parameter -Wpedantic -Werror -I$(ROOT)/include
+STRICT := -std=c23 -D_GNU_SOURCE -Wall -Wextra -Wno-unused-parameter -Wpedantic -Werror -I$(ROOT)/include
 # Valkey unloads its modules at exit while the library's threads are still running, so nodelete keeps the code mapped.
 LINK = $(CC) $(STRICT) $(CFLAGS) -fPIC -shared -Wl,--exclude-libs,ALL,--gc-sections,-z,nodelete -o $@ $(filter %.c %.a,$^) -lpthread -ldl -lm
 SOURCES := raft.c api.h $(wildcard $(ROOT)/include/raft/*.h) $(LINKED)

@@ -16,7 +16,7 @@ not_run() {
 CHROMIUM=$(command -v "${CHROMIUM:-chromium}") || not_run "chromium is missing"
 export CHROMIUM
 command -v npm >/dev/null || not_run "npm is missing"
-node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)' || not_run "Node.js is older than version 20"
+node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)' || not_run "Node.js is older than version 26"
 
 if [ ! "$here/node_modules/.package-lock.json" -nt "$here/package-lock.json" ]; then
     (cd "$here" && npm ci --silent --ignore-scripts --no-audit --no-fund)

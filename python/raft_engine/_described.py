@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import enum
 from dataclasses import dataclass
-from typing import Optional
 
 
 class Role(enum.Enum):
@@ -191,7 +190,7 @@ class GroupState:
     role: Role
     health: MemberHealth
     term: int
-    leader: Optional[int]
+    leader: int | None
     commit_index: int
     delivered_index: int
     applied_index: int
@@ -200,14 +199,14 @@ class GroupState:
     last_index: int
     durable_index: int
     snapshot_index: int
-    stopped: Optional[str]
-    not_bootstrapped: Optional[str]
-    transferring_to: Optional[int]
-    removed: Optional[int]
+    stopped: str | None
+    not_bootstrapped: str | None
+    transferring_to: int | None
+    removed: int | None
     leader_silence_ms: int
-    damage: Optional[str]
-    wall_time_fault: Optional[str]
-    outdated: Optional[str]
+    damage: str | None
+    wall_time_fault: str | None
+    outdated: str | None
     awaits_init: bool
 
 
@@ -231,7 +230,7 @@ class EngineStatus:
     identity: str
     incarnation: int
     log_recovered: bool
-    stopped: Optional[str]
+    stopped: str | None
     log_writes: int
     log_bytes: int
     connected_peers: tuple[int, ...]
@@ -257,9 +256,9 @@ class GroupSummary:
     id: int
     role: Role
     term: int
-    leader: Optional[int]
+    leader: int | None
     commit_index: int
     applied_index: int
     health: MemberHealth
-    unheard_voter: Optional[int]
+    unheard_voter: int | None
     has_vacancies: bool

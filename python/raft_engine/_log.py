@@ -12,14 +12,14 @@ import contextlib
 import logging
 import sys
 from collections.abc import Mapping
-from typing import Optional, Protocol
+from typing import Protocol
 
 from . import _native
 from ._text import printable, printable_traceback
 
 
 class _Bridge(Protocol):
-    failure: Optional[BaseException]
+    failure: BaseException | None
 
 
 def escape_record(record: logging.LogRecord) -> bool:

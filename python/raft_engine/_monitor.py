@@ -10,7 +10,7 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 from http import HTTPStatus
-from typing import Any, Optional
+from typing import Any
 
 from ._log import report_unraisable
 from .errors import ConfigError, OpenError, RaftError
@@ -32,7 +32,7 @@ class Monitor(socketserver.ThreadingTCPServer):
     daemon_threads = True
 
     def __init__(self, address: str) -> None:
-        self.node: Optional[Node] = None
+        self.node: Node | None = None
         self.application_metrics: Callable[[], str] = lambda: ""
         self._connections: set[Any] = set()
 

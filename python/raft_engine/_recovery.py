@@ -5,14 +5,13 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 from contextvars import ContextVar
-from typing import Optional
 
 from ._edge.deadline import Deadline
 from .errors import ClosedError, StoppedError
 from .group import Group
 from .types import GroupStatus
 
-abandonment: ContextVar[Optional[threading.Event]] = ContextVar("abandonment", default=None)
+abandonment: ContextVar[threading.Event | None] = ContextVar("abandonment", default=None)
 """An event that is set once the task for which this thread is opening a server has been canceled."""
 
 _FIRST_POLL_SECONDS = 0.0002
@@ -29,7 +28,7 @@ def running_status(group: Group) -> GroupStatus:
     return status
 
 
-def wait_until(condition: Callable[[], bool], timeout: Optional[float] = None) -> None:
+def wait_until(condition: Callable[[], bool], timeout: float | None = None) -> None:
     """Block until the condition holds or the timeout expires. Raises `ClosedError` if the opening is abandoned."""
     deadline, is_abandoned, seconds = Deadline(timeout), abandonment.get() or threading.Event(), _FIRST_POLL_SECONDS
     while not condition() and not deadline.is_over():

@@ -13,7 +13,7 @@ import signal
 import sys
 import threading
 from collections.abc import Sequence
-from typing import Any, NoReturn, Optional
+from typing import Any, NoReturn
 
 from . import recover, replicated
 from ._log import escape_record
@@ -121,7 +121,7 @@ def _load(parser: argparse.ArgumentParser, name: str) -> Any:
     return kind
 
 
-def _take_group_settings(settings: dict[str, str]) -> Optional[GroupSettings]:
+def _take_group_settings(settings: dict[str, str]) -> GroupSettings | None:
     """Remove the group settings from `settings` and return them, or return None if there are none."""
     values: dict[str, Any] = {}
     for field in dataclasses.fields(GroupSettings):
@@ -134,7 +134,7 @@ def _take_group_settings(settings: dict[str, str]) -> Optional[GroupSettings]:
     return GroupSettings(**values) if values else None
 
 
-def _own_address(name: str, initial_members: str) -> Optional[str]:
+def _own_address(name: str, initial_members: str) -> str | None:
     """Return a server's address in `initial_members`, whose entries have the form NAME=ADDRESS[/METADATA]."""
     for entry in _addresses(initial_members):
         other, _, address = entry.partition("=")
@@ -221,7 +221,7 @@ def _timer_metrics(instance: replicated.Replicated) -> str:
     )
 
 
-def _run(kind: Any, config: Config, http_listen: Optional[str]) -> NoReturn:
+def _run(kind: Any, config: Config, http_listen: str | None) -> NoReturn:
     """Run a member until its group stops, and raise the reason."""
     with contextlib.ExitStack() as stack:
         # Start the HTTP server first, so that it answers liveness probes while the log is being replayed.

@@ -7,7 +7,7 @@ import inspect
 import io
 import tempfile
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
-from typing import IO, Any, Optional, Union
+from typing import IO, Any
 
 from . import _native
 
@@ -31,14 +31,14 @@ class StreamedSnapshot:
     requests the next chunk a few milliseconds later.
     """
 
-    def __init__(self, chunks: Union[Iterable[bytes], IO[bytes]]) -> None:
+    def __init__(self, chunks: Iterable[bytes] | IO[bytes]) -> None:
         self._chunks = chunks
 
     def __iter__(self) -> Iterator[bytes]:
         return _chunks_of(self._chunks)
 
 
-def take_snapshot(snapshot: Callable[..., object], directory: Optional[str] = None) -> Iterator[bytes]:
+def take_snapshot(snapshot: Callable[..., object], directory: str | None = None) -> Iterator[bytes]:
     """Call a `snapshot` method. Once the first chunk has been read, later commands cannot affect the others.
 
     `directory` is where a large snapshot waits for the engine. It defaults to the system's temporary directory.
@@ -107,7 +107,7 @@ def _whole_file(file: IO[bytes]) -> Iterator[bytes]:
             yield chunk
 
 
-def _spooled(write: Callable[[IO[bytes]], None], directory: Optional[str]) -> Iterator[bytes]:
+def _spooled(write: Callable[[IO[bytes]], None], directory: str | None) -> Iterator[bytes]:
     """Let `write` produce the whole snapshot, and only then yield its chunks."""
     with tempfile.SpooledTemporaryFile(MAX_MEMORY_BYTES, dir=directory) as spool:
         with io.BufferedWriter(_RawWriter(spool), _BUFFER_BYTES) as writer:
@@ -149,7 +149,7 @@ class SnapshotReader(io.BufferedReader):
         version: The group's version at that entry.
     """
 
-    def __init__(self, reader: _native.SnapshotReader, directory: Optional[str] = None) -> None:
+    def __init__(self, reader: _native.SnapshotReader, directory: str | None = None) -> None:
         super().__init__(_RawReader(reader, directory), _BUFFER_BYTES)
         self.revision: int = reader.revision
         self.term: int = reader.term
@@ -159,12 +159,12 @@ class SnapshotReader(io.BufferedReader):
 class _RawReader(io.RawIOBase):
     """Reads the engine's sequential stream, or a temporary copy of it once the application seeks outside the buffer."""
 
-    def __init__(self, reader: _native.SnapshotReader, directory: Optional[str]) -> None:
+    def __init__(self, reader: _native.SnapshotReader, directory: str | None) -> None:
         super().__init__()
         self._reader = reader
         self._directory = directory
         self._position = 0
-        self._copy: Optional[IO[bytes]] = None
+        self._copy: IO[bytes] | None = None
 
     def readable(self) -> bool:
         return True

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import builtins
 import textwrap
 import traceback
 from collections.abc import Iterator
-from typing import Any, Optional
 
-_GROUP: Any = getattr(builtins, "BaseExceptionGroup", ())  # Added in Python 3.11.
 _MAX_GROUP_DEPTH = 10
 
 
@@ -32,7 +29,7 @@ def printable_traceback(error: BaseException) -> str:
 def _chain_lines(last: BaseException, seen: set[int], depth: int) -> Iterator[str]:
     """Yield the lines for an exception, preceded by those for its causes."""
     chain: list[tuple[BaseException, str]] = []
-    error: Optional[BaseException] = last
+    error: BaseException | None = last
     link = ""
     while error is not None and id(error) not in seen:
         seen.add(id(error))
@@ -45,7 +42,7 @@ def _chain_lines(last: BaseException, seen: set[int], depth: int) -> Iterator[st
 
     for error, link in reversed(chain):
         yield from _own_lines(error)
-        if isinstance(error, _GROUP) and depth < _MAX_GROUP_DEPTH:
+        if isinstance(error, BaseExceptionGroup) and depth < _MAX_GROUP_DEPTH:
             for member in error.exceptions:
                 yield from (f"  | {line}" for line in _chain_lines(member, seen, depth + 1))
         if link:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Iterable
-from typing import Optional
 
 from . import _native, errors
 from ._edge.calls import Bytes, Calls
@@ -42,7 +41,7 @@ class AsyncGroup(ProcessLocal):
         self._calls = Calls(native)
         self._propose = functools.partial(requester.bridge.requests.propose, native)
 
-    async def propose(self, data: Bytes, timeout: Optional[float] = None, *, min_version: int = 0) -> Applied:
+    async def propose(self, data: Bytes, timeout: float | None = None, *, min_version: int = 0) -> Applied:
         """Async version of `Group.propose`."""
         if min_version:
             return await self._requester.wait_async(self._calls.propose("propose", [data], min_version), timeout)
@@ -50,7 +49,7 @@ class AsyncGroup(ProcessLocal):
         return completion if type(completion) is Applied else self._requester.applied(completion)
 
     async def propose_many(
-        self, proposals: Iterable[Bytes], timeout: Optional[float] = None, *, min_version: int = 0
+        self, proposals: Iterable[Bytes], timeout: float | None = None, *, min_version: int = 0
     ) -> list[Completion]:
         """Async version of `Group.propose_many`."""
         return await self._requester.wait_all_async(
@@ -58,56 +57,56 @@ class AsyncGroup(ProcessLocal):
         )
 
     async def query(
-        self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None
+        self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: float | None = None
     ) -> bytes:
         """Async version of `Group.query`."""
         return await self._requester.wait_async(self._calls.query(request, consistency), timeout)
 
     async def wait(
-        self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None
+        self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: float | None = None
     ) -> bytes:
         """Async version of `Group.wait`."""
         return await self._requester.wait_async(self._calls.query(request, consistency, waits=True), timeout)
 
-    async def read_barrier(self, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None) -> int:
+    async def read_barrier(self, consistency: Consistency = LINEARIZABLE, timeout: float | None = None) -> int:
         """Async version of `Group.read_barrier`."""
         return await self._requester.wait_async(self._calls.read_barrier(consistency), timeout)
 
-    async def snapshot(self, timeout: Optional[float] = None) -> int:
+    async def snapshot(self, timeout: float | None = None) -> int:
         """Async version of `Group.snapshot`."""
         return await self._requester.wait_async(self._calls.snapshot(), timeout)
 
-    async def change_members(self, changes: Iterable[MemberChange], timeout: Optional[float] = 60.0) -> int:
+    async def change_members(self, changes: Iterable[MemberChange], timeout: float | None = 60.0) -> int:
         """Async version of `Group.change_members`."""
         return await self._requester.wait_async(self._calls.change_members(changes), timeout)
 
-    async def cancel_change(self, timeout: Optional[float] = None) -> int:
+    async def cancel_change(self, timeout: float | None = None) -> int:
         """Async version of `Group.cancel_change`."""
         return await self._requester.wait_async(self._calls.cancel_change(), timeout)
 
-    async def transfer_leadership(self, to: Optional[int] = None, timeout: Optional[float] = 10.0) -> None:
+    async def transfer_leadership(self, to: int | None = None, timeout: float | None = 10.0) -> None:
         """Async version of `Group.transfer_leadership`."""
         await self._requester.wait_async(self._calls.transfer_leadership(to), timeout)
 
-    async def cancel_transfer(self, timeout: Optional[float] = None) -> None:
+    async def cancel_transfer(self, timeout: float | None = None) -> None:
         """Async version of `Group.cancel_transfer`."""
         await self._requester.wait_async(self._calls.cancel_transfer(), timeout)
 
-    async def check_consistency(self, timeout: Optional[float] = 10.0) -> ConsistencyCheck:
+    async def check_consistency(self, timeout: float | None = 10.0) -> ConsistencyCheck:
         """Async version of `Group.check_consistency`."""
         return await self._requester.wait_async(self._calls.check_consistency(), timeout)
 
-    async def stop(self, timeout: Optional[float] = 10.0) -> None:
+    async def stop(self, timeout: float | None = 10.0) -> None:
         """Async version of `Group.stop`."""
         if not await self._requester.end_group_async(
             self._calls.stop(), (errors.StoppedError, errors.DeletedError), timeout
         ):
             raise timeout_error()
 
-    async def delete(self, timeout: Optional[float] = 10.0) -> None:
+    async def delete(self, timeout: float | None = 10.0) -> None:
         """Async version of `Group.delete`."""
         await self._requester.end_group_async(self._calls.delete(), (errors.DeletedError,), timeout)
 
-    async def wait_for_leader(self, timeout: Optional[float] = None) -> int:
+    async def wait_for_leader(self, timeout: float | None = None) -> int:
         """Async version of `Group.wait_for_leader`."""
         return await self._requester.wait_for_leader_async(timeout)

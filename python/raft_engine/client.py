@@ -9,7 +9,7 @@ import threading
 import weakref
 from collections.abc import Callable, Iterable
 from concurrent.futures import Future
-from typing import Any, Optional
+from typing import Any
 
 from . import _native
 from ._edge.bridge import Bridge, refuse_in_callback
@@ -31,8 +31,8 @@ def issue_credentials(
     name: str,
     *,
     read_only: bool = False,
-    groups: Optional[Iterable[int]] = None,
-    valid_for: Optional[float] = None,
+    groups: Iterable[int] | None = None,
+    valid_for: float | None = None,
 ) -> str:
     """Generate the contents of a client's `credentials_file`, like `raftctl credentials`.
 
@@ -86,7 +86,7 @@ class _Commands:
         self._native = native
         self._min_version = min_version
 
-    def propose(self, first_tag: int, commands: list[Any], timeout: Optional[float], _: int, /) -> None:
+    def propose(self, first_tag: int, commands: list[Any], timeout: float | None, _: int, /) -> None:
         self._native.propose(first_tag, commands, timeout, self._min_version)
 
 
@@ -97,7 +97,7 @@ class _Queries:
         self._native = native
         self._how = (*consistency_row(consistency), False)
 
-    def propose(self, first_tag: int, requests: list[Any], timeout: Optional[float], _: int, /) -> None:
+    def propose(self, first_tag: int, requests: list[Any], timeout: float | None, _: int, /) -> None:
         self._native.query_many(first_tag, requests, self._how, timeout)
 
 
@@ -111,7 +111,7 @@ class _Connection:
         # Keyed by process ID. No lock protects it, because a lock could remain held in a forked child.
         self._pollers: dict[int, _Poller] = {}
         self._finalizer = weakref.finalize(self, _close, native, self._pollers)
-        self._poller()  # Start the thread now: since Python 3.12, threads cannot start during interpreter shutdown.
+        self._poller()  # Start the thread now, because threads cannot start during interpreter shutdown.
 
     def _poller(self) -> _Poller:
         process = os.getpid()
@@ -148,7 +148,7 @@ class _Connection:
             raise failure(code, detail)
         return Applied(detail, revision, term)
 
-    async def gather(self, batch: Proposer, data: Bytes, timeout: Optional[float]) -> Applied:
+    async def gather(self, batch: Proposer, data: Bytes, timeout: float | None) -> Applied:
         """Make a request together with those of the other tasks that run in this event loop iteration."""
         requester = self.requester()
         return requester.applied(await requester.bridge.requests.propose(batch, data, timeout))
@@ -179,7 +179,7 @@ class Client(ProcessLocal):
     raise `AuthError` if the members reject the client.
     """
 
-    def __init__(self, cluster: str, addresses: Iterable[str], settings: Optional[Settings] = None) -> None:
+    def __init__(self, cluster: str, addresses: Iterable[str], settings: Settings | None = None) -> None:
         """Create a client, which connects in the background.
 
         Args:
@@ -205,7 +205,7 @@ class Client(ProcessLocal):
         return AsyncClient(self._connection)
 
     @property
-    def lineage(self) -> Optional[bytes]:
+    def lineage(self) -> bytes | None:
         """The group's lineage, or None until a member has responded.
 
         The lineage changes when the group is recovered or bootstrapped again, which invalidates earlier revisions.
@@ -213,7 +213,7 @@ class Client(ProcessLocal):
         return self._connection.native.lineage()
 
     @property
-    def credentials_expiry(self) -> Optional[int]:
+    def credentials_expiry(self) -> int | None:
         """When the credentials expire, in seconds since the Unix epoch, or None if they never do.
 
         Reads the credential files, so the value reflects a renewal. During the last two weeks, a client that is in use
@@ -221,34 +221,34 @@ class Client(ProcessLocal):
         """
         return self._connection.native.credentials_expiry()
 
-    def propose(self, data: Bytes, timeout: Optional[float] = None, *, min_version: int = 0) -> Applied:
+    def propose(self, data: Bytes, timeout: float | None = None, *, min_version: int = 0) -> Applied:
         """Propose a command and block until it is applied. Raises `Rejected` if `validate` or `apply` rejects it."""
         return self._connection.block("propose", self._connection.native.propose_blocking, data, timeout, min_version)
 
-    def propose_submit(self, data: Bytes, timeout: Optional[float] = None, *, min_version: int = 0) -> Future[Applied]:
+    def propose_submit(self, data: Bytes, timeout: float | None = None, *, min_version: int = 0) -> Future[Applied]:
         """Like `propose`, but return a future immediately. The future's callbacks must not block on another call."""
         return self._connection.requester().submit(self._connection.propose("propose", [data], min_version), timeout)
 
     def propose_many(
-        self, proposals: Iterable[Bytes], timeout: Optional[float] = None, *, min_version: int = 0
+        self, proposals: Iterable[Bytes], timeout: float | None = None, *, min_version: int = 0
     ) -> list[Completion]:
         """Propose a batch of commands and block until all have completed. See `Group.propose_many`."""
         return self._connection.requester().wait_all(
             self._connection.propose("propose_many", proposals, min_version), timeout
         )
 
-    def query(self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None) -> bytes:
+    def query(self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: float | None = None) -> bytes:
         """Run a query on a member and return the response. See `Group.query`."""
         how = (*consistency_row(consistency), False)
         return self._connection.block("query", self._connection.native.query_blocking, request, how, timeout).result
 
     def query_submit(
-        self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None
+        self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: float | None = None
     ) -> Future[bytes]:
         """Like `query`, but return a future immediately."""
         return self._connection.requester().submit(query_call(self._connection.native, request, consistency), timeout)
 
-    def wait(self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None) -> bytes:
+    def wait(self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: float | None = None) -> bytes:
         """Run a query that may wait for the state to change. See `Group.wait`.
 
         If the member fails, the query moves to another member. Ctrl-C also cancels the query on the member.
@@ -257,7 +257,7 @@ class Client(ProcessLocal):
         return self._connection.block("wait", self._connection.native.query_blocking, request, how, timeout).result
 
     def wait_submit(
-        self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None
+        self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: float | None = None
     ) -> Future[bytes]:
         """Like `wait`, but return a future immediately."""
         call = query_call(self._connection.native, request, consistency, waits=True)
@@ -286,19 +286,19 @@ class AsyncClient(ProcessLocal):
     def __init__(self, connection: _Connection) -> None:
         self._connection = connection
 
-    async def propose(self, data: Bytes, timeout: Optional[float] = None, *, min_version: int = 0) -> Applied:
+    async def propose(self, data: Bytes, timeout: float | None = None, *, min_version: int = 0) -> Applied:
         """Async version of `Client.propose`."""
         return await self._connection.gather(self._connection.commands(min_version), data, timeout)
 
     async def propose_many(
-        self, proposals: Iterable[Bytes], timeout: Optional[float] = None, *, min_version: int = 0
+        self, proposals: Iterable[Bytes], timeout: float | None = None, *, min_version: int = 0
     ) -> list[Completion]:
         """Async version of `Client.propose_many`."""
         call = self._connection.propose("propose_many", proposals, min_version)
         return await self._connection.requester().wait_all_async(call, timeout)
 
     async def query(
-        self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None
+        self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: float | None = None
     ) -> bytes:
         """Async version of `Client.query`."""
         if isinstance(consistency, Freshness):
@@ -307,7 +307,7 @@ class AsyncClient(ProcessLocal):
         return await self._connection.requester().wait_async(call, timeout)
 
     async def wait(
-        self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None
+        self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: float | None = None
     ) -> bytes:
         """Async version of `Client.wait`."""
         call = query_call(self._connection.native, request, consistency, waits=True)

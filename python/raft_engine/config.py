@@ -5,18 +5,17 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Optional, Union
 
 from .errors import ConfigError
 from .types import BackupSource, GroupSettings, Member
 
 __all__ = ["Config", "Settings"]
 
-Settings = Mapping[str, Union[str, int]]
+Settings = Mapping[str, str | int]
 """Engine settings by name. See `Config` for the common ones. The error for an unknown name lists all valid names."""
 
 
-def to_members(given: Union[Mapping[int, str], Iterable[Member]]) -> tuple[Member, ...]:
+def to_members(given: Mapping[int, str] | Iterable[Member]) -> tuple[Member, ...]:
     """Convert either form of a member list, or raise `TypeError` if it is neither."""
     if isinstance(given, Mapping):
         if wrong := next((id for id in given if type(id) is not int), None):
@@ -73,15 +72,15 @@ class Config:
 
     cluster: str
     id: int
-    data_dir: Union[str, os.PathLike[str]]
-    members: Optional[Union[Mapping[int, str], Iterable[Member]]] = None
-    listen: Optional[str] = None
-    join: Optional[Iterable[str]] = None
+    data_dir: str | os.PathLike[str]
+    members: Mapping[int, str] | Iterable[Member] | None = None
+    listen: str | None = None
+    join: Iterable[str] | None = None
     settings: Settings = field(default_factory=dict, repr=False)  # May contain the secret.
-    group_settings: Optional[GroupSettings] = None
+    group_settings: GroupSettings | None = None
     group: int = 1
     adopt: bool = False
-    restore: Optional[BackupSource] = None
+    restore: BackupSource | None = None
 
     def __post_init__(self) -> None:
         if type(self.id) is not int:

@@ -10,7 +10,6 @@ import subprocess
 import sys
 import tempfile
 from pathlib import Path
-from typing import Optional
 
 from .config import Config
 from .errors import RaftError
@@ -35,7 +34,7 @@ class Notes(Replicated):
     notes: Dict[str, str]
 
     @command
-    def set(self, key: str, value: str) -> Optional[str]:
+    def set(self, key: str, value: str) -> str | None:
         """Set a note and return its previous value."""
         before = self.notes.get(key)
         self.notes[key] = value
@@ -113,7 +112,7 @@ class _Servers:
         line = stdout.readline()
         return json.loads(line) if line else f"server {id} has died"
 
-    def leader(self) -> Optional[int]:
+    def leader(self) -> int | None:
         return next((id for id in self.running() if str(self.ask(id, "status")).startswith("leader")), None)
 
 

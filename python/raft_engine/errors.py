@@ -55,7 +55,7 @@ Each class has a `retriable` attribute that indicates whether retrying the same 
 
 from __future__ import annotations
 
-from typing import ClassVar, Optional
+from typing import ClassVar
 
 __all__ = [
     "ApplicationError",
@@ -181,16 +181,16 @@ class NotLeaderError(NotAppliedError):
 
     retriable = True
 
-    leader: Optional[int]
+    leader: int | None
 
-    def __init__(self, leader: Optional[int] = None) -> None:
+    def __init__(self, leader: int | None = None) -> None:
         if leader is None:
             super().__init__("this server is not the leader, and no leader is known")
         else:
             super().__init__(f"this server is not the leader; server {leader} is")
         self.leader = leader
 
-    def __reduce__(self) -> tuple[type[NotLeaderError], tuple[Optional[int]]]:
+    def __reduce__(self) -> tuple[type[NotLeaderError], tuple[int | None]]:
         return type(self), (self.leader,)
 
 

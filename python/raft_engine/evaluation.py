@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple, Union
+from typing import NamedTuple
 
 from .errors import Rejected
 from .machine import Command, StateMachine
@@ -48,7 +48,7 @@ class EvaluatingStateMachine(StateMachine):
     from before the switch reach `apply` as they were proposed.
     """
 
-    def evaluate(self, commands: Sequence[Command]) -> Iterable[Union[Evaluated, Rejected]]:
+    def evaluate(self, commands: Sequence[Command]) -> Iterable[Evaluated | Rejected]:
         """Run a batch of commands, and produce an `Evaluated` or a `Rejected` for each, in order.
 
         This method may use clocks and random numbers, and may change in any release. Each command must see the writes

@@ -6,7 +6,6 @@ import functools
 import os
 from collections.abc import Iterable
 from concurrent.futures import Future
-from typing import Optional, Union
 
 from . import _native, errors
 from ._edge.calls import Bytes, Calls
@@ -65,7 +64,7 @@ class Group(ProcessLocal):
 
     # ---- Proposals ----
 
-    def propose(self, data: Bytes, timeout: Optional[float] = None, *, min_version: int = 0) -> Applied:
+    def propose(self, data: Bytes, timeout: float | None = None, *, min_version: int = 0) -> Applied:
         """Propose a command and block until it is committed and applied on this server.
 
         If this server is not the leader, it forwards the proposal. If there is currently no leader, the engine waits
@@ -87,12 +86,12 @@ class Group(ProcessLocal):
         """
         return self._requester.wait(self._calls.propose("propose", [data], min_version), timeout)
 
-    def propose_submit(self, data: Bytes, timeout: Optional[float] = None, *, min_version: int = 0) -> Future[Applied]:
+    def propose_submit(self, data: Bytes, timeout: float | None = None, *, min_version: int = 0) -> Future[Applied]:
         """Like `propose`, but return a future immediately."""
         return self._requester.submit(self._calls.propose("propose", [data], min_version), timeout)
 
     def propose_many(
-        self, proposals: Iterable[Bytes], timeout: Optional[float] = None, *, min_version: int = 0
+        self, proposals: Iterable[Bytes], timeout: float | None = None, *, min_version: int = 0
     ) -> list[Completion]:
         """Propose a batch of commands and block until all have completed.
 
@@ -104,7 +103,7 @@ class Group(ProcessLocal):
         return self._requester.wait_all(self._calls.propose("propose_many", proposals, min_version), timeout)
 
     def propose_many_submit(
-        self, proposals: Iterable[Bytes], timeout: Optional[float] = None, *, min_version: int = 0
+        self, proposals: Iterable[Bytes], timeout: float | None = None, *, min_version: int = 0
     ) -> list[Future[Applied]]:
         """Like `propose_many`, but immediately return a future for each proposal."""
         return self._requester.submit_all(self._calls.propose("propose_many", proposals, min_version), timeout)
@@ -117,7 +116,7 @@ class Group(ProcessLocal):
 
     # ---- Reads ----
 
-    def query(self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None) -> bytes:
+    def query(self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: float | None = None) -> bytes:
         """Run `StateMachine.query` on this server and block until it returns a response.
 
         `consistency` specifies how up to date the state must be. See `Freshness` and `at_least`.
@@ -125,12 +124,12 @@ class Group(ProcessLocal):
         return self._requester.wait(self._calls.query(request, consistency), timeout)
 
     def query_submit(
-        self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None
+        self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: float | None = None
     ) -> Future[bytes]:
         """Like `query`, but return a future immediately."""
         return self._requester.submit(self._calls.query(request, consistency), timeout)
 
-    def wait(self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None) -> bytes:
+    def wait(self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: float | None = None) -> bytes:
         """Like `query`, but let the state machine defer its response until the state changes (see `Wait`).
 
         When the timeout expires, the query runs one last time, which may take an additional second. If it still has no
@@ -141,12 +140,12 @@ class Group(ProcessLocal):
         return self._requester.wait(self._calls.query(request, consistency, waits=True), timeout)
 
     def wait_submit(
-        self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None
+        self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: float | None = None
     ) -> Future[bytes]:
         """Like `wait`, but return a future immediately."""
         return self._requester.submit(self._calls.query(request, consistency, waits=True), timeout)
 
-    def read_barrier(self, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None) -> int:
+    def read_barrier(self, consistency: Consistency = LINEARIZABLE, timeout: float | None = None) -> int:
         """Block until this server's state satisfies `consistency`, so that you can read the state machine directly.
 
         Returns the group's revision at that point. It can be higher than the revision of the last applied command,
@@ -154,15 +153,13 @@ class Group(ProcessLocal):
         """
         return self._requester.wait(self._calls.read_barrier(consistency), timeout)
 
-    def read_barrier_submit(
-        self, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None
-    ) -> Future[int]:
+    def read_barrier_submit(self, consistency: Consistency = LINEARIZABLE, timeout: float | None = None) -> Future[int]:
         """Like `read_barrier`, but return a future immediately."""
         return self._requester.submit(self._calls.read_barrier(consistency), timeout)
 
     # ---- The group ----
 
-    def snapshot(self, timeout: Optional[float] = None) -> int:
+    def snapshot(self, timeout: float | None = None) -> int:
         """Take a snapshot on this server and block until it is durable.
 
         Returns the group's revision as of the snapshot. Raises `BusyError` if a snapshot is in progress, or if nothing
@@ -170,11 +167,11 @@ class Group(ProcessLocal):
         """
         return self._requester.wait(self._calls.snapshot(), timeout)
 
-    def snapshot_submit(self, timeout: Optional[float] = None) -> Future[int]:
+    def snapshot_submit(self, timeout: float | None = None) -> Future[int]:
         """Like `snapshot`, but return a future immediately."""
         return self._requester.submit(self._calls.snapshot(), timeout)
 
-    def backup(self, path: Union[str, os.PathLike[str]], timeout: Optional[float] = 10.0) -> int:
+    def backup(self, path: str | os.PathLike[str], timeout: float | None = 10.0) -> int:
         """Write a backup to a new file, like `raftctl backup`, and return the group's revision as of the backup.
 
         The backup includes every command acknowledged before this call. `timeout` covers contacting the leader and
@@ -186,7 +183,7 @@ class Group(ProcessLocal):
         """
         return self._native.backup(os.fspath(path), timeout)
 
-    def change_members(self, changes: Iterable[MemberChange], timeout: Optional[float] = 60.0) -> int:
+    def change_members(self, changes: Iterable[MemberChange], timeout: float | None = 60.0) -> int:
         """Change the group's members or settings, and block until all changes are in effect. Leader only.
 
         The leader first connects to the added servers and replicates the log to them as learners. Once the new voters
@@ -209,11 +206,11 @@ class Group(ProcessLocal):
         """
         return self._requester.wait(self._calls.change_members(changes), timeout)
 
-    def change_members_submit(self, changes: Iterable[MemberChange], timeout: Optional[float] = 60.0) -> Future[int]:
+    def change_members_submit(self, changes: Iterable[MemberChange], timeout: float | None = 60.0) -> Future[int]:
         """Like `change_members`, but return a future immediately."""
         return self._requester.submit(self._calls.change_members(changes), timeout)
 
-    def cancel_change(self, timeout: Optional[float] = None) -> int:
+    def cancel_change(self, timeout: float | None = None) -> int:
         """Cancel the membership change in progress and remove the servers that it added. Leader only.
 
         Returns the index of the entry that cancels the change. Raises `InvalidRequestError` if no change is in
@@ -221,11 +218,11 @@ class Group(ProcessLocal):
         """
         return self._requester.wait(self._calls.cancel_change(), timeout)
 
-    def cancel_change_submit(self, timeout: Optional[float] = None) -> Future[int]:
+    def cancel_change_submit(self, timeout: float | None = None) -> Future[int]:
         """Like `cancel_change`, but return a future immediately."""
         return self._requester.submit(self._calls.cancel_change(), timeout)
 
-    def transfer_leadership(self, to: Optional[int] = None, timeout: Optional[float] = 10.0) -> None:
+    def transfer_leadership(self, to: int | None = None, timeout: float | None = 10.0) -> None:
         """Transfer leadership to another voter, and block until it has taken over. Leader only.
 
         `to` is the target's ID. If it is omitted, the leader chooses a voter.
@@ -243,11 +240,11 @@ class Group(ProcessLocal):
         """
         self._requester.wait(self._calls.transfer_leadership(to), timeout)
 
-    def transfer_leadership_submit(self, to: Optional[int] = None, timeout: Optional[float] = 10.0) -> Future[None]:
+    def transfer_leadership_submit(self, to: int | None = None, timeout: float | None = 10.0) -> Future[None]:
         """Like `transfer_leadership`, but return a future immediately."""
         return self._requester.submit(self._calls.transfer_leadership(to), timeout)
 
-    def cancel_transfer(self, timeout: Optional[float] = None) -> None:
+    def cancel_transfer(self, timeout: float | None = None) -> None:
         """Cancel the leadership transfer in progress and resume accepting proposals. Leader only.
 
         The target may still become the leader if it has already started its election. Raises `InvalidRequestError` if
@@ -255,11 +252,11 @@ class Group(ProcessLocal):
         """
         self._requester.wait(self._calls.cancel_transfer(), timeout)
 
-    def cancel_transfer_submit(self, timeout: Optional[float] = None) -> Future[None]:
+    def cancel_transfer_submit(self, timeout: float | None = None) -> Future[None]:
         """Like `cancel_transfer`, but return a future immediately."""
         return self._requester.submit(self._calls.cancel_transfer(), timeout)
 
-    def check_consistency(self, timeout: Optional[float] = 10.0) -> ConsistencyCheck:
+    def check_consistency(self, timeout: float | None = 10.0) -> ConsistencyCheck:
         """Compare the state of all replicas and return the result. Leader only.
 
         Every replica computes `StateMachine.digest` after the same log entry. The leader waits for the digests until
@@ -274,11 +271,11 @@ class Group(ProcessLocal):
         """
         return self._requester.wait(self._calls.check_consistency(), timeout)
 
-    def check_consistency_submit(self, timeout: Optional[float] = 10.0) -> Future[ConsistencyCheck]:
+    def check_consistency_submit(self, timeout: float | None = 10.0) -> Future[ConsistencyCheck]:
         """Like `check_consistency`, but return a future immediately."""
         return self._requester.submit(self._calls.check_consistency(), timeout)
 
-    def stop(self, timeout: Optional[float] = 10.0) -> None:
+    def stop(self, timeout: float | None = 10.0) -> None:
         """Stop the group on this server, and block until its state machine has received its last call.
 
         The server keeps the group's log and snapshots and remains a member, so the other members see it as down. A
@@ -291,11 +288,11 @@ class Group(ProcessLocal):
         if not self._requester.end_group(self._calls.stop(), (errors.StoppedError, errors.DeletedError), timeout):
             raise timeout_error()
 
-    def stop_submit(self, timeout: Optional[float] = 10.0) -> Future[None]:
+    def stop_submit(self, timeout: float | None = 10.0) -> Future[None]:
         """Like `stop`, but return a future immediately. The state machine may still be called after it completes."""
         return self._requester.submit(self._calls.stop(), timeout)
 
-    def delete(self, timeout: Optional[float] = 10.0) -> None:
+    def delete(self, timeout: float | None = 10.0) -> None:
         """Delete the group on all members, and block until the deletion is committed.
 
         Any member accepts this call. It requires a quorum, fails in the same ways as `propose`, and is always safe to
@@ -307,7 +304,7 @@ class Group(ProcessLocal):
         """
         self._requester.end_group(self._calls.delete(), (errors.DeletedError,), timeout)
 
-    def delete_submit(self, timeout: Optional[float] = 10.0) -> Future[None]:
+    def delete_submit(self, timeout: float | None = 10.0) -> Future[None]:
         """Like `delete`, but return a future immediately."""
         return self._requester.submit(self._calls.delete(), timeout)
 
@@ -323,7 +320,7 @@ class Group(ProcessLocal):
             raise self._requester.bridge.ended() or errors.NotLeaderError()
         return GroupTime(*now)
 
-    def wait_for_leader(self, timeout: Optional[float] = None) -> int:
+    def wait_for_leader(self, timeout: float | None = None) -> int:
         """Block until a leader is known, and return its ID. The leader may be this server."""
         return self._requester.wait_for_leader(timeout)
 
@@ -342,11 +339,11 @@ class Group(ProcessLocal):
         return [PastEvent(at, event_of(row)) for at, row in self._native.events()]
 
     @property
-    def lineage(self) -> Optional[bytes]:
+    def lineage(self) -> bytes | None:
         """The group's lineage, or None until the group is bootstrapped on this server. See `Client.lineage`."""
         return self._native.lineage()
 
     @property
-    def failure(self) -> Optional[BaseException]:
+    def failure(self) -> BaseException | None:
         """The state machine exception that stopped the group, including its traceback, or None."""
         return self._requester.bridge.failure

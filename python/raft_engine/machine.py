@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Iterable, Sequence
-from typing import Any, NamedTuple, Optional, Union
+from typing import Any, NamedTuple
 
 from ._native import Command
 from ._snapshots import SnapshotReader, StreamedSnapshot
@@ -27,7 +27,7 @@ class Request(bytes):
             because session entries also consume revisions. Validate a revision from a client against this value.
     """
 
-    client: Optional[str] = None
+    client: str | None = None
     may_wait = False
     waited_through = 0
     revision = 0
@@ -44,7 +44,7 @@ class Wait(NamedTuple):
 
 
 class _Applying(threading.local):
-    keys: Optional[list[bytes]] = None
+    keys: list[bytes] | None = None
     """The keys woken by the batch that this thread is applying, or None if no query is waiting."""
 
 
@@ -85,7 +85,7 @@ class StateMachine:
     leadership.
     """
 
-    def apply_command(self, command: Command) -> Optional[bytes]:
+    def apply_command(self, command: Command) -> bytes | None:
         """Apply one committed command and return its result.
 
         The result is returned to the proposer. Its maximum size is `max_entry_bytes` or 1 MiB, whichever is larger. If
@@ -101,7 +101,7 @@ class StateMachine:
         """
         raise NotImplementedError(f"{type(self).__qualname__} must override `apply` or `apply_command`")
 
-    def apply(self, commands: Sequence[Command]) -> Iterable[Union[bytes, Rejected, None]]:
+    def apply(self, commands: Sequence[Command]) -> Iterable[bytes | Rejected | None]:
         """Apply a batch of committed commands and produce one result for each, in order.
 
         The default implementation calls `apply_command` for each command. To reject a command here, produce a
@@ -113,12 +113,12 @@ class StateMachine:
         """
         for command in commands:
             try:
-                result: Union[bytes, Rejected, None] = self.apply_command(command)
+                result: bytes | Rejected | None = self.apply_command(command)
             except Rejected as rejected:
                 result = rejected
             yield result
 
-    def deadline(self) -> Optional[Deadline]:
+    def deadline(self) -> Deadline | None:
         """Return when the state machine next has time-based work to do, or None (the default) if it has none.
 
         The engine calls this at startup and after each `apply` and `restore`. The result must depend only on the state.
@@ -182,7 +182,7 @@ class StateMachine:
         sees may be older than the state to which the command is eventually applied.
         """
 
-    def query(self, request: Request) -> Union[bytes, Wait]:
+    def query(self, request: Request) -> bytes | Wait:
         """Answer a query without modifying the state, or return `Wait` to defer the response.
 
         If this method raises an exception, the only effect is that the caller receives a `StateMachineError` describing
@@ -218,7 +218,7 @@ class StateMachine:
         """
         raise NotImplementedError(f"{type(self).__qualname__} does not implement `restore`")
 
-    def digest(self) -> Optional[bytes]:
+    def digest(self) -> bytes | None:
         """Return a hash of the state, at most 32 bytes long, for `Group.check_consistency`.
 
         Equal states must have equal digests, so the digest must not depend on set iteration order or on caches.

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Optional
 
 from . import _native
 from ._described import EngineStatus, GroupSummary
@@ -45,7 +44,7 @@ class Operator:
     """
 
     def __init__(
-        self, address: str, *, cluster: str, settings: Optional[Settings] = None, timeout: Optional[float] = 10.0
+        self, address: str, *, cluster: str, settings: Settings | None = None, timeout: float | None = 10.0
     ) -> None:
         """Connect to a server.
 
@@ -78,7 +77,7 @@ class Operator:
         """Return the server's view of a group's status."""
         return status_of(self._native.group_status(group, self._timeout))
 
-    def init_cluster(self, timeout: Optional[float] = 60.0) -> bool:
+    def init_cluster(self, timeout: float | None = 60.0) -> bool:
         """Create the cluster, as `raftctl init` does, and wait until it exists. Return False if it already existed.
 
         Call this once, from an installer. An application that called it at every start would replace lost data with an
@@ -86,7 +85,7 @@ class Operator:
         """
         return self._native.init_cluster(timeout)
 
-    def change_members(self, changes: Iterable[MemberChange], group: int = 1, timeout: Optional[float] = 60.0) -> int:
+    def change_members(self, changes: Iterable[MemberChange], group: int = 1, timeout: float | None = 60.0) -> int:
         """Change a group's members or settings. See `Group.change_members`."""
         return self._native.change_members(group, [change_row(change) for change in changes], timeout)
 
@@ -94,7 +93,7 @@ class Operator:
         """Cancel the membership change in progress. See `Group.cancel_change`."""
         return self._native.cancel_change(group, self._timeout)
 
-    def transfer_leadership(self, to: Optional[int] = None, group: int = 1, timeout: Optional[float] = 10.0) -> int:
+    def transfer_leadership(self, to: int | None = None, group: int = 1, timeout: float | None = 10.0) -> int:
         """Transfer leadership and return the new leader's ID. See `Group.transfer_leadership`."""
         return self._native.transfer_leadership(group, to, timeout)
 
@@ -102,7 +101,7 @@ class Operator:
         """Cancel the leadership transfer in progress. See `Group.cancel_transfer`."""
         self._native.cancel_transfer(group, self._timeout)
 
-    def check_consistency(self, group: int = 1, timeout: Optional[float] = 10.0) -> ConsistencyCheck:
+    def check_consistency(self, group: int = 1, timeout: float | None = 10.0) -> ConsistencyCheck:
         """Compare the state of all replicas. See `Group.check_consistency`."""
         return check_of(self._native.check_consistency(group, timeout))
 

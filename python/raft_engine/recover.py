@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import os
 from dataclasses import dataclass
-from typing import Optional, Union
 
 from . import _native
 
@@ -49,7 +48,7 @@ class DirectoryGroup:
     term: int
     snapshot_index: int
     voters: tuple[int, ...]
-    lineage: Optional[str]
+    lineage: str | None
     recovered: bool
     entries_after_corruption: int
     standing: str
@@ -72,13 +71,13 @@ class Directory:
     cluster: str
     server: int
     identity: str
-    refused: Optional[str]
+    refused: str | None
     groups: tuple[DirectoryGroup, ...]
     witness: bool
     repairable: tuple[str, ...]
 
 
-def inspect(directory: Union[str, "os.PathLike[str]"]) -> Directory:
+def inspect(directory: str | "os.PathLike[str]") -> Directory:
     """Return the contents of a data directory, without changing it. Its server must not be running."""
     found = _native.directory_inspect(os.fspath(directory))
     groups = tuple(DirectoryGroup(**{**group, "voters": tuple(group["voters"])}) for group in found.pop("groups"))
@@ -86,7 +85,7 @@ def inspect(directory: Union[str, "os.PathLike[str]"]) -> Directory:
 
 
 def recover(
-    directory: Union[str, "os.PathLike[str]"],
+    directory: str | "os.PathLike[str]",
     *,
     cluster: str,
     server: int,

@@ -11,7 +11,7 @@ import weakref
 from _queue import SimpleQueue  # gevent and eventlet replace the one in `queue`.
 from collections.abc import Callable, Generator, Iterable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
-from typing import Any, Generic, Optional, Protocol, TypeVar, Union
+from typing import Any, Generic, Protocol, TypeVar
 
 from . import _native
 from ._edge.bridge import Bridge, is_in_callback, refuse_in_callback
@@ -72,9 +72,9 @@ class Server(ProcessLocal):
         *,
         cluster: str,
         id: int,
-        data_dir: Union[str, os.PathLike[str]],
+        data_dir: str | os.PathLike[str],
         listen: str,
-        settings: Optional[Settings] = None,
+        settings: Settings | None = None,
     ) -> None:
         """Open the data directory, recover its log and start the server. Blocks until the log has been read.
 
@@ -112,13 +112,13 @@ class Server(ProcessLocal):
     def start_group(
         self,
         state_machine: StateMachine,
-        members: Union[Mapping[int, str], Iterable[Member], None] = None,
+        members: Mapping[int, str] | Iterable[Member] | None = None,
         group: int = 1,
         *,
-        group_settings: Optional[GroupSettings] = None,
-        join: Optional[Iterable[str]] = None,
+        group_settings: GroupSettings | None = None,
+        join: Iterable[str] | None = None,
         adopt: bool = False,
-        restore: Optional[BackupSource] = None,
+        restore: BackupSource | None = None,
     ) -> Group:
         """Start a group on this server by bootstrapping it, joining it, or resuming it after a restart.
 
@@ -300,7 +300,7 @@ class Opening(Generic[_Opened]):
 
     def __init__(self, open: Callable[[], _Opened]) -> None:
         self._open = open
-        self._opened: Optional[_Opened] = None
+        self._opened: _Opened | None = None
 
     def __getattr__(self, name: str) -> Any:
         raise AttributeError(
@@ -448,7 +448,7 @@ class _Running:
 
     The server is closed on a dedicated thread, because the final callbacks run on the closing thread. On the main
     thread, Ctrl-C would raise `KeyboardInterrupt` inside them and completions would be lost. The thread is started
-    along with the server because, since Python 3.12, threads cannot start during interpreter shutdown.
+    along with the server because threads cannot start during interpreter shutdown.
 
     Attributes:
         before_close: Called on that thread while the server still accepts requests. Must return in bounded time.

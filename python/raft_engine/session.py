@@ -5,7 +5,6 @@ from __future__ import annotations
 import functools
 from collections.abc import Iterable
 from concurrent.futures import Future
-from typing import Optional
 
 from . import _native
 from ._edge.calls import Bytes, Call, propose_call
@@ -52,22 +51,22 @@ class Session(_Proposer):
         """The asyncio interface to this session."""
         return AsyncSession(self._native, self._requester)
 
-    def propose(self, data: Bytes, timeout: Optional[float] = None, *, min_version: int = 0) -> Applied:
+    def propose(self, data: Bytes, timeout: float | None = None, *, min_version: int = 0) -> Applied:
         """Propose a command and block until it is applied. The session stops retrying when the timeout expires."""
         return self._requester.wait(self._call("propose", [data], min_version), timeout)
 
-    def propose_submit(self, data: Bytes, timeout: Optional[float] = None, *, min_version: int = 0) -> Future[Applied]:
+    def propose_submit(self, data: Bytes, timeout: float | None = None, *, min_version: int = 0) -> Future[Applied]:
         """Like `propose`, but return a future immediately."""
         return self._requester.submit(self._call("propose", [data], min_version), timeout)
 
     def propose_many(
-        self, proposals: Iterable[Bytes], timeout: Optional[float] = None, *, min_version: int = 0
+        self, proposals: Iterable[Bytes], timeout: float | None = None, *, min_version: int = 0
     ) -> list[Completion]:
         """Propose a batch of commands and block until all have completed. See `Group.propose_many`."""
         return self._requester.wait_all(self._call("propose_many", proposals, min_version), timeout)
 
     def propose_many_submit(
-        self, proposals: Iterable[Bytes], timeout: Optional[float] = None, *, min_version: int = 0
+        self, proposals: Iterable[Bytes], timeout: float | None = None, *, min_version: int = 0
     ) -> list[Future[Applied]]:
         """Like `propose_many`, but immediately return a future for each command."""
         return self._requester.submit_all(self._call("propose_many", proposals, min_version), timeout)
@@ -79,7 +78,7 @@ class AsyncSession(_Proposer):
     Canceling a task only stops the wait. The session continues to retry the command.
     """
 
-    async def propose(self, data: Bytes, timeout: Optional[float] = None, *, min_version: int = 0) -> Applied:
+    async def propose(self, data: Bytes, timeout: float | None = None, *, min_version: int = 0) -> Applied:
         """Async version of `Session.propose`."""
         requester = self._requester
         if min_version:
@@ -87,7 +86,7 @@ class AsyncSession(_Proposer):
         return requester.applied(await requester.bridge.requests.propose(self._native, data, timeout))
 
     async def propose_many(
-        self, proposals: Iterable[Bytes], timeout: Optional[float] = None, *, min_version: int = 0
+        self, proposals: Iterable[Bytes], timeout: float | None = None, *, min_version: int = 0
     ) -> list[Completion]:
         """Async version of `Session.propose_many`."""
         return await self._requester.wait_all_async(self._call("propose_many", proposals, min_version), timeout)

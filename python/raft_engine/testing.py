@@ -28,7 +28,7 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, Optional, TypeVar, Union
+from typing import Any, TypeVar
 
 from . import _native, recover
 from ._edge.bridge import Bridge, refuse_in_callback
@@ -50,7 +50,7 @@ from .types import Deadline
 
 __all__ = ["NotDeterministicError", "Report", "determinism_check", "replay", "simulate"]
 
-_Instance = TypeVar("_Instance", bound=Union[StateMachine, Replicated])
+_Instance = TypeVar("_Instance", bound=StateMachine | Replicated)
 
 _Generator = Callable[[Any, random.Random], object]
 """Generates a random command, either by returning its bytes or by calling a command of a replicated object."""
@@ -77,7 +77,7 @@ class Report:
     """
 
     text: str
-    difference: Optional[str]
+    difference: str | None
     seed: int
 
     def __str__(self) -> str:
@@ -85,12 +85,12 @@ class Report:
 
 
 def simulate(
-    create: Callable[[], Union[StateMachine, Replicated]],
+    create: Callable[[], StateMachine | Replicated],
     commands: _Generator,
     *,
-    queries: Optional[Callable[[random.Random], bytes]] = None,
-    model: Optional[Callable[[], StateMachine]] = None,
-    invariant: Optional[Callable[[Any], None]] = None,
+    queries: Callable[[random.Random], bytes] | None = None,
+    model: Callable[[], StateMachine] | None = None,
+    invariant: Callable[[Any], None] | None = None,
     seeds: Iterable[int] = range(100),
 ) -> Report:
     """Run a state machine in simulated clusters and compare all replicas.
@@ -221,11 +221,11 @@ class _Subject:
         else:
             raise TypeError(f"expected {_EXPECTED_FACTORY}, but calling it returned {self.instance!r}")
 
-    def digest(self) -> Optional[bytes]:
+    def digest(self) -> bytes | None:
         """Return a digest that covers the entire state, if there is one."""
         return self.machine.state_digest() if isinstance(self.machine, Machine) else self.machine.digest()
 
-    def comparable(self, result: Union[bytes, Rejected, None]) -> Union[bytes, Rejected, None]:
+    def comparable(self, result: bytes | Rejected | None) -> bytes | Rejected | None:
         """Remove the details of an exception from a result, because replicas do not have to agree on them."""
         is_failure = isinstance(self.machine, Machine) and isinstance(result, bytes) and result.startswith(FAILED)
         return b"an exception" if is_failure else result
@@ -246,7 +246,7 @@ class _Checked(StateMachine):
     """
 
     def __init__(
-        self, subject: _Subject, invariant: Optional[Callable[[Any], None]] = None, shows_state: bool = False
+        self, subject: _Subject, invariant: Callable[[Any], None] | None = None, shows_state: bool = False
     ) -> None:
         self._subject = subject
         self._shows_state = shows_state
@@ -254,7 +254,7 @@ class _Checked(StateMachine):
         if isinstance(subject.machine, Machine):
             subject.machine.failures.is_enabled = False  # Every simulated replica would log the same exceptions.
 
-    def apply(self, commands: Sequence[Command]) -> Iterable[Union[bytes, Rejected, None]]:
+    def apply(self, commands: Sequence[Command]) -> Iterable[bytes | Rejected | None]:
         for result in map(self._subject.comparable, self._subject.machine.apply(commands)):
             if self._invariant is not None:
                 self._invariant(self._subject.instance)
@@ -266,7 +266,7 @@ class _Checked(StateMachine):
             else:
                 yield (result or b"") + b" (state %s)" % digest.hex()[:8].encode()
 
-    def deadline(self) -> Optional[Deadline]:
+    def deadline(self) -> Deadline | None:
         return self._subject.machine.deadline()
 
     def version(self) -> int:
@@ -281,7 +281,7 @@ class _Checked(StateMachine):
     def upgrade(self, to: int, revision: int) -> None:
         call_for_effect(self._subject.machine, "upgrade", to, revision)
 
-    def query(self, request: Request) -> Union[bytes, Wait]:
+    def query(self, request: Request) -> bytes | Wait:
         return self._subject.machine.query(request)
 
     def snapshot(self) -> StreamedSnapshot:
@@ -290,22 +290,22 @@ class _Checked(StateMachine):
     def restore(self, reader: SnapshotReader) -> None:
         call_for_effect(self._subject.machine, "restore", reader)
 
-    def digest(self) -> Optional[bytes]:
+    def digest(self) -> bytes | None:
         return self._subject.digest()
 
 
 class _CheckedEvaluating(_Checked, EvaluatingStateMachine):
-    def evaluate(self, commands: Sequence[Command]) -> Iterable[Union[Evaluated, Rejected]]:
+    def evaluate(self, commands: Sequence[Command]) -> Iterable[Evaluated | Rejected]:
         assert isinstance(self._subject.machine, EvaluatingStateMachine)
         return self._subject.machine.evaluate(commands)
 
 
-def _checked(subject: _Subject, invariant: Optional[Callable[[Any], None]], shows_state: bool) -> _Checked:
+def _checked(subject: _Subject, invariant: Callable[[Any], None] | None, shows_state: bool) -> _Checked:
     evaluates = isinstance(subject.machine, EvaluatingStateMachine)
     return (_CheckedEvaluating if evaluates else _Checked)(subject, invariant, shows_state)
 
 
-def replay(directory: Union[str, os.PathLike[str]], create: Callable[[], _Instance]) -> _Instance:
+def replay(directory: str | os.PathLike[str], create: Callable[[], _Instance]) -> _Instance:
     """Replay the log of a real server, and return the state machine or object in its final state.
 
     Use this before an upgrade to check that a new version of your application can read the existing data. The directory
@@ -326,7 +326,7 @@ def replay(directory: Union[str, os.PathLike[str]], create: Callable[[], _Instan
     return instance
 
 
-def _replay(directory: Union[str, os.PathLike[str]], machine: StateMachine, subject: _Subject) -> None:
+def _replay(directory: str | os.PathLike[str], machine: StateMachine, subject: _Subject) -> None:
     """Replay a directory through `machine`, which is the state machine of `subject` or a wrapper around it."""
     with tempfile.TemporaryDirectory(prefix="raft-replay-") as scratch:
         copy = pathlib.Path(scratch, "data")
@@ -368,8 +368,8 @@ def _replay(directory: Union[str, os.PathLike[str]], machine: StateMachine, subj
 
 
 def determinism_check(
-    create: Callable[[], Union[StateMachine, Replicated]],
-    log: Union[str, os.PathLike[str], Iterable[bytes]],
+    create: Callable[[], StateMachine | Replicated],
+    log: str | os.PathLike[str] | Iterable[bytes],
     *,
     hash_seeds: Iterable[int] = (1, 2, 3),
 ) -> None:
@@ -395,7 +395,7 @@ def determinism_check(
     commands = [] if is_directory else [command.hex() for command in log]  # type: ignore[union-attr]
     job = json.dumps([module, name, os.path.abspath(log) if is_directory else None, commands])  # type: ignore[arg-type]
 
-    first: Optional[list[str]] = None
+    first: list[str] | None = None
     for seed in hash_seeds:
         path = os.pathsep.join(part or os.getcwd() for part in sys.path)
         done = subprocess.run(
@@ -465,12 +465,12 @@ class _ResultRecorder(_Checked):
         super().__init__(subject)
         self.results: list[str] = []
 
-    def apply(self, commands: Sequence[Command]) -> Iterable[Union[bytes, Rejected, None]]:
+    def apply(self, commands: Sequence[Command]) -> Iterable[bytes | Rejected | None]:
         for result in super().apply(commands):
             self.results.append(repr(result))
             yield result
 
-    def digest(self) -> Optional[bytes]:
+    def digest(self) -> bytes | None:
         return None  # The processes are compared with each other, not with the digests in the log.
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 import os
 from dataclasses import dataclass
-from typing import NamedTuple, Optional, Union
+from typing import NamedTuple
 
 from ._described import (
     CheckResult,
@@ -97,7 +97,7 @@ class BackupSource(NamedTuple):
         group: The ID that the group has in the backup.
     """
 
-    path: Union[str, os.PathLike[str]]
+    path: str | os.PathLike[str]
     group: int
 
 
@@ -190,7 +190,7 @@ class ResetWallTime:
     """Resets the group's wall time to match the voters' clocks. This is the only way for wall time to decrease."""
 
 
-MemberChange = Union[AddMember, RemoveMember, SetRole, SetPriority, SetAddress, SetMetadata, SetSettings, ResetWallTime]
+MemberChange = AddMember | RemoveMember | SetRole | SetPriority | SetAddress | SetMetadata | SetSettings | ResetWallTime
 """One part of a membership change, for `Group.change_members`."""
 
 
@@ -226,8 +226,8 @@ class Deadline(NamedTuple):
         wall_time: A `Command.wall_time` value, in nanoseconds. Use it for calendar times, such as appointments.
     """
 
-    log_time: Optional[int] = None
-    wall_time: Optional[int] = None
+    log_time: int | None = None
+    wall_time: int | None = None
 
 
 class Applied(NamedTuple):
@@ -244,7 +244,7 @@ class Applied(NamedTuple):
     term: int
 
 
-Completion = Union[Applied, RequestError]
+Completion = Applied | RequestError
 """The outcome of one proposal in a batch, either an `Applied` or the exception that `Group.propose` would raise."""
 
 
@@ -285,7 +285,7 @@ def at_least(revision: int) -> AtLeast:
     return AtLeast(revision)
 
 
-Consistency = Union[Freshness, AtLeast]
+Consistency = Freshness | AtLeast
 """The consistency level of a read, which is `LINEARIZABLE`, `LEASE`, `STALE` or `at_least(revision)`."""
 
 
@@ -303,7 +303,7 @@ class ReplicaDigest:
 
     server: int
     answer: DigestAnswer
-    digest: Optional[bytes]
+    digest: bytes | None
     sessions: int
     differs: bool
 
@@ -350,11 +350,11 @@ class GroupStatus(GroupState):
     members: tuple[Member, ...]
     outgoing_voters: tuple[int, ...]
     highest_id: int
-    settings: Optional[GroupSettings]
-    change: Optional[Change]
+    settings: GroupSettings | None
+    change: Change | None
     followers: dict[int, int]
-    consistency_check: Optional[ConsistencyCheck]
-    diverged: Optional[int]
+    consistency_check: ConsistencyCheck | None
+    diverged: int | None
 
     @property
     def ready(self) -> bool:
@@ -376,10 +376,10 @@ class ServerStatus(EngineStatus):
     """
 
     listen: str
-    client_listen: Optional[str]
+    client_listen: str | None
     closed: bool
     log_mode: str
-    accept_error: Optional[str]
+    accept_error: str | None
     queued_bytes: int
 
 
@@ -400,12 +400,12 @@ class Event:
 
     kind: EventKind
     message: str
-    role: Optional[Role] = None
+    role: Role | None = None
     term: int = 0
-    leader: Optional[int] = None
-    peer: Optional[int] = None
+    leader: int | None = None
+    peer: int | None = None
     members: tuple[Member, ...] = ()
-    check: Optional[ConsistencyCheck] = None
+    check: ConsistencyCheck | None = None
 
 
 class PastEvent(NamedTuple):

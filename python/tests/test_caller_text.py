@@ -36,10 +36,8 @@ class Shop(raft_engine.Replicated):
     @raft_engine.command
     def wrap(self, sku: str) -> None:
         cause = SyntaxError(sku, (sku, 1, 1, sku))
-        if sys.version_info >= (3, 11):
-            cause.add_note(sku)
-            cause = ExceptionGroup(sku, [cause, OSError(sku)])  # noqa: F821
-        raise RuntimeError("wrapped") from cause
+        cause.add_note(sku)
+        raise RuntimeError("wrapped") from ExceptionGroup(sku, [cause, OSError(sku)])
 
     @raft_engine.command
     def exhaust(self, sku: str) -> None:

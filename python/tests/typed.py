@@ -4,11 +4,10 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Optional
+from typing import Optional, assert_type
 
 import raft_engine
 from raft_engine import Changed, Dict, Lock, Queue, Rejected, Replicated, command, query
-from typing_extensions import assert_type
 
 
 @dataclass(frozen=True)

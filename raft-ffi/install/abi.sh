@@ -28,7 +28,7 @@ version_script $frozen_headers >"$work/versions"
     !/^#include "/ { print }' $frozen_headers) >"$work/raft.c"
 (
     cd "$work"
-    ${CC:-cc} -std=c11 -w -g -O0 -fPIC -shared -Wl,--version-script=versions -Wl,-soname,"$soname" -o libraft.so raft.c
+    ${CC:-cc} -std=c23 -w -g -O0 -fPIC -shared -Wl,--version-script=versions -Wl,-soname,"$soname" -o libraft.so raft.c
     abidw --no-architecture --no-corpus-path --no-comp-dir-path --no-show-locs --no-elf-needed --no-parameter-names \
         --type-id-style hash --out-file libraft.abi libraft.so
 )

@@ -233,7 +233,7 @@ fn row(asked: &QueriedServer) -> Vec<String> {
     let mut row = vec![server, asked.address.clone(), list(asked.member.as_ref().map(role_of)), state_of(asked)];
     if let Some(Answer { server, group: Some(status), .. }) = asked.answer() {
         row.extend([status.term, status.commit_index, status.durable_index].map(|number| number.to_string()));
-        let applied = Some(status.applied_index).filter(|_| !asked.is_witness());
+        let applied = (!asked.is_witness()).then_some(status.applied_index);
         row.extend([
             list(applied),
             status.snapshot_index.to_string(),

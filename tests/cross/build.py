@@ -11,7 +11,7 @@ import toolchain
 from targets import CARGO_DIRECTORY, CHECKED, ROOT, TARGETS, Target
 from toolchain import compiler, run
 
-KV_C = ["-std=c11", "-D_POSIX_C_SOURCE=200809L", "-O2", "-Wall", "-Wextra", "-Werror", "-Iinclude"]
+KV_C = ["-std=c23", "-D_POSIX_C_SOURCE=200809L", "-O2", "-Wall", "-Wextra", "-Werror", "-Iinclude"]
 
 
 def link(target: Target) -> None:

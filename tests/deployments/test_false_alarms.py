@@ -75,7 +75,7 @@ class Campaign(Fleet):
             self.outcomes.append("raised")
         except Rejected:
             self.outcomes.append("rejected")
-        except (LockLostError, LockTimeoutError, UnknownOutcomeError):
+        except LockLostError, LockTimeoutError, UnknownOutcomeError:
             self.outcomes.append("interrupted")
 
     def check_for_alarms(self) -> int:

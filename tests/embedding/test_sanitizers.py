@@ -19,7 +19,7 @@ STATIC = [BUILT / "libraft.a"]
 
 def build(cluster, source, sanitizer, library):
     """Compile a program, and return the command that runs it."""
-    compiler = [os.environ.get("CC", "cc")] if source.suffix == ".c" else [os.environ.get("CXX", "c++"), "-std=c++17"]
+    compiler = [os.environ.get("CC", "cc")] if source.suffix == ".c" else [os.environ.get("CXX", "c++"), "-std=c++23"]
     program = cluster.directory / "program"
     options = [f"-fsanitize={sanitizer}", "-g", "-pthread", f"-I{ROOT}/include"]
     subprocess.run([*compiler, *options, source, *library, "-o", program], check=True)

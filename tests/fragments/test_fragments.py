@@ -158,7 +158,7 @@ def test_c_blocks_compile(scratch: Scratch) -> None:
         functions, statements = re.fullmatch(r"(.*^static .*?^\};?\n|)(.*)", block.text, re.M | re.S).groups()
         source = f'#include "{HERE}/context.h"\n{functions}void fragment(void) {{\n{statements}}}\n'
         files.append(scratch.write_block(block, ".c", block.text if "#include" in block.text else source))
-    flags = ["-std=c11", "-Wall", "-Wextra", "-Wno-unused", "-Wno-unused-parameter", "-Werror", "-fsyntax-only"]
+    flags = ["-std=c23", "-Wall", "-Wextra", "-Wno-unused", "-Wno-unused-parameter", "-Werror", "-fsyntax-only"]
     scratch.check(*shlex.split(os.environ.get("CC", "cc")), *flags, f"-I{ROOT}/include", *files)
 
 
@@ -170,7 +170,7 @@ def test_cpp_tutorial_runs(scratch: Scratch, cluster) -> None:
     assert len(blocks("cpp")) == 1, "only the C++ block in the tutorial is compiled"
     (tutorial := Tutorial("cpp")).save(cluster)
     library = [f"-I{ROOT}/include", BUILT / "libraft.a", "-lpthread", "-ldl"]
-    scratch.check(*shlex.split(os.environ.get("CXX", "c++")), "-std=c++17", tutorial.file, *library, "-o", "counter")
+    scratch.check(*shlex.split(os.environ.get("CXX", "c++")), "-std=c++23", tutorial.file, *library, "-o", "counter")
     tutorial.count(cluster, "./counter")
 
 
@@ -216,7 +216,11 @@ def test_developer_guide_opens_with_a_runnable_example(page: str, scratch: Scrat
     assert scratch.check("bash", "-ec", commands.text, **environment) == output.text
 
 
-RUST_ENGINE = ["--extern", f"raft_engine={BUILT}/libraft_engine.rlib", "-L", BUILT / "deps"]
+RUST_ENGINE = [
+    "--extern",
+    f"raft_engine={BUILT}/libraft_engine.rlib",
+    *(f"-L{out}" for out in BUILT.glob("build/*/*/out")),
+]
 RUST_CONTEXT = """
     #![allow(unused)]
     use raft_engine::{*, operator::*};

@@ -39,7 +39,7 @@ impl StateMachine for ItemRecorder {
     fn restore(&mut self, snapshot: &mut SnapshotReader) -> Result<(), String> {
         let mut bytes = Vec::new();
         snapshot.read_to_end(&mut bytes).map_err(|error| error.to_string())?;
-        *self.items.lock().unwrap() = bytes.chunks_exact(8).map(number).collect();
+        *self.items.lock().unwrap() = bytes.as_chunks::<8>().0.iter().copied().map(u64::from_le_bytes).collect();
         Ok(())
     }
 

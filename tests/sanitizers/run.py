@@ -120,7 +120,7 @@ class Build:
         """Compiles and links a test program, and returns its path."""
         is_cpp = source.suffix == ".cpp"
         compiler = os.environ.get("CXX", "c++") if is_cpp else os.environ.get("CC", "cc")
-        options = ["-std=c++20"] if is_cpp else ["-std=c11", "-D_GNU_SOURCE"]
+        options = ["-std=c++23"] if is_cpp else ["-std=c23", "-D_GNU_SOURCE"]
         if source.stem == "results":
             options.append("-fno-exceptions")
 
@@ -187,8 +187,7 @@ def run_with_bug(sanitizer):
             _, output = build.run(build.compile(STRESS), SECONDS_PER_SEED, 1, seconds=SECONDS_PER_SEED)
         finally:
             # Otherwise cargo would consider the faulty library up to date with the real sources.
-            for fingerprint in (build.directory / ".fingerprint").glob("raft-ffi-*"):
-                shutil.rmtree(fingerprint)
+            shutil.rmtree(build.directory / "build" / "raft-ffi")
     yield f"a planted bug is reported as '{bug.report}'", bug.report in output, output
 
 

@@ -43,7 +43,7 @@ impl StateMachine for Versioned {
     }
 
     fn apply(&mut self, batch: &mut ApplyBatch<'_>) -> Result<(), ApplyFailure> {
-        assert_eq!(self.group_version, Some(batch.command(0).version).filter(|_| self.version > 0));
+        assert_eq!(self.group_version, (self.version > 0).then_some(batch.command(0).version));
         self.calls.lock().unwrap().extend(batch.commands().map(|command| ("apply", command.version, command.revision)));
         Ok(())
     }
@@ -63,7 +63,7 @@ impl StateMachine for Versioned {
     }
 
     fn restore(&mut self, snapshot: &mut SnapshotReader) -> Result<(), String> {
-        assert_eq!(self.group_version, Some(snapshot.version()).filter(|_| self.version > 0));
+        assert_eq!(self.group_version, (self.version > 0).then_some(snapshot.version()));
         self.calls.lock().unwrap().push(("restore", snapshot.version(), snapshot.revision()));
         Ok(())
     }

@@ -313,9 +313,9 @@ const TRUNCATE: u32 = 3;
 /// Returns the sender's terms in a frame, as (group, term) pairs.
 fn terms_of(kind: u8, group: u64, metadata: &[u8]) -> Vec<(u64, u64)> {
     if WITH_DURABLE_TERMS.contains(&kind) {
-        let rows = metadata[8..].chunks_exact(HEARTBEAT_ROW_BYTES);
-        assert!(rows.remainder().is_empty(), "the size of a heartbeat row has changed: update HEARTBEAT_ROW_BYTES");
-        rows.map(|row| (u64_at(row, 0), u64_at(row, 8))).collect()
+        let (rows, rest) = metadata[8..].as_chunks::<HEARTBEAT_ROW_BYTES>();
+        assert!(rest.is_empty(), "the size of a heartbeat row has changed: update HEARTBEAT_ROW_BYTES");
+        rows.iter().map(|row| (u64_at(row, 0), u64_at(row, 8))).collect()
     } else if WITH_DURABLE_TERM.contains(&kind) {
         vec![(group, u64_at(metadata, 0))]
     } else {

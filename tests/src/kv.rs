@@ -22,15 +22,7 @@ pub fn program() -> String {
 
 /// Returns the path of `raftctl`: `RAFT_RAFTCTL` if it is set, otherwise the one that was built with this test.
 pub fn raftctl() -> PathBuf {
-    let built = || {
-        std::env::current_exe()
-            .expect("cannot locate the test binary")
-            .ancestors()
-            .nth(2)
-            .expect("no target directory")
-            .join("raftctl")
-    };
-    std::env::var_os("RAFT_RAFTCTL").map_or_else(built, PathBuf::from)
+    std::env::var_os("RAFT_RAFTCTL").map_or_else(|| crate::profile_directory().join("raftctl"), PathBuf::from)
 }
 
 /// How a cluster is set up.
@@ -96,14 +88,14 @@ pub struct Status {
 impl Status {
     fn of(value: &Value) -> Option<Self> {
         let Value::Array(items) = value else { return None };
-        let field = |pair: &[Value]| {
+        let field = |pair: &[Value; 2]| {
             let text = match &pair[1] {
                 Value::Integer(number) => number.to_string(),
                 other => other.text()?.to_owned(),
             };
             Some((pair[0].text()?.to_owned(), text))
         };
-        Some(Self { fields: items.chunks_exact(2).map(field).collect::<Option<_>>()? })
+        Some(Self { fields: items.as_chunks::<2>().0.iter().map(field).collect::<Option<_>>()? })
     }
 
     /// Returns the field with the given name.

@@ -30,6 +30,12 @@ pub fn in_tree(path: &str) -> String {
     format!("{}/../{path}", env!("CARGO_MANIFEST_DIR"))
 }
 
+/// Returns cargo's output directory for the running test's profile, such as target/checked.
+pub fn profile_directory() -> std::path::PathBuf {
+    let test = std::env::current_exe().expect("cannot locate the test binary");
+    test.ancestors().nth(5).expect("PROFILE/build/PACKAGE/HASH/out/TEST").to_path_buf()
+}
+
 /// Reads a number from an environment variable, or returns `default` if it is not set. Campaigns use these variables to
 /// make tests run longer.
 pub fn number_from(variable: &str, default: u64) -> u64 {

@@ -9,7 +9,7 @@ all: $(BUILD)/member $(BUILD)/faults.so $(BUILD)/porcupine
 
 $(BUILD)/member: member.cpp controls.h $(wildcard $(ROOT)/include/raft/*.h* $(ROOT)/include/raft/detail/*)
 	@mkdir -p $(BUILD)
-	$(CXX) -std=c++17 -g -Wall -Wextra -Werror -pthread -I$(ROOT)/include $< -L$(BUILT) -lraft -o $@
+	$(CXX) -std=c++23 -g -Wall -Wextra -Werror -pthread -I$(ROOT)/include $< -L$(BUILT) -lraft -o $@
 
 $(BUILD)/faults.so: faults.c controls.h
 	@mkdir -p $(BUILD)

@@ -104,7 +104,7 @@ class Machine:
         try:
             postmaster = psutil.Process(int((self.directory / "data" / "postmaster.pid").read_text().split()[0]))
             return [postmaster, *postmaster.children()] if postmaster.cwd() == str(self.directory / "data") else []
-        except (OSError, IndexError, ValueError, psutil.Error):
+        except OSError, IndexError, ValueError, psutil.Error:
             return []
 
     def kill(self) -> None:

@@ -16,7 +16,7 @@ import traceback
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
 from functools import wraps
-from typing import Any, Optional, TypeVar, Union
+from typing import Any, TypeVar
 
 from .. import errors
 from .._log import logger, report_unraisable
@@ -36,7 +36,7 @@ _Function = TypeVar("_Function", bound=Callable[..., Any])
 
 DIGEST_BYTES = 32
 
-Result = Union[bytes, tuple[str, int], None]
+Result = bytes | tuple[str, int] | None
 """A command's result as passed to the native module: the result bytes, or a rejection's reason and code."""
 
 _NEVER = Deadline()
@@ -124,7 +124,7 @@ class Bridge:
         machine: StateMachine,
         members: Iterable[Member] = (),
         is_joining: bool = False,
-        directory: Optional[str] = None,
+        directory: str | None = None,
     ) -> None:
         self._directory = directory
         self._machine = machine
@@ -133,12 +133,12 @@ class Bridge:
         self.is_bootstrapped = False
         self.has_task = False
         self.recovered_index = 0
-        self._last_problem: Optional[str] = None  # The most recent problem. Cleared once a leader is known.
+        self._last_problem: str | None = None  # The most recent problem. Cleared once a leader is known.
         self.requests = Requests(lambda: self.failure, self.grace)
-        self.failure: Optional[BaseException] = None
+        self.failure: BaseException | None = None
         self._last_evaluation_error = ""
-        self.leader: Optional[int] = None
-        self._end: Optional[errors.ClosedError] = None  # Why the group was closed or stopped, if it was.
+        self.leader: int | None = None
+        self._end: errors.ClosedError | None = None  # Why the group was closed or stopped, if it was.
         self._leader_waits: list[Waiter] = []
         self.at_end: Callable[[], None] = lambda: None
         self.released: Future[None] = Future()
@@ -147,9 +147,7 @@ class Bridge:
     # ---- Called by the native module ----
 
     @_task
-    def apply(
-        self, commands: list[Command], has_waits: bool
-    ) -> tuple[list[Result], list[bytes], Deadline, Optional[str]]:
+    def apply(self, commands: list[Command], has_waits: bool) -> tuple[list[Result], list[bytes], Deadline, str | None]:
         """Apply a batch of commands.
 
         Returns the results of the applied commands, the keys they woke, the new deadline, and an error message if the
@@ -188,7 +186,7 @@ class Bridge:
             applying.keys = None
 
     @_task
-    def evaluate(self, commands: list[Command]) -> list[Union[Evaluated, tuple[str, int]]]:
+    def evaluate(self, commands: list[Command]) -> list[Evaluated | tuple[str, int]]:
         """Evaluate a batch. Return the effect and result of each command, or a rejection's reason and code."""
         assert isinstance(self._machine, EvaluatingStateMachine)
         try:
@@ -234,7 +232,7 @@ class Bridge:
 
     @_task
     def query(
-        self, data: bytes, client: Optional[str], may_wait: bool, waited_through: int, revision: int
+        self, data: bytes, client: str | None, may_wait: bool, waited_through: int, revision: int
     ) -> tuple[bytes, bool]:
         """Return `(response, False)`, or `(prefix, True)` if the query is waiting on a key prefix."""
         request = Request(data)
@@ -246,7 +244,7 @@ class Bridge:
         return reply if type(reply) is bytes else _as_bytes(reply, "query"), False
 
     @_task
-    def validate(self, commands: list[tuple[str, bytes]]) -> Optional[list[tuple[int, str, int]]]:
+    def validate(self, commands: list[tuple[str, bytes]]) -> list[tuple[int, str, int]] | None:
         """Return the position, reason and code of each rejection, or None if `validate` is not overridden."""
         if type(self._machine).validate is StateMachine.validate:
             return None
@@ -259,7 +257,7 @@ class Bridge:
         return rejections
 
     @_task
-    def digest(self) -> Optional[bytes]:
+    def digest(self) -> bytes | None:
         """Return the digest of the state, or None."""
         digest = self._machine.digest()
         if digest is None:
@@ -275,7 +273,7 @@ class Bridge:
         return Pieces(take_snapshot(self._machine.snapshot, self._directory), self.snapshot_step_seconds)
 
     @_task
-    def restore(self, native: NativeReader) -> tuple[Deadline, Optional[str]]:
+    def restore(self, native: NativeReader) -> tuple[Deadline, str | None]:
         """Restore a snapshot. Return the new deadline and an error message, which is None on success."""
         try:
             with SnapshotReader(native, self._directory) as reader:
@@ -286,7 +284,7 @@ class Bridge:
             return _NEVER, describe(error)
 
     @_callback
-    def set_group_version(self, version: int) -> Optional[str]:
+    def set_group_version(self, version: int) -> str | None:
         """Pass the group's version to the state machine. Return an error message, which is None on success."""
         try:
             call_for_effect(self._machine, "set_group_version", version)
@@ -296,7 +294,7 @@ class Bridge:
             return describe(error)
 
     @_callback
-    def upgrade(self, to: int, revision: int) -> tuple[Deadline, Optional[str]]:
+    def upgrade(self, to: int, revision: int) -> tuple[Deadline, str | None]:
         """Upgrade the state. Return the new deadline and an error message, which is None on success."""
         try:
             call_for_effect(self._machine, "upgrade", to, revision)
@@ -378,7 +376,7 @@ class Bridge:
         self._end = self._end or reason
         self._wake_leader_waits()
 
-    def ended(self) -> Optional[errors.ClosedError]:
+    def ended(self) -> errors.ClosedError | None:
         """Return why the group was closed or stopped, or None. The exception is a copy, so the caller may raise it."""
         return copy.copy(self._end)
 
@@ -407,10 +405,10 @@ class Pieces:
         self._pieces = pieces
         self._step_seconds = step_seconds
         # Generators start lazily, so fetch the first chunk now, before the next command is applied.
-        self._next: Optional[bytes] = self._pull()
+        self._next: bytes | None = self._pull()
         self._offset = 0
 
-    def _pull(self) -> Optional[bytes]:
+    def _pull(self) -> bytes | None:
         return next(self._pieces, None)
 
     @_callback
@@ -441,7 +439,7 @@ class Pieces:
                 report_unraisable(error, close)
 
 
-def _convert_outcome(outcome: object) -> Union[Evaluated, tuple[str, int]]:
+def _convert_outcome(outcome: object) -> Evaluated | tuple[str, int]:
     if isinstance(outcome, Evaluated):
         effect, result = outcome
         if type(effect) is bytes and type(result) is bytes:

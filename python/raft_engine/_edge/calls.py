@@ -7,18 +7,18 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Any, Generic, Optional, TypeVar, Union
+from typing import Any, Generic, TypeVar
 
 from .. import _native
 from ..types import Applied, Consistency, ConsistencyCheck, MemberChange
 from .requests import Proposer
 from .rows import change_row, check_of, consistency_row
 
-Bytes = Union[bytes, bytearray, memoryview]
+Bytes = bytes | bytearray | memoryview
 
 _Result = TypeVar("_Result")
 
-Send = Callable[[int, Optional[float]], None]
+Send = Callable[[int, float | None], None]
 """Submits requests with consecutive tags, given the first tag and a timeout in seconds (None for no limit)."""
 
 
@@ -40,7 +40,7 @@ class Call(Generic[_Result]):
     convert: Callable[[Applied], _Result]
     count: int = 1
     extra_wait: float = 0.0
-    cancel: Optional[Callable[[int], None]] = None
+    cancel: Callable[[int], None] | None = None
 
 
 class Calls:
@@ -71,7 +71,7 @@ class Calls:
     def cancel_change(self) -> Call[int]:
         return Call("cancel_change", self._native.cancel_change, _index)
 
-    def transfer_leadership(self, to: Optional[int]) -> Call[None]:
+    def transfer_leadership(self, to: int | None) -> Call[None]:
         return Call("transfer_leadership", lambda tag, end: self._native.transfer_leadership(tag, to, end), _nothing)
 
     def cancel_transfer(self) -> Call[None]:
@@ -94,7 +94,7 @@ def propose_call(native: Proposer, name: str, proposals: Iterable[Bytes], min_ve
 
 
 def query_call(
-    native: Union[_native.Group, _native.Client], request: Bytes, consistency: Consistency, waits: bool = False
+    native: _native.Group | _native.Client, request: Bytes, consistency: Consistency, waits: bool = False
 ) -> Call[bytes]:
     """Build a query call for a group or client. A waiting query runs one last time when its timeout expires."""
     how = (*consistency_row(consistency), waits)

@@ -7,18 +7,17 @@ import contextlib
 import math
 import time
 from collections.abc import Callable, Iterator
-from typing import Optional
 
 
 class Deadline:
     """A deadline `timeout` seconds from now. With a timeout of None, it never expires."""
 
-    def __init__(self, timeout: Optional[float]) -> None:
+    def __init__(self, timeout: float | None) -> None:
         if timeout is not None and not timeout >= 0:
             raise ValueError(f"timeout must be None or at least 0 seconds, not {timeout}")
         self._end = math.inf if timeout is None else time.monotonic() + timeout
 
-    def left(self) -> Optional[float]:
+    def left(self) -> float | None:
         """Return the remaining time in seconds, or None if there is no limit."""
         return None if self._end == math.inf else self.at_most(math.inf)
 
@@ -46,8 +45,8 @@ class Deadline:
         try:
             yield
         except asyncio.CancelledError:
-            # Since Python 3.11, tasks count cancellation requests, which reveals whether someone else canceled too.
-            if not has_cancelled or getattr(task, "uncancel", int)() > 0:
+            # Tasks count cancellation requests, which reveals whether someone else canceled too.
+            if task is None or not has_cancelled or task.uncancel() > 0:
                 raise
             raise error() from None
         finally:

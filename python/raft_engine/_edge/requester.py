@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import threading
 from concurrent.futures import Future, wait
-from typing import Any, Optional, Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from .. import errors
 from ..types import Applied, Completion, ServerStatus
@@ -35,16 +35,16 @@ class Requester:
         server: The group's server, or None for a client. This reference keeps garbage collection from closing it.
     """
 
-    def __init__(self, bridge: Bridge, server: Optional[OpenServer]) -> None:
+    def __init__(self, bridge: Bridge, server: OpenServer | None) -> None:
         self.bridge = bridge
         self.server = server
 
-    def wait(self, call: Call[_Result], timeout: Optional[float]) -> _Result:
+    def wait(self, call: Call[_Result], timeout: float | None) -> _Result:
         """Submit a request and block until it completes."""
         [completion] = self.wait_all(call, timeout)
         return call.convert(self.applied(completion))
 
-    async def wait_async(self, call: Call[_Result], timeout: Optional[float]) -> _Result:
+    async def wait_async(self, call: Call[_Result], timeout: float | None) -> _Result:
         """Submit a request and await its completion."""
         request = AsyncRequest(_total_timeout(call, timeout), self.bridge.grace)
         try:
@@ -58,7 +58,7 @@ class Requester:
             request.future.cancel()  # Stops the timeout timer if the future is still pending.
         return call.convert(self.applied(completion))
 
-    def wait_all(self, call: Call[Any], timeout: Optional[float]) -> list[Completion]:
+    def wait_all(self, call: Call[Any], timeout: float | None) -> list[Completion]:
         """Submit a batch and block until it completes. Raises if the engine rejects the whole batch."""
         refuse_in_callback(call.name)
         if not call.count:
@@ -71,7 +71,7 @@ class Requester:
             _cancel(call, tag)
             raise
 
-    async def wait_all_async(self, call: Call[Any], timeout: Optional[float]) -> list[Completion]:
+    async def wait_all_async(self, call: Call[Any], timeout: float | None) -> list[Completion]:
         """Async version of `wait_all`."""
         if not call.count:
             return []
@@ -82,11 +82,11 @@ class Requester:
         finally:
             batch.future.cancel()  # Stops the timeout timer if the future is still pending.
 
-    def submit(self, call: Call[_Result], timeout: Optional[float]) -> Future[_Result]:
+    def submit(self, call: Call[_Result], timeout: float | None) -> Future[_Result]:
         """Submit a request and return its future."""
         return self.submit_all(call, timeout)[0]
 
-    def submit_all(self, call: Call[_Result], timeout: Optional[float]) -> list[Future[_Result]]:
+    def submit_all(self, call: Call[_Result], timeout: float | None) -> list[Future[_Result]]:
         """Submit a batch and return a future for each request."""
         if not call.count:
             return []
@@ -94,7 +94,7 @@ class Requester:
         self.bridge.requests.submit(batch, lambda tag: call.send(tag, timeout))
         return batch.futures
 
-    def wait_for_leader(self, timeout: Optional[float]) -> int:
+    def wait_for_leader(self, timeout: float | None) -> int:
         """Block until a leader is known, and return its ID."""
         refuse_in_callback("wait_for_leader")
         self.status()  # Raises `ForkedError` in a child.
@@ -103,7 +103,7 @@ class Requester:
             [completion] = batch.wait(timeout)
         return self.applied(completion).revision
 
-    async def wait_for_leader_async(self, timeout: Optional[float]) -> int:
+    async def wait_for_leader_async(self, timeout: float | None) -> int:
         """Async version of `wait_for_leader`."""
         self.status()  # Raises `ForkedError` in a child.
         request = AsyncRequest(timeout)
@@ -111,7 +111,7 @@ class Requester:
             completion = await request.future
         return self.applied(completion).revision
 
-    def end_group(self, call: Call[None], done: tuple[type[Exception], ...], timeout: Optional[float]) -> bool:
+    def end_group(self, call: Call[None], done: tuple[type[Exception], ...], timeout: float | None) -> bool:
         """Stop or delete the group, and return whether the engine released it before the timeout.
 
         The errors in `done` are ignored because they mean that the group is already stopped or deleted.
@@ -121,9 +121,7 @@ class Requester:
             self.wait(call, timeout)
         return bool(wait([self.bridge.released], deadline.at_most(threading.TIMEOUT_MAX)).done)
 
-    async def end_group_async(
-        self, call: Call[None], done: tuple[type[Exception], ...], timeout: Optional[float]
-    ) -> bool:
+    async def end_group_async(self, call: Call[None], done: tuple[type[Exception], ...], timeout: float | None) -> bool:
         """Async version of `end_group`."""
         deadline = Deadline(timeout)
         with contextlib.suppress(*done):
@@ -153,7 +151,7 @@ class Requester:
         return completion
 
 
-def _total_timeout(call: Call[Any], timeout: Optional[float]) -> Optional[float]:
+def _total_timeout(call: Call[Any], timeout: float | None) -> float | None:
     """Return how many seconds the caller should wait in total."""
     return None if timeout is None else timeout + call.extra_wait
 

@@ -18,7 +18,7 @@ import threading
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Any, Optional, Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from .. import errors
 from .._log import report_unraisable
@@ -151,7 +151,7 @@ _TIMEOUT_TOLERANCE = 0.0001
 class Proposer(Protocol):
     """A native group, session or client."""
 
-    def propose(self, first_tag: int, proposals: list[Any], timeout: Optional[float], min_version: int, /) -> None: ...
+    def propose(self, first_tag: int, proposals: list[Any], timeout: float | None, min_version: int, /) -> None: ...
 
 
 def _no_grace() -> float:
@@ -183,7 +183,7 @@ class Batch(Waiter):
 
     def __init__(self, count: int) -> None:
         super().__init__(count)
-        self.completions: list[Optional[Completion]] = [None] * count
+        self.completions: list[Completion | None] = [None] * count
         self.remaining = count
 
     def complete(self, position: int, completion: Completion, wakeups: Wakeups) -> None:
@@ -213,7 +213,7 @@ class BlockingBatch(Batch):
     def wake(self, wakeups: Wakeups) -> None:
         self._is_pending.release()
 
-    def wait(self, timeout: Optional[float], grace: Grace = _no_grace) -> list[Completion]:
+    def wait(self, timeout: float | None, grace: Grace = _no_grace) -> list[Completion]:
         """Wait until all requests have completed, or until the timeout expires."""
         seconds = -1 if timeout is None else min(max(timeout, 0) + _DELIVERY_SECONDS, threading.TIMEOUT_MAX)
         if not self._is_pending.acquire(timeout=seconds):
@@ -250,7 +250,7 @@ class AsyncRequest(Waiter):
 
     __slots__ = ("_loop", "future")
 
-    def __init__(self, timeout: Optional[float], grace: Grace = _no_grace) -> None:
+    def __init__(self, timeout: float | None, grace: Grace = _no_grace) -> None:
         self.count = 1
         self._loop = loop = running_loop()
         self.future: asyncio.Future[Completion] = loop.create_future()
@@ -266,7 +266,7 @@ class AsyncBatch(Batch):
 
     __slots__ = ("_loop", "future")
 
-    def __init__(self, count: int, timeout: Optional[float], grace: Grace) -> None:
+    def __init__(self, count: int, timeout: float | None, grace: Grace) -> None:
         super().__init__(count)
         self._loop = running_loop()
         self.future: asyncio.Future[list[Completion]] = self._loop.create_future()
@@ -282,13 +282,13 @@ class Gathered(Waiter):
 
     __slots__ = ("commands", "futures", "loop", "proposer", "timeout", "_all_done", "_remaining")
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, proposer: Proposer, timeout: Optional[float]) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, proposer: Proposer, timeout: float | None) -> None:
         self.loop, self.proposer, self.timeout = loop, proposer, timeout
         self.commands: list[object] = []
         self.futures: list[asyncio.Future[Completion]] = []
-        self._all_done: Optional[asyncio.Future[None]] = None
+        self._all_done: asyncio.Future[None] | None = None
 
-    def accepts(self, loop: asyncio.AbstractEventLoop, proposer: Proposer, timeout: Optional[float]) -> bool:
+    def accepts(self, loop: asyncio.AbstractEventLoop, proposer: Proposer, timeout: float | None) -> bool:
         """Return whether a proposal can join this batch. If the timeouts differ slightly, the longer one applies."""
         if loop is not self.loop or proposer is not self.proposer:
             return False
@@ -404,7 +404,7 @@ class Wakers:
 class Requests:
     """The pending requests of one group. `failure` returns the exception that stopped the group, if any."""
 
-    def __init__(self, failure: Callable[[], Optional[BaseException]], grace: Grace) -> None:
+    def __init__(self, failure: Callable[[], BaseException | None], grace: Grace) -> None:
         self.wakers = Wakers()
         self._failure = failure
         self._grace = grace
@@ -415,7 +415,7 @@ class Requests:
     def __len__(self) -> int:
         return len(self._pending)
 
-    def propose(self, proposer: Proposer, data: object, timeout: Optional[float]) -> asyncio.Future[Completion]:
+    def propose(self, proposer: Proposer, data: object, timeout: float | None) -> asyncio.Future[Completion]:
         """Propose a command on behalf of a coroutine.
 
         If other requests are pending, submission is deferred to the end of the current event loop iteration.

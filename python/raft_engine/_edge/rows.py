@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable
-from typing import Any, Optional
+from typing import Any
 
 from ..errors import ConfigError
 from ..types import (
@@ -39,10 +39,10 @@ from ..types import (
 MemberRow = tuple[int, str, bytes, str, int, bool]
 """A member: ID, address, metadata, role, priority, and whether it is a witness."""
 
-CheckRow = tuple[int, str, list[tuple[int, str, Optional[bytes], int, bool]]]
+CheckRow = tuple[int, str, list[tuple[int, str, bytes | None, int, bool]]]
 """A consistency check: index, result, and for each replica the fields of `ReplicaDigest`."""
 
-EventRow = tuple[str, str, Optional[str], int, Optional[int], Optional[int], Iterable[MemberRow], Optional[CheckRow]]
+EventRow = tuple[str, str, str | None, int, int | None, int | None, Iterable[MemberRow], CheckRow | None]
 """An event: the fields of `Event`."""
 
 
@@ -117,11 +117,11 @@ def initial_member_row(member: Member) -> tuple[int, str, bytes, int]:
 
 
 def start_row(
-    members: Optional[Iterable[Member]],
-    settings: Optional[GroupSettings],
-    join: Optional[Iterable[str]],
+    members: Iterable[Member] | None,
+    settings: GroupSettings | None,
+    join: Iterable[str] | None,
     adopt: bool,
-    restore: Optional[BackupSource],
+    restore: BackupSource | None,
 ) -> tuple[Any, ...]:
     """Return a group's start options: its initial members and settings, the addresses to join, and its source."""
     if sum([join is not None, bool(adopt), restore is not None]) > 1:

@@ -8,7 +8,7 @@ import os
 import threading
 import weakref
 from collections.abc import Iterable, Iterator
-from typing import Any, Optional, Union
+from typing import Any
 
 from .. import _native
 from .._edge.deadline import Deadline
@@ -42,7 +42,7 @@ class Kv(ProcessLocal):
     later. Add a condition to make a write safe to retry.
     """
 
-    def __init__(self, native: _native.Kv, member: Optional[_Member] = None) -> None:
+    def __init__(self, native: _native.Kv, member: _Member | None = None) -> None:
         self._native = native
         self._member = member
         self._close = weakref.finalize(self, _close, os.getpid(), native, member)
@@ -78,7 +78,7 @@ class Kv(ProcessLocal):
             raise
 
     @classmethod
-    def connect(cls, cluster: str, addresses: Iterable[str], settings: Optional[Settings] = None) -> Kv:
+    def connect(cls, cluster: str, addresses: Iterable[str], settings: Settings | None = None) -> Kv:
         """Create a remote client, which is not a member of the group.
 
         Arguments and member discovery are the same as for `raft_engine.Client`. After a fork, the child reconnects and
@@ -92,7 +92,7 @@ class Kv(ProcessLocal):
 
     # ---- Keys ----
 
-    def txn(self, *ops: Op, timeout: Optional[float] = TIMEOUT) -> KvResponse:
+    def txn(self, *ops: Op, timeout: float | None = TIMEOUT) -> KvResponse:
         """Execute up to 128 operations atomically.
 
             kv.txn(IfRevision("shards/7", seen.revision), Put("shards/7", "b"), Delete("moving/7"))
@@ -103,12 +103,12 @@ class Kv(ProcessLocal):
         """
         return _answer(interruptible(lambda: self._native.txn([op_row(op) for op in ops], timeout)))
 
-    def get(self, key: str, *, timeout: Optional[float] = TIMEOUT) -> Optional[Item]:
+    def get(self, key: str, *, timeout: float | None = TIMEOUT) -> Item | None:
         """Return the item for `key`, or None if it does not exist. For a lock, the item describes the holder."""
         return next(iter(self.txn(Get(key), timeout=timeout).items), None)
 
     def list(
-        self, prefix: str = "", *, start_after: str = "", limit: int = 0, timeout: Optional[float] = TIMEOUT
+        self, prefix: str = "", *, start_after: str = "", limit: int = 0, timeout: float | None = TIMEOUT
     ) -> KvResponse:
         """Return the keys that start with `prefix`, and the revision to watch from. See `List` for pagination."""
         return self.txn(List(prefix, start_after, limit), timeout=timeout)
@@ -118,9 +118,9 @@ class Kv(ProcessLocal):
         key: str,
         value: Value,
         *,
-        lease: Union[Lease, int] = 0,
-        if_revision: Optional[int] = None,
-        timeout: Optional[float] = TIMEOUT,
+        lease: Lease | int = 0,
+        if_revision: int | None = None,
+        timeout: float | None = TIMEOUT,
     ) -> int:
         """Set a key and return its new revision.
 
@@ -130,12 +130,12 @@ class Kv(ProcessLocal):
         """
         return self.txn(*_condition(key, if_revision), Put(key, value, lease), timeout=timeout).revision
 
-    def delete(self, key: str, *, if_revision: Optional[int] = None, timeout: Optional[float] = TIMEOUT) -> int:
+    def delete(self, key: str, *, if_revision: int | None = None, timeout: float | None = TIMEOUT) -> int:
         """Delete a key if it exists, and return the revision of this request. See `put` for `if_revision`."""
         return self.txn(*_condition(key, if_revision), Delete(key), timeout=timeout).revision
 
     def watch(
-        self, prefix: str, after: Optional[int] = None, *, require_leader: bool = False, timeout: Optional[float] = None
+        self, prefix: str, after: int | None = None, *, require_leader: bool = False, timeout: float | None = None
     ) -> Iterator[Item]:
         """Iterate over changes to keys that start with `prefix`, in order and without gaps or duplicates.
 
@@ -159,7 +159,7 @@ class Kv(ProcessLocal):
             after = self.txn(timeout=min(Deadline(timeout).at_most(TIMEOUT) + 1, TIMEOUT)).revision
         return self._changes(prefix, after, require_leader, timeout)
 
-    def _changes(self, prefix: str, after: int, require_leader: bool, timeout: Optional[float]) -> Iterator[Item]:
+    def _changes(self, prefix: str, after: int, require_leader: bool, timeout: float | None) -> Iterator[Item]:
         deadline = Deadline(timeout)
         while True:
             changes: tuple[Item, ...] = ()
@@ -182,7 +182,7 @@ class Kv(ProcessLocal):
     # ---- Leases and locks ----
 
     def grant(
-        self, ttl: float, *, manual: bool = False, may_end_early: bool = False, timeout: Optional[float] = TIMEOUT
+        self, ttl: float, *, manual: bool = False, may_end_early: bool = False, timeout: float | None = TIMEOUT
     ) -> Lease:
         """Create a lease. Keys attached to it are deleted if it is not renewed for `ttl` seconds.
 
@@ -206,7 +206,7 @@ class Kv(ProcessLocal):
         ttl: float = 10.0,
         manual: bool = False,
         may_end_early: bool = False,
-        timeout: Optional[float] = None,
+        timeout: float | None = None,
     ) -> Lease:
         """Acquire a lock, blocking until it is free.
 
@@ -229,7 +229,7 @@ class Kv(ProcessLocal):
             seconds = TIMEOUT if timeout == 0 else deadline.at_most(TIMEOUT)
             return Lease(self._native, self, self._native.acquire(name, data, options, waiter, seconds), ttl)
 
-        unknown: Optional[UnknownOutcomeError] = None
+        unknown: UnknownOutcomeError | None = None
         try:
             while True:
                 try:
@@ -246,16 +246,16 @@ class Kv(ProcessLocal):
 
     # ---- The group ----
 
-    def members(self, *, timeout: Optional[float] = TIMEOUT) -> tuple[MemberState, ...]:
+    def members(self, *, timeout: float | None = TIMEOUT) -> tuple[MemberState, ...]:
         """Return the members, including whether the group considers each one alive."""
         return tuple(map(MemberState._make, interruptible(lambda: self._native.members(timeout))))
 
-    def metrics(self, *, timeout: Optional[float] = TIMEOUT) -> str:
+    def metrics(self, *, timeout: float | None = TIMEOUT) -> str:
         """Return key, lease and waiter metrics in the Prometheus text format."""
         return interruptible(lambda: self._native.metrics(timeout))
 
     @property
-    def listen_address(self) -> Optional[str]:
+    def listen_address(self) -> str | None:
         """The address on which this member accepts clients, or None if `client_listen` is not set."""
         return None if self._member is None else self._member.listen_address
 
@@ -279,7 +279,7 @@ class _Member:
 
     def __init__(self, server: _native.Server, id: int) -> None:
         self._server = server
-        self.listen_address: Optional[str] = server.status()["client_listen"]
+        self.listen_address: str | None = server.status()["client_listen"]
         self._log = threading.Thread(target=write_log, args=(server, id, {}), name="raft-log", daemon=True)
         self._log.start()
 
@@ -290,7 +290,7 @@ class _Member:
             self._log.join(1.0)
 
 
-def _close(process: int, native: _native.Kv, member: Optional[_Member]) -> None:
+def _close(process: int, native: _native.Kv, member: _Member | None) -> None:
     """Close the client. This also runs on garbage collection and at interpreter exit."""
     native.close()
     if member is not None and os.getpid() == process:
@@ -306,7 +306,7 @@ def _setting_pairs(settings: Settings) -> list[tuple[str, str]]:
     return [(key, str(value)) for key, value in settings.items()]
 
 
-def _condition(key: str, revision: Optional[int]) -> tuple[Op, ...]:
+def _condition(key: str, revision: int | None) -> tuple[Op, ...]:
     return () if revision is None else (IfRevision(key, revision),)
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-from typing import Optional
 
 from .. import _native
 from .._edge.deadline import Deadline
@@ -53,7 +52,7 @@ class Lease(ProcessLocal):
         """Return whether the lease is held. The check is local, and once it returns False it always will."""
         return self.remaining() > 0
 
-    def wait_lost(self, timeout: Optional[float] = None) -> bool:
+    def wait_lost(self, timeout: float | None = None) -> bool:
         """Block until the lease is lost or released, or its client is closed. Return False on timeout."""
         deadline = Deadline(timeout)
         while not interruptible(lambda: self._native.wait_lost(self.id, deadline.at_most(TIMEOUT))):
@@ -61,11 +60,11 @@ class Lease(ProcessLocal):
                 return False
         return True
 
-    def renew(self, timeout: Optional[float] = TIMEOUT) -> None:
+    def renew(self, timeout: float | None = TIMEOUT) -> None:
         """Renew a manual lease for another `ttl` seconds. Raises `LeaseEndedError` if the lease is already lost."""
         interruptible(lambda: self._native.renew(self.id, timeout))
 
-    def release(self, timeout: Optional[float] = TIMEOUT) -> None:
+    def release(self, timeout: float | None = TIMEOUT) -> None:
         """Release the lease, which deletes its keys and frees its lock. If this fails, the client keeps retrying."""
         self._is_released = True
         interruptible(lambda: self._native.release(self.id, timeout))
@@ -73,7 +72,7 @@ class Lease(ProcessLocal):
     def __enter__(self) -> Lease:
         return self
 
-    def __exit__(self, kind: object, error: Optional[BaseException], trace: object) -> None:
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         was_lost = not self._is_released and not self.is_held()
         with contextlib.suppress(RequestError):
             self.release(min(self.ttl, TIMEOUT))

@@ -6,11 +6,10 @@ A key is a string of 1 to 1,024 UTF-8 bytes without NUL characters. Values are b
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Union
 
 from ._lease import Lease
 
-Value = Union[bytes, bytearray, memoryview, str]
+Value = bytes | bytearray | memoryview | str
 
 
 @dataclass(frozen=True)
@@ -38,7 +37,7 @@ class Put:
 
     key: str
     value: Value
-    lease: Union[Lease, int] = 0
+    lease: Lease | int = 0
 
 
 @dataclass(frozen=True)
@@ -90,10 +89,10 @@ class IfValue:
 class IfLease:
     """Requires that the lease is still active. Pass a lock or its token so that only the current holder can write."""
 
-    lease: Union[Lease, int]
+    lease: Lease | int
 
 
-Op = Union[Get, List, Put, PutKeepingLease, Delete, DeletePrefix, IfRevision, IfExists, IfValue, IfLease]
+Op = Get | List | Put | PutKeepingLease | Delete | DeletePrefix | IfRevision | IfExists | IfValue | IfLease
 
 
 def bytes_of(value: Value) -> bytes:
@@ -105,7 +104,7 @@ def bytes_of(value: Value) -> bytes:
     raise TypeError(f"expected bytes or str, got {type(value).__qualname__}")
 
 
-def _id(lease: Union[Lease, int]) -> int:
+def _id(lease: Lease | int) -> int:
     return lease.id if isinstance(lease, Lease) else lease
 
 

@@ -37,7 +37,7 @@ def interruptible(call: Callable[[], _Result], undo: Callable[[_Result], object]
         try:
             threading.Thread(target=run, name="raft-wait", daemon=True).start()
         except RuntimeError:
-            run()  # Since Python 3.12, threads cannot start during interpreter shutdown.
+            run()  # Threads cannot start during interpreter shutdown.
         return future.result()
     except BaseException:
         future.add_done_callback(lambda ended: ended.exception() or undo(ended.result()))

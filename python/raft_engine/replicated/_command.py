@@ -5,19 +5,13 @@ from __future__ import annotations
 import functools
 import inspect
 import math
-import sys
 from collections.abc import Callable, Coroutine
-from typing import Any, Generic, Optional, TypeVar, Union, overload
+from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, overload
 
 import msgspec
 
 from ..errors import Rejected
 from ._values import Arguments, Format, Json, Packing, encode, hints_of
-
-if sys.version_info >= (3, 10):
-    from typing import Concatenate, ParamSpec
-else:
-    from typing_extensions import Concatenate, ParamSpec
 
 MAX_RESULT_BYTES = 1 << 20
 """The maximum size of a command's result. Every server accepts this size regardless of its settings."""
@@ -36,7 +30,7 @@ def command(
     *, version: int = FIRST_VERSION, allow_clients: bool = True
 ) -> Callable[[Callable[Concatenate[Any, _Arguments], _Result]], Command[_Arguments, _Result]]: ...
 def command(
-    function: Optional[Callable[..., Any]] = None, *, version: int = FIRST_VERSION, allow_clients: bool = True
+    function: Callable[..., Any] | None = None, *, version: int = FIRST_VERSION, allow_clients: bool = True
 ) -> Any:
     """Mark a method as a command, so that each call is applied on every server, exactly once and in the same order.
 
@@ -119,9 +113,7 @@ class Command(Generic[_Arguments, _Result]):
     def __get__(self, owner: None, kind: type) -> Command[_Arguments, _Result]: ...
     @overload
     def __get__(self, owner: object, kind: type) -> BoundCommand[_Arguments, _Result]: ...
-    def __get__(
-        self, owner: object, kind: type
-    ) -> Union[Command[_Arguments, _Result], BoundCommand[_Arguments, _Result]]:
+    def __get__(self, owner: object, kind: type) -> Command[_Arguments, _Result] | BoundCommand[_Arguments, _Result]:
         """Bind the command to an instance."""
         return self if owner is None else BoundCommand(owner, self.name)
 
@@ -148,13 +140,13 @@ class BoundCommand(Generic[_Arguments, _Result]):
     @overload
     def aio(self, *args: _Arguments.args, **kwargs: _Arguments.kwargs) -> Coroutine[Any, Any, _Result]: ...
     @overload
-    def aio(self, *args: Any, timeout: Optional[float], **kwargs: Any) -> Coroutine[Any, Any, _Result]: ...
+    def aio(self, *args: Any, timeout: float | None, **kwargs: Any) -> Coroutine[Any, Any, _Result]: ...
     def aio(self, *args: Any, **kwargs: Any) -> Any:
         """Run the command from asyncio.
 
         Canceling the task only stops the wait, so the command may still be applied.
         """
-        timeout: Optional[float] = kwargs.pop("timeout", None)
+        timeout: float | None = kwargs.pop("timeout", None)
         core = self._owner._core
         core.transactions.refuse_wait(self._name)
         return core.call_async(self._name, args, kwargs, timeout)
@@ -162,10 +154,10 @@ class BoundCommand(Generic[_Arguments, _Result]):
     @overload
     def __call__(self, *args: _Arguments.args, **kwargs: _Arguments.kwargs) -> _Result: ...
     @overload
-    def __call__(self, *args: Any, timeout: Optional[float], **kwargs: Any) -> _Result: ...
+    def __call__(self, *args: Any, timeout: float | None, **kwargs: Any) -> _Result: ...
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
         """Run the command on all servers and return its result. Raises a `RequestError` after `timeout` seconds."""
-        timeout: Optional[float] = kwargs.pop("timeout", None)
+        timeout: float | None = kwargs.pop("timeout", None)
         core = self._owner._core
         core.transactions.refuse_wait(self._name)
         return core.call(self._name, args, kwargs, timeout)
@@ -187,7 +179,7 @@ def decode_envelope(data: bytes, kind: str = "command") -> tuple[str, int, msgsp
     """Decode a command or query into its name, version and arguments."""
     try:
         return _envelope.decode(data)
-    except (msgspec.MsgspecError, RecursionError, UnicodeError):
+    except msgspec.MsgspecError, RecursionError, UnicodeError:
         # Every version of the application rejects these bytes, so there is no need to stop the group.
         raise Rejected(f"the data is not a valid replicated object {kind}: call a @{kind} method") from None
 

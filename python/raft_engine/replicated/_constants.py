@@ -15,7 +15,7 @@ import struct
 import types
 import uuid
 from collections.abc import Collection, Iterable
-from typing import Any, Optional
+from typing import Any
 
 import msgspec
 
@@ -57,10 +57,10 @@ def _is_constant(value: object) -> bool:
 
 
 def _is_type_alias(kind: type) -> bool:
-    return kind.__module__ in ("typing", "typing_extensions") or kind is getattr(types, "UnionType", None)
+    return kind.__module__ in ("typing", "typing_extensions")
 
 
-def _contents_if_frozen(value: Any) -> Optional[Iterable[object]]:
+def _contents_if_frozen(value: Any) -> Iterable[object] | None:
     if isinstance(value, (tuple, frozenset)):
         return value
     if isinstance(value, types.MappingProxyType):

@@ -9,7 +9,7 @@ import os
 import time
 import weakref
 from collections.abc import Callable, Mapping, MutableMapping
-from typing import TYPE_CHECKING, Any, ClassVar, Optional, Union
+from typing import TYPE_CHECKING, Any, ClassVar
 
 import msgspec
 
@@ -57,7 +57,7 @@ _VERSION_POLL_SECONDS = 10.0
 Chosen = tuple[Version, bytes]
 """The selected version of a command, and a call encoded for that version."""
 
-_answer = msgspec.msgpack.Decoder(tuple[Optional[str], int, bytes])
+_answer = msgspec.msgpack.Decoder(tuple[str | None, int, bytes])
 
 
 class _ForkedLock:
@@ -118,9 +118,9 @@ class Core:
         self._retire_fields()
         self.exceptions = Exceptions(type(owner))
 
-        self.node: Optional[Node] = None
-        self.client: Optional[Client] = None
-        self._session: Optional[Session] = None
+        self.node: Node | None = None
+        self.client: Client | None = None
+        self._session: Session | None = None
         # Locks that keep asyncio tasks in order, keyed by event loop and the version being awaited (or 0). An entry
         # exists only while tasks are waiting to propose.
         self._turns: MutableMapping[tuple[object, int], asyncio.Lock] = weakref.WeakValueDictionary()
@@ -259,7 +259,7 @@ class Core:
         numbers = sorted((number for other, number in self.commands if other == name and number <= limit), reverse=True)
         return [self.commands[name, number] for number in numbers]
 
-    def _choose(self, name: str, args: Any, kwargs: Any) -> Optional[Chosen]:
+    def _choose(self, name: str, args: Any, kwargs: Any) -> Chosen | None:
         """Encode a call for the version in use, or return None if the group's version must be queried first."""
         latest = self.latest[name]
         if latest.number <= self.known_version:
@@ -281,7 +281,7 @@ class Core:
         while (chosen := self._choose(name, args, kwargs)) is None:
             try:
                 self._record_version(self.ask(".version", (minimum,), {}, minimum > 0, deadline.left()))
-            except (AbortedError, RequestTimeoutError):
+            except AbortedError, RequestTimeoutError:
                 raise self._proposal_timeout_error(name) from None
             minimum = self.latest[name].number
         return chosen
@@ -374,7 +374,7 @@ class Core:
         error.__cause__ = self.node.failure
         return error
 
-    def call(self, name: str, args: Any, kwargs: Any, timeout: Optional[float]) -> Any:
+    def call(self, name: str, args: Any, kwargs: Any, timeout: float | None) -> Any:
         """Run a command on all servers and block until its result is available."""
         deadline = Deadline(timeout)
         version, data = self._ask_and_choose(name, args, kwargs, deadline)
@@ -383,7 +383,7 @@ class Core:
             return self.result(version, self.run_here(data))
         return self.result(version, self._session.propose(data, deadline.left()).result)
 
-    async def call_async(self, name: str, args: Any, kwargs: Any, timeout: Optional[float]) -> Any:
+    async def call_async(self, name: str, args: Any, kwargs: Any, timeout: float | None) -> Any:
         """Async version of `call`."""
         deadline = Deadline(timeout)
         chosen = None if self._turns else self._choose(name, args, kwargs)
@@ -403,7 +403,7 @@ class Core:
         return version.result(encoded)
 
     def ask(
-        self, name: str, args: Any, kwargs: Any, waits: bool, timeout: Optional[float], level: Freshness = LINEARIZABLE
+        self, name: str, args: Any, kwargs: Any, waits: bool, timeout: float | None, level: Freshness = LINEARIZABLE
     ) -> Any:
         """Run a query on one member and block until its result is available."""
         deadline, data, target = Deadline(timeout), self.queries[name].encode(args, kwargs), self.client or self.node
@@ -424,7 +424,7 @@ class Core:
                     raise
 
     async def ask_async(
-        self, name: str, args: Any, kwargs: Any, waits: bool, timeout: Optional[float], level: Freshness = LINEARIZABLE
+        self, name: str, args: Any, kwargs: Any, waits: bool, timeout: float | None, level: Freshness = LINEARIZABLE
     ) -> Any:
         """Async version of `ask`."""
         deadline, data, target = Deadline(timeout), self.queries[name].encode(args, kwargs), self.client or self.node
@@ -444,10 +444,10 @@ class Core:
                 if deadline.is_over() or not waits:
                     raise
 
-    def _step(self, deadline: Deadline) -> Optional[float]:
+    def _step(self, deadline: Deadline) -> float | None:
         return deadline.left() if self.node is None else deadline.at_most(_MAX_WAIT_SECONDS)
 
-    def _query_in_memory(self, data: bytes) -> tuple[Alarm, Union[bytes, Wait]]:
+    def _query_in_memory(self, data: bytes) -> tuple[Alarm, bytes | Wait]:
         """Run a query on an in-memory object. The returned alarm fires when the awaited field changes."""
         with self.transactions.lock:
             answer = self.machine.query(Request(data))
@@ -475,12 +475,12 @@ class Core:
             raise plain_rejection(outcome)
         raise self.exceptions.decode(self.exceptions.encode(outcome)) from outcome
 
-    def read_barrier(self, timeout: Optional[float]) -> None:
+    def read_barrier(self, timeout: float | None) -> None:
         """Block until the local state is up to date."""
         if self.node is not None:
             self.node.read_barrier(timeout=timeout)
 
-    async def read_barrier_async(self, timeout: Optional[float]) -> None:
+    async def read_barrier_async(self, timeout: float | None) -> None:
         """Async version of `read_barrier`."""
         if self.node is not None:
             await self.node.aio.read_barrier(timeout=timeout)

@@ -16,7 +16,7 @@ import weakref
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from operator import attrgetter
-from typing import Any, Generic, NoReturn, Optional, TypeVar
+from typing import Any, Generic, NoReturn, TypeVar
 
 from .._edge.deadline import Deadline
 from .._edge.requests import running_loop
@@ -58,7 +58,7 @@ class Field(ProcessLocal, Generic[_Seen]):
     """The built-in waiting queries, implemented by `answer_*` methods and bound in the same way."""
     _version = FIRST_VERSION
     """The version of the built-in commands."""
-    _retired_by: Optional[Migration] = None
+    _retired_by: Migration | None = None
     """The migration after which commands must not change this field."""
 
     def __init__(self, transactions: Transactions, name: str, item: Any) -> None:
@@ -193,8 +193,8 @@ class Running:
         self,
         revision: int,
         time: GroupTime,
-        command: Optional[Version] = None,
-        client: Optional[str] = None,
+        command: Version | None = None,
+        client: str | None = None,
         timer: int = 0,
         is_migration: bool = False,
     ) -> None:
@@ -204,12 +204,12 @@ class Running:
         self.client = client
         self.timer = timer
         self.is_migration = is_migration
-        self.held_before: Optional[int] = None
+        self.held_before: int | None = None
         self.is_kept = False
-        self.error: Optional[BaseException] = None
+        self.error: BaseException | None = None
         self.changed: dict[int, Field[Any]] = {}
         self.writes: list[tuple[Any, ...]] = []
-        self._random: Optional[random.Random] = None
+        self._random: random.Random | None = None
 
     def collect_writes(self) -> None:
         """Add each modified field's writes. Call this once, after the command succeeds and before it is committed.
@@ -245,16 +245,16 @@ class Transactions:
 
     def __init__(self) -> None:
         self.lock: Any = threading.RLock()
-        self.running: Optional[Running] = None
+        self.running: Running | None = None
         self.revision = 0
         self.version = FIRST_VERSION
         self.time = GroupTime(0, 0)
         self.has_ended = False
-        self.client: Optional[str] = None
+        self.client: str | None = None
         self.is_querying = self.replays_rc_1 = False
-        self._held_by: Optional[int] = None  # The thread that is running a command or has frozen the state.
+        self._held_by: int | None = None  # The thread that is running a command or has frozen the state.
 
-    def run(self, running: Running, function: Callable[[Any], _Result], argument: object) -> Optional[_Result]:
+    def run(self, running: Running, function: Callable[[Any], _Result], argument: object) -> _Result | None:
         """Call a function and commit its changes. If it raises, roll them back, set `running.error` and return None.
 
         This method itself raises only if the commit or rollback fails.
@@ -385,7 +385,7 @@ class Watch(Generic[_Seen]):
     def _is_over(self) -> bool:
         return self._field._transactions.has_ended and not (self._before or self._ready)
 
-    def wait(self, timeout: Optional[float] = None) -> bool:
+    def wait(self, timeout: float | None = None) -> bool:
         """Block until there is a change. Return False on timeout."""
         deadline = Deadline(timeout)
         while True:
@@ -428,21 +428,12 @@ class Alarm(Watch[Any]):
     _poll = Watch._has_changed
 
     async def wait_async(self, timeout: float) -> None:
-        """Async version of `wait`.
-
-        This avoids `asyncio.wait_for`, which before Python 3.12 would lose a cancellation that coincides with the
-        change.
-        """
+        """Async version of `wait`."""
         loop = running_loop()
         changed: asyncio.Future[None] = loop.create_future()
-        wake = _waker(loop, changed)
-        timer = loop.call_later(timeout, wake)
-        try:
-            with self._woken_by(wake):
-                if not self._poll():
-                    await changed
-        finally:
-            timer.cancel()
+        with self._woken_by(_waker(loop, changed)):
+            if not self._poll():
+                await asyncio.wait([changed], timeout=timeout)
 
 
 def _waker(loop: asyncio.AbstractEventLoop, future: asyncio.Future[None]) -> Callable[[], None]:

@@ -10,7 +10,6 @@ from __future__ import annotations
 import os
 import pathlib
 from collections.abc import Iterable
-from typing import Union
 
 import msgspec
 
@@ -32,7 +31,7 @@ def id_of(command: Version) -> CommandId:
 class KnownCommands:
     """The commands that are recorded in a data directory. Without a readable record, every command counts as known."""
 
-    def __init__(self, directory: Union[str, os.PathLike[str]]) -> None:
+    def __init__(self, directory: str | os.PathLike[str]) -> None:
         self._path = pathlib.Path(directory, _FILE_NAME)
         self._recorded = None
         try:

@@ -21,7 +21,7 @@ import secrets
 import threading
 import time
 from collections.abc import Callable, Iterable, Mapping
-from typing import TYPE_CHECKING, Any, NamedTuple, Optional
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
@@ -86,7 +86,7 @@ class Attempt(NamedTuple):
     left: float
 
 
-class _Lease(Field[Optional[str]]):
+class _Lease(Field[str | None]):
     """The state and commands shared by `Lock` and `Election`."""
 
     _commands = ("take", "renew", "release", "expire")
@@ -94,8 +94,8 @@ class _Lease(Field[Optional[str]]):
 
     def __init__(self, transactions: Transactions, name: str) -> None:
         super().__init__(transactions, name, _Holding)
-        self._holding: Optional[_Holding] = None
-        self._before: Optional[_Holding] = None
+        self._holding: _Holding | None = None
+        self._before: _Holding | None = None
         self._is_changed = False
         self._counted_from = 0  # The `time.monotonic_ns` at which this server applied the last renewal.
         # `Core` sets these attributes, which propose the commands below.
@@ -103,13 +103,13 @@ class _Lease(Field[Optional[str]]):
         self.renew: BoundCommand[..., bool]
         self.release: BoundCommand[..., bool]
         self.expire: BoundCommand[..., None]
-        self.vacant: Optional[BoundQuery[..., None]] = None  # Set only for clients, which cannot watch the field.
+        self.vacant: BoundQuery[..., None] | None = None  # Set only for clients, which cannot watch the field.
 
-    def _current(self) -> Optional[_Holding]:
+    def _current(self) -> _Holding | None:
         with self._lock:
             return self._holding
 
-    def _holder(self) -> Optional[str]:
+    def _holder(self) -> str | None:
         current = self._current()
         return None if current is None else current.name
 
@@ -120,7 +120,7 @@ class _Lease(Field[Optional[str]]):
         self._write(_Holding(token, owner, name, running.revision, ttl, until, until))
         return token
 
-    def _write(self, holding: Optional[_Holding]) -> None:
+    def _write(self, holding: _Holding | None) -> None:
         with self._lock:
             self._change()
             if not self._is_changed:
@@ -178,7 +178,7 @@ class _Lease(Field[Optional[str]]):
 
     # ---- Time ----
 
-    def _deadline(self) -> Optional[int]:
+    def _deadline(self) -> int | None:
         return None if self._holding is None else self._holding.tick_at
 
     def _tick(self) -> None:
@@ -214,7 +214,7 @@ class _Lease(Field[Optional[str]]):
             self._holding = self._before
             self._is_changed = False
 
-    def _watch_values(self, before: Mapping[Any, Any]) -> Iterable[Optional[str]]:
+    def _watch_values(self, before: Mapping[Any, Any]) -> Iterable[str | None]:
         return (self._holder(),)
 
     def _capture(self) -> Iterable[bytes]:
@@ -225,7 +225,7 @@ class _Lease(Field[Optional[str]]):
         self._notify({None: None})
 
 
-def _names(holding: Optional[_Holding]) -> Optional[tuple[int, str]]:
+def _names(holding: _Holding | None) -> tuple[int, str] | None:
     return None if holding is None else (holding.token, holding.name)
 
 
@@ -251,11 +251,11 @@ class Lock(_Lease):
         return f"Lock(holder={self.holder!r})"
 
     @property
-    def holder(self) -> Optional[str]:
+    def holder(self) -> str | None:
         """The name of the current holder, or None if the lock is free."""
         return self._holder()
 
-    def hold(self, ttl: float = 10.0, *, name: str = "", timeout: Optional[float] = None) -> Hold:
+    def hold(self, ttl: float = 10.0, *, name: str = "", timeout: float | None = None) -> Hold:
         """Hold the lock for the duration of a `with` or `async with` block, which receives the fencing token.
 
             async with shop.nightly.hold(ttl=10) as token:
@@ -293,11 +293,11 @@ class Election(_Lease):
         return f"Election(leader={self.leader!r})"
 
     @property
-    def leader(self) -> Optional[str]:
+    def leader(self) -> str | None:
         """The name of the current leader, or None if there is no leader."""
         return self._holder()
 
-    def lead(self, name: str, ttl: float = 10.0, *, timeout: Optional[float] = None) -> Hold:
+    def lead(self, name: str, ttl: float = 10.0, *, timeout: float | None = None) -> Hold:
         """Wait to be elected, then lead for the duration of a `with` or `async with` block. See `Lock.hold`."""
         return Hold(self, ttl, name, timeout)
 
@@ -309,7 +309,7 @@ class Hold:
     share a token. A child forked inside the block does not hold the lock, and does not release it on exit.
     """
 
-    def __init__(self, lease: _Lease, ttl: float, name: str, timeout: Optional[float]) -> None:
+    def __init__(self, lease: _Lease, ttl: float, name: str, timeout: float | None) -> None:
         if not 0 < ttl <= threading.TIMEOUT_MAX:
             raise ValueError(f"ttl must be positive and at most {threading.TIMEOUT_MAX:.0f} seconds, not {ttl}")
 
@@ -341,7 +341,7 @@ class Hold:
             )
         return deadline.at_most(attempt.left + _RETRY_SECONDS)
 
-    def _attempt_timeout(self, deadline: Deadline) -> Optional[float]:
+    def _attempt_timeout(self, deadline: Deadline) -> float | None:
         """Start an acquisition attempt and return its timeout, which bounds the wait if there is no majority."""
         left, self._held_until = deadline.left(), time.monotonic() + self._ttl
         return None if left is None else max(left, self._ttl)
@@ -353,7 +353,7 @@ class Hold:
             with contextlib.suppress(RaftError):
                 self._lease.release._submit(self._owner)
 
-    def _check(self, was_held: bool, error: Optional[BaseException]) -> None:
+    def _check(self, was_held: bool, error: BaseException | None) -> None:
         if not was_held and error is None:
             raise LockLostError(
                 f"{self._lease.name} was lost during the `with` block: another holder may have acquired it"
@@ -392,7 +392,7 @@ class Hold:
                     return
                 self._held_until = until
 
-    def __exit__(self, kind: object, error: Optional[BaseException], trace: object) -> None:
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         if self._process != os.getpid():
             return
         try:
@@ -440,7 +440,7 @@ class Hold:
                     return
                 self._held_until = until
 
-    async def __aexit__(self, kind: object, error: Optional[BaseException], trace: object) -> None:
+    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         if self._process != os.getpid():
             return
         was_held = time.monotonic() < self._held_until

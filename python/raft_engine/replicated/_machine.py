@@ -15,7 +15,7 @@ import hashlib
 import logging
 import threading
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Any, Optional, Protocol, Union
+from typing import Any, Protocol
 
 from .._edge.bridge import describe
 from ..errors import Rejected
@@ -31,7 +31,7 @@ from ._migration import Migration
 from ._timers import Timers
 from ._values import encode
 
-Outcome = Union[bytes, BaseException]
+Outcome = bytes | BaseException
 """The encoded result of a command, or the exception that it raised."""
 
 RESTART_DIGEST = encode((".restart_digest", FIRST_VERSION, ()))
@@ -53,7 +53,7 @@ class Application(Protocol):
     transactions: Transactions
     timers: Timers
     state: dict[str, Field[Any]]
-    locks: list[Union[Lock, Election]]
+    locks: list[Lock | Election]
     version: int
     commands: dict[tuple[str, int], Version]
     closed_to_clients: set[tuple[str, int]]
@@ -85,7 +85,7 @@ class Machine(StateMachine):
         self._transactions = core.transactions
         self._knows_version = False
         # The hash of the earlier blocks, followed by the records since then.
-        self._chain: Optional[bytearray] = bytearray()
+        self._chain: bytearray | None = bytearray()
         # Fields found in a snapshot that this version of the application does not declare. They are preserved
         # unchanged.
         self._foreign: dict[str, list[bytes]] = {}
@@ -126,7 +126,7 @@ class Machine(StateMachine):
 
     # ---- Commands ----
 
-    def apply(self, commands: Sequence[Command]) -> Iterable[Union[bytes, Rejected]]:
+    def apply(self, commands: Sequence[Command]) -> Iterable[bytes | Rejected]:
         log_time = wall_time = None
         for command in commands:
             self._transactions.version = command.version or FIRST_VERSION
@@ -153,7 +153,7 @@ class Machine(StateMachine):
                 yield self._core.exceptions.encode(outcome)
         self.failures.flush()
 
-    def run(self, data: bytes, revision: int, now: GroupTime, client: Optional[str] = None, timer: int = 0) -> Outcome:
+    def run(self, data: bytes, revision: int, now: GroupTime, client: str | None = None, timer: int = 0) -> Outcome:
         """Run a command, and commit its changes unless it raises an exception."""
         try:
             command, arguments = self._decode(data)
@@ -216,7 +216,7 @@ class Machine(StateMachine):
         for lock in self._core.locks:
             lock._tick()
 
-    def deadline(self) -> Optional[Deadline]:
+    def deadline(self) -> Deadline | None:
         core = self._core
         with self._transactions.lock:
             self._transactions.settle()
@@ -244,7 +244,7 @@ class Machine(StateMachine):
         except TypeError as error:
             raise plain_rejection(Rejected(str(error))) from None
 
-    def query(self, request: Request) -> Union[bytes, Wait]:
+    def query(self, request: Request) -> bytes | Wait:
         try:
             result = self._answer(request)
         except Waiting as waiting:
@@ -268,7 +268,7 @@ class Machine(StateMachine):
             transactions.client, transactions.is_querying = request.client, True
             try:
                 return query.run(arguments)[0]
-            except (Rejected, Waiting):
+            except Rejected, Waiting:
                 raise
             except BaseException as error:
                 self.failures.add(f"query {name}", transactions.revision, _failure_of_the_call(error))
@@ -340,7 +340,7 @@ class Machine(StateMachine):
         """Assume that 1.0.0-rc.1 wrote the beginning of the log, unless a snapshot says otherwise."""
         self._set_chain(None)
 
-    def _set_chain(self, chain: Optional[bytes]) -> None:
+    def _set_chain(self, chain: bytes | None) -> None:
         self._chain = None if chain is None else bytearray(chain)
         self._transactions.replays_rc_1 = chain is None
 
@@ -358,7 +358,7 @@ class Machine(StateMachine):
     def has_digest(self) -> bool:
         return self._chain is not None
 
-    def digest(self) -> Optional[bytes]:
+    def digest(self) -> bytes | None:
         self._core.restart_missing_digest()
         return None if self._chain is None else _hash(self._chain)
 
@@ -380,7 +380,7 @@ def _hash(chain: bytearray) -> bytes:
     return hashlib.blake2b(chain, digest_size=_DIGEST_BYTES).digest()
 
 
-def _failure_of_the_call(error: Optional[BaseException]) -> BaseException:
+def _failure_of_the_call(error: BaseException | None) -> BaseException:
     """Return an exception that the method itself caused. Raise one that this process caused instead."""
     assert error is not None, "a transaction without a result has an error"
     # Only the main thread receives signals. It runs the commands of in-memory objects and simulations.

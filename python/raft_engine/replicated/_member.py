@@ -7,7 +7,7 @@ import functools
 import threading
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Optional
+from typing import TYPE_CHECKING
 
 from .._edge.deadline import Deadline
 from .._log import logger
@@ -68,7 +68,7 @@ class MemberNode(Node):
         Raises `StoppedError` if the group stops first, and `ClosedError` if the opening is abandoned.
         """
 
-        def wait(condition: Callable[[GroupStatus], bool], timeout: Optional[float] = None) -> None:
+        def wait(condition: Callable[[GroupStatus], bool], timeout: float | None = None) -> None:
             wait_until(lambda: condition(running_status(self)), timeout)
 
         def apply_committed() -> None:
@@ -103,7 +103,7 @@ class MemberNode(Node):
                 if self.status().version < self._version:
                     self.read_barrier()
                 self._allow_upgrade()
-            except (ClosedError, RemovedError):
+            except ClosedError, RemovedError:
                 return
             except RequestError:
                 time.sleep(_RETRY_SECONDS)

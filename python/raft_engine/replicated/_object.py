@@ -8,7 +8,7 @@ import inspect
 import random
 import typing
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple, Optional, TypeVar, Union
+from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple, TypeVar
 
 from .._process import ProcessLocal
 from ..client import Client
@@ -57,7 +57,7 @@ class _Attribute:
         self._name = name
         self._default = default
 
-    def __get__(self, owner: Optional[Replicated], kind: type) -> Any:
+    def __get__(self, owner: Replicated | None, kind: type) -> Any:
         return self._default if owner is None else owner._core.values[self._name].read()
 
     def __set__(self, owner: Replicated, value: Any) -> None:
@@ -179,7 +179,7 @@ class Replicated(ProcessLocal):
     Calling `Shop()` directly creates an in-memory object whose commands work without servers, which is useful in tests.
     """
 
-    _schema: ClassVar[Optional[_Schema]] = None
+    _schema: ClassVar[_Schema | None] = None
     _core: Core
 
     def __init_subclass__(cls, **kwargs: Any) -> None:
@@ -222,7 +222,7 @@ class Replicated(ProcessLocal):
         return self._core.node
 
     @property
-    def lineage(self) -> Optional[bytes]:
+    def lineage(self) -> bytes | None:
         """The group's lineage, which changes when the group is restored from a backup, recovered or bootstrapped again.
 
         Revisions and cursors are valid only in the lineage that issued them, so save the lineage along with them. It is
@@ -266,7 +266,7 @@ class Replicated(ProcessLocal):
             return self._add_timer(LOG_TIME, transactions.now().log_time + nanoseconds(seconds), command, args, kwargs)
 
     def at(
-        self, time: Union[float, datetime.datetime], command: BoundCommand[..., Any], /, *args: Any, **kwargs: Any
+        self, time: float | datetime.datetime, command: BoundCommand[..., Any], /, *args: Any, **kwargs: Any
     ) -> Timer:
         """Like `after`, but fire when `wall_time` reaches `time`, a timezone-aware `datetime` or a Unix timestamp."""
         if isinstance(time, datetime.datetime):
@@ -321,7 +321,7 @@ class Replicated(ProcessLocal):
             return self._core.transactions.version
 
     @property
-    def client_name(self) -> Optional[str]:
+    def client_name(self) -> str | None:
         """In a command or query, the name in the calling client's credentials, or None if a member is the caller."""
         transactions = self._core.transactions
         with transactions.lock:
@@ -334,7 +334,7 @@ class Replicated(ProcessLocal):
         """
         return self._core.transactions.frozen()
 
-    def read_barrier(self, timeout: Optional[float] = None) -> None:
+    def read_barrier(self, timeout: float | None = None) -> None:
         """Block until this server has applied every write that any server acknowledged before this call."""
         self._core.transactions.refuse_wait("read_barrier")
         self._core.read_barrier(timeout)
@@ -371,7 +371,7 @@ class AsyncReplicated:
     def __init__(self, core: Core) -> None:
         self._core = core
 
-    async def read_barrier(self, timeout: Optional[float] = None) -> None:
+    async def read_barrier(self, timeout: float | None = None) -> None:
         """Async version of `Replicated.read_barrier`."""
         self._core.transactions.refuse_wait("read_barrier")
         await self._core.read_barrier_async(timeout)
@@ -407,7 +407,7 @@ def open(kind: type[_Object], config: Config) -> Opening[_Object]:
 
 
 def connect(
-    kind: type[_Object], addresses: Iterable[str], *, cluster: Optional[str] = None, settings: Optional[Settings] = None
+    kind: type[_Object], addresses: Iterable[str], *, cluster: str | None = None, settings: Settings | None = None
 ) -> _Object:
     """Connect to a replicated object from a process that is not a member, such as a web worker or script.
 

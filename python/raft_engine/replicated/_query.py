@@ -4,16 +4,10 @@ from __future__ import annotations
 
 import functools
 import inspect
-import sys
 from collections.abc import Callable, Coroutine
-from typing import Any, Generic, Optional, TypeVar, Union, overload
+from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, overload
 
 from ..types import LINEARIZABLE, Freshness
-
-if sys.version_info >= (3, 10):
-    from typing import Concatenate, ParamSpec
-else:
-    from typing_extensions import Concatenate, ParamSpec
 
 _Arguments = ParamSpec("_Arguments")
 _Result = TypeVar("_Result")
@@ -26,7 +20,7 @@ def query(
     *, waits: bool = False, consistency: Freshness = LINEARIZABLE
 ) -> Callable[[Callable[Concatenate[Any, _Arguments], _Result]], Query[_Arguments, _Result]]: ...
 def query(
-    function: Optional[Callable[..., Any]] = None, *, waits: bool = False, consistency: Freshness = LINEARIZABLE
+    function: Callable[..., Any] | None = None, *, waits: bool = False, consistency: Freshness = LINEARIZABLE
 ) -> Any:
     """Mark a method as a query, which runs on one member and by default sees every write acknowledged before the call.
 
@@ -83,7 +77,7 @@ class Query(Generic[_Arguments, _Result]):
     def __get__(self, owner: None, kind: type) -> Query[_Arguments, _Result]: ...
     @overload
     def __get__(self, owner: object, kind: type) -> BoundQuery[_Arguments, _Result]: ...
-    def __get__(self, owner: object, kind: type) -> Union[Query[_Arguments, _Result], BoundQuery[_Arguments, _Result]]:
+    def __get__(self, owner: object, kind: type) -> Query[_Arguments, _Result] | BoundQuery[_Arguments, _Result]:
         """Bind the query to an instance."""
         return self if owner is None else BoundQuery(owner, self.name, self.waits, self.consistency)
 
@@ -106,10 +100,10 @@ class BoundQuery(Generic[_Arguments, _Result]):
     @overload
     def aio(self, *args: _Arguments.args, **kwargs: _Arguments.kwargs) -> Coroutine[Any, Any, _Result]: ...
     @overload
-    def aio(self, *args: Any, timeout: Optional[float], **kwargs: Any) -> Coroutine[Any, Any, _Result]: ...
+    def aio(self, *args: Any, timeout: float | None, **kwargs: Any) -> Coroutine[Any, Any, _Result]: ...
     def aio(self, *args: Any, **kwargs: Any) -> Any:
         """Run the query from asyncio."""
-        timeout: Optional[float] = kwargs.pop("timeout", None)
+        timeout: float | None = kwargs.pop("timeout", None)
         core = self._owner._core
         core.transactions.refuse_wait(self._name)
         return core.ask_async(self._name, args, kwargs, self._waits, timeout, self._consistency)
@@ -117,10 +111,10 @@ class BoundQuery(Generic[_Arguments, _Result]):
     @overload
     def __call__(self, *args: _Arguments.args, **kwargs: _Arguments.kwargs) -> _Result: ...
     @overload
-    def __call__(self, *args: Any, timeout: Optional[float], **kwargs: Any) -> _Result: ...
+    def __call__(self, *args: Any, timeout: float | None, **kwargs: Any) -> _Result: ...
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
         """Run the query on one member and return its result. Raises a `RequestError` after `timeout` seconds."""
-        timeout: Optional[float] = kwargs.pop("timeout", None)
+        timeout: float | None = kwargs.pop("timeout", None)
         core = self._owner._core
         if core.transactions.is_held_here():
             return core.queries[self._name].call_directly(args, kwargs)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import heapq
 from collections import deque
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Any, Generic, Optional, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from .._edge.deadline import Deadline
 from ._array import Array
@@ -41,7 +41,7 @@ class _Queue(SequenceField[_Item], Generic[_Item]):
             return NotImplemented
         return len(self) == len(other) and list(self) == list(other)
 
-    def get(self, *, timeout: Optional[float] = _NOW) -> _Item:
+    def get(self, *, timeout: float | None = _NOW) -> _Item:
         """Remove and return the next item. In a command, an empty queue raises IndexError.
 
         Outside a command, you must pass a `timeout` in seconds, or None for no limit. The call then blocks until an
@@ -58,7 +58,7 @@ class _Queue(SequenceField[_Item], Generic[_Item]):
             for item in self.take(timeout=_take_timeout(deadline)):
                 return self._codec.decode(item)
 
-    async def get_async(self, *, timeout: Optional[float] = None) -> _Item:
+    async def get_async(self, *, timeout: float | None = None) -> _Item:
         """Async version of `get`, for use outside commands. Canceling the task can also lose an item."""
         deadline = Deadline(timeout)
         while True:
@@ -83,7 +83,7 @@ class _Queue(SequenceField[_Item], Generic[_Item]):
             self.wait_for_change()
 
 
-def _take_timeout(deadline: Deadline) -> Optional[float]:
+def _take_timeout(deadline: Deadline) -> float | None:
     left = deadline.left()
     return None if left is None else max(left, _MIN_TAKE_SECONDS)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-from typing import Any, Optional
+from typing import Any
 
 from .._edge.deadline import Deadline
 from ..client import Client
@@ -33,7 +33,7 @@ class RemoteCore(Core):
         assert self.client is not None, "`attach` must be called first"
         self.client.propose_submit(self.latest[name].encode(args, {}), min_version=self.latest[name].number)
 
-    def call(self, name: str, args: Any, kwargs: Any, timeout: Optional[float]) -> Any:
+    def call(self, name: str, args: Any, kwargs: Any, timeout: float | None) -> Any:
         assert self.client is not None, "`attach` must be called first"
         deadline = Deadline(timeout)
         while True:
@@ -44,7 +44,7 @@ class RemoteCore(Core):
             except VersionTooLowError:
                 self.forget_version()  # The group was restored from an earlier backup, or this member is behind.
 
-    async def call_async(self, name: str, args: Any, kwargs: Any, timeout: Optional[float]) -> Any:
+    async def call_async(self, name: str, args: Any, kwargs: Any, timeout: float | None) -> Any:
         assert self.client is not None, "`attach` must be called first"
         deadline = Deadline(timeout)
         while True:
@@ -59,8 +59,8 @@ class RemoteCore(Core):
             except VersionTooLowError:
                 self.forget_version()
 
-    def read_barrier(self, timeout: Optional[float]) -> None:
+    def read_barrier(self, timeout: float | None) -> None:
         """Do nothing, because a client reads only through queries, which are already linearizable."""
 
-    async def read_barrier_async(self, timeout: Optional[float]) -> None:
+    async def read_barrier_async(self, timeout: float | None) -> None:
         """Async version of `read_barrier`."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Iterable, Mapping
-from typing import Any, Generic, TypeVar, Union
+from typing import Any, Generic, TypeVar
 
 from ._field import Field, Transactions
 from ._values import Codec
@@ -93,7 +93,7 @@ class Counter(Value[int]):
     def __eq__(self, other: object) -> bool:
         return self.read() == other
 
-    def __lt__(self, other: Union[float, Counter]) -> bool:
+    def __lt__(self, other: float | Counter) -> bool:
         return self.read() < (other.read() if isinstance(other, Counter) else other)
 
     def add(self, count: int = 1) -> int:

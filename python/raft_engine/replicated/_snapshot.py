@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import BinaryIO, NamedTuple, Optional
+from typing import BinaryIO, NamedTuple
 
 import msgspec
 
@@ -27,7 +27,7 @@ class Header(NamedTuple):
 
     log_time: int
     wall_time: int
-    chain: Optional[bytes] = None
+    chain: bytes | None = None
     timer_failures: int = 0
 
 

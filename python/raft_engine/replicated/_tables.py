@@ -6,7 +6,7 @@ from collections.abc import ItemsView, Iterable, Iterator, KeysView, Mapping, Mu
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass
 from operator import itemgetter
-from typing import Any, Generic, Optional, TypeVar, Union, overload
+from typing import Any, Generic, TypeVar, overload
 
 from ._collection import MIN_GARBAGE, Collection, MissingKeyError
 from ._field import Transactions
@@ -29,8 +29,8 @@ class Changed(Generic[_Key, _Value]):
     """
 
     key: _Key
-    old: Optional[_Value]
-    new: Optional[_Value]
+    old: _Value | None
+    new: _Value | None
 
 
 class _Table(Collection[Changed[_Key, _Value]], Generic[_Key, _Value]):
@@ -236,11 +236,11 @@ class Dict(_Table[_Key, _Value], MutableMapping[_Key, _Value]):
         self._remove(key)
 
     @overload
-    def get(self, key: _Key, default: None = None) -> Optional[_Value]: ...
+    def get(self, key: _Key, default: None = None) -> _Value | None: ...
     @overload
     def get(self, key: _Key, default: _Value) -> _Value: ...
     @overload
-    def get(self, key: _Key, default: _Other) -> Union[_Value, _Other]: ...
+    def get(self, key: _Key, default: _Other) -> _Value | _Other: ...
     def get(self, key: _Key, default: Any = None) -> Any:
         """Return the value of a key, or the default."""
         with self._lock:

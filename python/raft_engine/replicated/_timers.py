@@ -11,7 +11,7 @@ import itertools
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Any, NamedTuple, NewType, Optional
+from typing import Any, NamedTuple, NewType
 
 from ..errors import Rejected
 from ..types import Deadline, GroupTime
@@ -69,12 +69,12 @@ class Timers(Field[None]):
     """An object's pending timers."""
 
     def __init__(self, transactions: Transactions) -> None:
-        super().__init__(transactions, "timers", tuple[int, Optional[_Call]])
+        super().__init__(transactions, "timers", tuple[int, _Call | None])
         self._calls: dict[int, _Call] = {}
         self._last = 0
         # One heap of (due time, timer) per clock. Fired and canceled timers are removed lazily when they reach the top.
         self._heaps: tuple[list[tuple[int, int]], ...] = tuple([] for _ in _CLOCKS)
-        self._before: dict[int, Optional[_Call]] = {}
+        self._before: dict[int, _Call | None] = {}
         self._last_before = 0
 
     def add(self, clock: int, due: int, data: bytes) -> Timer:
@@ -119,7 +119,7 @@ class Timers(Field[None]):
                 return
             yield timer, self._calls.pop(timer).data
 
-    def _head(self, clock: int) -> Optional[tuple[int, int]]:
+    def _head(self, clock: int) -> tuple[int, int] | None:
         """Return the due time and ID of a clock's earliest timer."""
         heap = self._heaps[clock]
         while heap:
@@ -203,10 +203,10 @@ class Ticker:
 
     def __init__(self, tick: Callable[[], None]) -> None:
         self._tick = tick
-        self._deadline: Optional[Deadline] = None
-        self._thread: Optional[threading.Timer] = None
+        self._deadline: Deadline | None = None
+        self._thread: threading.Timer | None = None
 
-    def set(self, deadline: Optional[Deadline]) -> None:
+    def set(self, deadline: Deadline | None) -> None:
         """Schedule a tick at `deadline`, replacing any previous one. Requires the object's lock."""
         if deadline == self._deadline and self._thread is not threading.current_thread():
             return

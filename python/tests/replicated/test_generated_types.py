@@ -136,10 +136,7 @@ def record(parts, style, is_frozen, has_added):
     elif style == "model":
         attributes = {name: (hint, *(default or [...])) for name, hint, *default in fields + added}
         config = pydantic.ConfigDict(frozen=is_frozen, arbitrary_types_allowed=True)
-        try:
-            kind = pydantic.create_model("Model", __config__=config, **attributes)
-        except pydantic.PydanticUserError:  # Before Python 3.12, pydantic does not support `typing.TypedDict`.
-            return parts[0]
+        kind = pydantic.create_model("Model", __config__=config, **attributes)
     else:
         kind = msgspec.defstruct("Struct", fields + added, frozen=is_frozen, **style)
 

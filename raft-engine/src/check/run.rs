@@ -11,7 +11,6 @@ use super::report::{Difference, SimulationReport};
 use super::shrink::shrink;
 use super::ticks::add_ticks;
 use crate::machine::state_machine::StateMachine;
-use raft_proto::types::TakeIf;
 
 /// Runs your state machine in simulated clusters and reports the first point at which replicas would diverge.
 ///
@@ -125,7 +124,7 @@ impl Run<'_, '_, '_> {
                 Err(found) => return Ok(self.differs(history, found)),
             }
 
-            while let Some(earlier) = self.earlier.take_front_if(|earlier| earlier.is_due()) {
+            while let Some(earlier) = self.earlier.pop_front_if(|earlier| earlier.is_due()) {
                 if let Err(found) = earlier.repeat_later(&mut self.check) {
                     return Ok(self.differs(earlier.history, found));
                 }

@@ -52,7 +52,7 @@ impl Expected {
     #[inline]
     pub(crate) fn arrived(&self, commands: usize) {
         let fewer = |missing: usize| (missing > 0).then(|| missing.saturating_sub(commands));
-        let before = self.commands.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fewer);
+        let before = self.commands.try_update(Ordering::Relaxed, Ordering::Relaxed, fewer);
         if before.is_ok_and(|missing| missing <= commands) && *lock(&self.is_awaited) {
             self.all_arrived.notify_one();
         }

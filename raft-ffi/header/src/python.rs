@@ -26,10 +26,10 @@ const TYPES: [(&str, &str, &str); 16] = [
     ("GroupId", "int", "FIELD.0"),
     ("Identity", "str", "FIELD.to_string()"),
     ("Incarnation", "int", "FIELD.number"),
-    ("Option<u64>", "Optional[int]", "FIELD"),
-    ("Option<Index>", "Optional[int]", "FIELD"),
-    ("Option<ServerId>", "Optional[int]", "FIELD.map(|id| id.0)"),
-    ("Option<String>", "Optional[str]", "&FIELD"),
+    ("Option<u64>", "int | None", "FIELD"),
+    ("Option<Index>", "int | None", "FIELD"),
+    ("Option<ServerId>", "int | None", "FIELD.map(|id| id.0)"),
+    ("Option<String>", "str | None", "&FIELD"),
     ("Vec<ServerId>", "tuple[int, ...]", "PyTuple::new(py, FIELD.iter().map(|id| id.0))?"),
 ];
 
@@ -70,7 +70,7 @@ fn attribute(name: &str, comment: &[String]) -> String {
 pub(crate) fn module(all: &Description, source: &str) -> String {
     let mut text = String::from(
         "\"\"\"Enums and plain fields of the engine. NOTE\"\"\"\n\nfrom __future__ import annotations\n\n\
-         import enum\nfrom dataclasses import dataclass\nfrom typing import Optional\n",
+         import enum\nfrom dataclasses import dataclass\n",
     );
 
     for family in FAMILIES.iter().filter(|family| ENUMS.contains(&family.prefix)) {

@@ -32,7 +32,7 @@ fn defined(arguments: &[&str], library: &str) -> BTreeSet<String> {
 #[test]
 fn the_generated_struct_layout_matches_the_compiler() {
     let mut compile = support::compiler("CC", "cc");
-    compile.args(["-std=c11", "-Wall", "-Wextra", "-Wpedantic", "-Werror", "-fsyntax-only"]);
+    compile.args(["-std=c23", "-Wall", "-Wextra", "-Wpedantic", "-Werror", "-fsyntax-only"]);
     compile.arg("-I").arg(support::root().join("include"));
     compile.arg(support::root().join("raft-ffi/tests/c/abi/layout.c"));
     support::expect_success("layout.c", &compile.output().expect("failed to run the C compiler"));

@@ -231,7 +231,7 @@ impl Installed {
             let program = self.directory.path().join(if sources == "counter.c" { "counter" } else { "kv-c" });
             let script = format!(
                 "flags=$(pkg-config {pkg_config_option} --cflags --libs libraft) && \
-                 eval \"${{CC:-cc}} {compiler_option} -std=c11 -D_DEFAULT_SOURCE -Wall -Wextra -Werror {sources} $flags -o '{}'\"",
+                 eval \"${{CC:-cc}} {compiler_option} -std=c23 -D_DEFAULT_SOURCE -Wall -Wextra -Werror {sources} $flags -o '{}'\"",
                 program.display()
             );
 

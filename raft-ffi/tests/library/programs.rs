@@ -140,7 +140,7 @@ fn cpp_servers_change_members_leader_and_thread() {
 
 #[test]
 fn cpp_simulates_and_recovers_directories() {
-    support::run_cpp("raft-ffi/tests/cpp/tools.cpp", &["-std=c++20"], &[]);
+    support::run_cpp("raft-ffi/tests/cpp/tools.cpp", &[], &[]);
 }
 
 #[test]

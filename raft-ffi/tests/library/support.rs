@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::OnceLock;
 
+use raft_tests::profile_directory;
+
 /// The time limit of a test program.
 const LIMIT_SECONDS: &str = "120";
 
@@ -63,12 +65,6 @@ pub(crate) fn make(target: &str) -> Command {
     make
 }
 
-/// Returns cargo's output directory for this test's profile, such as target/checked.
-fn profile_directory() -> PathBuf {
-    let test = env::current_exe().expect("failed to locate the test executable");
-    test.ancestors().nth(2).expect("TARGET/PROFILE/deps/TEST").to_path_buf()
-}
-
 /// Returns the directory that contains libraft.so and libraft.a for this test's profile.
 ///
 /// This function builds them, because cargo builds only Rust libraries for a test.
@@ -111,7 +107,7 @@ pub(crate) fn run_with_grown_structs(name: &str) -> String {
 
 fn run_with(name: &str, loaded: &Path) -> String {
     let mut compile = compiler("CC", "cc");
-    compile.args(["-std=c11", "-D_GNU_SOURCE"]);
+    compile.args(["-std=c23", "-D_GNU_SOURCE"]);
     compile_and_run(&name.replace('/', "-"), &format!("raft-ffi/tests/c/{name}.c"), compile, &[], loaded)
 }
 
@@ -120,7 +116,7 @@ fn run_with(name: &str, loaded: &Path) -> String {
 pub(crate) fn run_cpp(source: &str, options: &[&str], arguments: &[&str]) -> String {
     let name = Path::new(source).file_stem().and_then(|name| name.to_str()).expect("a source has a name");
     let mut compile = compiler("CXX", "c++");
-    compile.args(["-std=c++17", "-Wconversion", "-Wshadow"]).args(options);
+    compile.args(["-std=c++23", "-Wconversion", "-Wshadow"]).args(options);
     compile_and_run(name, source, compile, arguments, library_directory())
 }
 
@@ -133,10 +129,10 @@ pub(crate) fn run_every_function(calls: &str) {
 
     let has_valgrind = Command::new("valgrind").arg("--version").output().is_ok_and(|output| output.status.success());
     let (c, cpp) = (compiler("CC", "cc"), compiler("CXX", "c++"));
-    let sanitize = ["-x", "c++", "-std=c++17", "-fsanitize=address,undefined", "-fno-sanitize-recover=all"];
+    let sanitize = ["-x", "c++", "-std=c++23", "-fsanitize=address,undefined", "-fno-sanitize-recover=all"];
     let checked = ["valgrind", "--quiet", "--error-exitcode=9", "--leak-check=no", "--undef-value-errors=no"];
     let variants = [
-        ("c", c, &["-std=c11", "-D_GNU_SOURCE"][..], if has_valgrind { &checked[..] } else { &[] }),
+        ("c", c, &["-std=c23", "-D_GNU_SOURCE"][..], if has_valgrind { &checked[..] } else { &[] }),
         ("c++", cpp, &sanitize[..], &[]),
     ];
 

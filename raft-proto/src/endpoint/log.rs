@@ -16,8 +16,8 @@ use crate::raft::WriteId;
 use crate::storage::{ReadToken, Record, RecordNumber, Storage};
 use crate::stored::{BootstrapEntry, Omissions};
 use crate::types::{
-    DiskDone, DiskError, DiskWorkId, Entry, GroupId, GroupMap, Index, Lineage, RequestId, ServerId, SnapshotMeta,
-    TakeIf, Time, Trim,
+    DiskDone, DiskError, DiskWorkId, Entry, GroupId, GroupMap, Index, Lineage, RequestId, ServerId, SnapshotMeta, Time,
+    Trim,
 };
 
 /// An idle server records its synced position after this time.
@@ -289,7 +289,7 @@ impl Log {
         let bootstrapped = self.bootstrapping.extract_if(.., is_durable).map(|(_, group)| group).collect();
         let snapshots = self.snapshots.extract_if(.., is_durable).map(|(_, group)| group).collect();
         let mut write_ids = BTreeMap::new();
-        while let Some((_, group, write_id)) = self.write_ids.take_front_if(|(record, ..)| *record <= through) {
+        while let Some((_, group, write_id)) = self.write_ids.pop_front_if(|(record, ..)| *record <= through) {
             write_ids.insert(group, write_id);
         }
         self.write_ids.trim();

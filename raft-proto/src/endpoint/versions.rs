@@ -27,7 +27,7 @@ const OUTDATED_TIMEOUTS: u32 = 5;
 impl Settings {
     /// The formats and versions that this server supports, given those of its state machine.
     pub(super) fn program(&self, Abilities { versions, evaluates }: Abilities) -> SupportedVersions {
-        let versions = Some(versions).filter(|_| !self.is_witness);
+        let versions = (!self.is_witness).then_some(versions);
         SupportedVersions { format: self.newest_format, versions, version_limit: self.version_limit, evaluates }
     }
 }
@@ -121,7 +121,7 @@ impl Context<'_> {
         if versions.newest == 0 && !self.settings.is_witness && has_format && !evaluates {
             return;
         }
-        let range = Some(versions).filter(|_| !self.common.life.is_stopped());
+        let range = (!self.common.life.is_stopped()).then_some(versions);
         let message = PeerMessage::Versions {
             range,
             limit: self.settings.version_limit,

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 
 use super::replica::Replica;
 use super::{Effect, Leader, Raft, Refusal};
-use crate::types::{Index, TakeIf, Time};
+use crate::types::{Index, Time};
 
 /// Pending reads, in arrival order.
 #[derive(Clone, Debug, Default)]
@@ -71,7 +71,7 @@ impl Leader {
         }
 
         let confirmed = self.agreed(replica, u64::MAX, |peer| peer.confirmed_round);
-        while let Some(round) = self.reads.in_round.take_front_if(|round| round.number <= confirmed) {
+        while let Some(round) = self.reads.in_round.pop_front_if(|round| round.number <= confirmed) {
             let index = round.index.unwrap_or(known);
             replica.effects.extend(round.reads.into_iter().map(|id| Effect::ReadReady { id, index }));
         }

@@ -77,7 +77,7 @@ fn assemble_batch(mut header: [u8; batch::HEADER_BYTES], mut parts: Vec<u8>, id:
 
     let (records, payloads) = parts.split_at_mut(payload_at);
     let mut payloads = &*payloads;
-    for row in records[..control_at].chunks_exact_mut(ROW_BYTES) {
+    for row in records[..control_at].as_chunks_mut::<ROW_BYTES>().0 {
         row[2..4].fill(0);
         let length = u32_at(row, 4) as usize;
         if let Some((payload, rest)) = payloads.split_at_checked(length) {

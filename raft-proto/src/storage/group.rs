@@ -6,7 +6,7 @@ use super::RecordNumber;
 use super::format::names::SnapshotKey;
 use super::format::outline::LogOutline;
 use super::read::locations::Locations;
-use crate::types::{Entry, Index, Position, TakeIf};
+use crate::types::{Entry, Index, Position};
 
 /// Entries that were appended together and are not durable yet. The last one has the record number `through`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -69,7 +69,7 @@ impl GroupLog {
     /// even if the same index and term are appended again.
     pub(super) fn truncate(&mut self, from: Index) -> Result<(), String> {
         self.appended.truncate(from)?;
-        while let Some(span) = self.spans.take_back_if(|span| span.last >= from) {
+        while let Some(span) = self.spans.pop_back_if(|span| span.last >= from) {
             if span.first < from {
                 let last = from - 1;
                 self.spans.push_back(Span { last, through: span.through - (span.last - last), ..span });

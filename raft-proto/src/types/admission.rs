@@ -14,7 +14,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::{TakeIf, Time};
+use super::Time;
 
 /// A command is rejected if its expected wait exceeds its timeout divided by this. The rest of the timeout allows for
 /// errors in the estimate, and for commands that are applied in the same batch.
@@ -95,7 +95,7 @@ impl Admission {
 
     fn record_completions(&mut self, now: Time, completed: u64) {
         self.last_wait = self.oldest_wait(now);
-        while self.arrivals.take_front_if(|arrival| arrival.through <= completed).is_some() {}
+        while self.arrivals.pop_front_if(|arrival| arrival.through <= completed).is_some() {}
 
         let end = Mark { through: completed, at: now };
         match self.interval {

@@ -199,7 +199,7 @@ pub(crate) fn check_message(world: &mut World, server: usize, to: usize, group: 
         Message::AppendReply { term, outcome, .. } => {
             world.invariants[group].speaks(server, term)?;
             if let AppendOutcome::Matched { through: index } = outcome {
-                through = Some(index).filter(|_| world.rng.u8(..32) == 0);
+                through = (world.rng.u8(..32) == 0).then_some(index);
             }
         }
         Message::Append { term, .. } | Message::Heartbeat { term, .. } | Message::HeartbeatReply { term, .. } => {

@@ -12,7 +12,7 @@ use raft_proto::apply::{
 use raft_proto::endpoint::{Event, Listing, NotApplied, ObservedEntry, Report, RequestId, SnapshotReader};
 use raft_proto::types::{
     Commands, Entry, EntryKind, FIRST_INDEX, FileName, Index, Reached, ReadFiles, Revision, SessionKey, SnapshotMeta,
-    SnapshotSection, TakeIf,
+    SnapshotSection,
 };
 
 use super::host::{Host, Source, State, end_with, files_at, has_expected_outcome};
@@ -131,7 +131,7 @@ impl World {
     /// Serves the reads at the front of the queue. Reads take no simulated time.
     fn answer_reads(&mut self, server: usize, group: usize) -> Checked {
         while let Some(process) = &mut self.servers[server].process
-            && let Some(read) = process.hosts[group].work.take_front_if(|work| matches!(work, Work::Read { .. }))
+            && let Some(read) = process.hosts[group].work.pop_front_if(|work| matches!(work, Work::Read { .. }))
         {
             self.execute(server, group, Some(read))?;
         }
@@ -489,7 +489,7 @@ impl World {
             }
             let (decisions, replies) = executor.sessions().digests();
             // An application with durable state does not know its earlier replies.
-            let replies = Some(replies).filter(|_| !self.profile.durable_host);
+            let replies = (!self.profile.durable_host).then_some(replies);
             self.invariants[group].sessions(server, last.index, decisions, replies, false)?;
         }
 
@@ -604,7 +604,7 @@ impl World {
         }
 
         let (decisions, replies) = sessions.digests();
-        let replies = Some(replies).filter(|_| !self.profile.durable_host);
+        let replies = (!self.profile.durable_host).then_some(replies);
         self.invariants[group].sessions(server, index, decisions, replies, true)?;
         self.coverage.sessions_restored += sessions.len() as u64;
 

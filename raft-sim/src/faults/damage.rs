@@ -97,7 +97,7 @@ fn batches(files: &mut dyn ReadFiles) -> Vec<Batch> {
         let nonce =
             content.get(if content.starts_with(b"raftsegm") { 32..48 } else { BLOCK_BYTES + 40..BLOCK_BYTES + 56 });
 
-        for (block, at) in content.chunks_exact(BLOCK_BYTES).zip((0..).step_by(BLOCK_BYTES)) {
+        for (block, at) in content.as_chunks::<BLOCK_BYTES>().0.iter().zip((0..).step_by(BLOCK_BYTES)) {
             let number = |at: usize| u32::from_le_bytes(std::array::from_fn(|byte| block[at + byte]));
             let is_header = block.starts_with(b"raftbtch")
                 && Some(&block[40..56]) == nonce
@@ -114,7 +114,7 @@ fn batches(files: &mut dyn ReadFiles) -> Vec<Batch> {
             let Some(bytes) = content.get(range.clone()) else { continue };
 
             let mut kinds = (0..number(16) as usize).map(|row| unstamped(bytes, rows_start + 56 * row));
-            let mut stamps = bytes.chunks_exact(SECTOR_BYTES).map(|sector| &sector[SECTOR_BYTES - 8..]);
+            let mut stamps = bytes.as_chunks::<SECTOR_BYTES>().0.iter().map(|sector| &sector[SECTOR_BYTES - 8..]);
             batches.push(Batch {
                 file: file.clone(),
                 tables_end: at + rows_start + records_bytes,

@@ -68,7 +68,7 @@ pub(crate) fn note_snapshot(
     let mut expected = State::existing().at(index);
     expected.revision = revision;
     invariants.state(server, index, expected.digest(), false)?;
-    invariants.sessions(server, index, decisions, Some(replies).filter(|_| !world.profile.durable_host), false)?;
+    invariants.sessions(server, index, decisions, (!world.profile.durable_host).then_some(replies), false)?;
     world.coverage.first_snapshots += 1;
     Ok(index)
 }

@@ -72,7 +72,7 @@ impl Record {
                 holders[usize::from(check.is_strict)] = Some(check.id);
             }
             sees[line.id as usize - 1] |= line.text.starts_with("change") && line.read_at > since;
-            Some([holders[0]?, holders[1]?]).filter(|_| sees == [true; 3])
+            (sees == [true; 3]).then_some([holders[0]?, holders[1]?])
         })
     }
 

@@ -17,7 +17,7 @@ import logging
 import threading
 import time
 from collections.abc import Callable, Iterator
-from typing import Any, Optional, Union
+from typing import Any
 
 from patroni.dcs import AbstractDCS, Cluster, Leader
 from patroni.exceptions import DCSError, PatroniFatalException
@@ -65,7 +65,7 @@ class _RenewedLease:
 
     def __init__(self, client: Kv) -> None:
         self._client = client
-        self._lease: Optional[Lease] = None
+        self._lease: Lease | None = None
 
     def renewed(self, ttl: int, left: TimeLeft) -> Lease:
         """Return a lease that is valid for the full `ttl`, starting now."""
@@ -128,7 +128,7 @@ class Libraft(AbstractDCS):
             logger.error("libraft %s", message)
             raise LibraftError(message) from error
 
-    def _txn(self, left: TimeLeft, *ops: Op) -> Optional[int]:
+    def _txn(self, left: TimeLeft, *ops: Op) -> int | None:
         """Run conditions followed by one write. Return the revision, or None if a condition does not hold.
 
         A Raft leader change leaves the outcome of a write unknown. Because that must not demote a healthy primary, the
@@ -145,7 +145,7 @@ class Libraft(AbstractDCS):
             except ConditionError:
                 return None if unknown is None else self._revision_if_applied(left, ops[-1], unknown)
 
-    def _revision_if_applied(self, left: TimeLeft, write: Any, unknown: UnknownOutcomeError) -> Optional[int]:
+    def _revision_if_applied(self, left: TimeLeft, write: Any, unknown: UnknownOutcomeError) -> int | None:
         """Return a revision if the key already reflects `write`, or None otherwise.
 
         A retry can fail its condition because the first attempt was applied.
@@ -162,7 +162,7 @@ class Libraft(AbstractDCS):
             (item.revision for item in items if (item.value, item.lease) == (write.value.encode(), lease)), None
         )
 
-    def _write(self, key: str, *ops: Op, version: Optional[int] = None, share: float = 1.0) -> Optional[int]:
+    def _write(self, key: str, *ops: Op, version: int | None = None, share: float = 1.0) -> int | None:
         condition = () if version is None else (IfRevision(key, version),)
         with self._call(f"write {key}", share) as left:
             return self._txn(left, *condition, *ops)
@@ -174,7 +174,7 @@ class Libraft(AbstractDCS):
 
     # ---- Reading ----
 
-    def _load_cluster(self, path: str, loader: Callable[[str], Any]) -> Union[Cluster, dict[int, Cluster]]:
+    def _load_cluster(self, path: str, loader: Callable[[str], Any]) -> Cluster | dict[int, Cluster]:
         return loader(path)
 
     def _list(self, path: str) -> tuple[Item, ...]:
@@ -251,16 +251,16 @@ class Libraft(AbstractDCS):
             return bool(self._write(self.initialize_path, Delete(self.initialize_path)))
         return False
 
-    def set_config_value(self, value: str, version: Optional[int] = None) -> bool:
+    def set_config_value(self, value: str, version: int | None = None) -> bool:
         return bool(self._write(self.config_path, Put(self.config_path, value), version=version))
 
-    def set_failover_value(self, value: str, version: Optional[int] = None) -> bool:
+    def set_failover_value(self, value: str, version: int | None = None) -> bool:
         return bool(self._write(self.failover_path, Put(self.failover_path, value), version=version))
 
-    def set_sync_state_value(self, value: str, version: Optional[int] = None) -> Union[int, bool]:
+    def set_sync_state_value(self, value: str, version: int | None = None) -> int | bool:
         return self._write(self.sync_path, Put(self.sync_path, value), version=version) or False
 
-    def delete_sync_state(self, version: Optional[int] = None) -> bool:
+    def delete_sync_state(self, version: int | None = None) -> bool:
         return bool(self._write(self.sync_path, Delete(self.sync_path), version=version))
 
     def delete_cluster(self) -> bool:
@@ -268,7 +268,7 @@ class Libraft(AbstractDCS):
 
     # ---- Waiting for the next cycle ----
 
-    def watch(self, leader_version: Optional[int], timeout: float) -> bool:
+    def watch(self, leader_version: int | None, timeout: float) -> bool:
         self._is_follower = leader_version is not None
         try:
             return self.event.wait(timeout + (FOLLOWER_DELAY if self._is_follower else 0))

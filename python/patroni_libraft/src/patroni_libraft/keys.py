@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
-from typing import Any, Optional
+from typing import Any
 
 from patroni.dcs import Cluster, ClusterConfig, Failover, Leader, Member, Status, SyncState, TimelineHistory
 from raft_engine.coordination import Item
@@ -42,7 +42,7 @@ def cluster_of(items: Iterable[Item], path: str) -> Cluster:
     )
 
 
-def _failsafe(text: str) -> Optional[dict[str, str]]:
+def _failsafe(text: str) -> dict[str, str] | None:
     try:
         return json.loads(text)
     except ValueError:

@@ -65,7 +65,7 @@ class Arguments:
         if list(map(type, args)) == self._simple_classes:
             try:
                 return encode(args)
-            except (OverflowError, UnicodeError):
+            except OverflowError, UnicodeError:
                 pass  # The general path reports which argument is wrong.
 
         try:

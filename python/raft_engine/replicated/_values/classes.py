@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Sequence
-from typing import Any, Optional
+from typing import Any
 
 import msgspec
 
@@ -12,7 +12,7 @@ from .records import NO_DEFAULT, Attribute, Declared, Record, Tag, UnresolvedErr
 from .shape import MismatchError, Packing
 
 
-def record_for(kind: type) -> Optional[Record]:
+def record_for(kind: type) -> Record | None:
     """Return an incomplete shape for a class, or None if the class is not a supported kind of record."""
     if dataclasses.is_dataclass(kind):
         return _Dataclass(kind)

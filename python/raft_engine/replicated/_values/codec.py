@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Sequence
-from typing import Any, Generic, Optional, TypeVar, Union
+from typing import Any, Generic, TypeVar
 
 import msgspec
 
@@ -16,7 +16,7 @@ from .shape import MismatchError, Packing, encode
 
 _Value = TypeVar("_Value")
 
-Encoded = Union[bytes, memoryview, msgspec.Raw]
+Encoded = bytes | memoryview | msgspec.Raw
 
 _ANY_VERSION = Packing()
 _decode = msgspec.msgpack.Decoder().decode
@@ -42,7 +42,7 @@ class Format:
         is_recursive: Whether values can exceed the nesting limit.
     """
 
-    def __init__(self, kind: Any, place: str, scope: Optional[Scope] = None) -> None:
+    def __init__(self, kind: Any, place: str, scope: Scope | None = None) -> None:
         """Raise TypeError if the annotation is not supported. All errors start with `place`."""
         try:
             parser = Parser(kind, scope or Scope())
@@ -98,7 +98,7 @@ def decode_plain(encoded: Encoded, place: str, is_recursive: bool) -> Any:
 class Codec(Format, Generic[_Value]):
     """Validates and encodes the stored values of one annotation, which must be immutable."""
 
-    def __init__(self, kind: Any, place: str, version: Optional[Callable[[], int]] = None) -> None:
+    def __init__(self, kind: Any, place: str, version: Callable[[], int] | None = None) -> None:
         """`version` returns the group's version, which determines the attributes that `keep` accepts."""
         super().__init__(kind, place, Scope(immutable="values of replicated state"))
         self._group_version = version if self.versions else None
@@ -107,7 +107,7 @@ class Codec(Format, Generic[_Value]):
 
         # msgspec's decoder is several times faster than `unpack`, but ignores unknown attributes. `decode_many` detects
         # that by encoding the result again, which would not reveal a missing attribute that has a default.
-        self._native: Optional[msgspec.msgpack.Decoder[Any]] = None
+        self._native: msgspec.msgpack.Decoder[Any] | None = None
         if self._shape.is_native and not self._has_defaults:
             with contextlib.suppress(TypeError):  # msgspec supports fewer unions and literals.
                 self._native = msgspec.msgpack.Decoder(list[kind])

@@ -92,7 +92,7 @@ class _Constrained(Shape):
         for rule, limit in self._limits:
             try:
                 is_valid = _RULES[rule][1](value, limit)
-            except (TypeError, ArithmeticError):  # For example, a naive datetime with an aware limit.
+            except TypeError, ArithmeticError:  # For example, a naive datetime with an aware limit.
                 is_valid = False
             if not is_valid:
                 raise MismatchError(f"Expected `{self.name}` with {rule}={limit!r}")

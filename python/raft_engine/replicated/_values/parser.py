@@ -5,11 +5,10 @@ from __future__ import annotations
 import datetime
 import decimal
 import enum
-import types
 import typing
 import uuid
 from collections import OrderedDict
-from typing import Annotated, Any, Generic, Literal, NamedTuple, Optional, TypeVar, Union
+from typing import Annotated, Any, Generic, Literal, NamedTuple, TypeVar, Union
 
 from . import scalars
 from .classes import Model, record_for
@@ -41,7 +40,6 @@ _IMMUTABLE_ADVICE = {
     set: "use frozenset instead of set",
     dict: "use a frozen dataclass, or a Dict field with tuple keys, instead of dict",
 }
-_UNIONS = (Union, getattr(types, "UnionType", Union))
 
 
 class Scope(NamedTuple):
@@ -95,7 +93,7 @@ class Parser:
 
         if origin is Annotated:
             return self._annotated(arguments[0], arguments[1:], scope)
-        if origin in _UNIONS:
+        if origin is Union:
             return self._union(arguments, scope)
         if origin is Literal:
             return scalars.Choice(f"Literal{list(arguments)}", arguments)
@@ -120,7 +118,7 @@ class Parser:
             "dataclasses, named tuples, msgspec Structs or pydantic models"
         )
 
-    def _class(self, hint: Any, kind: type, arguments: tuple[Any, ...], scope: Scope) -> Optional[Shape]:
+    def _class(self, hint: Any, kind: type, arguments: tuple[Any, ...], scope: Scope) -> Shape | None:
         if kind in _SCALARS:
             return _SCALARS[kind]
         if kind in CONTAINERS:
@@ -146,7 +144,7 @@ class Parser:
         if any(isinstance(item, Since) for item in metadata):
             raise TypeError(
                 "`Since` must annotate a whole attribute of a dataclass, named tuple, Struct or model, as in "
-                "`note: Annotated[Optional[str], Since(2)] = None`"
+                "`note: Annotated[str | None, Since(2)] = None`"
             )
 
         is_json = hint is Any and metadata[0] == typing.get_args(Json)[1]
@@ -175,8 +173,7 @@ class Parser:
             scope.refuse_mutable(_IMMUTABLE_ADVICE[kind])
 
         if kind is tuple and hint not in (tuple, typing.Tuple) and arguments[1:] != (...,):  # noqa: UP006
-            # Before Python 3.11, the arguments of `tuple[()]` contain an empty tuple.
-            return FixedTuple([self._parse(argument, scope) for argument in arguments if argument != ()])
+            return FixedTuple([self._parse(argument, scope) for argument in arguments])
         if len(arguments) != (2 if kind in (dict, tuple) else 1):
             raise TypeError(f"{declared.__name__} needs type arguments, as in `tuple[int, ...]` or `dict[str, int]`")
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import functools
 import typing
 from collections.abc import Sequence
-from typing import Annotated, Any, NamedTuple, Optional, Union
+from typing import Annotated, Any, NamedTuple
 
 from .shape import MismatchError, Packing, Shape, encode
 
@@ -63,7 +63,7 @@ class Tag(NamedTuple):
     """The constant that identifies a tagged Struct in a union."""
 
     key: str
-    value: Union[str, int]
+    value: str | int
 
 
 class Record(Shape):
@@ -78,7 +78,7 @@ class Record(Shape):
 
     is_frozen: bool
     frozen_advice = ""
-    tag: Optional[Tag] = None
+    tag: Tag | None = None
     may_omit_defaults = False
 
     def __init__(self, kind: Any, is_list: bool = False) -> None:

@@ -13,7 +13,7 @@ from __future__ import annotations
 import datetime
 import re
 import zoneinfo
-from typing import Any, Optional
+from typing import Any
 
 from .shape import MismatchError, Packing, Shape
 
@@ -47,7 +47,7 @@ class Time(Shape):
 
         try:
             return self._parse(plain)
-        except (ValueError, OSError, zoneinfo.ZoneInfoNotFoundError):
+        except ValueError, OSError, zoneinfo.ZoneInfoNotFoundError:
             raise MismatchError(f"{plain!r:.100} is not a valid `{self.name}`, or its time zone is unknown") from None
 
     def _parse(self, text: str) -> Any:
@@ -72,7 +72,7 @@ class Time(Shape):
         return value.replace(tzinfo=zone, fold=int(fold is not None))
 
 
-def _split_zone(zone: Optional[datetime.tzinfo]) -> tuple[Optional[datetime.timezone], Optional[str]]:
+def _split_zone(zone: datetime.tzinfo | None) -> tuple[datetime.timezone | None, str | None]:
     """Return the fixed offset and the name that represent a time zone."""
     if zone is None:
         return None, None

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::beginning::Beginning;
 use crate::codec;
-use crate::types::{ClientName, Entry, GroupClock, GroupSettings, LogTime, Revision, SessionId, SessionKey, TakeIf};
+use crate::types::{ClientName, Entry, GroupClock, GroupSettings, LogTime, Revision, SessionId, SessionKey};
 
 /// Maximum number of applied sequence numbers tracked per session. [`SessionKey::check`] rejects commands that would
 /// need more.
@@ -322,7 +322,7 @@ impl Session {
 
     /// Records that the client will not propose a sequence number below `lowest` again.
     fn raise_lowest(&mut self, lowest: u64, forgotten: &mut impl FnMut(Revision)) {
-        while let Some((sequence, revision)) = self.applied.take_front_if(|(first, _)| *first < lowest) {
+        while let Some((sequence, revision)) = self.applied.pop_front_if(|(first, _)| *first < lowest) {
             forgotten(revision);
             self.abandon_below(sequence);
             self.lowest = sequence + 1;

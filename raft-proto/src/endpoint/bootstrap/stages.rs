@@ -253,7 +253,7 @@ impl Bootstrap {
         let (own_digest, bootstrapped) = match (&mut *self, cx.common.bootstrapped.as_ref()) {
             // Only respond to full members, because two witnesses would respond to each other forever.
             (Self::Joining(joining), _) if cx.settings.is_witness && !said.directory.is_witness => {
-                joining.agreed = Some(digest).filter(|_| !said.is_bootstrapped);
+                joining.agreed = (!said.is_bootstrapped).then_some(digest);
                 return self.introduce(cx, from);
             }
             (Self::Joining(_), _) | (Self::Done, None) => return,

@@ -379,7 +379,7 @@ impl Endpoint {
 
         served.retain(|_, served| served.take_is_used());
         (self.clients.served, self.clients.sweep_at) =
-            (served, Some(next).filter(|_| expired.len() < self.clients.connections.len()));
+            (served, (expired.len() < self.clients.connections.len()).then_some(next));
 
         for id in outdated {
             self.add_view(id);

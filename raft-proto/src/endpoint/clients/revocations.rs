@@ -148,7 +148,7 @@ impl Endpoint {
     }
 
     fn fail_revocations(&mut self, message: String) {
-        self.revocations.failure = Some(message.clone()).filter(|_| !self.revocations.calls.is_empty());
+        self.revocations.failure = (!self.revocations.calls.is_empty()).then(|| message.clone());
         self.shared.warn(message);
     }
 

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use crate::endpoint::context::{Context, Delivered};
 use crate::endpoint::log::ReadPurpose;
 use crate::storage::ReadError;
-use crate::types::{Entry, EntryKind, Index, Parts, Reached, TakeIf};
+use crate::types::{Entry, EntryKind, Index, Parts, Reached};
 
 /// Approximate size of a batch delivered to the state machine, in bytes.
 const BATCH_BYTES: usize = 1 << 20;
@@ -128,7 +128,7 @@ impl Apply {
 
     /// Records that the state machine has applied the log up to `reached`.
     pub(crate) fn applied(&mut self, cx: &mut Context<'_>, reached: Reached) {
-        while let Some((_, bytes)) = self.outstanding.take_front_if(|(last, _)| *last <= reached.index) {
+        while let Some((_, bytes)) = self.outstanding.pop_front_if(|(last, _)| *last <= reached.index) {
             self.outstanding_bytes -= bytes;
         }
         cx.common.machine.applied.advance(reached);

@@ -7,7 +7,7 @@ use crate::apply::Proposed;
 use crate::endpoint::context::Context;
 use crate::endpoint::requests::outcome::{Outcome, RequestId, Unknown};
 use crate::raft::Raft;
-use crate::types::{Entry, Index, NewEntry, Position, TakeIf, Term};
+use crate::types::{Entry, Index, NewEntry, Position, Term};
 
 /// A proposal whose entry a leader appended.
 #[derive(Clone, Copy, Debug)]
@@ -63,7 +63,7 @@ impl Proposals {
     pub(crate) fn take_delivered(&mut self, cx: &mut Context<'_>, entries: &[Entry]) -> Vec<Proposed> {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return Vec::new() };
         let mut proposed = Vec::new();
-        while let Some(appended) = self.waiting.take_front_if(|appended| appended.index <= last.index) {
+        while let Some(appended) = self.waiting.pop_front_if(|appended| appended.index <= last.index) {
             let at = appended.index.wrapping_sub(first.index) as usize;
             if entries.get(at).is_some_and(|entry| entry.term == appended.term) {
                 proposed.extend(cx.common.requests.delivered(appended.request_id, (appended.index, at as u32), cx.now));
@@ -79,7 +79,7 @@ impl Proposals {
     /// entries are lost.
     pub(crate) fn covered_by_snapshot(&mut self, cx: &mut Context<'_>, index: Index) {
         let mut covered = Vec::new();
-        while let Some(appended) = self.waiting.take_front_if(|appended| appended.index <= index) {
+        while let Some(appended) = self.waiting.pop_front_if(|appended| appended.index <= index) {
             covered.push(appended.request_id);
         }
         cx.complete(covered, Outcome::Unknown(Unknown::LeadershipLost));

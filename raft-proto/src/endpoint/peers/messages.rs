@@ -151,7 +151,7 @@ impl Peers {
         let version_limit = announced.map_or(peer.is_witness.then_some(0), |announced| announced.limit);
         Some(SupportedVersions {
             format: peer.format,
-            versions: Some(range).filter(|_| !peer.is_witness),
+            versions: (!peer.is_witness).then_some(range),
             version_limit,
             evaluates: announced.is_some_and(|announced| announced.evaluates),
         })

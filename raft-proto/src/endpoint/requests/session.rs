@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use super::outcome::{NotApplied, Outcome, RequestId, SessionHandle, Unknown};
 use super::table::{Asked, Requests, Stage};
-use crate::types::{EntryKind, Index, NewEntry, PortableSession, SessionId, SessionKey, TakeIf, Time};
+use crate::types::{EntryKind, Index, NewEntry, PortableSession, SessionId, SessionKey, Time};
 
 /// The minimum timeout for opening a session. If the request timed out together with commands whose timeout is shorter
 /// than the commit latency, no session would ever open, and each attempt would leak a session in the group.
@@ -295,7 +295,7 @@ impl Requests {
 
     /// Records that the executor has processed the entries up to and including `index`.
     pub(crate) fn applied(&mut self, index: Index) {
-        while let Some((_, request_id)) = self.sessions.applying.take_front_if(|(at, _)| *at <= index) {
+        while let Some((_, request_id)) = self.sessions.applying.pop_front_if(|(at, _)| *at <= index) {
             self.remove(request_id, None);
         }
     }

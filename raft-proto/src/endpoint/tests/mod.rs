@@ -45,7 +45,7 @@ use crate::apply::{self, Completion, EntryOutcomes, Executor, Recipient, Stop, T
 use crate::memory_disk::Disk;
 use crate::types::{
     ClusterId, Commands, Deadline, DiskStep, DiskWork, DiskWorkId, Entry, EntryKind, GroupId, GroupSettings, Index,
-    LogTime, MemberChange, Message, NewEntry, ReadPoint, ServerId, SnapshotSection, TakeIf, Time,
+    LogTime, MemberChange, Message, NewEntry, ReadPoint, ServerId, SnapshotSection, Time,
 };
 
 const GROUP: GroupId = GroupId(7);
@@ -594,7 +594,7 @@ impl Cluster {
     /// Lets the network accept 5 ms worth of pending sends.
     fn take_sent(&mut self) {
         let mut left = self.link_bytes.unwrap_or(usize::MAX);
-        while let Some((from, connection, bytes)) = self.pending_sends.take_front_if(|(.., bytes)| *bytes <= left) {
+        while let Some((from, connection, bytes)) = self.pending_sends.pop_front_if(|(.., bytes)| *bytes <= left) {
             left -= bytes;
             if self.servers.contains_key(&from) {
                 self.handle(from, Event::Sent { connection, bytes });

@@ -138,7 +138,7 @@ fn a_leader_does_not_accept_a_forward_that_follows_a_rejected_one() {
 fn a_single_attempt_does_not_overtake_a_queued_proposal() {
     let mut cluster = Cluster::with_settings(3, |_, settings| settings.uncommitted_bytes = 10_000);
     let (leader, ..) = cluster.roles();
-    for command in [b'a', b'b'] {
+    for command in *b"ab" {
         cluster.propose_for(leader, None, &[command; 6_000], 5_000);
     }
     let single = cluster.propose_one(leader, b"c");

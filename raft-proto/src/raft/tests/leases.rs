@@ -3,7 +3,6 @@
 use super::*;
 use crate::raft::ChangeRefusal;
 use crate::types::GroupSettings;
-use crate::types::TakeIf;
 
 const LEASE: Duration = Duration::from_millis(200);
 
@@ -223,7 +222,7 @@ fn a_lease_is_renewed_under_many_reads() {
 
             let arrival = now + Duration::from_millis(one_way_ms);
             in_flight.extend(cluster.wire.drain(..).map(|message| (arrival, message)));
-            while let Some((_, (from, to, message))) = in_flight.take_front_if(|(at, _)| *at <= now) {
+            while let Some((_, (from, to, message))) = in_flight.pop_front_if(|(at, _)| *at <= now) {
                 cluster.deliver(from, to, message);
                 cluster.execute_effects(to);
             }

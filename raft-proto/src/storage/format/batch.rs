@@ -373,7 +373,7 @@ pub(crate) fn parse_in_place(mut bytes: BytesMut, segment: SegmentId) -> Result<
     }
 
     let mut payloads_of_rows = 0;
-    for row in bytes[rows_at..control_at].chunks_exact(ROW_BYTES) {
+    for row in bytes[rows_at..control_at].as_chunks::<ROW_BYTES>().0 {
         if EntryKind::from_number(row[0]).is_none() || row[1] > MOVED {
             return Err(Fault::Unknown(VERSION));
         }

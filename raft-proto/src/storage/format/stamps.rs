@@ -79,13 +79,13 @@ impl Stamp {
 
     /// Whether every sector of a batch has exactly this stamp.
     pub(crate) fn is_on_all(self, batch: &[u8]) -> bool {
-        batch.chunks_exact(SECTOR_BYTES).all(|sector| found(sector) == self.0)
+        batch.as_chunks::<SECTOR_BYTES>().0.iter().all(|sector| found(sector) == self.0)
     }
 }
 
 /// Whether every sector of these batches has the tag, meaning that none was lost.
 pub(crate) fn are_all_tagged(batches: &[u8]) -> bool {
-    batches.chunks_exact(SECTOR_BYTES).all(|sector| found(sector) & !NUMBER == TAG)
+    batches.as_chunks::<SECTOR_BYTES>().0.iter().all(|sector| found(sector) & !NUMBER == TAG)
 }
 
 /// Puts the displaced bytes of a batch back into their sectors.

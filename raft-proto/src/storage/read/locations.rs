@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, VecDeque};
 use super::damaged_entries::DamagedEntries;
 use crate::storage::format::segment::BLOCK_BYTES;
 use crate::types::Index;
-use crate::types::TakeIf;
 
 /// The location of one entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -161,7 +160,7 @@ impl Locations {
     /// Removes the entries at and after `from`.
     pub(crate) fn truncate(&mut self, from: Index, live: &mut LiveEntries) {
         self.damaged.retain(|index| index < from);
-        while let Some(run) = self.runs.take_back_if(|run| run.last() >= from) {
+        while let Some(run) = self.runs.pop_back_if(|run| run.last() >= from) {
             self.forget(&run, live);
             if run.first < from {
                 let kept = run.part(run.first, from - 1);
@@ -174,7 +173,7 @@ impl Locations {
     /// Removes the entries up to and including `through`.
     pub(crate) fn compact(&mut self, through: Index, live: &mut LiveEntries) {
         self.damaged.retain(|index| index > through);
-        while let Some(run) = self.runs.take_front_if(|run| run.first <= through) {
+        while let Some(run) = self.runs.pop_front_if(|run| run.first <= through) {
             self.forget(&run, live);
             if run.last() > through {
                 let kept = run.part(through + 1, run.last());

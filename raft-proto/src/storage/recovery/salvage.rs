@@ -93,7 +93,7 @@ pub(crate) fn find_copy(
     for at in part.step_by(PIECE_BYTES) {
         let piece = files.read(file, at, PIECE_BYTES)?;
         let mut last_sectors =
-            piece.chunks_exact(BLOCK_BYTES as usize).map(|block| &block[block.len() - SECTOR_BYTES..]);
+            piece.as_chunks::<{ BLOCK_BYTES as usize }>().0.iter().map(|block| &block[block.len() - SECTOR_BYTES..]);
         if let Some(header) = last_sectors.find_map(|sector| batch::copied_header(sector, segment)) {
             return Ok(Some(header));
         }

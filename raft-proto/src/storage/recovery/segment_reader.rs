@@ -182,8 +182,10 @@ impl<'a> SegmentReader<'a> {
         for at in (offset..self.segment.bytes).step_by(BLOCK_BYTES as usize) {
             let block = self.bytes(at, BLOCK_BYTES as usize)?;
             let header = batch::header(block, id);
-            let was_in_flight = |sector| batches_after(id, sequence, sector).is_some_and(|after| after < MAX_IN_FLIGHT);
-            if let Some(last) = block.chunks_exact(SECTOR_BYTES).rposition(was_in_flight) {
+            let was_in_flight = |sector: &[u8; SECTOR_BYTES]| {
+                batches_after(id, sequence, sector).is_some_and(|after| after < MAX_IN_FLIGHT)
+            };
+            if let Some(last) = block.as_chunks::<SECTOR_BYTES>().0.iter().rposition(was_in_flight) {
                 rest.end = at + ((last + 1) * SECTOR_BYTES) as u64;
             }
             match header {

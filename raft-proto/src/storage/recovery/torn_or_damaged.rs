@@ -19,8 +19,8 @@ use crate::storage::format::stamps::{SECTOR_BYTES, Sector, Stamp};
 ///
 /// A block with a lost sector proves nothing, because the rest of it may be noise that happens to look unwritten.
 pub(crate) fn is_torn(blocks: &[u8], stamp: Stamp) -> bool {
-    blocks.chunks_exact(BLOCK_BYTES as usize).any(|block| {
-        let has = |state| block.chunks_exact(SECTOR_BYTES).any(|sector| stamp.classify(sector) == state);
+    blocks.as_chunks::<{ BLOCK_BYTES as usize }>().0.iter().any(|block| {
+        let has = |state| block.as_chunks::<SECTOR_BYTES>().0.iter().any(|sector| stamp.classify(sector) == state);
         has(Sector::Unwritten) && !has(Sector::Lost)
     })
 }

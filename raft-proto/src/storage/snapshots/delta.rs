@@ -18,7 +18,7 @@ use super::MAX_UNWRITTEN_BYTES;
 use crate::storage::format::listing::{BlockHash, Extent};
 use crate::storage::format::names::{SnapshotKey, snapshot_name};
 use crate::storage::format::snapshot_file::{BLOCK_HEADER_BYTES, FOOTER_BYTES};
-use crate::types::{DiskStep, DiskWork, GroupId, SnapshotMeta, SnapshotSection, TakeIf};
+use crate::types::{DiskStep, DiskWork, GroupId, SnapshotMeta, SnapshotSection};
 
 /// The maximum number of hash bytes compared in one step. Command processing is blocked during a step.
 const SCAN_BYTES: u64 = 64 << 10;
@@ -128,7 +128,7 @@ impl Delta {
 
     /// Returns the base offset and length of the copy that continues the new file at `file_bytes`, if any.
     fn take_copy(&mut self, file_bytes: u64, max_bytes: u64) -> Option<(u64, u64)> {
-        while self.copies.take_front_if(|first| first.in_new.end <= file_bytes).is_some() {}
+        while self.copies.pop_front_if(|first| first.in_new.end <= file_bytes).is_some() {}
         let first = self.copies.front().filter(|first| self.is_compared() && first.in_new.start <= file_bytes)?;
         Some((first.in_base + (file_bytes - first.in_new.start), max_bytes.min(first.in_new.end - file_bytes)))
     }

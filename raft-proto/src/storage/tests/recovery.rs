@@ -329,7 +329,7 @@ fn identity_incarnations_and_peers_survive_a_restart() {
         assert_eq!(world.recovered.incarnation.number, number);
         assert_eq!(world.recovered.history, history);
         let remembered = Incarnation { number: number - 1, nonce: 3, mac: [4; 16] };
-        assert_eq!(world.recovered.peers.get(&peer), Some(&remembered).filter(|_| number > 1));
+        assert_eq!(world.recovered.peers.get(&peer), (number > 1).then_some(&remembered));
 
         let incarnation = Incarnation { number, nonce: 3, mac: [4; 16] };
         world.append(Record::PeerIncarnation { identity: peer, incarnation });

@@ -15,7 +15,7 @@ use crate::storage::format::state::LogChange;
 use crate::storage::read::locations::{Location, Run};
 use crate::storage::work::Purpose;
 use crate::storage::{RecordNumber, Storage, StorageEvent, WriteNumber};
-use crate::types::{DiskError, DiskWork, Entry, GroupId, Index, LogData, TakeIf, Trim};
+use crate::types::{DiskError, DiskWork, Entry, GroupId, Index, LogData, Trim};
 
 /// The approximate size of a write that contains a snapshot mark, in bytes.
 pub(crate) const MARK_BYTES: u64 = 2 * batch::MIN_BYTES;
@@ -268,7 +268,7 @@ impl Storage {
         let is_next = |pending: &mut Pending| matches!(pending, Pending::Entry { group: of, .. } if *of == group);
 
         while count < limit
-            && let Some(Pending::Entry { entry, .. }) = self.pending.take_front_if(is_next)
+            && let Some(Pending::Entry { entry, .. }) = self.pending.pop_front_if(is_next)
         {
             let bytes = cost(&entry);
             self.pending_bytes -= entry.cost_bytes();
@@ -354,7 +354,7 @@ impl Storage {
         if let Some(write) = self.in_flight.iter_mut().find(|write| write.number == number) {
             write.is_done = true;
         }
-        while let Some(write) = self.in_flight.take_front_if(|write| write.is_done) {
+        while let Some(write) = self.in_flight.pop_front_if(|write| write.is_done) {
             self.written(write);
         }
         self.advance_rotation();

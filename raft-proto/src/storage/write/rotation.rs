@@ -308,7 +308,7 @@ impl Storage {
         let is_waiting = self.retries.cancel(&Purpose::Fill);
         if let Some(filling) = rotation.filling.take_if(|filling| is_waiting || !filling.is_in_progress) {
             // A first piece that is awaiting a retry may already have created the file.
-            files.extend(Some(filling.file).filter(|_| filling.filled > 0 || is_waiting));
+            files.extend((filling.filled > 0 || is_waiting).then_some(filling.file));
         } else if let Some(filling) = rotation.filling.as_mut().filter(|filling| !filling.is_abandoned) {
             filling.is_abandoned = true;
             files.push(filling.file.clone());

@@ -144,8 +144,12 @@ impl<'a> Evaluated<'a> {
         let (rest, &number) = rest.split_last_chunk()?;
         let (number, bytes_in_parts) = (u32::from_le_bytes(number), u32::from_le_bytes(bytes_in_parts) as usize);
         match kind {
-            EntryKind::TickEffects => Some(Self { outcomes: rest, proposed: &[], count: number, bytes_in_parts })
-                .filter(|_| (1..=Self::MAX_TICK_EFFECTS).contains(&(number as usize))),
+            EntryKind::TickEffects => (1..=Self::MAX_TICK_EFFECTS).contains(&(number as usize)).then_some(Self {
+                outcomes: rest,
+                proposed: &[],
+                count: number,
+                bytes_in_parts,
+            }),
             EntryKind::Effects => {
                 let (outcomes, proposed) = rest.split_at(rest.len().checked_sub(number as usize)?);
                 Some(Self { outcomes, proposed, count: Commands::read(proposed)?.count(), bytes_in_parts })

@@ -16,7 +16,7 @@ use crate::endpoint::event_throttle::Topic;
 use crate::endpoint::log::ReadPurpose;
 use crate::raft::{FOR_REPAIR, SNAPSHOT_STALL_TIMEOUTS};
 use crate::transport::{PeerMessage, Purpose, SnapshotRefusal};
-use crate::types::{ServerId, SnapshotMeta, TakeIf, Term, Time};
+use crate::types::{ServerId, SnapshotMeta, Term, Time};
 
 /// Size of a snapshot chunk on the wire, in bytes, chosen to fit in a frame.
 const CHUNK_BYTES: usize = 124 << 10;
@@ -74,7 +74,7 @@ impl Stream {
 
     /// Advances to the first byte at or after `offset` that the receiver wants.
     fn seek(&mut self, offset: u64) {
-        while self.wanted.take_front_if(|range| range.end <= range.start.max(offset)).is_some() {}
+        while self.wanted.pop_front_if(|range| range.end <= range.start.max(offset)).is_some() {}
         self.offset =
             self.wanted.front().map_or(offset, |range| range.start.clamp(offset, self.meta.file_bytes.max(offset)));
     }
