@@ -17,8 +17,8 @@ if [ ! -d "$(rustc --print target-libdir --target $target 2>/dev/null)" ]; then
     exit 0
 fi
 
-# The default SHA-256 implementation is unrolled, which adds 2 KB to the download.
-export RUSTFLAGS="${RUSTFLAGS:-} --cfg sha2_backend_soft=\"compact\""
+# The default SHA-256 implementation is unrolled, which adds 2 KB to the download. SIMD copies remove 10 KB.
+export RUSTFLAGS="${RUSTFLAGS:-} -C target-feature=+simd128 --cfg sha2_backend_soft=\"compact\""
 
 # Builds the copy in its current state. Arguments: output name, features.
 build() {
@@ -39,6 +39,7 @@ mkdir -p "$work/tree/lab" "$built/raft"
 cp -R Cargo.lock raft-proto raft-sim "$work/tree"
 cp -R lab/wasm "$work/tree/lab"
 sed 's|^members = .*|members = ["raft-proto", "raft-sim", "lab/wasm"]|' Cargo.toml >"$work/tree/Cargo.toml"
+printf '[workspace.lints.cargo]\nunused_workspace_dependencies = "allow"\n' >>"$work/tree/Cargo.toml"
 
 # The page loads this module first. A single codegen unit builds more slowly, but is 26 KB smaller after compression.
 (export CARGO_PROFILE_LAB_CODEGEN_UNITS=1 CARGO_PROFILE_LAB_INCREMENTAL=false && build engine '')

@@ -9,12 +9,8 @@ tests=$(cd "$(dirname "$0")" && pwd)
 environment=$1
 pip="$2 -m pip --python $environment/bin/python --quiet --disable-pip-version-check"
 
-# PostgreSQL does not run as root, and its unprivileged user cannot execute an interpreter in root's home directory. Use
-# the system interpreter when running as root.
-python=$2
-if [ "$(id -u)" = 0 ] && [ -x /usr/bin/python3 ]; then
-    python=/usr/bin/python3
-fi
+# PostgreSQL's unprivileged user must be able to run the interpreter, so do not reach it through links in root's home.
+python=$(realpath "$2")
 
 if ! cmp -s "$tests/requirements.txt" "$environment/requirements.txt"; then
     "$python" -m venv --clear --without-pip "$environment"

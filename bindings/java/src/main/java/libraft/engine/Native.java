@@ -21,6 +21,7 @@ final class Native {
      * Extracts the native library from the JAR and loads it. Several directories are tried, because {@code /tmp} does
      * not always permit execution. The system property {@code libraft.engine.library} specifies a file to load instead.
      */
+    @SuppressWarnings("restricted") // The application grants this with --enable-native-access.
     private static void load() {
         String override = System.getProperty("libraft.engine.library");
         if (override != null) {
