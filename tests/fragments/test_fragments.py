@@ -285,7 +285,7 @@ def test_xml_dependencies_name_our_package() -> None:
 
 # For Go, Java and JavaScript, the first block is a complete program. The others are statements that may use its types.
 
-GO_MOD = f"module fragments\ngo 1.21\nrequire {GO_MODULE} v0.0.0\nreplace {GO_MODULE} => {ROOT}/bindings/go\n"
+GO_MOD = f"module fragments\ngo 1.27\nrequire {GO_MODULE} v0.0.0\nreplace {GO_MODULE} => {ROOT}/bindings/go\n"
 
 
 def test_go_blocks_compile_and_the_program_runs(scratch: Scratch, cluster) -> None:
