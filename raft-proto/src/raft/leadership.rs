@@ -95,8 +95,7 @@ impl Leader {
     pub(super) fn deadline(&self, replica: &Replica) -> Time {
         let retry = self.peers.values().map(|peer| peer.deadline(replica.options.election_timeout)).min();
         let retry = retry.unwrap_or(Time::NEVER).min(self.witnesses.deadline(replica));
-        let tick = if self.evaluating.is_tick_waiting { Time::NEVER } else { self.tick_due_at(replica) };
-        self.heartbeat_at.min(retry).min(tick)
+        self.heartbeat_at.min(retry).min(self.tick_deadline(replica))
     }
 
     /// Handles all of the leader's timeouts.

@@ -41,7 +41,7 @@ impl Raft {
     /// When an idle group next has work to do, even if no event occurs.
     pub fn idle_until(&self, now: Time) -> Time {
         let Some(leader) = self.leadership() else { return Time::NEVER };
-        (now + leader.time_until_idle_entry(&self.replica, now)).min(leader.tick_due_at(&self.replica))
+        (now + leader.time_until_idle_entry(&self.replica, now)).min(leader.tick_deadline(&self.replica))
     }
 
     /// Ends quiescence. `heard` lists the servers that quiescence relied on, and when each was last known to be alive.

@@ -52,6 +52,11 @@ impl Leader {
         }
     }
 
+    /// When to wake up for the next tick. One that is waiting for its evaluation needs no timer.
+    pub(super) fn tick_deadline(&self, replica: &Replica) -> Time {
+        if self.evaluating.is_tick_waiting { Time::NEVER } else { self.tick_due_at(replica) }
+    }
+
     /// Appends a tick if one is due. Ticks are exempt from the `uncommitted_bytes` limit, because proposals can wait
     /// and only one tick is in flight at a time.
     pub(super) fn append_tick(&mut self, replica: &mut Replica, now: Time) {

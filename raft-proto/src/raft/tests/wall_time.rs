@@ -91,6 +91,22 @@ fn a_leader_is_not_idle_until_it_has_appended_a_new_reading() {
     assert_eq!(cluster.error_at(1), SECOND);
 }
 
+/// A deadline in the past would make the event loop spin until the state machine is free.
+#[test]
+fn a_tick_that_awaits_its_evaluation_does_not_wake_an_idle_leader() {
+    let mut cluster = Cluster::on_time(3);
+    let (now, format) = (cluster.now, cluster.raft(1).versions().format);
+    cluster.raft(1).upgrade(now, crate::raft::Announced { format, host: 0, evaluates: true, is_complete: true }, None);
+    cluster.pass(200);
+
+    let last = cluster.raft(1).last().index;
+    cluster.raft(1).set_next_tick(last, Some(crate::types::LogTime(0)), true);
+    cluster.pass(100);
+    let now = cluster.now;
+    assert!(cluster.raft(1).has_tick_to_evaluate(now));
+    assert!(cluster.raft(1).idle_until(now) > now);
+}
+
 #[test]
 fn wall_time_stays_within_a_quarter_of_a_second() {
     let mut cluster = Cluster::on_time(1);
