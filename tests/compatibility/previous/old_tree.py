@@ -19,6 +19,16 @@ from builds import PREVIOUS, current, released
 # Some tests retry forever if their servers do not start. `timeout` also stops the processes that they leave behind.
 TIME_LIMIT = ["timeout", "--verbose", "--signal=INT", "--kill-after=10", "180"]
 
+HARNESS_EDITS = [
+    Edit("tests/fragments/test_fragments.py", "go 1.21", "go 1.27"),
+    Edit(
+        "tests/fragments/test_fragments.py",
+        '"-L", BUILT / "deps"',
+        '*(f"-L{out}" for out in BUILT.glob("build/*/*/out"))',
+    ),
+]
+"""Adapts the old test code, but not the programs that it tests, to the current compilers."""
+
 
 class OldTree:
     """The previous release's documentation, examples and tests, with the current headers, libraries and packages."""
@@ -35,7 +45,7 @@ class OldTree:
         ignored = shutil.ignore_patterns("target", "*.so", "__pycache__")
         shutil.copytree(released(PREVIOUS).source, self.root, ignore=ignored)
         shutil.copy(Path(__file__).with_name("extra_tests.py"), self.root)
-        for edit in edits:
+        for edit in [*HARNESS_EDITS, *edits]:
             text = (self.root / edit.file).read_text()
             assert edit.old in text, f"{edit.file} does not contain {edit.old!r}"
             (self.root / edit.file).write_text(text.replace(edit.old, edit.new))
