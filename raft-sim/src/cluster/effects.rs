@@ -115,7 +115,10 @@ impl World {
             Work::ReleaseSnapshot => self.note(server, Kind::ReleaseSnapshot, [id.0]),
             Work::Restore { meta, with_host: true, .. } => {
                 self.note(server, Kind::Restore, [id.0, meta.position.index]);
-                let has_diverged = self.status_of(server, group).is_some_and(|status| status.divergence.is_some());
+                // After a restart, only the mark says so.
+                let is_marked = |file: &raft_proto::types::FileName| file.0.starts_with(&format!("diverged-{id}-"));
+                let has_diverged = self.status_of(server, group).is_some_and(|status| status.divergence.is_some())
+                    || self.servers[server].disk.names().iter().any(is_marked);
                 self.invariants[group].restoring(server, meta.position.index, has_diverged)?;
             }
             Work::Restore { meta, with_host: false, .. } => {

@@ -144,9 +144,13 @@ pub(crate) fn check_not_deleted(world: &World, server: usize, group: usize) -> C
 pub(crate) fn is_deleted_everywhere(world: &World, group: usize) -> Option<Result<(), String>> {
     let (invariants, id) = (&world.invariants[group], group_id(group));
     let members = invariants.members_at_deletion()?.members.iter().map(|member| server_at(member.id));
-    let members =
+    let mut members =
         Vec::from_iter(members.filter(|&server| invariants.takes_part(server) && !world.servers[server].is_gone));
     let knows = |server: usize| world.endpoint(server).is_some_and(|endpoint| endpoint.is_deleted(id));
+    if members.is_empty() {
+        // All of them have been replaced since.
+        members.extend((0..world.profile.servers).filter(|&server| knows(server) || world.is_up(server, group)));
+    }
     members.iter().find(|&&server| knows(server) || world.servers[server].deleted.contains(&group))?;
 
     let has_files = |server: usize| {

@@ -201,11 +201,14 @@ impl Extension for Programs {
 }
 
 /// Returns the highest format and version in a server's directory. They may be in a bootstrap entry that no process has
-/// reported, because the power failed while it was being written.
+/// reported, because the power failed while it was being written. If that entry was torn, only the manifest has its
+/// format.
 fn newest_on_disk(world: &mut World, server: usize) -> Program {
-    let groups = inspect_in(&mut world.servers[server].disk, Format::TRIAL).map(|report| report.groups);
-    let versions = groups.into_iter().flatten().map(|group| group.configuration.versions);
-    versions.map(needed_for).fold(OLDEST, newest_of)
+    let disk = &mut world.servers[server].disk;
+    let groups = inspect_in(disk, Format::TRIAL).map(|report| report.groups).unwrap_or_default();
+    let manifest = disk.content(&FileName("manifest".into())).filter(|_| groups.len() < world.profile.groups);
+    let torn = manifest.and_then(|bytes| Some((Format((*bytes.get(8)?).into()), 0)));
+    groups.iter().map(|group| needed_for(group.configuration.versions)).chain(torn).fold(OLDEST, newest_of)
 }
 
 /// Restarts some servers, usually with a newer library or state machine but sometimes with an older one.

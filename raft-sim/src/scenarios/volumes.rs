@@ -449,7 +449,7 @@ pub(crate) fn are_all_placed(world: &World, group: usize, configuration: &Config
     let full_holders = holders.iter().filter(|&&server| !world.is_witness(server) && !is_foreign(server)).count();
     let is_blocked = holders.iter().any(|&it| is_foreign(it)) && 2 * full_holders <= configuration.voters().count();
     // After a recovery, a witness waits for the vacancies of full servers that the operator keeps or has removed. It
-    // also waits for a full voter on which the group has stopped, because that voter cannot store what it would discard.
+    // also waits for a full voter on which the group has stopped, because that one cannot store what it would discard.
     let is_running = |server| world.status_of(server, group).is_none_or(|status| status.stopped.is_none());
     let full_voters =
         configuration.voters().map(server_at).filter(|&it| !world.is_witness(it) && is_running(it)).count();

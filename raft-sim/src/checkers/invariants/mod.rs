@@ -168,7 +168,9 @@ impl Invariants {
 
     /// Whether a server may report the group as deleted. After a recovery, the old group commits independently.
     pub(crate) fn may_be_deleted(&self, server: usize) -> bool {
-        self.record.deletion.is_some() || self.was_left_behind(server)
+        // A server without any of the group's data may hear of the tombstones before it hears of the recovery.
+        let is_misinformed = self.record.has_lost_deletion && self.copies[server].bootstrap_entry.is_none();
+        self.record.deletion.is_some() || self.was_left_behind(server) || is_misinformed
     }
 
     /// The membership at the time the group's deletion was committed, if it has been.

@@ -60,6 +60,8 @@ pub(super) struct Record {
     pub(super) last_recovery: Index,
     /// The first committed entry that deletes the group, and the membership at that point.
     pub(super) deletion: Option<(Index, Arc<Configuration>)>,
+    /// Whether a recovery has discarded a committed deletion, of which other servers may still have tombstones.
+    pub(super) has_lost_deletion: bool,
 }
 
 impl Record {
@@ -165,7 +167,7 @@ impl Record {
         self.sessions.split_off(&(through + 1));
         self.effects.retain(|_, (applied, _)| *applied <= revision);
         self.abandoned.retain(|_, answered| *answered <= revision);
-        self.deletion.take_if(|(index, _)| *index > through);
+        self.has_lost_deletion |= self.deletion.take_if(|(index, _)| *index > through).is_some();
         self.recoveries.insert(by);
         self.last_recovery = by;
     }
