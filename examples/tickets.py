@@ -30,7 +30,7 @@ TIMEOUT_SECONDS = 5
 
 
 class Theater(Replicated):
-    """The replicated state. Every server runs the same commands in the same order."""
+    """The replicated state. The leader runs each command, and every server stores its writes."""
 
     seats: Dict[str, str]  # Maps each sold seat to its owner.
 

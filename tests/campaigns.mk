@@ -33,7 +33,7 @@ campaign-soak: kv-c $(VENV)/ready ## Check for data loss and resource leaks unde
 	@tests/tools.sh redis-benchmark
 	MINUTES=$(MINUTES) BUILT="$(BUILT)" $(PYTEST) -s tests/soak
 
-campaign-deployments: python ## Deploy faulty Python releases, then run correct code on PYTHONS="a b c" for MINUTES=30
+campaign-deployments: python ## Deploy risky Python releases, then run correct code on PYTHONS="a b c" for MINUTES=30
 	MINUTES=$(MINUTES) PYTHONS="$(PYTHONS)" $(PYTEST) -s tests/deployments
 
 campaign-witness: kv-c ## Test two servers and a witness: FAULTS=1000 faults, 10 GB, a 1 GB outage (15 minutes)

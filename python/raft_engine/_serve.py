@@ -212,12 +212,20 @@ def _config(options: argparse.Namespace, kind: type) -> Config:
     )
 
 
-def _timer_metrics(instance: replicated.Replicated) -> str:
-    name = "raft_timer_failures_total"
-    return (
-        f"# HELP {name} Timers of the replicated object whose command raised an exception.\n"
-        f"# TYPE {name} counter\n"
-        f'{name}{{group="{instance.node.group_id}"}} {instance.timer_failures}\n'
+def _object_metrics(instance: replicated.Replicated) -> str:
+    metrics = (
+        ("timer_failures_total", "counter", "Timers whose command raised an exception.", instance.timer_failures),
+        (
+            "release_unusable",
+            "gauge",
+            "Whether this release conflicts with the data, or its migration has failed.",
+            int(instance._core.context().fit.problem is not None),
+        ),
+    )
+    labels = f'{{group="{instance.node.group_id}"}}'
+    return "".join(
+        f"# HELP raft_{name} {text}\n# TYPE raft_{name} {kind}\nraft_{name}{labels} {value}\n"
+        for name, kind, text, value in metrics
     )
 
 
@@ -233,7 +241,7 @@ def _run(kind: Any, config: Config, http_listen: str | None) -> NoReturn:
             instance = stack.enter_context(replicated.open(kind, config))
             node = instance.node
             if monitor is not None:
-                monitor.application_metrics = lambda: _timer_metrics(instance)
+                monitor.application_metrics = lambda: _object_metrics(instance)
         if monitor is not None:
             monitor.node = node
 

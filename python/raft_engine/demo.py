@@ -14,6 +14,7 @@ from pathlib import Path
 from .config import Config
 from .errors import RaftError
 from .replicated import Dict, Replicated, command, open
+from .types import STALE
 
 _CLUSTER = "demo"
 _SECONDS = 10.0
@@ -56,14 +57,13 @@ def serve(id: int, directory: str, addresses: list[str]) -> None:
                 if verb == "set":
                     answer = notes.set(*words, timeout=_SECONDS)
                 elif verb == "get":
-                    notes.read_barrier(_SECONDS)
                     answer = notes.notes.get(words[0])
                 elif verb == "list":
-                    notes.read_barrier(_SECONDS)
-                    answer = dict(notes.notes)
+                    answer = notes.notes.copy()
                 else:
                     status = notes.node.status()
-                    answer = f"{status.role.value}, term {status.term}, {len(notes.notes)} notes"
+                    with notes.frozen(STALE):
+                        answer = f"{status.role.value}, term {status.term}, {len(notes.notes)} notes"
             except RaftError as error:
                 answer = f"{type(error).__name__}: {error}"
             print(json.dumps(answer), flush=True)

@@ -47,8 +47,10 @@
           |    +-- StoppedWhilePendingError
           +-- ApplicationError           a command or query of a replicated object raised an exception
           +-- Rejected                   the state machine rejected the command
+          |    +-- SchemaError           a release of a replicated object does not fit a call or the data
           +-- ReplyForgottenError        the command was already applied, but its result is lost
           +-- ResultTooLargeError        the command was applied, but its result is too large
+          +-- UnreadableResultError      the command was applied, but this release cannot represent its result
 
 Each class has a `retriable` attribute that indicates whether retrying the same request makes sense.
 """
@@ -96,6 +98,7 @@ __all__ = [
     "RequestError",
     "RequestTimeoutError",
     "ResultTooLargeError",
+    "SchemaError",
     "SessionExpiredError",
     "StartError",
     "StateMachineError",
@@ -106,6 +109,7 @@ __all__ = [
     "UnavailableError",
     "UnknownOutcomeError",
     "UnreachableError",
+    "UnreadableResultError",
     "VersionTooLowError",
 ]
 
@@ -368,8 +372,7 @@ class ApplicationError(RequestError):
     If the caller's code knows the class of that exception, this exception is an instance of that class too, so
     `except ValueError` works. It has the original message, but not the original attributes or traceback.
 
-    The member that responded rolled the command back. That does not guarantee that the command had no effect, because
-    a member with different code or a nondeterministic bug may be the only one on which it failed.
+    The command had no effect.
     """
 
 
@@ -384,6 +387,8 @@ class Rejected(RequestError):
     """
 
     is_applied = True
+    reason = ""  # A subclass may not call the constructor.
+    rejection_code = 0
 
     def __init__(self, reason: str, rejection_code: int = 0) -> None:
         if (
@@ -398,6 +403,26 @@ class Rejected(RequestError):
 
     def __str__(self) -> str:
         return self.reason
+
+
+class SchemaError(Rejected, NotAppliedError, TypeError):
+    """The code of a replicated object does not fit a call, a stored value or the group's schema. Nothing has changed.
+
+    The message names the difference, and says whether to deploy another release or to add a migration.
+    """
+
+    is_applied = False
+
+
+class UnreadableResultError(RequestError, TypeError):
+    """A command of a replicated object was applied, but its result does not fit the caller's return annotation.
+
+    Do not call the command again. The `data` attribute has the result as MessagePack.
+    """
+
+    def __init__(self, message: str, data: bytes = b"") -> None:
+        super().__init__(message)
+        self.data = data
 
 
 class ResultTooLargeError(RequestError):

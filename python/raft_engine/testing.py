@@ -35,16 +35,14 @@ from ._edge.bridge import Bridge, refuse_in_callback
 from ._edge.methods import call_for_effect, refuse_lazy_methods
 from ._snapshots import take_snapshot
 from .config import Config
-from .errors import ClosedError, Rejected, StoppedError, StoppedWhilePendingError
+from .errors import ClosedError, Rejected, SchemaError, StoppedError, StoppedWhilePendingError
 from .evaluation import Evaluated, EvaluatingStateMachine
 from .machine import Command, Request, SnapshotReader, StateMachine, StreamedSnapshot, Wait
 from .replicated import Replicated
-from .replicated._command import Version
-from .replicated._core import Core
-from .replicated._exceptions import FAILED
-from .replicated._known_commands import KnownCommands, explain
-from .replicated._machine import Machine
-from .replicated._object import _Schema
+from .replicated._command import Version, encode_call
+from .replicated._cores import MemoryCore
+from .replicated._machine import UPGRADE, Machine
+from .replicated._values import encode
 from .server import Node
 from .types import Deadline
 
@@ -174,7 +172,7 @@ class _CommandGenerator:
         self._commands = commands
         self._called: list[bytes] = []
         if isinstance(self._instance, Replicated):
-            object.__setattr__(self._instance, "_core", _Recorder(self._instance, self._called.append))
+            self._instance._begin(_Recorder).record = self._called.append
 
     def __call__(self, numbers: random.Random) -> bytes:
         self._called.clear()
@@ -188,15 +186,13 @@ class _CommandGenerator:
         return bytes(returned)
 
 
-class _Recorder(Core):
+class _Recorder(MemoryCore):
     """A `Core` that records encoded commands instead of running them."""
 
-    def __init__(self, owner: Replicated, record: Callable[[bytes], None]) -> None:
-        super().__init__(owner, *_Schema.of(type(owner)).new_state())
-        self._record = record
+    record: Callable[[bytes], None]
 
-    def run_here(self, data: bytes) -> bytes:
-        self._record(data)
+    def _propose(self, data: bytes, timeout: float | None) -> bytes:
+        self.record(data)
         return b""
 
     def result(self, version: Version, encoded: bytes) -> None:
@@ -223,12 +219,9 @@ class _Subject:
 
     def digest(self) -> bytes | None:
         """Return a digest that covers the entire state, if there is one."""
-        return self.machine.state_digest() if isinstance(self.machine, Machine) else self.machine.digest()
-
-    def comparable(self, result: bytes | Rejected | None) -> bytes | Rejected | None:
-        """Remove the details of an exception from a result, because replicas do not have to agree on them."""
-        is_failure = isinstance(self.machine, Machine) and isinstance(result, bytes) and result.startswith(FAILED)
-        return b"an exception" if is_failure else result
+        if isinstance(self.machine, Machine):  # Its own digest does not cover the order of the entries.
+            return hashlib.blake2b(self.machine.store.view().snapshot(), digest_size=32).digest()
+        return self.machine.digest()
 
     def state(self) -> bytes:
         """Return the digest of the state, or a hash of its snapshot."""
@@ -252,10 +245,10 @@ class _Checked(StateMachine):
         self._shows_state = shows_state
         self._invariant = invariant
         if isinstance(subject.machine, Machine):
-            subject.machine.failures.is_enabled = False  # Every simulated replica would log the same exceptions.
+            subject.machine.failures.is_enabled = False  # An exception in a command is an ordinary outcome.
 
     def apply(self, commands: Sequence[Command]) -> Iterable[bytes | Rejected | None]:
-        for result in map(self._subject.comparable, self._subject.machine.apply(commands)):
+        for result in self._subject.machine.apply(commands):
             if self._invariant is not None:
                 self._invariant(self._subject.instance)
             digest = self._subject.digest() if self._shows_state else None
@@ -311,13 +304,11 @@ def replay(directory: str | os.PathLike[str], create: Callable[[], _Instance]) -
     Use this before an upgrade to check that a new version of your application can read the existing data. The directory
     is copied first and is never modified. Its server must not be running, so use a copy taken from a closed server.
     Uncommitted entries are applied as well. If the application's version is higher than the group's, the state is then
-    upgraded, which runs any pending migrations. A replicated object takes a snapshot when it closes, so to replay its
-    commands too, use the directory of a server that was killed.
+    upgraded, which runs any pending migrations.
 
-    Any exception that stops the state machine propagates to the caller, such as one for a missing command or a timer
-    that the application cannot run. If the application does not reproduce a digest that a consistency check recorded
-    after the last snapshot, this function raises `StoppedError`. It raises `TypeError` if the group has several voters
-    and a replicated object has gained a command without a new version.
+    Any exception that stops the state machine propagates to the caller. If the application does not reproduce a digest
+    that a consistency check recorded after the last snapshot, this function raises `StoppedError`. It raises
+    `SchemaError` if `raft_engine.open` would refuse a replicated object's class, or if its migration fails.
     """
     refuse_in_callback("replay")
     subject = _Subject(create)
@@ -358,13 +349,26 @@ def _replay(directory: str | os.PathLike[str], machine: StateMachine, subject: _
         raise node.failure or StoppedError(status.stopped)
 
     if isinstance(subject.instance, Replicated):
-        unversioned = KnownCommands(directory).unversioned(subject.instance._core.commands.values(), status.version)
-        if unversioned and len(group.voters) > 1:
-            raise TypeError(explain(unversioned, machine.version()))
-        revision = subject.instance.revision  # Unlike the group's revision, this is not affected by the recovery.
+        return _upgrade_object(subject.instance, status.version)
     for step, to in enumerate(range(status.version + 1, machine.version() + 1), 1):
         call_for_effect(machine, "set_group_version", to)
         call_for_effect(machine, "upgrade", to, revision + step)
+
+
+def _upgrade_object(instance: Replicated, group_version: int) -> None:
+    """Run the migrations of an object that has the state of a real group."""
+    machine, release = instance._core.machine, instance._core.release
+    view = machine.store.view()
+    if (refusal := release.fit(view).refusal) is not None:
+        raise SchemaError(refusal)
+
+    revision, log_time, wall_time = view.stamp
+    call = encode_call(UPGRADE, 1, encode([release.version]), [])
+    command = Command(revision + 1, 0, log_time, call, wall_time, version=group_version)
+    [outcome] = machine.run([command], lambda _, error: error)
+    if isinstance(outcome, BaseException):
+        raise SchemaError(f"a migration has failed: {outcome}") from outcome.__cause__
+    machine.store.apply(outcome.effect, (revision + 1, log_time, wall_time), False)
 
 
 def determinism_check(
@@ -375,7 +379,8 @@ def determinism_check(
 ) -> None:
     """Apply the same commands in several processes, and compare all results and the final state.
 
-    Each process uses a different hash seed, which changes string hashes and set iteration order.
+    Each process uses a different hash seed, which changes string hashes and set iteration order. A replicated object
+    always passes, because only one server runs each of its commands.
 
     Args:
         create: See `simulate`. It must be defined at module level, because the other processes import it.
@@ -387,6 +392,9 @@ def determinism_check(
         NotDeterministicError: The processes disagree. The message identifies the first command whose result differs.
         ValueError: There are no commands to apply.
     """
+    if isinstance(create(), Replicated):
+        return
+
     module, name = getattr(create, "__module__", ""), getattr(create, "__qualname__", "<locals>")
     if "<" in name or module == "__main__":
         raise TypeError(f"other processes cannot import {create!r}: define it at module level")
@@ -411,10 +419,7 @@ def determinism_check(
 
         ends = json.loads(done.stdout.splitlines()[-1])
         if len(ends) == 1:
-            raise ValueError(
-                "the log has no commands to check. A replicated object takes a snapshot when it closes, so pass the "
-                "directory of a server that was killed"
-            )
+            raise ValueError("the log has no commands to check after its last snapshot")
 
         if first is None:
             first = ends

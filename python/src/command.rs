@@ -58,6 +58,12 @@ impl Command {
         Self { revision, term, log_time, wall_time, data, client, is_tick, version, is_effect }
     }
 
+    /// The revision, the log time and the wall time.
+    #[getter]
+    fn _stamp(&self) -> (u64, u64, u64) {
+        (self.revision, self.log_time, self.wall_time)
+    }
+
     fn __repr__(&self, py: Python<'_>) -> PyResult<String> {
         let Self { revision, term, log_time, wall_time, data, client, is_tick, version, is_effect } = self;
         let version = if *version > 0 { format!(", version={version}") } else { String::new() };

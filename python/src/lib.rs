@@ -23,6 +23,7 @@ mod event;
 mod group;
 mod log;
 mod machine;
+mod objects;
 mod operator;
 mod outcome;
 mod process;
@@ -49,6 +50,8 @@ mod _native {
     use crate::error::report_unraisable;
     #[pymodule_export]
     use crate::group::Group;
+    #[pymodule_export]
+    use crate::objects::{Store, View};
     #[pymodule_export]
     use crate::operator::Operator;
     #[pymodule_export]

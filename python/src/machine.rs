@@ -31,6 +31,12 @@ impl PythonMachine {
     pub(crate) fn new(bridge: Py<PyAny>, (applied, deadline, versions, evaluates): StateRow) -> Self {
         Self { bridge: Attached(Some(bridge)), applied, deadline, versions, evaluates }
     }
+
+    /// Runs a call on the bridge. An error is a one-line description of the exception that Python raised.
+    pub(crate) fn with_bridge<R>(&self, call: impl FnOnce(&Bound<'_, PyAny>) -> PyResult<R>) -> Result<R, String> {
+        keep_thread_state();
+        self.bridge.with(call)
+    }
 }
 
 impl Drop for PythonMachine {
@@ -130,8 +136,7 @@ impl StateMachine for PythonMachine {
     }
 
     fn evaluate(&mut self, batch: &mut EvaluateBatch<'_>) -> Result<(), String> {
-        keep_thread_state();
-        self.bridge.with(|bridge| {
+        self.with_bridge(|bridge| {
             let py = bridge.py();
             let commands = (0..batch.len()).map(|position| Command::copy(py, batch.command(position)));
             let outcomes = bridge.call_method1(pyo3::intern!(py, "evaluate"), (PyList::new(py, commands)?,))?;
@@ -182,8 +187,7 @@ impl StateMachine for PythonMachine {
     }
 
     fn query(&mut self, query: Query<'_>, reply: &mut Vec<u8>) -> Result<(), String> {
-        keep_thread_state();
-        self.bridge.with(|bridge| {
+        self.with_bridge(|bridge| {
             let py = bridge.py();
             let Query { request, client, may_wait, waited_through, revision, .. } = query;
             let arguments = (PyBytes::new(py, request), client, may_wait, waited_through, revision);
@@ -238,7 +242,7 @@ impl StateMachine for PythonMachine {
     }
 
     fn completed(&mut self, completions: &[Completion]) {
-        let delivered = self.bridge.with(|bridge| {
+        let delivered = self.with_bridge(|bridge| {
             let py = bridge.py();
             bridge.call_method1(pyo3::intern!(py, "completed"), outcome::columns(py, completions)?)?;
             Ok(())

@@ -9,6 +9,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use raft_engine::{
     ApplyBudget, BackupSource, Config, Dispatch, DispatchError, GroupId, Log, MemberSpec, ServerId, StartMode,
+    StateMachine,
 };
 
 use crate::change::{MemberRow, SettingsRow, priority_from, settings};
@@ -16,6 +17,7 @@ use crate::coordination::{self, Kv};
 use crate::group::Group;
 use crate::log::{Line, Lines};
 use crate::machine::{PythonMachine, StateRow};
+use crate::objects::{ObjectMachine, Store};
 use crate::process::Process;
 use crate::{error, status};
 
@@ -68,7 +70,12 @@ impl Server {
         start: StartRow,
     ) -> PyResult<Group> {
         let mode = start_mode(start)?;
-        let machine = Box::new(PythonMachine::new(bridge, state));
+        let store: Option<Store> = bridge.getattr(py, "store")?.extract(py)?;
+        let machine = PythonMachine::new(bridge, state);
+        let machine: Box<dyn StateMachine> = match store {
+            Some(store) => Box::new(ObjectMachine::new(machine, store)),
+            None => Box::new(machine),
+        };
         let started = py.detach(|| self.server.start_group(GroupId(group), machine, mode));
         Ok(Group::new(started.map_err(error::start)?, self.process))
     }

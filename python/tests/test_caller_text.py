@@ -6,6 +6,7 @@ import contextlib
 import http.client
 import io
 import logging
+import signal
 import sys
 from unittest import mock
 
@@ -102,9 +103,10 @@ def test_the_output_of_serve_is_escaped(cluster):
     arguments = ["app:Shop", "--data-dir", "data", "--members", cluster.address(), "--client-listen", port]
     member = Process(cluster, "member", sys.executable, "-m", "raft_engine", "serve", *arguments)
     with raft_engine.connect(Shop, [port]) as shop:
-        shop._core.client.propose_submit(shop._core.latest["exhaust"].encode((HOSTILE,), {}))
-        assert member.wait(SECONDS) == 1
-    assert "out of" in member.log() and "error: " in member.log()
+        with pytest.raises(MemoryError):
+            shop.exhaust(HOSTILE, timeout=SECONDS)
+    assert member.end(signal.SIGTERM) == 0
+    assert "out of" in member.log() and "MemoryError" in member.log()
     assert_escaped(member.log())
 
 

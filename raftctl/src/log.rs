@@ -233,10 +233,14 @@ fn decoded(record: &HistoryRecord, decode: Decoding) -> Option<String> {
     }
 }
 
-/// Formats a command of a replicated Python object, which is a MessagePack array of a name, a version and arguments.
+/// Formats a command of a replicated Python object, which is a MessagePack array of a name, a version, arguments and
+/// optionally their names and types.
 fn python_call(mut data: &[u8]) -> Option<String> {
     let envelope = rmpv::decode::read_value_with_max_depth(&mut data, MAX_DEPTH).ok().filter(|_| data.is_empty())?;
-    let [name, _version, arguments] = &envelope.as_array()?[..] else { return None };
+    let [name, _version, arguments, ..] = &envelope.as_array()?[..] else { return None };
+    if let Some(own) = name.as_str().filter(|name| name.starts_with('.')) {
+        return Some(format!("{own}(...)")); // The package's own commands have long arguments.
+    }
     let arguments: Vec<_> = arguments.as_array()?.iter().map(ToString::to_string).collect();
     Some(format!("{}({})", name.as_str()?, arguments.join(", ")))
 }

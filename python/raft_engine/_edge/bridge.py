@@ -20,7 +20,7 @@ from typing import Any, TypeVar
 
 from .. import errors
 from .._log import logger, report_unraisable
-from .._native import Command
+from .._native import Command, Store
 from .._native import SnapshotReader as NativeReader
 from .._snapshots import SnapshotReader, take_snapshot
 from .._text import encodable, printable
@@ -105,6 +105,20 @@ def describe(error: BaseException) -> str:
     return printable(f"{text} ({os.path.basename(frames[-1].filename)}:{frames[-1].lineno})")
 
 
+Change = tuple[str, bytes, bytes | None, bytes | None]
+"""A table of a `Store`, and a key with its old and new value. Only a table in insertion order reports its entries."""
+
+
+class StoreMachine(EvaluatingStateMachine):
+    """A state machine whose state is in a `Store`. On a server, the native module applies its effects."""
+
+    store: Store
+
+    def changed(self, changes: list[Change]) -> None:
+        """Handle the changes to the tables that the store has been told to watch."""
+        raise NotImplementedError
+
+
 class Bridge:
     """Receives the callbacks for one group. `members` are the initial members, which are known before bootstrap.
 
@@ -128,6 +142,7 @@ class Bridge:
     ) -> None:
         self._directory = directory
         self._machine = machine
+        self.store = machine.store if isinstance(machine, StoreMachine) else None
         self._members = tuple(members)
         self._is_joining = is_joining
         self.is_bootstrapped = False
@@ -206,7 +221,10 @@ class Bridge:
 
         if len(outcomes) != len(commands) and not commands[0].is_tick:
             raise ValueError(f"`evaluate` produced {len(outcomes)} outcomes for {len(commands)} commands")
-        return list(map(_convert_outcome, outcomes))
+        return [
+            each if type(each) is Evaluated and type(each[0]) is bytes is type(each[1]) else _convert_outcome(each)
+            for each in outcomes
+        ]
 
     def initial_state(self, applied: int) -> tuple[int, Deadline, tuple[int, int], bool]:
         """Return what the native module needs to know about a state that includes the commands through `applied`."""
@@ -282,6 +300,12 @@ class Bridge:
         except BaseException as error:
             self.failure = error
             return _NEVER, describe(error)
+
+    @_callback
+    def changed(self, changes: list[Change]) -> None:
+        """Report what the native module has changed in the store."""
+        assert isinstance(self._machine, StoreMachine)
+        self._machine.changed(changes)
 
     @_callback
     def set_group_version(self, version: int) -> str | None:
@@ -442,8 +466,6 @@ class Pieces:
 def _convert_outcome(outcome: object) -> Evaluated | tuple[str, int]:
     if isinstance(outcome, Evaluated):
         effect, result = outcome
-        if type(effect) is bytes and type(result) is bytes:
-            return outcome
         return Evaluated(_field_as_bytes(effect, "effect"), _field_as_bytes(result, "result"))
     if isinstance(outcome, errors.Rejected):
         return encodable(outcome.reason), outcome.rejection_code

@@ -4,10 +4,10 @@ See `Replicated` for an example, and docs/developing/python.md in the repository
 """
 
 from ._command import BoundCommand, Command, command
-from ._field import Watch
+from ._declarations import field
 from ._locks import Election, Hold, Lock
 from ._migration import migration
-from ._object import Replicated, connect, field, open
+from ._object import Replicated, connect, open
 from ._query import BoundQuery, Query, query
 from ._queues import PriorityQueue, Queue
 from ._sequences import List
@@ -15,6 +15,7 @@ from ._single import Counter
 from ._tables import Changed, Dict, Set
 from ._timers import PendingTimer, Timer
 from ._values import Json, Since
+from ._watch import Watch
 
 __all__ = [
     "BoundCommand",

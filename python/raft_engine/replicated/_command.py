@@ -1,23 +1,29 @@
-"""Commands: methods whose calls go through the log, so that every server runs them in the same order."""
+"""Commands: methods that the leader runs, and whose writes the group replicates."""
 
 from __future__ import annotations
 
 import functools
 import inspect
-import math
 from collections.abc import Callable, Coroutine
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, overload
 
 import msgspec
 
-from ..errors import Rejected
-from ._values import Arguments, Format, Json, Packing, encode, hints_of
+from ..errors import Rejected, SchemaError, UnreadableResultError
+from ._names import names_in
+from ._values import Arguments, Description, Format, Json, Packing, encode, has_positions, hints_of
 
 MAX_RESULT_BYTES = 1 << 20
 """The maximum size of a command's result. Every server accepts this size regardless of its settings."""
 
 FIRST_VERSION = 1
 """The version of a command that does not specify one."""
+
+RESULT = "return"
+"""The name under which a signature lists the result."""
+
+Signature = dict[str, Description]
+"""The types of a method's parameters, in order, and of its result."""
 
 _Arguments = ParamSpec("_Arguments")
 _Result = TypeVar("_Result")
@@ -32,7 +38,7 @@ def command(
 def command(
     function: Callable[..., Any] | None = None, *, version: int = FIRST_VERSION, allow_clients: bool = True
 ) -> Any:
-    """Mark a method as a command, so that each call is applied on every server, exactly once and in the same order.
+    """Mark a method as a command, so that each call takes effect exactly once, on every server.
 
         @command
         def reserve(self, sku: str, count: int) -> int:
@@ -46,17 +52,12 @@ def command(
 
     The arguments and result require type annotations, which are checked before the command is proposed.
 
-    A command must be deterministic. It may depend only on its arguments, the state, `self.now`, `self.wall_time`,
-    `self.random` and `self.revision`. It must not have side effects outside the state, because a server may run it more
-    than once.
+    The leader runs the command and replicates its writes, so it may use clocks and random numbers, and may change in
+    any release. It must not act on the outside world, because a leader may run it again before it takes effect. If it
+    raises an exception, it has no effect, and the caller receives the exception.
 
-    If a command raises an exception, its changes are rolled back and the caller receives the exception. `Rejected`
-    guarantees that the command had no effect. Any other exception is also an `ApplicationError`, which does not.
-
-    `version` is the class version that introduced this implementation. A class's version is the highest version of its
-    commands, migrations and attributes, and the group upgrades to it once all members support it. When you add a
-    command or change its behavior, assign it a version higher than any used so far. Keep the earlier implementation
-    under another name until no client, timer or log entry needs it:
+    `version` is optional. It delays the command until all members have a class of at least that version. Until then,
+    calls use an earlier implementation that accepts their arguments, or wait:
 
         @command(version=2)
         def reserve(self, sku: str, count: int, customer: str = "") -> int: ...
@@ -64,11 +65,7 @@ def command(
         @reserve.earlier(version=1)
         def _reserve_1(self, sku: str, count: int) -> int: ...
 
-    During a rolling upgrade, calls use the earlier implementation. If their arguments match only the new one, they wait
-    for the upgrade to complete.
-
-    With `allow_clients=False`, a client's call raises `Rejected` before it reaches the log. Members and timers can
-    still call the command. Deploy this to every member before you remove a command or an earlier implementation.
+    With `allow_clients=False`, only members and timers can call the command.
     """
     declare = functools.partial(Command, version=version, allow_clients=allow_clients)
     return declare if function is None else declare(function)
@@ -82,7 +79,7 @@ class Command(Generic[_Arguments, _Result]):
     ) -> None:
         self.name = function.__name__
         if inspect.iscoroutinefunction(function):
-            raise TypeError(f"command {self.name} must not be async: it runs on every server and cannot await")
+            raise TypeError(f"command {self.name} must not be async: it runs in a transaction and cannot await")
         self.functions: dict[int, Callable[..., Any]] = {checked_version(version): function}
         self.closed_to_clients: set[Callable[..., Any]] = set() if allow_clients else {function}
         self._allow_clients = allow_clients
@@ -94,7 +91,7 @@ class Command(Generic[_Arguments, _Result]):
     def earlier(
         self, *, version: int, allow_clients: bool = True
     ) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
-        """Register an earlier version of this command, for existing log entries and servers not yet upgraded.
+        """Register an earlier version of this command, for the time before the upgrade and for old callers.
 
         `allow_clients=False` rejects clients' calls to this version only, whereas in `command` it covers all versions.
         """
@@ -108,6 +105,15 @@ class Command(Generic[_Arguments, _Result]):
             return function
 
         return keep
+
+    def bind(self, name: str, owner: object) -> list[Version]:
+        """Return the implementations for one object, newest first."""
+        versions = []
+        for number, function in sorted(self.functions.items(), reverse=True):
+            versions.append(version := Version(name, number, function, hints_of(function), owner))
+            version.newest, version.allows_clients = max(self.functions), function not in self.closed_to_clients
+            version.newest_function = self.functions[version.newest]
+        return versions
 
     @overload
     def __get__(self, owner: None, kind: type) -> Command[_Arguments, _Result]: ...
@@ -148,7 +154,7 @@ class BoundCommand(Generic[_Arguments, _Result]):
         """
         timeout: float | None = kwargs.pop("timeout", None)
         core = self._owner._core
-        core.transactions.refuse_wait(self._name)
+        core.scopes.refuse_wait(self._name)
         return core.call_async(self._name, args, kwargs, timeout)
 
     @overload
@@ -156,10 +162,10 @@ class BoundCommand(Generic[_Arguments, _Result]):
     @overload
     def __call__(self, *args: Any, timeout: float | None, **kwargs: Any) -> _Result: ...
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
-        """Run the command on all servers and return its result. Raises a `RequestError` after `timeout` seconds."""
+        """Run the command and return its result. Raises a `RequestError` after `timeout` seconds."""
         timeout: float | None = kwargs.pop("timeout", None)
         core = self._owner._core
-        core.transactions.refuse_wait(self._name)
+        core.scopes.refuse_wait(self._name)
         return core.call(self._name, args, kwargs, timeout)
 
     def _submit(self, *args: Any) -> None:
@@ -167,20 +173,34 @@ class BoundCommand(Generic[_Arguments, _Result]):
         self._owner._core.submit(self._name, *args)
 
 
-def command_bytes(name: str, version: int, arguments: bytes) -> bytes:
-    """Encode a command for the log."""
-    return encode((name, version, msgspec.Raw(arguments)))
+class Call(msgspec.Struct, array_like=True, forbid_unknown_fields=True, gc=False):
+    """A call of a command or query.
+
+    Attributes:
+        names: The parameter of each value. The default is the order that the group has recorded.
+        signature: The caller's types, if it asks for them to be checked.
+    """
+
+    name: str
+    version: int
+    values: msgspec.Raw
+    names: list[str] | None = None
+    signature: Signature | None = None
 
 
-_envelope = msgspec.msgpack.Decoder(tuple[str, int, msgspec.Raw])
+_decode_call = msgspec.msgpack.Decoder(Call).decode
 
 
-def decode_envelope(data: bytes, kind: str = "command") -> tuple[str, int, msgspec.Raw]:
-    """Decode a command or query into its name, version and arguments."""
+def encode_call(name: str, version: int, values: bytes, names: list[str]) -> bytes:
+    """Encode a `Call`."""
+    return encode((name, version, msgspec.Raw(values), names))
+
+
+def decode_call(data: bytes, kind: str = "command") -> Call:
+    """Decode a command or query."""
     try:
-        return _envelope.decode(data)
+        return _decode_call(data)
     except msgspec.MsgspecError, RecursionError, UnicodeError:
-        # Every version of the application rejects these bytes, so there is no need to stop the group.
         raise Rejected(f"the data is not a valid replicated object {kind}: call a @{kind} method") from None
 
 
@@ -190,9 +210,12 @@ class Version:
     Attributes:
         name: The command's name. A field's built-in commands have dotted names, such as `nightly.take`.
         number: The version number, or 0 for a query.
-        function: The method.
+        newest: The highest version number of the command.
+        key: The name under which the catalog lists the signature.
+        function, newest_function: The method, and that of the highest version.
+        call: Calls the method, given a value for each parameter.
+        content: The type of the encoded value that the result of a field's command contains.
         version: The highest version that added an attribute to a class in the annotations, or 1.
-        arguments: The codec for the arguments.
     """
 
     def __init__(
@@ -200,83 +223,82 @@ class Version:
     ) -> None:
         """`hints` are the annotations of the function, and `owner` is its first argument."""
         self.name = name
-        self.number = number
-        self.function = function
+        self.number = self.newest = number
+        self.key = f"{name}/{number}"
+        self.function = self.newest_function = function
+        self.content: Format | None = None
+        self.allows_clients = True
         self._owner = owner
 
-        self.arguments = Arguments(name, function, hints, Packing(number) if number else Packing())
+        self.arguments = Arguments(name, function, hints)
+        self.call = self._call_with_keywords if self.arguments.keywords else functools.partial(function, owner)
         if "return" in hints:
-            self._results = Format(hints["return"], f"the result of {name}()")
+            self.results = Format(hints["return"], f"the result of {name}()")
         else:
-            self._results = Format(Json, f"the result of {name}(), which has no return annotation")
-        self._returns_none = hints.get("return", type(None)) is type(None)
-        self.version = max({self._results.version, *self.arguments.versions})
+            self.results = Format(Json, f"the result of {name}(), which has no return annotation")
+        self._declares_none = hints.get("return") is type(None)
+        self.version = max({self.results.version, *self.arguments.versions})
+
+    def predates(self, version: int) -> bool:
+        """Return whether this is an earlier implementation, which that version or a later one replaces."""
+        return self.number < version <= self.newest
+
+    def signature(self) -> Signature:
+        """Describe the types. This calls the default factories of their classes."""
+        formats = {**self.arguments.formats, RESULT: self.content or self.results}
+        return {name: each.describe() for name, each in formats.items()}
+
+    @functools.cached_property
+    def unconfirmed(self) -> Signature | None:
+        """The signature that calls carry until one has succeeded, if another release could misread their data."""
+        signature = self.signature()
+        return signature if any(map(has_positions, signature.values())) else None
+
+    @functools.cached_property
+    def names_in_newest(self) -> set[str]:
+        """The names that the newest implementation uses."""
+        return names_in(self.newest_function, type(self._owner))
 
     def encode(self, args: Any, kwargs: Any) -> bytes:
-        """Encode a call for the log.
+        """Encode a call.
 
         Raises TypeError if the arguments do not match the signature, and `Rejected` if they are nested too deeply.
         """
-        return command_bytes(self.name, self.number, self.arguments.encode(args, kwargs))
+        values, names = self.arguments.encode(args, kwargs)
+        if self.unconfirmed is None:
+            return encode((self.name, self.number, msgspec.Raw(values), names))
+        return encode((self.name, self.number, msgspec.Raw(values), names, self.unconfirmed))
 
     def call_directly(self, args: Any, kwargs: Any) -> Any:
         """Call the function as a plain method."""
         return self.function(self._owner, *args, **kwargs)
 
-    def decode(self, arguments: msgspec.Raw) -> list[Any]:
-        """Decode the arguments of a call. Raises the same errors as `encode`."""
-        try:
-            return self.arguments.decode(arguments)
-        except TypeError as error:
-            if not self.number:
-                raise
-            raise TypeError(
-                f"the arguments do not match version {self.number} of command {error}. If you changed the command, "
-                f"assign it a new version and keep the old one with @{self.name}.earlier(version={self.number})"
-            ) from None
+    def _call_with_keywords(self, *values: Any) -> Any:
+        positional = len(values) - len(keywords := self.arguments.keywords)
+        return self.function(self._owner, *values[:positional], **dict(zip(keywords, values[positional:])))
 
-    def run(self, arguments: msgspec.Raw) -> tuple[bytes, bytes]:
-        """Decode the arguments and `call` the function."""
-        return self.call(self.decode(arguments))
+    def encode_result(self, result: Any, packing: Packing = Packing()) -> bytes:
+        """Validate and encode a result."""
+        if result is None and self._declares_none:
+            return b""
 
-    def call(self, values: list[Any]) -> tuple[bytes, bytes]:
-        """Run the function within the current transaction.
-
-        Returns the encoded result, and its canonical form for the digest, which disregards the order of dicts.
-        """
-        if keywords := self.arguments.keywords:
-            positional = len(values) - len(keywords)
-            result = self.function(self._owner, *values[:positional], **dict(zip(keywords, values[positional:])))
-        else:
-            result = self.function(self._owner, *values)
-
-        if result is None and self._returns_none:
-            return b"", b""
-
-        plain = self._results.pack(result)
+        plain = self.results.pack(result, packing)
         encoded = b"" if plain is None else encode(plain)
         if self.number and len(encoded) > MAX_RESULT_BYTES:
             size = len(encoded)
             raise Rejected(f"the result of {self.name}() is {size} bytes, but the maximum is {MAX_RESULT_BYTES}")
-
-        if self.number and self._results.has_dicts and encoded:
-            return encoded, encode(self._results.pack(result, Packing(sorts_dicts=True)))
-        return encoded, encoded
+        return encoded
 
     def result(self, encoded: bytes) -> Any:
-        """Decode a result. Raises TypeError if it does not match the declared return type."""
-        return self._results.decode(encoded) if encoded else self._results.unpack(None)
-
-
-def implementations(declared: Command[..., Any]) -> dict[int, Callable[..., Any]]:
-    """Return a command's functions by version, including the versions that added attributes to its arguments.
-
-    Such a version reuses the function of the version before it. A call that sets an added attribute fits only that
-    version, so it waits for the upgrade, and no member with the old code receives it.
-    """
-    functions = dict(declared.functions)
-    for number, function in declared.functions.items():
-        replaced_at = min((later for later in declared.functions if later > number), default=math.inf)
-        added = Arguments(declared.name, function, hints_of(function), Packing()).versions
-        functions.update((version, function) for version in added if number < version < replaced_at)
-    return functions
+        """Decode a result."""
+        self.unconfirmed = None
+        if self._declares_none:
+            return None  # A caller that expects no result can ignore one that a newer release has added.
+        try:
+            return self.results.decode(encoded) if encoded else self.results.unpack(None)
+        except TypeError as error:
+            if not self.number:
+                raise SchemaError(f"this release cannot represent {error}") from None
+            raise UnreadableResultError(
+                f"the command was applied, but this release cannot represent {error}", encoded
+            ) from None

@@ -1,4 +1,4 @@
-"""Rejects class attributes in which a command could keep data, because only fields are saved and rolled back."""
+"""Rejects class attributes in which a command could keep data, because only fields are replicated."""
 
 from __future__ import annotations
 

@@ -8,51 +8,52 @@ import functools
 import os
 import time
 import weakref
-from collections.abc import Callable, Mapping, MutableMapping
-from typing import TYPE_CHECKING, Any, ClassVar
+from collections.abc import Awaitable, Callable, Mapping, MutableMapping
+from typing import TYPE_CHECKING, Any, ClassVar, NoReturn
 
 import msgspec
 
 from .._edge.deadline import Deadline
-from .._log import logger
+from .._native import Store
 from ..errors import (
     AbortedError,
     BootstrappingError,
-    ClosedError,
     ForkedError,
     NotLeaderError,
-    RaftError,
     Rejected,
     RequestError,
     RequestTimeoutError,
+    SchemaError,
 )
-from ..machine import Request, Wait
 from ..types import LINEARIZABLE, Freshness
-from ._command import FIRST_VERSION, BoundCommand, Command, Version, implementations
-from ._exceptions import FAILED, Exceptions, plain_rejection
-from ._field import Alarm, Field, Transactions, Waiting
-from ._known_commands import CommandId, KnownCommands, explain, id_of
-from ._locks import Election, Lock
-from ._machine import RESTART_DIGEST, Machine
-from ._member import MemberNode
-from ._migration import migrations_of
-from ._query import BoundQuery
+from ._command import FIRST_VERSION, BoundCommand, Command, Version
+from ._exceptions import FAILED, OUTDATED, PENDING, plain_rejection
+from ._field import Field, Home
+from ._machine import Machine
+from ._query import BoundQuery, Query
+from ._reads import Reads
+from ._release import Release
+from ._scope import Scope, Scopes
 from ._single import Value
-from ._timers import Ticker, Timers, local_time
 from ._values import hints_of
+from ._watch import Watches
 
 if TYPE_CHECKING:
     from ..client import Client
-    from ..config import Config
     from ..server import Node
-    from ..session import Session
 
 # The errors that one round of a waiting query can raise while there is no leader.
 _TRANSIENT_ERRORS = (BootstrappingError, NotLeaderError, RequestTimeoutError)
-# A member cannot cancel a waiting query, so it waits in rounds of at most this length.
-_MAX_WAIT_SECONDS = 10.0
+MAX_WAIT_SECONDS = 10.0
+"""A member cannot cancel a waiting query, so it waits in rounds of at most this length."""
+
 # How often an application that is newer than its group checks whether the group has upgraded.
 _VERSION_POLL_SECONDS = 10.0
+# How long a call without a timeout waits for a leader whose release can run it, and the limits of its pauses.
+_RETRY_SECONDS = 30.0
+_MIN_PAUSE_SECONDS, _MAX_PAUSE_SECONDS = 0.01, 0.5
+
+_NO_DEADLINE = Deadline(None)
 
 Chosen = tuple[Version, bytes]
 """The selected version of a command, and a call encoded for that version."""
@@ -60,208 +61,142 @@ Chosen = tuple[Version, bytes]
 _answer = msgspec.msgpack.Decoder(tuple[str | None, int, bytes])
 
 
-class _ForkedLock:
-    """Replaces the state lock in a forked child, where the thread that holds the real lock does not exist."""
+def _version(owner: object, minimum: int) -> int:
+    """The signature of the built-in query for the state's version, which `Machine` answers."""
+    raise NotImplementedError
 
-    def __enter__(self) -> None:
-        raise ForkedError("the object was opened before a fork: it can be used only in the parent process")
 
-    def __exit__(self, *error: object) -> None: ...
+_VERSION_QUERY = Version(".version", 0, _version, hints_of(_version), None)
 
 
 class Core:
-    """The internal state of a replicated object, and the logic for calling its commands and queries.
+    """The parts of a replicated object, and the logic for calling it. A subclass says where the calls go.
 
     Attributes:
-        owner: The replicated object.
-        transactions: Runs commands one at a time.
-        fields: The fields, by name.
-        state: The fields and timers, by their names in a snapshot.
-        locks: The fields that are locks or elections.
+        release: The fields and methods.
         values: The fields that back plain attributes.
-        version: The class's version, which is the highest version of any command, migration or attribute.
-        known_version: A lower bound on the group's version.
-        commands: Every command that this application can run, by name and version.
-        latest: The latest version of each command.
-        closed_to_clients: The names and versions of the commands that are declared with `allow_clients=False`.
-        queries: The queries, by name.
-        migrations: The migrations, by version.
-        exceptions: Encodes and decodes the exceptions of commands and queries.
+        known_version: A lower bound on the state's version.
         node, client: The connection to the group. An in-memory object has neither.
     """
 
-    _connected: ClassVar[weakref.WeakSet[Core]] = weakref.WeakSet()
+    node: Node | None = None
+    client: Client | None = None
+    _of_members: ClassVar[weakref.WeakSet[Core]] = weakref.WeakSet()
 
     def __init__(
         self,
         owner: object,
-        transactions: Transactions,
-        fields: dict[str, Field[Any]],
+        make_fields: Callable[[Home], dict[str, Field[Any]]],
         commands: Mapping[str, Command[..., Any]],
-        queries: dict[str, Callable[..., Any]],
+        queries: Mapping[str, Query[..., Any]],
     ) -> None:
-        self.owner = owner
-        self.transactions = transactions
-        self.timers = Timers(transactions)
-        self.fields = fields
-        self.state: dict[str, Field[Any]] = {".timers": self.timers, **fields}
-        self.locks = [field for field in fields.values() if isinstance(field, (Lock, Election))]
-        self._ticker = Ticker(self._tick_here)
-        self.values: dict[str, Value[Any]] = {name: field for name, field in fields.items() if type(field) is Value}
-
-        self.commands: dict[tuple[str, int], Version] = {}
-        self.closed_to_clients: set[tuple[str, int]] = set()
-        self._unversioned: set[CommandId] = set()
-        self.queries = {name: Version(name, 0, query, hints_of(query), owner) for name, query in queries.items()}
-        self.queries[".version"] = Version(".version", 0, Core._answer_version, {"minimum": int, "return": int}, self)
-        self.migrations = migrations_of(type(owner))
-        self._retire_fields()
-        self.exceptions = Exceptions(type(owner))
-
-        self.node: Node | None = None
-        self.client: Client | None = None
-        self._session: Session | None = None
-        # Locks that keep asyncio tasks in order, keyed by event loop and the version being awaited (or 0). An entry
-        # exists only while tasks are waiting to propose.
-        self._turns: MutableMapping[tuple[object, int], asyncio.Lock] = weakref.WeakValueDictionary()
-
-        for name, declared in commands.items():
-            for number, function in implementations(declared).items():
-                self._add(name, number, function, owner)
-                if function in declared.closed_to_clients:
-                    self.closed_to_clients.add((name, number))
+        store, self.scopes = Store(), Scopes()
+        self.watches = Watches(store)
+        home = Home(self.scopes, self.watches)
+        self.fields = make_fields(home)
+        self.values: dict[str, Value[Any]] = {
+            name: field for name, field in self.fields.items() if type(field) is Value
+        }
+        self.release = Release(owner, self.fields, commands, {name: query.function for name, query in queries.items()})
+        self.machine = Machine(store, self.release, home, {name: query.consistency for name, query in queries.items()})
+        self.reads = Reads(self.machine, self.release)
+        self.scopes.for_one_read, self.scopes.local = self.reads.scope, self.reads.local
 
         for name, field in self.fields.items():
             for verb in field._commands:
-                self._add(f"{name}.{verb}", field._version, getattr(type(field), f"apply_{verb}"), field)
                 setattr(field, verb, BoundCommand(owner, f"{name}.{verb}"))
             for verb in field._queries:
-                function = getattr(type(field), f"answer_{verb}")
-                self.queries[f"{name}.{verb}"] = Version(f"{name}.{verb}", 0, function, hints_of(function), field)
-                if type(self) is not Core or not isinstance(field, (Lock, Election)):
-                    setattr(field, verb, BoundQuery(owner, f"{name}.{verb}", waits=True))
+                setattr(field, verb, BoundQuery(owner, f"{name}.{verb}", waits=True))
 
-        self.latest = {name: version for (name, _), version in sorted(self.commands.items(), key=lambda item: item[0])}
-        self.version = self.known_version = transactions.version = max(
-            FIRST_VERSION,
-            *self.migrations,
-            *(number for _, number in self.commands),
-            *(method.version for method in (*self.commands.values(), *self.queries.values())),
-            *(field._schema_version for field in fields.values()),
-        )
-        self._next_version_poll = 0.0
-        self.machine = Machine(self)
-
-    def _add(self, name: str, number: int, function: Callable[..., Any], owner: object) -> None:
-        self.commands[name, number] = Version(name, number, function, hints_of(function), owner)
-
-    def _retire_fields(self) -> None:
-        """Mark each retired field with the first migration that retires it."""
-        for _, migration in sorted(self.migrations.items(), reverse=True):
-            for name in migration.retires:
-                field = self.fields.get(name)
-                if field is None or isinstance(field, (Lock, Election)):
-                    problem = "is not a field" if field is None else "is a lock or an election, which must still expire"
-                    raise TypeError(f"migration {migration.name}: `{name}` {problem}. Remove it from `retires`")
-                field._retired_by = migration
-
-    # ---- Opening and closing ----
-
-    def connect(self, config: Config) -> None:
-        """Open a server, so that commands are replicated to its group, and wait for it to recover the state."""
+        self._queries = {**self.release.queries, _VERSION_QUERY.name: _VERSION_QUERY}
+        # Locks that keep asyncio tasks in order, keyed by event loop and the version being awaited (or 0). An entry
+        # exists only while tasks are waiting to propose.
+        self._turns: MutableMapping[tuple[object, int], asyncio.Lock] = weakref.WeakValueDictionary()
+        self._has_turns = False  # Whether it has ever had an entry, which is quicker to find out.
         self.forget_version()
-        self.transactions.version = FIRST_VERSION
 
-        # Clients can call as soon as the group starts, so assume the highest group version until it is known.
-        known = KnownCommands(config.data_dir)
-        self._unversioned = known.unversioned(self.commands.values(), self.version)
+    # ---- Implemented by subclasses ----
 
-        if os.path.isdir(os.path.join(os.fsdecode(config.data_dir), "original-1.0.0-rc.1")):
-            self.machine.start_in_rc_1()
+    def _propose(self, data: bytes, timeout: float | None) -> bytes:
+        raise NotImplementedError
 
-        self.node = node = MemberNode(self.machine, self.transactions, config)
-        try:
-            self._check_new_commands(known, node)
-            self._connected.add(self)
-            node._requester.bridge.at_end = self.end_watches
-            self._session = node.session()
-            node.recover()
-            self.restart_missing_digest()
-        except BaseException:
-            node.close()
-            raise
+    def _propose_async(self, data: bytes, timeout: float | None) -> Awaitable[Any]:
+        """Return an awaitable for an object with the `result`."""
+        raise NotImplementedError
 
-    def restart_missing_digest(self) -> None:
-        """Propose that all replicas restart their digests, if this one does not have a digest."""
-        if self._session is not None and not self.machine.has_digest():
-            with contextlib.suppress(RaftError):  # The next consistency check tries again.
-                self._session.propose_submit(RESTART_DIGEST)
+    def _submit(self, data: bytes) -> None:
+        raise NotImplementedError
 
-    def end_watches(self) -> None:
-        """End all watches once they have yielded their pending changes. Watches created later end immediately."""
-        with self.transactions.lock:
-            self.transactions.has_ended = True
-            self._ticker.set(None)
-            for field in self.state.values():
-                field._notify({})
+    def _query(self, data: bytes, waits: bool, level: Freshness, timeout: float | None) -> bytes:
+        target = self.client or self.node
+        assert target is not None, "an in-memory object overrides this method"
+        return (target.wait if waits else target.query)(data, level, timeout)
+
+    async def _query_async(self, data: bytes, waits: bool, level: Freshness, timeout: float | None) -> bytes:
+        target = self.client or self.node
+        assert target is not None, "an in-memory object overrides this method"
+        return await (target.aio.wait if waits else target.aio.query)(data, level, timeout)
 
     def close(self) -> None:
-        """Close an in-memory object."""
-        self.end_watches()
+        """Close the connection to the group."""
+        raise NotImplementedError
+
+    def read_barrier(self, timeout: float | None) -> None:
+        """Block until the local state is up to date, if there is one that can be out of date."""
+
+    async def read_barrier_async(self, timeout: float | None) -> None:
+        """Async version of `read_barrier`."""
+
+    # ---- The local state ----
+
+    def refuse_state(self, error: Callable[[], Exception]) -> None:
+        """Raise `error()` on every access to the local state from now on."""
+
+        def refuse(*arguments: object) -> NoReturn:
+            raise error()
+
+        self.scopes.for_one_read = self.scopes.local = self.watches.check = refuse
+        self.reads.unchecked = self.reads.scope = self.reads.scope_async = refuse  # type: ignore[method-assign,assignment]
 
     @classmethod
-    def forget_locks(cls) -> None:
+    def refuse_parents_state(cls) -> None:
         """Disable access, in a forked child, to the objects that the parent opened."""
-        for core in cls._connected:
-            core.refuse_state(_ForkedLock())
+        for core in cls._of_members:
+            core.refuse_state(
+                lambda: ForkedError("the object was opened before a fork: it can be used only in the parent process")
+            )
 
-    def refuse_state(self, lock: object) -> None:
-        """Replace the state lock with `lock`, a stub that raises an exception on every access."""
-        self.transactions.lock = lock
-        self.transactions.has_ended = True  # Makes watches hit the stub instead of waiting.
-        for field in self.state.values():
-            field._lock = lock
+    def context(self) -> Scope:
+        """Return the caller's scope, or this server's state."""
+        return self.scopes.open() or self.reads.unchecked()
+
+    def encode_for_timer(self, scope: Scope, name: str, args: Any, kwargs: Any) -> bytes:
+        """Encode the call that a timer makes, for the newest version that the running command was written for."""
+        limit, running = scope.fit.catalog.version, scope.method
+        if running is not None:
+            # An earlier implementation predates its successor, and therefore everything that was added with it.
+            for other in self.release.commands[running.name]:
+                if running.number < other.number <= limit and other.function is not running.function:
+                    limit = other.number - 1
+
+        candidates = self._versions_of(name, limit)
+        if not candidates:
+            raise Rejected(f"cannot set a timer for {name}, because that command does not exist in version {limit}")
+        return scope.encode_for_timer(candidates, limit, args, kwargs)
 
     # ---- Versions ----
 
-    def learn_version(self, version: int) -> None:
-        """Record that the group has reached at least `version`."""
-        # If a race loses this update, a later call queries the version again.
-        self.known_version = max(self.known_version, version)
-
     def forget_version(self) -> None:
-        """Discard the cached group version."""
+        """Discard the cached version of the state."""
         self.known_version, self._next_version_poll = FIRST_VERSION, 0.0
-
-    def _check_new_commands(self, known: KnownCommands, node: Node) -> None:
-        """Find the commands that other members may lack although the group has their version, and record the rest."""
-        status = node.status()
-        group_version = status.version or FIRST_VERSION
-        commands = self.commands.values()
-        self._unversioned = known.unversioned(commands, group_version) if len(status.members) > 1 else set()
-        known.record(set(map(id_of, commands)) - self._unversioned, group_version)
-        if self._unversioned:
-            logger.error("%s", explain(self._unversioned, self.version))
-
-    def refuse_unversioned(self, command: Version) -> None:
-        """Raise `Rejected` if proposing this command could stop the members that run the previous release."""
-        if self._unversioned and id_of(command) in self._unversioned:
-            raise Rejected(explain([id_of(command)], self.version))
-
-    def _answer_version(self, minimum: int) -> int:
-        self.learn_version(0 if self.node is None else self.node.status().version)
-        if self.known_version < minimum:
-            raise Waiting(b".version")  # An upgrade wakes all queries.
-        return self.known_version
 
     def _versions_of(self, name: str, limit: int) -> list[Version]:
         """Return the implementations of a command up to the given version, newest first."""
-        numbers = sorted((number for other, number in self.commands if other == name and number <= limit), reverse=True)
-        return [self.commands[name, number] for number in numbers]
+        return [version for version in self.release.commands[name] if version.number <= limit]
 
     def _choose(self, name: str, args: Any, kwargs: Any) -> Chosen | None:
-        """Encode a call for the version in use, or return None if the group's version must be queried first."""
-        latest = self.latest[name]
+        """Encode a call for the version in use, or return None if the state's version must be queried first."""
+        latest = self.release.commands[name][0]
         if latest.number <= self.known_version:
             return latest, latest.encode(args, kwargs)
         if time.monotonic() < self._next_version_poll:
@@ -272,23 +207,24 @@ class Core:
         return None
 
     def _record_version(self, version: int) -> None:
-        self.learn_version(version)
+        # If a race loses this update, a later call queries the version again.
+        self.known_version = max(self.known_version, version)
         self._next_version_poll = time.monotonic() + _VERSION_POLL_SECONDS
 
     def _ask_and_choose(self, name: str, args: Any, kwargs: Any, deadline: Deadline) -> Chosen:
-        """Encode a call, querying the group's version and waiting for an upgrade if necessary."""
+        """Encode a call, querying the state's version and waiting for an upgrade if necessary."""
         minimum = 0
         while (chosen := self._choose(name, args, kwargs)) is None:
             try:
                 self._record_version(self.ask(".version", (minimum,), {}, minimum > 0, deadline.left()))
             except AbortedError, RequestTimeoutError:
                 raise self._proposal_timeout_error(name) from None
-            minimum = self.latest[name].number
+            minimum = self.release.commands[name][0].number
         return chosen
 
     async def _choose_in_turn(self, name: str, args: Any, kwargs: Any) -> Chosen:
         """Async version of `_ask_and_choose`. Later tasks queue up to preserve their order."""
-        loop, needed = asyncio.get_running_loop(), self.latest[name].number
+        loop, needed = asyncio.get_running_loop(), self.release.commands[name][0].number
         async with self._turns.setdefault((loop, 0), asyncio.Lock()):
             if self._choose(name, args, kwargs) is None:
                 self._record_version(await self.ask_async(".version", (0,), {}, False, None))
@@ -309,7 +245,7 @@ class Core:
 
     def _proposal_timeout_error(self, name: str) -> RequestError:
         """Return the error for a command that timed out before it was proposed."""
-        needed = self.latest[name].number
+        needed = self.release.commands[name][0].number
         if needed <= self.known_version or not self._next_version_poll:
             return AbortedError(f"timed out before proposing {name}: no member reported the group's version")
         return AbortedError(
@@ -317,173 +253,119 @@ class Core:
             "Run `raftctl status` to see which member is blocking the upgrade"
         )
 
-    # ---- Time ----
-
-    def encode_for_timer(self, name: str, args: Any, kwargs: Any) -> bytes:
-        """Encode the call that a timer makes, for the newest version that the running command was written for.
-
-        The choice depends on the group's version and not the class's, so it is identical on all servers.
-        """
-        limit, running = self.transactions.version, self.transactions.running
-        if running is not None and running.command is not None:
-            # An earlier implementation predates its successor, and therefore everything that was added with it.
-            for other in self._versions_of(running.command.name, limit):
-                if other.number > running.command.number and other.function is not running.command.function:
-                    limit = other.number - 1
-
-        candidates = self._versions_of(name, limit)
-        if not candidates:
-            raise Rejected(f"cannot set a timer for {name}, because that command does not exist in version {limit}")
-        for candidate in candidates:
-            with contextlib.suppress(TypeError):
-                return candidate.encode(args, kwargs)
-        return candidates[0].encode(args, kwargs)  # Raises the error of the newest version.
-
-    def expire_locks(self) -> None:
-        """After a tick, propose the expiry of locks whose TTL has also elapsed on this server's clock."""
-        if self._session is not None:
-            with contextlib.suppress(RaftError):  # The next tick tries again.
-                for lock in self.locks:
-                    lock._propose_expiry()
-
-    def _tick_here(self) -> None:
-        with self.transactions.lock:
-            if not self.transactions.has_ended:
-                self.machine.tick(self.transactions.revision + 1, local_time())
-                for lock in self.locks:
-                    lock._propose_expiry()
-                self._ticker.set(self.machine.deadline())
-        self.machine.failures.flush()
-
-    # ---- Calls ----
+    # ---- Commands ----
 
     def submit(self, name: str, *args: Any) -> None:
         """Propose a built-in command without waiting for the result."""
-        self.refuse_unversioned(self.latest[name])
-        data = self.latest[name].encode(args, {})
-        if self._session is None:
-            self.run_here(data)
-        else:
-            self._session.propose_submit(data)
-
-    def _ended(self) -> RequestError:
-        """Return the error that explains why the object was closed or stopped."""
-        if self.node is None:
-            return ClosedError("the server is closed")
-        error = self.node._requester.bridge.ended() or ClosedError("the server is closed")
-        error.__cause__ = self.node.failure
-        return error
+        self._submit(self.release.commands[name][0].encode(args, {}))
 
     def call(self, name: str, args: Any, kwargs: Any, timeout: float | None) -> Any:
-        """Run a command on all servers and block until its result is available."""
-        deadline = Deadline(timeout)
-        version, data = self._ask_and_choose(name, args, kwargs, deadline)
-        self.refuse_unversioned(version)
-        if self._session is None:
-            return self.result(version, self.run_here(data))
-        return self.result(version, self._session.propose(data, deadline.left()).result)
+        """Run a command and block until its result is available."""
+        deadline, retries = Deadline(timeout), None
+        while True:
+            version, data = self._ask_and_choose(name, args, kwargs, deadline)
+            try:
+                return self.result(version, self._propose(data, deadline.left()))
+            except Rejected as rejected:
+                retries = retries or _Retries(self, deadline)
+                time.sleep(retries.pause_after(rejected, version))
 
     async def call_async(self, name: str, args: Any, kwargs: Any, timeout: float | None) -> Any:
         """Async version of `call`."""
-        deadline = Deadline(timeout)
-        chosen = None if self._turns else self._choose(name, args, kwargs)
-        if chosen is None:
-            with deadline.cancel_at_expiry(functools.partial(self._proposal_timeout_error, name)):
-                chosen = await self._choose_in_turn(name, args, kwargs)
-        version, data = chosen
-        self.refuse_unversioned(version)
-        if self._session is None:
-            return self.result(version, self.run_here(data))
-        return self.result(version, (await self._session.aio.propose(data, deadline.left())).result)
+        deadline, retries = _NO_DEADLINE if timeout is None else Deadline(timeout), None
+        while True:
+            chosen = None if self._has_turns and self._turns else self._choose(name, args, kwargs)
+            if chosen is None:
+                self._has_turns = True
+                with deadline.cancel_at_expiry(functools.partial(self._proposal_timeout_error, name)):
+                    chosen = await self._choose_in_turn(name, args, kwargs)
+                timeout = deadline.left()
+            try:
+                return self.result(chosen[0], (await self._propose_async(chosen[1], timeout)).result)
+            except Rejected as rejected:
+                retries = retries or _Retries(self, deadline)
+                await asyncio.sleep(retries.pause_after(rejected, chosen[0]))
+                timeout = deadline.left()
 
     def result(self, version: Version, encoded: bytes) -> Any:
         """Decode the result of a command or query, or raise its exception."""
         if encoded.startswith(FAILED):
-            raise self.exceptions.decode(encoded)
+            raise self.machine.exceptions.decode(encoded)
         return version.result(encoded)
+
+    # ---- Queries ----
 
     def ask(
         self, name: str, args: Any, kwargs: Any, waits: bool, timeout: float | None, level: Freshness = LINEARIZABLE
     ) -> Any:
         """Run a query on one member and block until its result is available."""
-        deadline, data, target = Deadline(timeout), self.queries[name].encode(args, kwargs), self.client or self.node
-        if target is not None and not waits:
-            return self._answer(name, target.query(data, level, timeout))
-
+        deadline, query = Deadline(timeout), self._queries[name]
+        data, retries = query.encode(args, kwargs), _Retries(self, deadline)
         while True:
             try:
-                if target is not None:
-                    return self._answer(name, target.wait(data, level, self._step(deadline)))
-                alarm, answer = self._query_in_memory(data)
-                if not isinstance(answer, Wait):
-                    return self._answer(name, answer)
-                alarm.wait(deadline.left() if waits else 0)
-                raise self._no_answer(name)
+                answer = _answer.decode(self._query(data, waits, level, self._step(deadline, waits)))
+                if answer[1] == PENDING:
+                    with contextlib.suppress(RequestError):  # The leader's release may be able to answer.
+                        answer = _answer.decode(self._propose(data, deadline.left()))
+                return self._answer(query, *answer)
             except (AbortedError, *_TRANSIENT_ERRORS):
                 if deadline.is_over() or not waits:
                     raise
+            except Rejected as rejected:
+                time.sleep(retries.pause_after(rejected, query))
 
     async def ask_async(
         self, name: str, args: Any, kwargs: Any, waits: bool, timeout: float | None, level: Freshness = LINEARIZABLE
     ) -> Any:
         """Async version of `ask`."""
-        deadline, data, target = Deadline(timeout), self.queries[name].encode(args, kwargs), self.client or self.node
-        if target is not None and not waits:
-            return self._answer(name, await target.aio.query(data, level, timeout))
-
+        deadline, query = Deadline(timeout), self._queries[name]
+        data, retries = query.encode(args, kwargs), _Retries(self, deadline)
         while True:
             try:
-                if target is not None:
-                    return self._answer(name, await target.aio.wait(data, level, self._step(deadline)))
-                alarm, answer = self._query_in_memory(data)
-                if not isinstance(answer, Wait):
-                    return self._answer(name, answer)
-                await alarm.wait_async(deadline.at_most(_MAX_WAIT_SECONDS) if waits else 0)
-                raise self._no_answer(name)
+                answer = _answer.decode(await self._query_async(data, waits, level, self._step(deadline, waits)))
+                if answer[1] == PENDING:
+                    with contextlib.suppress(RequestError):
+                        answer = _answer.decode((await self._propose_async(data, deadline.left())).result)
+                return self._answer(query, *answer)
             except (AbortedError, *_TRANSIENT_ERRORS):
                 if deadline.is_over() or not waits:
                     raise
+            except Rejected as rejected:
+                await asyncio.sleep(retries.pause_after(rejected, query))
 
-    def _step(self, deadline: Deadline) -> float | None:
-        return deadline.left() if self.node is None else deadline.at_most(_MAX_WAIT_SECONDS)
+    def _step(self, deadline: Deadline, waits: bool) -> float | None:
+        return deadline.at_most(MAX_WAIT_SECONDS) if waits and self.client is None else deadline.left()
 
-    def _query_in_memory(self, data: bytes) -> tuple[Alarm, bytes | Wait]:
-        """Run a query on an in-memory object. The returned alarm fires when the awaited field changes."""
-        with self.transactions.lock:
-            answer = self.machine.query(Request(data))
-            name = answer.prefix.partition(b"\0")[0].decode() if isinstance(answer, Wait) else ""
-            return Alarm(self.fields.get(name, self.timers)), answer
-
-    def _no_answer(self, name: str) -> RequestError:
-        return self._ended() if self.transactions.has_ended else AbortedError(f"{name} has no answer yet")
-
-    def _answer(self, name: str, answer: bytes) -> Any:
-        reason, code, result = _answer.decode(answer)
+    def _answer(self, query: Version, reason: str | None, code: int, result: bytes) -> Any:
         if reason is not None:
             raise Rejected(reason, code)
-        return self.result(self.queries[name], result)
-
-    def run_here(self, data: bytes) -> bytes:
-        """Run a command on an in-memory object, and raise the same exceptions as a server would."""
-        with self.transactions.lock:
-            outcome = self.machine.run(data, self.transactions.revision + 1, local_time())
-            self._ticker.set(None if self.transactions.has_ended else self.machine.deadline())
-
-        if isinstance(outcome, bytes):
-            return outcome
-        if isinstance(outcome, Rejected):
-            raise plain_rejection(outcome)
-        raise self.exceptions.decode(self.exceptions.encode(outcome)) from outcome
-
-    def read_barrier(self, timeout: float | None) -> None:
-        """Block until the local state is up to date."""
-        if self.node is not None:
-            self.node.read_barrier(timeout=timeout)
-
-    async def read_barrier_async(self, timeout: float | None) -> None:
-        """Async version of `read_barrier`."""
-        if self.node is not None:
-            await self.node.aio.read_barrier(timeout=timeout)
+        return self.result(query, result)
 
 
-os.register_at_fork(after_in_child=Core.forget_locks)
+class _Retries:
+    """Decides whether to repeat a call that the release of the leader or member could not run."""
+
+    def __init__(self, core: Core, deadline: Deadline) -> None:
+        self._core = core
+        self._deadline = deadline
+        self._pause = 0.0
+
+    def pause_after(self, rejected: Rejected, version: Version) -> float:
+        """Return the time until the next attempt, or raise the exception for the caller."""
+        error = plain_rejection(rejected)
+        if not isinstance(error, SchemaError) or isinstance(rejected, SchemaError):
+            raise rejected
+
+        if not self._pause and self._deadline.left() is None:
+            self._deadline = Deadline(_RETRY_SECONDS)
+        is_first, self._pause = not self._pause, min(max(2 * self._pause, _MIN_PAUSE_SECONDS), _MAX_PAUSE_SECONDS)
+
+        if error.rejection_code == OUTDATED and is_first and version.newest > FIRST_VERSION:
+            self._core.forget_version()  # The group has upgraded, or has been restored from an earlier backup.
+            return 0.0
+        if error.rejection_code == PENDING and self._deadline.at_most(2 * self._pause) >= 2 * self._pause:
+            return self._pause
+        raise error from None
+
+
+os.register_at_fork(after_in_child=Core.refuse_parents_state)

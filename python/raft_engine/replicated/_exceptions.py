@@ -18,10 +18,15 @@ from typing import Any
 import msgspec
 
 from .._text import encodable
-from ..errors import ApplicationError, InCallbackError, NotInCommandError, RaftError, Rejected
+from ..errors import ApplicationError, InCallbackError, NotInCommandError, RaftError, Rejected, SchemaError
+from ..evaluation import EVALUATION_FAILED
 
 FAILED = b"\xc1"
 """The prefix of an encoded exception. MessagePack never uses this byte, so no result starts with it."""
+
+MISFIT, PENDING, OUTDATED = range(EVALUATION_FAILED + 1, EVALUATION_FAILED + 4)
+"""The rejection codes of a `SchemaError`. A caller retries after `PENDING`, and after `OUTDATED` if it has another
+version of the command."""
 
 MAX_MESSAGE_CHARACTERS = 2_000
 
@@ -79,7 +84,13 @@ class Exceptions:
 
 def plain_rejection(rejected: Rejected) -> Rejected:
     """Return a rejection as its caller receives it, with a reason that the engine can always store."""
-    return Rejected(encodable(rejected.reason), rejected.rejection_code)
+    code = rejected.rejection_code or (MISFIT if isinstance(rejected, SchemaError) else 0)
+    return (SchemaError if code in (MISFIT, PENDING, OUTDATED) else Rejected)(encodable(rejected.reason), code)
+
+
+def is_deliberate(error: BaseException) -> bool:
+    """Return whether a command raised `Rejected` itself, as opposed to using a key or item that does not exist."""
+    return isinstance(error, Rejected) and not isinstance(error, (LookupError, ValueError, SchemaError))
 
 
 def _contents(namespace: object) -> list[Any]:

@@ -41,7 +41,7 @@ class FailureLog:
         self._pending.append((level, message, error))
 
     def flush(self) -> None:
-        """Write the recorded failures. Call this without the state lock, because a log handler may read the state."""
+        """Write the recorded failures. Call this outside any scope, because a log handler may use the object."""
         while self._pending:
             level, message, error = self._pending.popleft()
             try:

@@ -1,9 +1,8 @@
 """`Lock` and `Election`, which provide mutual exclusion that tolerates the failure of a holder.
 
 A lock has a time to live (TTL), and its holder renews it. It expires under the same rule as a coordination lease: the
-TTL must have elapsed both in log time *and* on a server's local clock, measured from when that server applied the last
-renewal. Because log time can jump, a tick alone never expires a lock. It only prompts the servers to check their
-clocks, after which one of them proposes the expiry.
+TTL must have elapsed both in log time, which can jump, *and* on the leader's own clock, measured from when that server
+applied the last renewal.
 
 A holder that is paused for longer than the TTL does not immediately know that it has lost the lock. Each acquisition
 therefore has a *fencing token* that is higher than all earlier tokens. The protected resource must reject any token
@@ -20,18 +19,30 @@ import queue
 import secrets
 import threading
 import time
-from collections.abc import Callable, Iterable, Mapping
-from typing import TYPE_CHECKING, Any, NamedTuple
+from collections.abc import Callable
+from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
 from .._edge.deadline import Deadline
 from .._edge.requests import running_loop
-from ..errors import AbortedError, LockLostError, LockTimeoutError, RaftError, Rejected
-from ._field import Alarm, Field, Transactions
-from ._timers import nanoseconds
+from ..errors import (
+    AbortedError,
+    BootstrappingError,
+    LockLostError,
+    LockTimeoutError,
+    NotLeaderError,
+    RaftError,
+    Rejected,
+    RequestTimeoutError,
+)
+from . import _agenda
+from ._agenda import LOG_TIME, MAX_TIME, nanoseconds
+from ._field import ONLY_KEY, Field, Home
+from ._values import encode
 
 if TYPE_CHECKING:
+    from .._native import View
     from ._command import BoundCommand
     from ._query import BoundQuery
 
@@ -42,7 +53,10 @@ RENEWALS = 3
 # timeout, so this covers every renewal that could arrive before the lock expires.
 _RENEWAL_TTLS = 2 * (1 - 1 / RENEWALS)
 
-_MIN_TICK_INTERVAL = 5_000_000
+TICKS = ".ticks"
+"""The table of the log time at which each held lock is next checked."""
+
+MIN_TICK_INTERVAL = 5_000_000
 """The minimum interval between a lock's ticks, in nanoseconds."""
 
 _RETRY_SECONDS = 1.0
@@ -55,14 +69,13 @@ def _require_ttl(seconds: float) -> None:
         raise Rejected(f"ttl must be positive and finite, not {seconds}")
 
 
-class _Holding(msgspec.Struct, frozen=True, array_like=True):
+class Holding(msgspec.Struct, frozen=True, array_like=True):
     """The current holder of a lock. Times are log times, in nanoseconds.
 
     Attributes:
         renewed: The revision of the last renewal.
         ttl: How long the lock is held after that renewal.
         until: When the TTL elapses.
-        tick_at: When the servers next check their clocks.
     """
 
     token: int
@@ -71,7 +84,58 @@ class _Holding(msgspec.Struct, frozen=True, array_like=True):
     renewed: int
     ttl: int
     until: int
-    tick_at: int
+
+
+_decode = msgspec.msgpack.Decoder(Holding).decode
+
+
+def read(view: View, name: str) -> Holding | None:
+    """Return the holder of a lock."""
+    return _holding(view.get(name, ONLY_KEY))
+
+
+def _holding(stored: bytes | None) -> Holding | None:
+    return None if stored is None else _decode(stored)
+
+
+def write(view: View, name: str, holding: Holding | None, due: int | None = None) -> None:
+    """Replace the holder of a lock. `due` is the time of its next tick."""
+    if holding is None:
+        view.remove(name, ONLY_KEY)
+    else:
+        view.put(name, ONLY_KEY, encode(holding))
+    _schedule(view, name, due)
+
+
+def tick_at(view: View, name: str) -> int | None:
+    """Return the time of a lock's next tick."""
+    stored = view.get(TICKS, name.encode())
+    return None if stored is None else int.from_bytes(stored)
+
+
+def _schedule(view: View, name: str, due: int | None) -> None:
+    if (previous := tick_at(view, name)) is not None:
+        _agenda.remove(view, LOG_TIME, previous, name)
+    if due is None:
+        view.remove(TICKS, name.encode())
+    else:
+        view.put(TICKS, name.encode(), due.to_bytes(8))
+        _agenda.add(view, LOG_TIME, due, name)
+
+
+def tick(view: View, name: str, log_time: int) -> None:
+    """Expire a lock whose TTL has elapsed in log time, or check again once it has also elapsed on this server."""
+    try:
+        holding = read(view, name)
+    except msgspec.DecodeError:
+        holding = None  # A migration has replaced the lock with another field.
+
+    if holding is None:
+        _schedule(view, name, None)
+    elif (left := holding.ttl - view.age(name)) > 0:
+        _schedule(view, name, min(log_time + max(left, MIN_TICK_INTERVAL), MAX_TIME))
+    else:
+        write(view, name, None)
 
 
 class Attempt(NamedTuple):
@@ -89,50 +153,41 @@ class Attempt(NamedTuple):
 class _Lease(Field[str | None]):
     """The state and commands shared by `Lock` and `Election`."""
 
-    _commands = ("take", "renew", "release", "expire")
+    _commands = ("take", "renew", "release")
     _queries = ("vacant",)
 
-    def __init__(self, transactions: Transactions, name: str) -> None:
-        super().__init__(transactions, name, _Holding)
-        self._holding: _Holding | None = None
-        self._before: _Holding | None = None
-        self._is_changed = False
-        self._counted_from = 0  # The `time.monotonic_ns` at which this server applied the last renewal.
+    def __init__(self, home: Home, name: str) -> None:
+        super().__init__(home, name)
         # `Core` sets these attributes, which propose the commands below.
         self.take: BoundCommand[..., Attempt]
         self.renew: BoundCommand[..., bool]
         self.release: BoundCommand[..., bool]
-        self.expire: BoundCommand[..., None]
-        self.vacant: BoundQuery[..., None] | None = None  # Set only for clients, which cannot watch the field.
+        self.vacant: BoundQuery[..., None]
 
-    def _current(self) -> _Holding | None:
-        with self._lock:
-            return self._holding
+    def _holding(self) -> Holding | None:
+        return read(self._reading().view, self.name)
 
     def _holder(self) -> str | None:
-        current = self._current()
+        current = self._holding()
         return None if current is None else current.name
 
     def _hold(self, token: int, owner: int, name: str, seconds: float) -> int:
         """Renew the lock under `token`, or acquire it if `token` is 0. Return the fencing token."""
-        running, ttl = self._change(), nanoseconds(seconds)
-        token, until = token or running.revision, running.time.log_time + ttl
-        self._write(_Holding(token, owner, name, running.revision, ttl, until, until))
+        view, (revision, log_time, _), ttl = self._writing(), self._stamp(), nanoseconds(seconds)
+        token, until = token or revision, log_time + ttl
+        write(view, self.name, Holding(token, owner, name, revision, ttl, until), until)
         return token
 
-    def _write(self, holding: _Holding | None) -> None:
-        with self._lock:
-            self._change()
-            if not self._is_changed:
-                self._before, self._is_changed = self._holding, True
-            self._holding = holding
+    def _stamp(self) -> tuple[int, int, int]:
+        scope = self._reading()
+        return scope.stamp or scope.view.stamp
 
     def check(self, token: int) -> None:
         """Reject the running command unless `token` is the current holder's fencing token.
 
         Call `self.nightly.check(token)` in a command to restrict that command to the lock holder.
         """
-        current = self._current()
+        current = self._holding()
         if current is None or current.token != token:
             raise Rejected(f"{self.name} is no longer held with token {token}")
 
@@ -141,15 +196,15 @@ class _Lease(Field[str | None]):
     def apply_take(self, owner: int, seconds: float, name: str) -> Attempt:
         """Acquire the lock unless another owner holds it."""
         _require_ttl(seconds)
-        current = self._current()
+        current = self._holding()
         if current is not None and current.owner != owner:
-            return Attempt(0, max(current.until - self._transactions.now().log_time, 0) / 1e9)
+            return Attempt(0, max(current.until - self._stamp()[1], 0) / 1e9)
         return Attempt(self._hold(0 if current is None else current.token, owner, name, seconds), seconds)
 
     def apply_renew(self, owner: int, seconds: float) -> bool:
         """Renew the lock. Return whether `owner` still holds it."""
         _require_ttl(seconds)
-        current = self._current()
+        current = self._holding()
         if current is None or current.owner != owner:
             return False
         self._hold(current.token, owner, current.name, seconds)
@@ -157,75 +212,30 @@ class _Lease(Field[str | None]):
 
     def apply_release(self, owner: int) -> bool:
         """Release the lock. Return whether `owner` still held it."""
-        current = self._current()
+        current = self._holding()
         if current is None or current.owner != owner:
             return False
-        self._write(None)
+        write(self._writing(), self.name, None)
         return True
-
-    def apply_expire(self, renewed: int) -> None:
-        """Expire the lock after a member has measured a full TTL since revision `renewed`, unless renewed again."""
-        if self._transactions.client is not None:
-            raise Rejected("only a member can expire a lock")
-        current = self._current()
-        if current is not None and current.renewed == renewed and current.until <= self._transactions.now().log_time:
-            self._write(None)
 
     def answer_vacant(self) -> None:
         """Wait until there is no holder."""
-        if self._current() is not None:
+        if self._holding() is not None:
             self.wait_for_change()
 
-    # ---- Time ----
+    # ---- Watches ----
 
-    def _deadline(self) -> int | None:
-        return None if self._holding is None else self._holding.tick_at
+    def _is_change(self, old: bytes | None, new: bytes | None) -> bool:
+        try:
+            return _names(_holding(old)) != _names(_holding(new))
+        except msgspec.DecodeError:  # Until a migration, the field was something else.
+            return False
 
-    def _tick(self) -> None:
-        """Schedule another tick while the lock is overdue. The interval doubles, up to a tenth of the TTL."""
-        current, now = self._holding, self._transactions.now().log_time
-        if current is not None and current.tick_at <= now:
-            pause = max(min(now - current.until, current.ttl // 10), _MIN_TICK_INTERVAL)
-            self._write(msgspec.structs.replace(current, tick_at=now + pause))
-
-    def _propose_expiry(self) -> None:
-        current = self._current()
-        if (
-            current is not None
-            and current.until < current.tick_at
-            and self._counted_from + current.ttl <= time.monotonic_ns()
-        ):
-            self.expire._submit(current.renewed)
-
-    # ---- The state ----
-
-    def _writes(self) -> Iterable[tuple[Any, ...]]:
-        return [(self.name, "hold", self._holding and msgspec.structs.astuple(self._holding))]
-
-    def _commit(self) -> None:
-        self._is_changed = False
-        if self._holding is not None and self._holding.tick_at == self._holding.until:
-            self._counted_from = time.monotonic_ns()
-        if _names(self._holding) != _names(self._before):
-            super()._commit()
-
-    def _undo(self) -> None:
-        if self._is_changed:
-            self._holding = self._before
-            self._is_changed = False
-
-    def _watch_values(self, before: Mapping[Any, Any]) -> Iterable[str | None]:
-        return (self._holder(),)
-
-    def _capture(self) -> Iterable[bytes]:
-        return self._encode_parts([] if self._holding is None else [self._holding])
-
-    def _restore(self, parts: Iterable[bytes]) -> None:
-        self._holding, self._counted_from = next(self._decode_parts(parts), None), time.monotonic_ns()
-        self._notify({None: None})
+    def _seen(self, key: bytes, old: bytes | None, new: bytes | None) -> str | None:
+        return self._local(self._holder)
 
 
-def _names(holding: _Holding | None) -> tuple[int, str] | None:
+def _names(holding: Holding | None) -> tuple[int, str] | None:
     return None if holding is None else (holding.token, holding.name)
 
 
@@ -248,7 +258,7 @@ class Lock(_Lease):
     """
 
     def __repr__(self) -> str:
-        return f"Lock(holder={self.holder!r})"
+        return f"Lock(holder={self._local(self._holder)!r})"
 
     @property
     def holder(self) -> str | None:
@@ -290,7 +300,7 @@ class Election(_Lease):
     """
 
     def __repr__(self) -> str:
-        return f"Election(leader={self.leader!r})"
+        return f"Election(leader={self._local(self._holder)!r})"
 
     @property
     def leader(self) -> str | None:
@@ -363,15 +373,11 @@ class Hold:
         deadline = self._begin()
         try:
             while True:
-                alarm = Alarm(self._lease)
                 attempt = self._lease.take(self._owner, self._ttl, self._name, timeout=self._attempt_timeout(deadline))
                 if attempt.token:
                     break
 
-                if self._lease.vacant is None:
-                    alarm.wait(self._left(deadline, attempt))
-                    continue
-                with contextlib.suppress(AbortedError):
+                with contextlib.suppress(AbortedError, BootstrappingError, NotLeaderError, RequestTimeoutError):
                     self._lease.vacant(timeout=self._left(deadline, attempt))
 
             renewals = threading.Thread(target=self._renew, name="raft-lock", daemon=True)
@@ -412,17 +418,13 @@ class Hold:
 
         try:
             while True:
-                alarm = Alarm(self._lease)
                 attempt = await self._lease.take.aio(
                     self._owner, self._ttl, self._name, timeout=self._attempt_timeout(deadline)
                 )
                 if attempt.token:
                     break
 
-                if self._lease.vacant is None:
-                    await alarm.wait_async(self._left(deadline, attempt))
-                    continue
-                with contextlib.suppress(AbortedError):
+                with contextlib.suppress(AbortedError, BootstrappingError, NotLeaderError, RequestTimeoutError):
                     await self._lease.vacant.aio(timeout=self._left(deadline, attempt))
         except BaseException as error:
             self._abandon(error)

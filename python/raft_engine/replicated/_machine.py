@@ -1,397 +1,374 @@
-"""`Machine`, the state machine that applies a replicated object's commands.
+"""`Machine`, the state machine of a replicated object. It runs commands, timers and migrations on the leader.
 
-An exception in a command or timer fails only that call. An exception that leaves a method of this class stops the
-replica, which is reserved for problems that the other replicas may not share: a lack of memory, or a log or snapshot
-that needs code which this application does not have. A failed migration also stops it.
-
-The digest is a hash chain over the outcome and writes of each transaction, so its cost does not depend on the size of
-the state. Digests are recorded in the log, so later releases must compute exactly the same chain. A
-replica that restores a snapshot of 1.0.0-rc.1 has no chain, so it proposes that all replicas start a new one.
+No exception in the application's code leaves this module. On a server, the native module applies effects and handles
+snapshots and digests, and calls the corresponding methods here only during an import.
 """
 
 from __future__ import annotations
 
-import hashlib
+import io
 import logging
 import threading
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Any, Protocol
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Any
 
-from .._edge.bridge import describe
-from ..errors import Rejected
-from ..machine import Command, Request, SnapshotReader, StateMachine, StreamedSnapshot, Wait
-from ..types import Deadline, GroupTime
-from . import _snapshot
-from ._command import FIRST_VERSION, Version, decode_envelope
-from ._exceptions import Exceptions, plain_rejection
+import msgspec
+
+from .._edge.bridge import Change, StoreMachine, describe
+from .._native import Store, View
+from ..errors import Rejected, SchemaError
+from ..evaluation import Evaluated
+from ..machine import Command, Request, SnapshotReader, Wait, applying
+from ..types import STALE, Deadline, Event, Freshness
+from . import _agenda, _locks, _timers
+from ._catalog import CATALOG, Catalog, merge_release, write_catalog
+from ._command import FIRST_VERSION, Call, decode_call
+from ._exceptions import MISFIT, OUTDATED, PENDING, Exceptions, is_deliberate, plain_rejection
 from ._failure_log import FailureLog
-from ._field import Field, Running, Transactions, Waiting
-from ._locks import Election, Lock
-from ._migration import Migration
-from ._timers import Timers
+from ._field import Home, Waiting, topic
+from ._import import NOT_SWITCHED, Import
+from ._import_state import PROGRESS, UNDECLARED
+from ._release import Fit, Release, unknown_command, with_version
+from ._scope import Scope
+from ._upgrade import upgrade
 from ._values import encode
 
-Outcome = bytes | BaseException
-"""The encoded result of a command, or the exception that it raised."""
+RECORD, UPGRADE, NOTE_FAILURE = ".record", ".upgrade", ".note_failure"
+"""The commands that a member's `Keeper` proposes."""
 
-RESTART_DIGEST = encode((".restart_digest", FIRST_VERSION, ()))
-"""The command that ends the part of a log that 1.0.0-rc.1 wrote. Every replica starts a new hash chain there."""
+NOT_RECORDED = "the group has not recorded the initial values and defaults of this release yet"
 
-_DIGEST_BYTES = 32
-# Records are hashed once this many bytes have accumulated, which is cheaper than hashing each one.
-_DIGEST_BLOCK_BYTES = 4096
-# The kinds of transactions and outcomes in the digest.
-_RETURNED, _REJECTED, _FAILED, _TICK, _UPGRADE = range(5)
-# How many earlier sets of fields a snapshot remembers.
-_MAX_EARLIER_FIELDS = 16
+# A tick ends early after this many timers or bytes of effects, and the next one follows at once.
+_TICK_TIMERS = 1000
+_TICK_BYTES = 16 << 20
+
+_new_tuple = tuple.__new__  # This takes a third of the time of a named tuple's constructor.
+_record_arguments = msgspec.msgpack.Decoder(tuple[Catalog, int, int])
 
 
-class Application(Protocol):
-    """The state and code that a `Machine` runs. `Core` implements this protocol and documents its members."""
-
-    owner: object
-    transactions: Transactions
-    timers: Timers
-    state: dict[str, Field[Any]]
-    locks: list[Lock | Election]
-    version: int
-    commands: dict[tuple[str, int], Version]
-    closed_to_clients: set[tuple[str, int]]
-    queries: dict[str, Version]
-    migrations: Mapping[int, Migration]
-    exceptions: Exceptions
-
-    def learn_version(self, version: int) -> None: ...
-
-    def refuse_unversioned(self, command: Version) -> None: ...
-
-    def expire_locks(self) -> None: ...
-
-    def restart_missing_digest(self) -> None: ...
-
-
-class Machine(StateMachine):
-    """The state machine that applies one object's commands.
+class Machine(StoreMachine):
+    """The state machine of one object.
 
     Attributes:
         failures: Logs the exceptions of commands, queries and timers.
-        timer_failures: The number of timers that have failed in the group's history.
+        exceptions: Encodes and decodes them.
+        importer: Handles the data of earlier releases of this package.
+        consistency: The level that each query declares.
+        on_news: Called after an event or a change to the catalog.
+        has_switched: Returns whether the group evaluates.
+        record_again: Asks the member's `Keeper` to record the release. Other objects have none.
     """
 
-    def __init__(self, core: Application) -> None:
+    def __init__(self, store: Store, release: Release, home: Home, consistency: dict[str, Freshness]) -> None:
+        self.store = store
         self.failures = FailureLog()
-        self.timer_failures = 0
-        self._core = core
-        self._transactions = core.transactions
-        self._knows_version = False
-        # The hash of the earlier blocks, followed by the records since then.
-        self._chain: bytearray | None = bytearray()
-        # Fields found in a snapshot that this version of the application does not declare. They are preserved
-        # unchanged.
-        self._foreign: dict[str, list[bytes]] = {}
-        # The sorted field names of each earlier release that had different fields, oldest first.
-        self._earlier_fields: list[list[str]] = []
-
-    # ---- Versions ----
+        self.exceptions = Exceptions(type(release.owner))
+        self.importer = Import(release, home.scopes, self.exceptions)
+        self.consistency = consistency
+        self.on_news: Callable[[], None] = lambda: None
+        self.has_switched: Callable[[], bool] = lambda: True
+        self.record_again: Callable[[], None] | None = None
+        self._release = release
+        self._scopes, self._watches = home
+        store.replace(self.importer.initial_state(), False)
+        store.set_watched(CATALOG, True)
 
     def version(self) -> int:
-        return self._core.version
+        return self._release.version
 
-    def oldest_version(self) -> int:
-        return FIRST_VERSION
+    def event(self, event: Event) -> None:
+        self.on_news()
 
-    def set_group_version(self, version: int) -> None:
-        # Later versions take effect in `upgrade` or `restore`, so that readers see them together with the new state.
-        if not self._knows_version:
-            self._transactions.version, self._knows_version = version or FIRST_VERSION, True
-
-    def upgrade(self, to: int, revision: int) -> None:
-        core, migration = self._core, self._core.migrations.get(to)
-        running = Running(revision, self._transactions.time, is_migration=True)
-
-        with self._transactions.lock:
-            self._transactions.version = to
-            if migration is not None:
-                self._transactions.run(running, migration.function, core.owner)
-
-        if migration is not None and running.error is not None:
-            error = _failure_of_the_call(running.error)
-            raise RuntimeError(
-                f"migration {migration.name} to version {to} failed: {describe(error)}. The state is unchanged. "
-                "Correct the migration and try again. A running group has already upgraded, so it cannot be rolled back"
-            ) from error
-
-        self._extend_digest(_UPGRADE, to, running.writes)
-        core.learn_version(to)
+    def changed(self, changes: list[Change]) -> None:
+        if applying.keys is not None:
+            applying.keys += (topic(table, key) for table, key, _, _ in changes)
+        self._watches.report(changes)
+        if any(change[0] == CATALOG for change in changes):
+            self.on_news()
 
     # ---- Commands ----
 
-    def apply(self, commands: Sequence[Command]) -> Iterable[bytes | Rejected]:
-        log_time = wall_time = None
-        for command in commands:
-            self._transactions.version = command.version or FIRST_VERSION
-            if command.log_time != log_time or command.wall_time != wall_time:
-                log_time, wall_time = now = GroupTime(command.log_time, command.wall_time)
-
-            if command.is_tick:
-                self.tick(command.revision, now)
-                self._core.expire_locks()
-                yield b""
-                continue
-            if command.data == RESTART_DIGEST:
-                self._restart_digest()
-                yield b""
-                continue
-
-            outcome = self.run(command.data, command.revision, now, command.client)
-            if isinstance(outcome, bytes):
-                yield outcome
-            elif isinstance(outcome, Rejected):
-                yield plain_rejection(outcome)
-            else:
-                self.failures.add(f"command {decode_envelope(command.data)[0]}", command.revision, outcome)
-                yield self._core.exceptions.encode(outcome)
-        self.failures.flush()
-
-    def run(self, data: bytes, revision: int, now: GroupTime, client: str | None = None, timer: int = 0) -> Outcome:
-        """Run a command, and commit its changes unless it raises an exception."""
-        try:
-            command, arguments = self._decode(data)
-        except Rejected as rejected:
-            self._extend_digest(_REJECTED, rejected.rejection_code)
-            return rejected
-
-        running = Running(revision, now, command, client, timer)
-        results = self._transactions.run(running, command.call, arguments)
-        if results is not None:
-            result, canonical_result = results
-            self._extend_digest(_RETURNED, canonical_result, running.writes)
-            return result
-
-        error = _failure_of_the_call(running.error)
-        if isinstance(error, Rejected):
-            self._extend_digest(_REJECTED, error.rejection_code)
+    def evaluate(self, commands: Sequence[Command]) -> list[Evaluated | Rejected]:
+        outcomes: list[Evaluated | Rejected]
+        if commands[0].is_tick:
+            outcomes = list(map(Evaluated, self.tick(commands[0])))
         else:
-            self._extend_digest(_FAILED)
-        return error
+            outcomes = self.run(commands, self._report)
+        self.failures.flush()
+        return outcomes
 
-    def _decode(self, data: bytes) -> tuple[Version, list[Any]]:
-        """Return a logged command and its arguments. Stops the replica if the application has no such command."""
-        name, version, arguments = decode_envelope(data)
-        if version > self._transactions.version:
-            # Some members may not support this version. Calls made through this package never reach this point.
-            raise Rejected(
-                f"the command needs version {version}, but the group has version {self._transactions.version}"
+    def _report(self, command: Command, error: Any) -> Evaluated | Rejected:
+        if isinstance(error, Rejected):
+            return plain_rejection(error)
+        self.failures.add(f"command {decode_call(command.data).name}", command.revision, error)
+        return Evaluated(result=self.exceptions.encode(error))
+
+    def run[Failure](
+        self, commands: Sequence[Command], report: Callable[[Command, BaseException], Failure]
+    ) -> list[Evaluated | Failure]:
+        """Run commands on a copy of the state. Return the effect and result of each, or a report of its exception."""
+        view, outcomes = self.store.view(), list[Evaluated | Failure]()
+        is_prepared = False
+        with self._scopes.enter(Scope(view, self._release.fit(view))) as scope:
+            for command in commands:
+                scope.begin(stamp := command._stamp, command.client)
+                try:
+                    call = decode_call(command.data)
+                    if not is_prepared:
+                        self._prepare(scope, command.version)
+                    if call.version and call.name in self._release.commands:
+                        result, is_prepared = self._call(scope, call), True
+                        outcomes.append(_new_tuple(Evaluated, (view.commit(stamp), result)))
+                    else:
+                        outcomes.append(self._run_other(scope, command, call))
+                        is_prepared = False
+                except BaseException as error:
+                    view.roll_back()
+                    is_prepared = False
+                    outcomes.append(report(command, scope.refusal or _failure_of_the_call(error)))
+        return outcomes
+
+    def _run_other(self, scope: Scope, command: Command, call: Call) -> Evaluated:
+        """Run a call that is not one of the application's commands."""
+        if call.name.startswith(".") and call.version:
+            has_migrated = self._keep(scope, call)
+            return Evaluated(scope.view.commit(scope.stamp if has_migrated else None))
+        if call.version or call.names is None:
+            raise unknown_command(call)
+
+        try:  # A query is proposed if the release of the caller's member has to wait.
+            result = self._reply(command.data, command.client, scope.view)
+        except Waiting:
+            raise SchemaError("the query has no answer yet", PENDING) from None
+        return Evaluated(scope.view.commit(None), result)
+
+    def _prepare(self, scope: Scope, group_version: int) -> None:
+        """Record this release in the running transaction, unless it is already. Raises if it cannot use the state."""
+        view, release = scope.view, self._release
+        if view.count(PROGRESS):
+            write_catalog(view, Catalog(version=self.importer.finish(view, group_version or FIRST_VERSION)))
+
+        fit = release.fit(view)
+        if fit.refusal is not None:
+            raise SchemaError(f"the leader cannot run commands: {fit.refusal}", PENDING)
+        if not fit.is_recorded:
+            write_catalog(view, fit.merged)
+        if view.count(UNDECLARED):
+            self.importer.convert_undeclared(view)
+        scope.refit(release.fit(view))
+
+    def _call(self, scope: Scope, call: Call) -> bytes:
+        method, arguments = self._release.resolve(call, scope.fit)
+        if scope.client is not None and not method.allows_clients:
+            raise SchemaError(
+                f"the members do not accept version {call.version} of command {call.name} from clients, because it has "
+                "allow_clients=False. If this client runs an old release, upgrade it",
+                OUTDATED,
             )
 
-        found = self._core.commands.get((name, version))
-        if found is None:
-            raise LookupError(
-                f"the log contains version {version} of command {name}, which this application does not define. If "
-                "other servers run a newer release, install it here, and assign new commands a higher version in the "
-                "future. If you renamed or removed the command, restore it. Before you remove it again, deploy it "
-                "with allow_clients=False and run `raftctl snapshot` on every member"
+        scope.method = method
+        result = method.encode_result(method.call(*arguments))
+        if scope.refusal is not None:
+            raise scope.refusal
+        return result
+
+    def _keep(self, scope: Scope, call: Call) -> bool:
+        """Run a command of a `Keeper`, and return whether it has run a migration."""
+        view, catalog = scope.view, scope.fit.merged
+        if scope.client is not None or call.name not in (RECORD, UPGRADE, NOTE_FAILURE):
+            raise Rejected(f"{call.name!r:.100} is not a command of the application")
+
+        if call.name == RECORD:
+            declared, member, allowed = _record_arguments.decode(call.values)
+            merged = merge_release(catalog, declared, view.count)
+            if merged.misread or (merged.conflicts and declared.version <= catalog.version):
+                raise SchemaError("the release conflicts with the catalog", MISFIT)
+            catalog = msgspec.structs.replace(merged.catalog, members=catalog.members | {member: allowed})
+            write_catalog(view, with_version(catalog, catalog.version))
+            return False
+
+        [argument] = msgspec.msgpack.decode(call.values)
+        if call.name == NOTE_FAILURE:
+            write_catalog(view, msgspec.structs.replace(catalog, failure=argument))
+            return False
+        if not catalog.version < argument <= self._release.version:
+            return False  # Another leader has already done this, or the release has been rolled back.
+
+        migrations = [migration.name for migration in scope.fit.pending if migration.version <= argument]
+        try:
+            upgrade(self._release, scope, argument)
+            if scope.refusal is not None:
+                raise scope.refusal
+        except BaseException as error:
+            assert scope.stamp is not None
+            self.failures.add(
+                f"migration {' or '.join(migrations)}", scope.stamp[0], _failure_of_the_call(error), logging.ERROR
             )
-        return found, found.decode(arguments)
+            scope.refusal = None
+            raise Rejected(describe(error)) from error
+        return bool(migrations)
 
     # ---- Timers ----
 
-    def tick(self, revision: int, now: GroupTime) -> None:
-        """Process the locks and timers that are due."""
-        with self._transactions.lock:
-            running = Running(revision, now)
-            self._transactions.run(running, self._advance_clocks, now)
-            if running.error is not None:
-                raise running.error
-            self._extend_digest(_TICK, running.writes)
+    def tick(self, tick: Command) -> list[bytes]:
+        """Return an effect for each timer and lock that is due."""
+        view, effects, size = self.store.view(), list[bytes](), 0
+        times = (tick.log_time, tick.wall_time)
+        with self._scopes.enter(Scope(view, self._release.fit(view))) as scope:
+            self._prepare(scope, tick.version)
+            if view.writes():
+                effects.append(view.commit(None))
 
-            for timer, data in self._core.timers.take_due(now):
-                outcome = self.run(data, revision, now, timer=timer)
-                if isinstance(outcome, BaseException) and not _is_deliberate(outcome):
-                    self.timer_failures += 1
-                    self.failures.add(f"a timer for {decode_envelope(data)[0]}", revision, outcome, logging.ERROR)
+            while len(effects) < _TICK_TIMERS and size < _TICK_BYTES:
+                subject = _agenda.next_due(view, *times)
+                if subject is None:
+                    break
+                scope.begin(stamp := (tick.revision + len(effects), *times))
+                if isinstance(subject, str):
+                    _locks.tick(view, subject, tick.log_time)
+                else:
+                    self._fire(scope, subject, stamp)
+                effects.append(view.commit(stamp))
+                size += len(effects[-1])
+        return effects
 
-    def _advance_clocks(self, now: GroupTime) -> None:
-        self._core.timers.start_delays(now)
-        for lock in self._core.locks:
-            lock._tick()
+    def _fire(self, scope: Scope, timer: int, stamp: tuple[int, int, int]) -> None:
+        view, scheduled = scope.view, _timers.get(scope.view, timer)
+        assert scheduled is not None, "the agenda lists only pending timers"
+        if scheduled.clock == _timers.DELAY:
+            return _timers.start_delay(view, timer, scheduled, stamp[1])
+
+        call = decode_call(scheduled.data)
+        try:
+            _timers.remove(view, timer)
+            self._call(scope, call)
+            return None
+        except BaseException as caught:
+            view.roll_back()
+            error = scope.refusal or _failure_of_the_call(caught)
+
+        if isinstance(error, SchemaError):  # Another release may be able to run the timer.
+            _timers.postpone(view, timer, scheduled, stamp[1:])
+            return self.failures.add(f"a timer for {call.name}, which stays pending,", stamp[0], error, logging.ERROR)
+
+        _timers.remove(view, timer)
+        if not is_deliberate(error):
+            _timers.increase(view, _timers.FAILURES)
+            self.failures.add(f"a timer for {call.name}", stamp[0], error, logging.ERROR)
+        return None
 
     def deadline(self) -> Deadline | None:
-        core = self._core
-        with self._transactions.lock:
-            self._transactions.settle()
-            log_time, wall_time = core.timers.deadline()
-            times = [at for at in (log_time, *(lock._deadline() for lock in core.locks)) if at is not None]
-        return Deadline(min(times, default=None), wall_time) if times or wall_time is not None else None
+        deadline = Deadline(*self.store.view().deadline())
+        return None if deadline == Deadline() else deadline
 
-    # ---- Clients and queries ----
-
-    def validate(self, client: str, data: bytes) -> None:
-        # Keep out of the log whatever `run` would stop the replica for.
-        name, version, arguments = decode_envelope(data)
-        command = self._core.commands.get((name, version))
-        if command is None:
-            raise Rejected(f"the members do not support version {version} of command {name[:100]}")
-        if (name, version) in self._core.closed_to_clients:
-            raise Rejected(
-                f"the members do not accept version {version} of command {name} from clients, because it has "
-                "allow_clients=False. If this client runs an old release, upgrade it"
-            )
-        self._core.refuse_unversioned(command)
-
-        try:
-            command.arguments.decode(arguments)
-        except TypeError as error:
-            raise plain_rejection(Rejected(str(error))) from None
+    # ---- Queries ----
 
     def query(self, request: Request) -> bytes | Wait:
         try:
-            result = self._answer(request)
+            return self._reply(request, request.client, self.store.view())
         except Waiting as waiting:
             return Wait(waiting.prefix)
+        finally:
+            self.failures.flush()
+
+    def _reply(self, data: bytes, client: str | None, view: View) -> bytes:
+        try:
+            return encode((None, 0, self._answer(decode_call(data, "query"), client, view)))
         except Rejected as error:
             rejected = plain_rejection(error)
             return encode((rejected.reason, rejected.rejection_code, b""))
-        finally:
-            self.failures.flush()
-        return encode((None, 0, result))
 
-    def _answer(self, request: Request) -> bytes:
-        name, _, arguments = decode_envelope(request, "query")
-        query = self._core.queries.get(name)
-        if query is None:
-            raise LookupError(f"this member does not define query {name[:100]}")
+    def _answer(self, call: Call, client: str | None, view: View) -> bytes:
+        fit = self._release.fit(view)
+        if call.name == ".version":
+            return _answer_version(call, fit.catalog.version or self._release.version)
+        if fit.refusal is not None:
+            raise SchemaError(f"this member cannot answer queries: {fit.refusal}", PENDING)
 
-        transactions = self._transactions
-        with transactions.frozen():
-            transactions.settle()
-            transactions.client, transactions.is_querying = request.client, True
+        method = self._release.queries.get(call.name)
+        if method is None:
+            raise SchemaError(f"this member's release has no query {call.name!r:.100}", MISFIT)
+        # Clients of 1.0.0-rc.2 do not retry.
+        if call.names is not None and self.consistency.get(call.name) is not STALE and self.awaits_values(fit):
+            raise SchemaError(NOT_RECORDED, PENDING)
+
+        arguments = self._release.arguments(method, call, fit)
+        with self._scopes.enter(Scope(view, fit)) as scope:
+            scope.client, scope.is_query = client, True
             try:
-                return query.run(arguments)[0]
+                result = method.encode_result(method.call(*arguments))
             except Rejected, Waiting:
                 raise
             except BaseException as error:
-                self.failures.add(f"query {name}", transactions.revision, _failure_of_the_call(error))
-                return self._core.exceptions.encode(error)
-            finally:
-                transactions.is_querying = False
+                self.failures.add(f"query {call.name}", view.stamp[0], _failure_of_the_call(error))
+                result = self.exceptions.encode(error)
+        if scope.refusal is not None:
+            raise scope.refusal
+        return result
 
-    # ---- Snapshots ----
+    def awaits_values(self, fit: Fit) -> bool:
+        """Return whether a read must wait until the release is recorded, and if so, request that."""
+        if self.record_again is None or not fit.lacks_values or not self.has_switched():
+            return False
+        self.record_again()
+        return True
 
-    def snapshot(self) -> StreamedSnapshot:
-        return StreamedSnapshot(self._write_snapshot(self._earlier_fields))
+    # ---- Simulations, in-memory objects and imports ----
 
-    def _write_snapshot(self, earlier_fields: list[list[str]]) -> Iterable[bytes]:
-        with self._transactions.lock:
-            self._transactions.settle()
-            chain = None if self._chain is None else bytes(self._chain)
-            header = _snapshot.Header(*self._transactions.time, chain, self.timer_failures)
-            fields = {name: field._capture() for name, field in self._core.state.items()}
-            return _snapshot.write(header, self._core.state, earlier_fields, {**fields, **self._foreign})
+    def apply(self, commands: Sequence[Command]) -> Iterable[bytes | Rejected]:
+        for command in commands:
+            if command.is_effect:
+                stamp = command._stamp
+                self.changed(self.store.apply(command.data, stamp, applying.keys is not None))
+                yield b""
+            else:
+                view = self.store.view()
+                result = self.importer.apply(view, command)
+                self._replace(view)
+                yield result
+
+    def _replace(self, view: View) -> None:
+        self.changed(self.store.replace(view, applying.keys is not None))
+
+    def upgrade(self, to: int, revision: int) -> None:
+        if (view := self.store.view()).count(PROGRESS):
+            self.importer.upgrade(view, to, revision)
+            self._replace(view)
+        self.on_news()
+
+    def validate(self, client: str, data: bytes) -> None:
+        if not self.has_switched():
+            self.importer.validate(data)
+
+    def snapshot(self) -> Iterator[bytes]:
+        if not self.has_switched():
+            raise Rejected(f"1.0.0-rc.2 could not read a new snapshot, and {NOT_SWITCHED}")
+        yield self.store.view().snapshot()
 
     def restore(self, reader: SnapshotReader) -> None:
-        core, transactions = self._core, self._transactions
-        header, declared, earlier, parts = _snapshot.read(reader)
-
-        releases, own_fields = [*earlier, declared], sorted(core.state)
-        if own_fields in releases:
-            # This is a restart or a rollback. Forget the later releases, so that they are checked if they return.
-            releases = releases[: releases.index(own_fields)]
-        else:
-            self._refuse_renamed_fields(declared, parts)
-
-        with transactions.lock:
-            transactions.settle()
-            transactions.revision, transactions.version = reader.revision, reader.version or FIRST_VERSION
-            transactions.time = GroupTime(header.log_time, header.wall_time)
-            self._set_chain(header.chain)
-            self.timer_failures = header.timer_failures
-
-            for name, field in core.state.items():
-                try:
-                    field._restore(parts.pop(name, ()))
-                except TypeError as error:
-                    raise TypeError(f"the snapshot has a different type for {error}") from None
-            self._foreign = parts
-            self._earlier_fields = releases[-_MAX_EARLIER_FIELDS:]
-
-            # This is the only way to acquire a timer that this code did not set itself, and so may be unable to run.
-            core.timers.check(core.commands)
-        core.learn_version(reader.version)
-
-    def _refuse_renamed_fields(self, declared: Collection[str], parts: Collection[str]) -> None:
-        """Raise if this class seems to have renamed a field that has data, because that data would be hidden.
-
-        Merely omitting a field is allowed, so that a release which added one can be rolled back.
-        """
-        added = [f"`{name}`" for name in self._core.state if name not in declared]
-        removed = [f"`{name}`" for name in declared if name in parts and name not in self._core.state]
-        if added and removed:
-            raise LookupError(
-                f"this application declares {', '.join(added)} instead of {', '.join(removed)}, for which the snapshot "
-                "has data. A field cannot be renamed, so declare the old fields again. To move their data to new "
-                "fields, use a @migration. To discard it, remove them in a release that does not add fields, and run "
-                "`raftctl snapshot` on every member before you deploy the next one"
-            )
-
-    # ---- Digests ----
-
-    def start_in_rc_1(self) -> None:
-        """Assume that 1.0.0-rc.1 wrote the beginning of the log, unless a snapshot says otherwise."""
-        self._set_chain(None)
-
-    def _set_chain(self, chain: bytes | None) -> None:
-        self._chain = None if chain is None else bytearray(chain)
-        self._transactions.replays_rc_1 = chain is None
-
-    def _restart_digest(self) -> None:
-        """Start the chain from the whole state, so that the next check reveals any earlier difference."""
-        total = hashlib.blake2b(digest_size=_DIGEST_BYTES)
-        with self._transactions.lock:
-            self._transactions.settle()
-            fields = {name: field._capture() for name, field in self._core.state.items()}
-            for name, parts in sorted({**fields, **self._foreign}.items()):
-                for part in parts:
-                    total.update(encode((name, part)))
-        self._set_chain(total.digest())
-
-    def has_digest(self) -> bool:
-        return self._chain is not None
+        snapshot = reader.read()
+        view = View.restore(snapshot)
+        self._replace(view or self.importer.restore(io.BytesIO(snapshot), reader.revision, reader.version))
 
     def digest(self) -> bytes | None:
-        self._core.restart_missing_digest()
-        return None if self._chain is None else _hash(self._chain)
-
-    def _extend_digest(self, *record: Any) -> None:
-        if self._chain is not None:
-            self._chain += encode(record)
-            if len(self._chain) >= _DIGEST_BLOCK_BYTES:
-                self._chain = bytearray(_hash(self._chain))
-
-    def state_digest(self) -> bytes:
-        """Hash the entire state, which unlike `digest` also reveals a snapshot that was restored incorrectly."""
-        total = hashlib.blake2b(digest_size=_DIGEST_BYTES)
-        for chunk in self._write_snapshot(earlier_fields=[]):  # Replicas may have run different releases.
-            total.update(chunk)
-        return total.digest()
+        view = self.store.view()
+        return self.importer.digest(view) if view.count(PROGRESS) else view.digest()
 
 
-def _hash(chain: bytearray) -> bytes:
-    return hashlib.blake2b(chain, digest_size=_DIGEST_BYTES).digest()
+def _answer_version(call: Call, version: int) -> bytes:
+    """Answer the built-in query that waits until the state has a given version."""
+    try:
+        [minimum] = msgspec.msgpack.decode(call.values, type=tuple[int])
+    except msgspec.MsgspecError as error:
+        raise Rejected(f".version(): {error}") from None
+    if version < minimum:
+        raise Waiting(CATALOG)
+    return encode(version)
 
 
-def _failure_of_the_call(error: BaseException | None) -> BaseException:
-    """Return an exception that the method itself caused. Raise one that this process caused instead."""
-    assert error is not None, "a transaction without a result has an error"
+def _failure_of_the_call(error: BaseException) -> BaseException:
+    """Return an exception that the method itself caused. Raise one that a signal caused instead."""
     # Only the main thread receives signals. It runs the commands of in-memory objects and simulations.
-    is_signal = (
-        isinstance(error, (KeyboardInterrupt, SystemExit)) and threading.current_thread() is threading.main_thread()
-    )
-    if is_signal or isinstance(error, MemoryError):
+    if isinstance(error, (KeyboardInterrupt, SystemExit)) and threading.current_thread() is threading.main_thread():
         raise error
     return error
-
-
-def _is_deliberate(error: BaseException) -> bool:
-    """Return whether a command raised `Rejected` itself, as opposed to using a key or item that does not exist."""
-    return isinstance(error, Rejected) and not isinstance(error, (LookupError, ValueError))

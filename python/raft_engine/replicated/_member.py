@@ -1,138 +1,85 @@
-"""The server of a replicated object: its default settings, and the steps of its startup and shutdown."""
+"""The server of a replicated object, and the steps of its startup."""
 
 from __future__ import annotations
 
-import dataclasses
-import functools
-import threading
-import time
+import os
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from .._edge.deadline import Deadline
-from .._log import logger
 from .._recovery import running_status, wait_until
-from ..errors import BusyError, ClosedError, RemovedError, RequestError
+from ..errors import SchemaError
 from ..server import Node, Server
-from ..types import GroupStatus, Role
+from ..types import GroupStatus
+from ._catalog import CATALOG
 from ._command import FIRST_VERSION
-from ._field import Transactions
+from ._keeper import Keeper, Limit
+from ._machine import Machine
+from ._release import Release
 
 if TYPE_CHECKING:
     from ..config import Config
     from ..group import Group
-    from ..machine import StateMachine
 
-DEFAULT_SETTINGS = {"consistency_check_interval_ms": 1_000, "snapshot_interval_ms": 600_000}
-
-# How long startup and shutdown wait for a step that needs a working disk.
+# How long startup waits for a step that needs a working disk.
 _DISK_SECONDS = 10.0
-# The history is still limited to a share of the free disk space.
-_NO_HISTORY_LIMIT = 1 << 50
-
-# How long shutdown waits for a command or a `frozen` block to end before it skips the snapshot.
-_STATE_LOCK_SECONDS = 2.0
-_POLL_SECONDS = 0.005
-_RETRY_SECONDS = 0.1
 
 
 class MemberNode(Node):
-    """The `Node` of a replicated object.
+    """The `Node` of a replicated object."""
 
-    An upgrade cannot be rolled back, so a restarted server must not allow one until it has shown that its code can run
-    the group's snapshot and log. It therefore starts with the lowest `version_limit`, and restores the configured limit
-    once it has caught up with the leader.
-    """
+    def __init__(self, machine: Machine, release: Release, config: Config) -> None:
+        directory = os.fsdecode(config.data_dir)
+        if os.path.isdir(os.path.join(directory, "original-1.0.0-rc.1")):
+            machine.store.replace(machine.importer.initial_state(is_rc_1=True), False)
 
-    def __init__(self, machine: StateMachine, transactions: Transactions, config: Config) -> None:
-        self._version = machine.version()
-        self._transactions = transactions
-        self._version_limit = config.settings.get("version_limit", "off")
-        self._is_holding_version = False
-        super().__init__(machine, dataclasses.replace(config, settings={**DEFAULT_SETTINGS, **config.settings}))
+        self._machine = machine
+        self._release = release
+        self._limit = Limit(config.settings.get("version_limit", "off"))
+        self._restores = config.restore is not None
+        self._is_new = not self._restores and not os.path.exists(os.path.join(directory, "manifest"))
+        machine.has_switched = lambda: self._is_new
+        super().__init__(machine, config)
+
+        machine.has_switched = lambda: (status := self.status()).evaluates or not status.members
+        self.keeper = Keeper(self, machine, release, self._limit, self._restores)
+        machine.record_again = self.keeper.record_again
 
     def _before_start(self, server: Server) -> None:
-        # An empty directory is exempt, because a new group would start at the limit instead of the class's version.
-        if self._version > FIRST_VERSION and server.status().incarnation > 1:
-            server.set({"version_limit": FIRST_VERSION})
-            self._is_holding_version = True
+        # The keeper lifts this limit once it has seen the state. A new group would start at the limit.
+        if not self._is_new and (settings := self._limit.settings_for(FIRST_VERSION)):
+            server.set(settings)
 
     def _after_start(self, group: Group) -> None:
         """Leave the wait to `recover`, which runs once the object is connected to this node."""
 
-    # ---- Startup ----
-
     def recover(self) -> None:
         """Block until the state includes every command that this server knows to be committed, even after a repair.
 
-        Raises `StoppedError` if the group stops first, and `ClosedError` if the opening is abandoned.
+        Raises `SchemaError` if the release cannot use that state, `StoppedError` if the group stops first, and
+        `ClosedError` if the opening is abandoned.
         """
-
-        def wait(condition: Callable[[GroupStatus], bool], timeout: float | None = None) -> None:
-            wait_until(lambda: condition(running_status(self)), timeout)
-
-        def apply_committed() -> None:
-            committed = running_status(self).commit_index
-            wait(lambda status: status.applied_index >= committed)
-
         at_start = self.status()
-        if at_start.role is Role.BOOTSTRAPPING:
-            self._allow_upgrade()
-        apply_committed()
+        is_alone = [member.id for member in at_start.members] == [self.server.status().id]
+        self._apply_committed()
+        if is_alone:  # The only member needs no help to commit the rest of its log, or to upgrade.
+            self._wait(lambda status: status.commit_index >= at_start.last_index, _DISK_SECONDS)
+            self._apply_committed()
 
-        if [member.id for member in at_start.members] == [self.server.status().id]:
-            # The only member needs no help to commit the rest of its log, or to upgrade.
-            wait(lambda status: status.commit_index >= at_start.last_index, _DISK_SECONDS)
-            apply_committed()
-            self._allow_upgrade()
-            wait(lambda status: status.version >= self._version or self._version_limit != "off", _DISK_SECONDS)
-            apply_committed()
-        elif self._is_holding_version:
-            threading.Thread(target=self._allow_upgrade_once_caught_up, name="raft-upgrade", daemon=True).start()
+        if (refusal := self._release.fit(self._machine.store.view()).refusal) is not None:
+            raise SchemaError(refusal)
+        self._machine.on_news = self.keeper.wake
+        self.keeper.start()
+        if is_alone and (at_start.evaluates or self._limit.configured > at_start.version):
+            self._wait(lambda _: self._is_settled(), _DISK_SECONDS)
 
-        self.server._running.before_close = functools.partial(self._take_final_snapshot, at_start.last_index)
+    def _is_settled(self) -> bool:
+        view = self._machine.store.view()
+        fit = self._release.fit(view)
+        return bool(view.count(CATALOG)) and fit.is_recorded and not self.keeper.expects_upgrade(fit)
 
-    def _allow_upgrade(self) -> None:
-        if self._is_holding_version:
-            self._is_holding_version = False
-            self.server.set({"version_limit": self._version_limit})
+    def _wait(self, condition: Callable[[GroupStatus], bool], timeout: float | None = None) -> None:
+        wait_until(lambda: condition(running_status(self)), timeout)
 
-    def _allow_upgrade_once_caught_up(self) -> None:
-        while self._is_holding_version:
-            try:
-                if self.status().version < self._version:
-                    self.read_barrier()
-                self._allow_upgrade()
-            except ClosedError, RemovedError:
-                return
-            except RequestError:
-                time.sleep(_RETRY_SECONDS)
-
-    # ---- Shutdown ----
-
-    def _take_final_snapshot(self, last_index_at_start: int) -> None:
-        """Take a snapshot, so that the next release does not have to replay the commands of this one."""
-        lock = self._transactions.lock
-        if not lock.acquire(timeout=_STATE_LOCK_SECONDS):
-            return  # The thread that is waiting for the close may be the one that holds the lock.
-        lock.release()
-
-        deadline = Deadline(_DISK_SECONDS)
-        try:
-            # The operator may be stopping the server to undo a command, so this snapshot must not push the one before
-            # it out of the history. The usual limit applies again at the next start.
-            self.server.set({"max_history_bytes": _NO_HISTORY_LIMIT})
-            applied = running_status(self).applied_index
-            while running_status(self).snapshot_index < applied:
-                try:
-                    self.snapshot(deadline.left())
-                    return
-                except BusyError:
-                    # Wait for a snapshot in progress, but not for other members to commit the rest of the log.
-                    if applied < last_index_at_start or deadline.is_over():
-                        return
-                    time.sleep(_POLL_SECONDS)
-        except ClosedError:
-            pass  # The state of a stopped group may be wrong, so it must not replace the log.
-        except RequestError as error:
-            logger.warning("closing without a snapshot, so the next start will replay the log: %s", error)
+    def _apply_committed(self) -> None:
+        committed = running_status(self).commit_index
+        self._wait(lambda status: status.applied_index >= committed)

@@ -105,7 +105,7 @@ class BoundQuery(Generic[_Arguments, _Result]):
         """Run the query from asyncio."""
         timeout: float | None = kwargs.pop("timeout", None)
         core = self._owner._core
-        core.transactions.refuse_wait(self._name)
+        core.scopes.refuse_wait(self._name)
         return core.ask_async(self._name, args, kwargs, self._waits, timeout, self._consistency)
 
     @overload
@@ -116,6 +116,8 @@ class BoundQuery(Generic[_Arguments, _Result]):
         """Run the query on one member and return its result. Raises a `RequestError` after `timeout` seconds."""
         timeout: float | None = kwargs.pop("timeout", None)
         core = self._owner._core
-        if core.transactions.is_held_here():
-            return core.queries[self._name].call_directly(args, kwargs)
+        scope = core.scopes.open()
+        # A `frozen` block cannot see the change that a waiting query is waiting for.
+        if scope is not None and (not self._waits or scope.is_query or scope.stamp is not None):
+            return core.release.queries[self._name].call_directly(args, kwargs)
         return core.ask(self._name, args, kwargs, self._waits, timeout, self._consistency)

@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
-import heapq
+import contextlib
+import functools
+import hashlib
+import struct
 from collections import deque
-from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from collections.abc import Iterator
+from operator import itemgetter
+from typing import TYPE_CHECKING, Any
 
 from .._edge.deadline import Deadline
-from ._array import Array
-from ._collection import MIN_GARBAGE, MissingIndexError
-from ._field import Transactions
+from .._native import View
+from ..errors import SchemaError
+from ._field import Home
 from ._sequences import SequenceField
+from ._values import Codec, encode, split
 
 if TYPE_CHECKING:
     from ._command import BoundCommand
     from ._query import BoundQuery
-
-_Item = TypeVar("_Item")
 
 _NOW: Any = object()
 # The minimum timeout for dequeuing an item once a caller has seen it. A shorter timeout would often leave the outcome
@@ -25,57 +28,108 @@ _NOW: Any = object()
 _MIN_TAKE_SECONDS = 5.0
 
 
-class _Queue(SequenceField[_Item], Generic[_Item]):
+class _Queue[Item](SequenceField[Any]):
     """Base class for both queues. A consumer waits for an item with a query, then removes it with a command."""
 
-    _commands = ("take",)
+    _commands = ("take", "take_readable")
     _queries = ("filled",)
-    take: BoundCommand[..., list[Any]]
+    take_readable: BoundCommand[..., tuple[bool, bytes]]
     filled: BoundQuery[..., None]
 
-    def __iter__(self) -> Iterator[_Item]:
+    def __init__(self, home: Home, name: str, stored: Any, item: Any) -> None:
+        super().__init__(home, name, stored)
+        self._item_codec: Codec[Item] = Codec(item, name)
+        self._contents["take_readable"] = self._item_codec
+
+    def __iter__(self) -> Iterator[Item]:
         raise NotImplementedError
+
+    def __repr__(self) -> str:
+        return f"{type(self).__name__}({self._local(lambda: list(self))!r})"
 
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, (list, deque, _Queue)):
             return NotImplemented
-        return len(self) == len(other) and list(self) == list(other)
+        with self._consistent():
+            return len(self) == len(other) and list(self) == list(other)
 
-    def get(self, *, timeout: float | None = _NOW) -> _Item:
+    def peek(self) -> Item:
+        """Return the next item without removing it. Raises IndexError if the queue is empty."""
+        raise NotImplementedError
+
+    def _encoded_head(self, view: View) -> bytes:
+        raise NotImplementedError
+
+    def _remove_head(self, view: View) -> None:
+        raise NotImplementedError
+
+    def get(self, *, timeout: float | None = _NOW) -> Item:
         """Remove and return the next item. In a command, an empty queue raises IndexError.
 
         Outside a command, you must pass a `timeout` in seconds, or None for no limit. The call then blocks until an
-        item is available and removes it with a built-in command. It raises `AbortedError` if no item arrives in time.
+        item is available and removes it with a built-in command. It raises `AbortedError` if no item arrives in time,
+        and `SchemaError` if this release cannot represent the item, which then stays in the queue.
 
         After an `UnknownOutcomeError`, or if this process dies, the item may have been removed and lost. To prevent
         that, write a command that moves the item to a `Dict`.
         """
         if timeout is _NOW:
-            return self._remove()
-        deadline = Deadline(timeout)
+            self._scopes.in_command(f"`{self.name}.get` needs a `timeout` here. Without one, it works")
+            view, item = self._writing(), self.peek()
+            self._remove_head(view)
+            return item
+
+        self._scopes.refuse_wait(f"{self.name}.get")
+        deadline, proof = Deadline(timeout), self._fingerprint
         while True:
             self.filled(timeout=deadline.left())
-            for item in self.take(timeout=_take_timeout(deadline)):
-                return self._codec.decode(item)
+            is_removed, encoded = self.take_readable(proof, timeout=_take_timeout(deadline))
+            if encoded:
+                item, proof = self._item_codec.decode(encoded), _hash(encoded)
+                if is_removed:
+                    return item
 
-    async def get_async(self, *, timeout: float | None = None) -> _Item:
+    async def get_async(self, *, timeout: float | None = None) -> Item:
         """Async version of `get`, for use outside commands. Canceling the task can also lose an item."""
-        deadline = Deadline(timeout)
+        deadline, proof = Deadline(timeout), self._fingerprint
         while True:
             await self.filled.aio(timeout=deadline.left())
-            for item in await self.take.aio(timeout=_take_timeout(deadline)):
-                return self._codec.decode(item)
+            is_removed, encoded = await self.take_readable.aio(proof, timeout=_take_timeout(deadline))
+            if encoded:
+                item, proof = self._item_codec.decode(encoded), _hash(encoded)
+                if is_removed:
+                    return item
 
-    def _remove(self) -> _Item:
-        raise NotImplementedError
+    @functools.cached_property
+    def _fingerprint(self) -> bytes:
+        """Is equal in two releases only if they can represent the same items."""
+        return _hash(self._item_codec.outline())
 
-    def _require_items(self) -> None:
+    def apply_take_readable(self, proof: bytes) -> tuple[bool, bytes]:
+        """Return the next item, if any, and whether it was removed.
+
+        It is removed if the consumer can decode it. The proof of that is either the fingerprint of the same type as the
+        leader's, or the hash of the item itself, which the consumer has received from an earlier call.
+        """
         if not len(self):
-            raise MissingIndexError(f"{self.name} is empty")
+            return False, b""
+
+        view = self._writing()
+        encoded, proofs = self._encoded_head(view), []
+        with contextlib.suppress(SchemaError):
+            # Encoding it again fills in the recorded defaults, which a client does not know.
+            encoded, proofs = self._item_codec.encode(self.peek()), [self._fingerprint]
+
+        is_readable = proof in proofs or proof == _hash(encoded)
+        if is_readable:
+            self._remove_head(view)
+        return is_readable, encoded
 
     def apply_take(self) -> list[bytes]:
-        """Remove the next item, unless another consumer has emptied the queue."""
-        return [self._codec.encode(self._remove())] if len(self) else []
+        """Remove the next item for a client of 1.0.0-rc.2, unless another consumer has emptied the queue."""
+        if not len(self):
+            return []
+        return [encode(self._item_codec.pack(self.get(), self._codec.packing._replace(omits_added=True)))]
 
     def answer_filled(self) -> None:
         """Wait until there is an item."""
@@ -83,12 +137,16 @@ class _Queue(SequenceField[_Item], Generic[_Item]):
             self.wait_for_change()
 
 
+def _hash(data: bytes) -> bytes:
+    return hashlib.blake2b(data, digest_size=16).digest()
+
+
 def _take_timeout(deadline: Deadline) -> float | None:
     left = deadline.left()
     return None if left is None else max(left, _MIN_TAKE_SECONDS)
 
 
-class Queue(_Queue[_Item], Generic[_Item]):
+class Queue[Item](_Queue[Item]):
     """A replicated first-in, first-out queue.
 
         class Jobs(Replicated):
@@ -104,68 +162,35 @@ class Queue(_Queue[_Item], Generic[_Item]):
     to a `Dict`.
     """
 
-    def __init__(self, transactions: Transactions, name: str, item: Any) -> None:
-        super().__init__(transactions, name, item, item)
-        self._array: Array[Any] = Array([], self._undo_log)
-        self._head = 0  # The position of the first item. The removed items before it have been replaced with None.
+    def __init__(self, home: Home, name: str, item: Any) -> None:
+        super().__init__(home, name, item, item)
 
-    def __repr__(self) -> str:
-        return f"Queue({list(self)!r})"
+    def __iter__(self) -> Iterator[Item]:
+        return self._items()
 
-    def __len__(self) -> int:
-        with self._lock:
-            return len(self._array.items) - self._head
-
-    def __iter__(self) -> Iterator[_Item]:
-        with self._lock:
-            return self._array.iterate(self._head)
-
-    def put(self, item: _Item) -> None:
+    def put(self, item: Item) -> None:
         """Add an item at the end."""
-        with self._lock:
-            self._change()
-            item = self._codec.keep(item)
-            self._record("put", self._codec.wire(item))
-            self._array.extend((item,))
+        view = self._writing()
+        count = view.count(self.name)
+        view.splice(self.name, count, count, [self._codec.encode(item)])
 
-    def _remove(self) -> _Item:
-        with self._lock:
-            self._change()
-            item = self.peek()
-            self._record("get")
-            self._array.put(self._head, None)
-            self._undo_log.append((setattr, self, "_head", self._head))
-            self._head += 1
-            return item
-
-    def peek(self) -> _Item:
+    def peek(self) -> Item:
         """Return the first item without removing it. Raises IndexError if the queue is empty."""
-        with self._lock:
-            self._require_items()
-            item: _Item = self._array.items[self._head]
-            return item
+        item: Item = self._codec.decode(self._encoded_head(self._reading().view))
+        return item
 
     def clear(self) -> None:
         """Remove all items."""
-        with self._lock:
-            self._change()
-            self._record("clear")
-            self._array.splice(self._head, len(self._array.items), ())
+        self._writing().clear(self.name)
 
-    def _commit(self) -> None:
-        if self._head > len(self) + MIN_GARBAGE:
-            self._array, self._head = Array(self._array.items[self._head :], self._undo_log), 0
-        super()._commit()
+    def _encoded_head(self, view: View) -> bytes:
+        return self._encoded_at(view, 0)
 
-    def _capture(self) -> Iterable[bytes]:
-        return self._encode_parts(iter(self))
-
-    def _restore(self, parts: Iterable[bytes]) -> None:
-        self._array, self._head = Array(list(self._decode_parts(parts)), self._undo_log), 0
-        self._notify({None: None})
+    def _remove_head(self, view: View) -> None:
+        view.splice(self.name, 0, 1, [])
 
 
-class PriorityQueue(_Queue[_Item], Generic[_Item]):
+class PriorityQueue[Item](_Queue[Item]):
     """A replicated priority queue.
 
         class Jobs(Replicated):
@@ -178,97 +203,42 @@ class PriorityQueue(_Queue[_Item], Generic[_Item]):
     `get` returns the item with the lowest priority value. Items with equal priority are returned in insertion order.
     """
 
-    def __init__(self, transactions: Transactions, name: str, item: Any) -> None:
-        super().__init__(transactions, name, tuple[float, item], item)
-        # The items, by sequence number. Only the order of these numbers matters: they are not rolled back, and
-        # restoring a snapshot renumbers them.
-        self._items: dict[int, _Item] = {}
-        self._arrivals = 0
-        # A heap of (priority, sequence number). Entries whose number is not in `_items` are stale, and are discarded
-        # when they reach the top. A rollback therefore does not have to search the heap.
-        self._heap: list[tuple[float, int]] = []
+    def __init__(self, home: Home, name: str, item: Any) -> None:
+        super().__init__(home, name, tuple[float, item], item)
 
-    def __repr__(self) -> str:
-        return f"PriorityQueue({list(self)!r})"
+    def __iter__(self) -> Iterator[Item]:
+        """Iterate in the order in which `get` would return the items."""
+        return map(itemgetter(1), self._items())
 
-    def __len__(self) -> int:
-        with self._lock:
-            return len(self._items)
-
-    def __contains__(self, item: object) -> bool:
-        with self._lock:
-            return item in self._items.values()
-
-    def __iter__(self) -> Iterator[_Item]:
-        """Iterate over a copy, in the order in which `get` would return the items."""
-        with self._lock:
-            return (item for _, item in _drain(self._heap.copy(), self._items.copy()))
-
-    def put(self, item: _Item, priority: float = 0.0) -> None:
+    def put(self, item: Item, priority: float = 0.0) -> None:
         """Add an item."""
-        with self._lock:
-            self._change()
-            item = self._codec.keep(item)
-            if priority != priority:
-                raise ValueError(f"{self.name}: the priority must be a number, not NaN")
+        view = self._writing()
+        if priority != priority:
+            raise ValueError(f"{self.name}: the priority must be a number, not NaN")
+        self._insert(view, float(priority), self._codec.encode((float(priority), item)))
 
-            self._arrivals += 1
-            entry = (float(priority), self._arrivals)
-            self._record("put", entry[0], self._codec.wire(item))
-            self._undo_log.append((self._items.pop, self._arrivals, None))
-            self._insert(entry, item)
+    def _insert(self, view: View, priority: float, encoded: bytes) -> None:
+        """Store an encoded pair of priority and item, under the priority and the next number for that priority."""
+        prefix = _sortable(priority)
+        before = view.rank(self.name, prefix + b"\xff" * 8)
+        last = view.at(self.name, before - 1) if before else None
+        number = int.from_bytes(last[0][8:]) + 1 if last is not None and last[0].startswith(prefix) else 0
+        view.put_sorted(self.name, prefix + number.to_bytes(8), encoded)
 
-    def _insert(self, entry: tuple[float, int], item: _Item) -> None:
-        heapq.heappush(self._heap, entry)
-        self._items[entry[1]] = item
-
-    def _remove(self) -> _Item:
-        with self._lock:
-            self._change()
-            item = self.peek()
-            self._record("get")
-            self._undo_log.append((self._insert, self._heap[0], item))
-            del self._items[heapq.heappop(self._heap)[1]]
-            return item
-
-    def peek(self) -> _Item:
+    def peek(self) -> Item:
         """Return the next item without removing it. Raises IndexError if the queue is empty."""
-        with self._lock:
-            self._require_items()
-            while self._heap[0][1] not in self._items:
-                heapq.heappop(self._heap)
-            return self._items[self._heap[0][1]]
+        item: Item = self._codec.decode(self._encoded_at(self._reading().view, 0))[1]
+        return item
 
-    def _undo(self) -> None:
-        super()._undo()
-        self._compact()
+    def _encoded_head(self, view: View) -> bytes:
+        return bytes(split(self._encoded_at(view, 0))[1])
 
-    def _commit(self) -> None:
-        self._compact()
-        super()._commit()
-
-    def _compact(self) -> None:
-        if len(self._heap) > 2 * len(self._items) + MIN_GARBAGE:
-            heap = [entry for entry in self._heap if entry[1] in self._items]
-            heapq.heapify(heap)
-            self._heap = heap
-
-    def _capture(self) -> Iterable[bytes]:
-        return self._encode_parts(_drain(self._heap.copy(), self._items.copy()))
-
-    def _restore(self, parts: Iterable[bytes]) -> None:
-        heap, items = [], {}
-        for number, (priority, item) in enumerate(self._decode_parts(parts)):
-            heap.append((priority, number))  # The snapshot is sorted, and a sorted list is a heap.
-            items[number] = item
-
-        self._heap, self._items, self._arrivals = heap, items, len(items)
-        self._notify({None: None})
+    def _remove_head(self, view: View) -> None:
+        for key, _ in filter(None, [view.at(self.name, 0)]):
+            view.remove(self.name, key)
 
 
-def _drain(heap: list[tuple[float, int]], items: dict[int, _Item]) -> Iterator[tuple[float, _Item]]:
-    """Remove and yield each item with its priority. Unlike `sorted`, this lets other threads run between items."""
-    while items:
-        priority, number = heapq.heappop(heap)
-        if number in items:
-            yield priority, items.pop(number)
+def _sortable(number: float) -> bytes:
+    """Return eight bytes that sort like the number."""
+    bits = int.from_bytes(struct.pack(">d", number + 0.0))  # The addition turns -0.0 into 0.0.
+    return (bits ^ ((1 << 64) - 1 if bits >> 63 else 1 << 63)).to_bytes(8)

@@ -4,48 +4,48 @@ from __future__ import annotations
 
 import operator
 import sys
-from collections.abc import Iterable, Iterator, Mapping, MutableSequence
-from typing import Any, Generic, SupportsIndex, TypeVar
+from collections.abc import Iterable, Iterator, MutableSequence
+from itertools import chain
+from typing import Any, SupportsIndex
 
-from ._array import Array
-from ._collection import Collection, MissingIndexError, MissingValueError
-from ._field import Transactions
-from ._values import Codec
-
-_Item = TypeVar("_Item")
+from .._native import View
+from ._field import Field, Home
+from ._missing import MissingIndexError, MissingValueError
+from ._values import Codec, split
 
 
-class SequenceField(Collection[int], Generic[_Item]):
+class SequenceField[Item](Field[int]):
     """An ordered collection. `watch` yields the number of items after each change."""
 
-    def __init__(self, transactions: Transactions, name: str, stored: Any, item: Any) -> None:
-        super().__init__(transactions, name, stored)
-        self._codec: Codec[_Item] = self._codec_of(item)
-        self._operations: list[tuple[Any, ...]] = []  # The running command's modifications, for the digest.
+    def __init__(self, home: Home, name: str, item: Any) -> None:
+        super().__init__(home, name, item=item)
+        self._codec: Codec[Item] = self._codecs["item"]
 
     def __len__(self) -> int:
-        raise NotImplementedError
+        return self._reading().view.count(self.name)
 
-    def _record(self, *operation: object) -> None:
-        self._operations.append((self.name, *operation))
+    def _items(self, part: slice = slice(None)) -> Iterator[Item]:
+        """Iterate over a slice of the stored items."""
+        table = self._table()
+        positions = range(table.count(self.name))[part]
+        if abs(positions.step) == 1:
+            return chain.from_iterable(self._pages(table.values, self._codec, positions))
+        return (self._codec.decode(self._encoded_at(table, position)) for position in positions)
 
-    def _writes(self) -> list[tuple[Any, ...]]:
-        return self._operations
+    def _encoded_at(self, view: View, position: int) -> bytes:
+        entry = view.at(self.name, position)
+        if entry is None:
+            raise MissingIndexError(f"{self.name} is empty")
+        return entry[1]
 
-    def _commit(self) -> None:
-        self._undo_log.clear()
-        self._operations = []
-        super()._commit()
+    def _is_change(self, old: bytes | None, new: bytes | None) -> bool:
+        return True
 
-    def _undo(self) -> None:
-        super()._undo()
-        self._operations = []
-
-    def _watch_values(self, before: Mapping[Any, Any]) -> Iterable[int]:
-        return (len(self),)
+    def _seen(self, key: bytes, old: bytes | None, new: bytes | None) -> int:
+        return self._local(self.__len__)
 
 
-class List(SequenceField[_Item], MutableSequence[_Item]):
+class List[Item](SequenceField[Item], MutableSequence[Item]):
     """A replicated list.
 
         class Chat(Replicated):
@@ -60,55 +60,42 @@ class List(SequenceField[_Item], MutableSequence[_Item]):
     rejected.
     """
 
-    def __init__(self, transactions: Transactions, name: str, item: Any) -> None:
-        super().__init__(transactions, name, item, item)
-        self._array: Array[_Item] = Array([], self._undo_log)
-
     def __repr__(self) -> str:
-        return f"List({self.copy()!r})"
+        return f"List({self._local(self.copy)!r})"
 
     def __eq__(self, other: object) -> bool:
-        if isinstance(other, List):
-            return len(self) == len(other) and self.copy() == other.copy()
-        with self._lock:
-            return self._array.items == other if isinstance(other, list) else NotImplemented
+        if not isinstance(other, (list, List)):
+            return NotImplemented
+        with self._consistent():
+            return len(self) == len(other) and self.copy() == list(other)
 
-    def __len__(self) -> int:
-        with self._lock:
-            return len(self._array.items)
+    def __iter__(self) -> Iterator[Item]:
+        return self._items()
 
-    def __iter__(self) -> Iterator[_Item]:
-        with self._lock:
-            return self._array.iterate()
-
-    def __reversed__(self) -> Iterator[_Item]:
-        with self._lock:
-            return self._array.iterate(reverse=True)
-
-    def __contains__(self, value: object) -> bool:
-        with self._lock:
-            return value in self._array.items
+    def __reversed__(self) -> Iterator[Item]:
+        return self._items(slice(None, None, -1))
 
     def __getitem__(self, index: Any) -> Any:
         """Return an item, or a plain list of the items in a slice."""
-        with self._lock:
-            return self._array.items[index if isinstance(index, slice) else self._position(index)]
+        if isinstance(index, slice):
+            return list(self._items(index))
+        view = self._reading().view
+        return self._codec.decode(self._encoded_at(view, self._position(view, index)))
 
     def index(self, value: Any, start: int = 0, stop: int = sys.maxsize) -> int:
         """Return the index of the first item equal to `value`. Raises ValueError if there is none."""
-        with self._lock:
-            try:
-                return self._array.items.index(value, start, stop)
-            except ValueError:
-                raise MissingValueError(f"{self.name} does not contain {value!r}") from None
+        with self._consistent():
+            for position, item in zip(range(len(self))[start:stop], self._items(slice(start, stop))):
+                if item == value:
+                    return position
+        raise MissingValueError(f"{self.name} does not contain {value!r}")
 
-    def copy(self) -> list[_Item]:
+    def copy(self) -> list[Item]:
         """Return a copy as a plain list."""
-        with self._lock:
-            return self._array.items.copy()
+        return list(self._items())
 
-    def _position(self, index: SupportsIndex) -> int:
-        position, count = operator.index(index), len(self._array.items)
+    def _position(self, view: View, index: SupportsIndex) -> int:
+        position, count = operator.index(index), view.count(self.name)
         if not -count <= position < count:
             raise MissingIndexError(f"{self.name} has {count} items, so index {position} is out of range")
         return position % count
@@ -116,80 +103,63 @@ class List(SequenceField[_Item], MutableSequence[_Item]):
     # ---- Modifications ----
 
     def __setitem__(self, index: Any, value: Any) -> None:
-        with self._lock:
-            self._change()
-            if not isinstance(index, slice):
-                position = self._position(index)
-                self._splice(position, position + 1, [self._codec.keep(value)])
-                return
+        view = self._writing()
+        if not isinstance(index, slice):
+            position = self._position(view, index)
+            view.splice(self.name, position, position + 1, [self._codec.encode(value)])
+            return
 
-            items = [self._codec.keep(item) for item in value]
-            positions = range(len(self))[index]
-            if positions.step == 1:
-                self._splice(positions.start, positions.start + len(positions), items)
-                return
+        items = [self._codec.encode(item) for item in value]
+        positions = range(len(self))[index]
+        if positions.step == 1:
+            view.splice(self.name, positions.start, positions.start + len(positions), items)
+            return
 
-            if len(items) != len(positions):
-                raise ValueError(f"{self.name}: cannot assign {len(items)} items to a slice of {len(positions)}")
-            for position, item in zip(positions, items):
-                self._splice(position, position + 1, [item])
+        if len(items) != len(positions):
+            raise ValueError(f"{self.name}: cannot assign {len(items)} items to a slice of {len(positions)}")
+        for position, item in zip(positions, items):
+            view.splice(self.name, position, position + 1, [item])
 
     def __delitem__(self, index: Any) -> None:
-        with self._lock:
-            self._change()
-            if not isinstance(index, slice):
-                position = self._position(index)
-                self._splice(position, position + 1, [])
-                return
+        view = self._writing()
+        if not isinstance(index, slice):
+            position = self._position(view, index)
+            view.splice(self.name, position, position + 1, [])
+            return
 
-            positions = range(len(self))[index]
-            if positions:
-                first, last = sorted((positions[0], positions[-1]))
-                remaining = self._array.items[first : last + 1]
-                del remaining[:: abs(positions.step)]
-                self._splice(first, last + 1, remaining)
+        if positions := range(len(self))[index]:
+            first, last = sorted((positions[0], positions[-1]))
+            remaining = [] if abs(positions.step) == 1 else self._encoded(view, first, last + 1)
+            del remaining[:: abs(positions.step)]
+            view.splice(self.name, first, last + 1, remaining)
 
-    def insert(self, index: int, value: _Item) -> None:
+    def _encoded(self, view: View, start: int, stop: int) -> list[bytes]:
+        return list(map(bytes, split(view.values(self.name, start, stop))))
+
+    def insert(self, index: int, value: Item) -> None:
         """Insert an item before the item at `index`."""
         self[index:index] = (value,)
 
-    def append(self, value: _Item) -> None:
+    def append(self, value: Item) -> None:
         """Add an item at the end."""
-        with self._lock:
-            self._change()
-            count = len(self._array.items)
-            self._splice(count, count, [self._codec.keep(value)])
+        view = self._writing()
+        count = view.count(self.name)
+        view.splice(self.name, count, count, [self._codec.encode(value)])
 
     def clear(self) -> None:
         """Remove all items."""
         del self[:]
 
-    def replace(self, items: Iterable[_Item]) -> None:
+    def replace(self, items: Iterable[Item]) -> None:
         """Replace all items."""
         self[:] = items
 
     def reverse(self) -> None:
         """Reverse the order of the items."""
-        with self._lock:
-            self._change()
-            self._splice(0, len(self), self[::-1])
+        view = self._writing()
+        view.splice(self.name, 0, len(self), self._encoded(view, 0, len(self))[::-1])
 
     def sort(self, *, key: Any = None, reverse: bool = False) -> None:
         """Sort the items."""
-        with self._lock:
-            self._change()
-            items = sorted(self._array.items, key=key, reverse=reverse)
-            self._splice(0, len(self), items)
-
-    def _splice(self, start: int, stop: int, items: list[_Item]) -> None:
-        self._record("splice", start, stop, *map(self._codec.wire, items))
-        self._array.splice(start, stop, items)
-
-    # ---- Snapshots ----
-
-    def _capture(self) -> Iterable[bytes]:
-        return self._encode_parts(iter(self))
-
-    def _restore(self, parts: Iterable[bytes]) -> None:
-        self._array = Array(list(self._decode_parts(parts)), self._undo_log)
-        self._notify({None: None})
+        self._writing()
+        self[:] = sorted(self, key=key, reverse=reverse)

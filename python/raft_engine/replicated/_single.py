@@ -2,64 +2,42 @@
 
 from __future__ import annotations
 
-import functools
-from collections.abc import Iterable, Mapping
-from typing import Any, Generic, TypeVar
+import operator
+from collections.abc import Callable
+from typing import Any, cast
 
-from ._field import Field, Transactions
+from ._field import ONLY_KEY, Field, Home
 from ._values import Codec
 
-_Value = TypeVar("_Value")
 
-_UNWRITTEN: Any = object()
+class Value[Stored](Field[Stored]):
+    """The field that backs a plain attribute, such as `total: int = 0`. Its table is empty until it is written."""
 
+    def __init__(self, home: Home, name: str, kind: Any, initial: Stored) -> None:
+        super().__init__(home, name, value=kind)
+        self._codec: Codec[Stored] = self._codecs["value"]
+        self._initial = self._codec.encode(initial)
+        self._last: tuple[bytes, object, Stored] | None = None  # Saves decoding a large value for every use.
 
-class Value(Field[_Value], Generic[_Value]):
-    """The field that backs a plain attribute, such as `total: int = 0`."""
-
-    def __init__(self, transactions: Transactions, name: str, kind: Any, default: _Value) -> None:
-        super().__init__(transactions, name, kind)
-        self._codec: Codec[_Value] = self._codec_of(kind)
-        self._default = self._codec.keep(default)
-        # Both are `_UNWRITTEN` until a command writes the attribute. From then on, snapshots store the value even if it
-        # equals the default, so that editing the default in the class cannot change it.
-        self._value: _Value = _UNWRITTEN
-        self._committed: _Value = _UNWRITTEN
-
-    def read(self) -> _Value:
+    def read(self) -> Stored:
         """Return the value."""
-        with self._lock:
-            return self._default if self._value is _UNWRITTEN else self._value
+        scope, last = self._reading(), self._last
+        encoded = scope.view.get(self.name, ONLY_KEY) or scope.fit.merged.fields[self.name].initial
+        if last is None or last[0] != encoded or last[1] is not scope.fit:
+            last = self._last = encoded, scope.fit, self._codec.decode(encoded)
+        return last[2]
 
-    def write(self, value: _Value) -> None:
+    def write(self, value: Stored) -> None:
         """Replace the value."""
-        with self._lock:
-            self._change()
-            self._value = self._codec.keep(value)
+        self._writing().put(self.name, ONLY_KEY, self._codec.encode(value))
 
-    def _writes(self) -> list[tuple[Any, ...]]:
-        return [] if self._value is _UNWRITTEN else [(self.name, "write", self._codec.wire(self._value))]
+    def _is_change(self, old: bytes | None, new: bytes | None) -> bool:
+        return (old or self._initial) != (new or self._initial)
 
-    def _commit(self) -> None:
-        if self.read() != (self._default if self._committed is _UNWRITTEN else self._committed):
-            super()._commit()
-        self._committed = self._value
-
-    def _undo(self) -> None:
-        self._value = self._committed
-
-    def _watch_values(self, before: Mapping[Any, Any]) -> Iterable[_Value]:
-        return (self.read(),)
-
-    def _capture(self) -> Iterable[bytes]:
-        return self._encode_parts(() if self._value is _UNWRITTEN else (self._value,))
-
-    def _restore(self, parts: Iterable[bytes]) -> None:
-        self._value = self._committed = next(self._decode_parts(parts), _UNWRITTEN)
-        self._notify({None: None})
+    def _seen(self, key: bytes, old: bytes | None, new: bytes | None) -> Stored:
+        return self._local(self.read)
 
 
-@functools.total_ordering
 class Counter(Value[int]):
     """A replicated integer counter that starts at 0.
 
@@ -73,11 +51,11 @@ class Counter(Value[int]):
     A counter compares like its value, and is false if that is 0. `watch` yields the value after each change.
     """
 
-    def __init__(self, transactions: Transactions, name: str) -> None:
-        super().__init__(transactions, name, int, 0)
+    def __init__(self, home: Home, name: str) -> None:
+        super().__init__(home, name, int, 0)
 
     def __repr__(self) -> str:
-        return f"Counter({self.value})"
+        return f"Counter({self._local(self.read)})"
 
     @property
     def value(self) -> int:
@@ -91,16 +69,29 @@ class Counter(Value[int]):
         return self.read() != 0
 
     def __eq__(self, other: object) -> bool:
-        return self.read() == other
+        return self._compare(operator.eq, cast(float, other))
 
     def __lt__(self, other: float | Counter) -> bool:
-        return self.read() < (other.read() if isinstance(other, Counter) else other)
+        return self._compare(operator.lt, other)
+
+    def __le__(self, other: float | Counter) -> bool:
+        return self._compare(operator.le, other)
+
+    def __gt__(self, other: float | Counter) -> bool:
+        return self._compare(operator.gt, other)
+
+    def __ge__(self, other: float | Counter) -> bool:
+        return self._compare(operator.ge, other)
+
+    def _compare(self, compare: Callable[[int, float], bool], other: float | Counter) -> bool:
+        with self._consistent():
+            return compare(self.read(), other.read() if isinstance(other, Counter) else other)
 
     def add(self, count: int = 1) -> int:
         """Add `count`, which may be negative, and return the new value."""
-        with self._lock:
-            self.write(self.read() + count)
-            return self.read()
+        self._writing()
+        self.write(total := self.read() + count)
+        return total
 
     def set(self, value: int) -> None:
         """Set the counter to `value`."""

@@ -1,25 +1,39 @@
-"""`Dict` and `Set`. Both preserve insertion order, so iteration order is identical on every server."""
+"""`Dict` and `Set`. Both preserve insertion order."""
 
 from __future__ import annotations
 
-from collections.abc import ItemsView, Iterable, Iterator, KeysView, Mapping, MutableMapping, MutableSet, ValuesView
+import contextlib
+import functools
+from collections.abc import (
+    Callable,
+    ItemsView,
+    Iterable,
+    Iterator,
+    KeysView,
+    Mapping,
+    MutableMapping,
+    MutableSet,
+    ValuesView,
+)
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass
-from operator import itemgetter
-from typing import Any, Generic, TypeVar, overload
+from itertools import chain
+from typing import Any, NoReturn, cast, overload
 
-from ._collection import MIN_GARBAGE, Collection, MissingKeyError
-from ._field import Transactions
-from ._ordered import ABSENT, OrderedMap
-from ._values import Codec, encode
+from .._native import View
+from ..errors import Rejected, SchemaError
+from ._field import Field, Home
+from ._keys import Keys, indistinguishable
+from ._missing import MissingKeyError
+from ._scope import Scope
+from ._values import Codec, Packing, encode
 
-_Key = TypeVar("_Key")
-_Value = TypeVar("_Value")
-_Other = TypeVar("_Other")
+_ABSENT: Any = object()
+_REQUIRED = object()
 
 
 @dataclass(frozen=True)
-class Changed(Generic[_Key, _Value]):
+class Changed[Key, Value]:
     """A change reported by `Dict.watch` or `Set.watch`.
 
     Attributes:
@@ -28,153 +42,77 @@ class Changed(Generic[_Key, _Value]):
         new: The current value, or None if the key was removed.
     """
 
-    key: _Key
-    old: _Value | None
-    new: _Value | None
+    key: Key
+    old: Value | None
+    new: Value | None
 
 
-class _Table(Collection[Changed[_Key, _Value]], Generic[_Key, _Value]):
+class _Table[Key, Value](Field[Changed[Key, Value]]):
     """An insertion-ordered mapping from keys to values."""
 
     _has_keys = True
 
-    def __init__(self, transactions: Transactions, name: str, item: Any, key: Any, value: Any) -> None:
-        super().__init__(transactions, name, item)
-        self._keys: Codec[_Key] = self._codec_of(key)
-        self._values: Codec[_Value] = self._codec_of(value)
-        self._map: OrderedMap[_Key, _Value] = OrderedMap((), self._undo_log)
-        self._forget_command()
-
-    def _forget_command(self) -> None:
-        self._before: dict[_Key, _Value] = {}  # The previous values of the keys that the running command changed.
-        self._appended: dict[_Key, None] = {}  # The keys that it added at the end and has not removed, in order.
-        self._has_removed = self._is_cleared = False
-        self._places: dict[_Key, int] = {}  # See `_note_places`.
+    def __init__(self, home: Home, name: str, **types: Any) -> None:
+        super().__init__(home, name, **types)
+        self._key_codec: Codec[Key] = self._codecs["key"]
+        # Reads may use an old state, so commands have an index of their own.
+        self._keys, self._keys_of_reads = Keys(name, self._key_codec), Keys(name, self._key_codec)
 
     def __len__(self) -> int:
-        with self._lock:
-            return len(self._map)
+        return self._reading().view.count(self.name)
 
     def __contains__(self, key: object) -> bool:
-        with self._lock:
-            return key in self._map
+        return self._stored(self._reading(), key) is not None
 
-    def __iter__(self) -> Iterator[_Key]:
-        with self._lock:
-            return self._map.keys()
+    def _stored(self, scope: Scope, key: object) -> bytes | None:
+        encoded = (self._keys if scope.stamp else self._keys_of_reads).for_lookup(scope.view, key)
+        return None if encoded is None else scope.view.get(self.name, encoded)
 
-    def _pairs(self, reverse: bool = False) -> Iterator[tuple[_Key, _Value]]:
-        with self._lock:
-            return self._map.pairs(reverse)
+    def __iter__(self) -> Iterator[Key]:
+        return self._iterate(self._table(), View.keys, self._key_codec)
 
-    # ---- Modifications ----
+    def _iterate[Item](
+        self, table: View, read: Callable[..., bytes], codec: Codec[Item], reverse: bool = False
+    ) -> Iterator[Item]:
+        positions = range(table.count(self.name))[:: -1 if reverse else 1]
+        return chain.from_iterable(self._pages(functools.partial(read, table), codec, positions))
 
-    def _put(self, key: _Key, value: _Value) -> None:
-        """Set a key to a value that was already validated. Requires the lock, and a call to `_change`."""
-        key, old = self._map.put(self._keys.keep(key), value)
-        self._before.setdefault(key, old)
-        if old is ABSENT:
-            self._appended[key] = None
-            if key in self._places:
-                self._rebuild(sorted(self._map.pairs(), key=lambda pair: self._places[pair[0]]))
-            elif self._places:
-                self._places[key] = len(self._places)
+    def _remove(self, key: object) -> bool:
+        """Remove a key, and return whether it existed."""
+        view = self._writing()
+        encoded = self._keys.for_lookup(view, key)
+        if encoded is None or view.get(self.name, encoded) is None:
+            return False
+        view.remove(self.name, encoded)
+        return True
 
-    def _note_places(self) -> None:
-        """Remember the order before a removal. In 1.0.0-rc.1, a key kept its place until the end of the command."""
-        if self._transactions.replays_rc_1 and not self._places:
-            self._places = {key: place for place, key in enumerate(self._map.keys())}
-
-    def _remove(self, key: _Key) -> _Value:
-        with self._lock:
-            self._change()
-            if key not in self._map:
-                raise MissingKeyError(f"{self.name} does not contain {key!r}")
-
-            self._note_places()
-            key, old = self._map.remove(key)
-            self._before.setdefault(key, old)
-            self._appended.pop(key, None)
-            self._has_removed = True
-
-            # The limit is higher than at a commit, so a command only compacts after making many holes itself.
-            # Otherwise, a series of commands that are rolled back could each pay for the same compaction.
-            self._compact(holes_per_key=2)
-            return old
-
-    def _require_items(self) -> None:
-        if not self._map:
+    def _pop_at(self, index: int) -> tuple[Key, bytes]:
+        view = self._writing()
+        entry = view.at(self.name, index % (view.count(self.name) or 1))
+        if entry is None:
             raise MissingKeyError(f"{self.name} is empty")
+        key = self._key_codec.decode(entry[0])
+        view.remove(self.name, entry[0])
+        return key, entry[1]
+
+    def _missing(self, key: object) -> MissingKeyError:
+        return MissingKeyError(f"{self.name} does not contain {key!r}")
 
     def clear(self) -> None:
         """Remove everything."""
-        with self._lock:
-            self._change()
-            self._note_places()
-            for key, old in self._map.pairs():
-                self._before.setdefault(key, old)
-            self._appended, self._is_cleared = {}, True
-            self._rebuild(())
+        self._writing().clear(self.name)
 
-    def _compact(self, holes_per_key: int) -> None:
-        if self._map.holes() > holes_per_key * len(self._map) + MIN_GARBAGE:
-            self._rebuild(self._map.pairs())
-
-    def _rebuild(self, pairs: Iterable[tuple[_Key, _Value]]) -> None:
-        self._undo_log.append((setattr, self, "_map", self._map))
-        self._map = OrderedMap(pairs, self._undo_log)
-
-    # ---- Transaction hooks ----
-
-    def _writes(self) -> list[tuple[Any, ...]]:
-        # Updates and removals have the same effect in any order, so they are sorted. A command may therefore make them
-        # while it loops over a built-in set.
-        writes: list[tuple[Any, ...]] = []
-        name, get, wire_key, wire_value = self.name, self._map.get, self._keys.wire, self._values.wire
-        if self._is_cleared:
-            writes.append((name, "clear"))
-        else:
-            for key, old in self._before.items():
-                if old is ABSENT or key in self._appended:
-                    continue
-                if (value := get(key, ABSENT)) is ABSENT:
-                    writes.append((name, "remove", wire_key(key)))
-                else:
-                    writes.append((name, "update", wire_key(key), wire_value(value)))
-            if len(writes) > 1:
-                writes.sort(key=encode)
-
-        for key in self._appended:
-            writes.append((name, "append", wire_key(key), wire_value(get(key, ABSENT))))
-        return writes
-
-    def _commit(self) -> None:
-        if self._has_removed:
-            self._compact(holes_per_key=1)
-        self._undo_log.clear()
-        self._notify(self._before)
-        self._forget_command()
-
-    def _undo(self) -> None:
-        super()._undo()
-        self._forget_command()
-
-    def _watch_values(self, before: Mapping[Any, Any]) -> Iterable[Changed[_Key, _Value]]:
-        for key, old in before.items():
-            old, new = None if old is ABSENT else old, self._map.get(key, None)
-            if old != new:
-                yield Changed(key, old, new)
-
-    def _restore_pairs(self, pairs: Iterable[tuple[_Key, _Value]]) -> None:
-        old, self._map = self._map, OrderedMap(pairs, self._undo_log)
-        if self._watches:
-            before = {key: value for key, value in old.pairs() if self._map.get(key, ABSENT) != value}
-            before.update((key, ABSENT) for key in self if key not in old)
-            self._notify(before)
+    def _awaited_key(self, key: Any) -> bytes:
+        with contextlib.suppress(TypeError, Rejected):
+            if self._key_codec.is_exact:
+                return self._key_codec.encode(key)
+        return b""
 
 
-class _FastIntersection(AbstractSet[_Key]):
-    """Makes intersections iterate over the smaller of two sets, as the built-in ones do."""
+class _SetOperations[Key](AbstractSet[Key]):
+    """Makes each operation read one state, and intersections iterate over the smaller set, as the built-in ones do."""
+
+    _consistent: Callable[[], contextlib.AbstractContextManager[object]]
 
     def _common(self, other: Iterable[Any]) -> Iterator[Any]:
         if isinstance(other, AbstractSet) and len(other) > len(self):
@@ -182,17 +120,32 @@ class _FastIntersection(AbstractSet[_Key]):
         return (element for element in other if element in self)
 
     def __and__(self, other: Iterable[Any]) -> set[Any]:
-        return set(self._common(other)) if isinstance(other, Iterable) else NotImplemented
+        with self._consistent():
+            return set(self._common(other)) if isinstance(other, Iterable) else NotImplemented
 
     def __rand__(self, other: Iterable[Any]) -> set[Any]:
         return self.__and__(other)
 
     def isdisjoint(self, other: Iterable[Any]) -> bool:
         """Return whether the two have no elements in common."""
-        return next(self._common(other), ABSENT) is ABSENT
+        with self._consistent():
+            return next(self._common(other), _ABSENT) is _ABSENT
 
 
-class Dict(_Table[_Key, _Value], MutableMapping[_Key, _Value]):
+def _consistently(operation: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+    @functools.wraps(operation)
+    def run(self: _SetOperations[Any], other: Any) -> Any:
+        with self._consistent():
+            return operation(self, other)
+
+    return run
+
+
+for _name in ("le", "lt", "ge", "gt", "eq", "sub", "rsub", "xor", "rxor"):
+    setattr(_SetOperations, f"__{_name}__", _consistently(getattr(AbstractSet, f"__{_name}__")))
+
+
+class Dict[Key, Value](_Table[Key, Value], MutableMapping[Key, Value]):
     """A replicated dict.
 
         class Shop(Replicated):
@@ -206,116 +159,154 @@ class Dict(_Table[_Key, _Value], MutableMapping[_Key, _Value]):
     KeyError, and a command that does not catch it is rejected.
     """
 
-    def __init__(self, transactions: Transactions, name: str, key: Any, value: Any) -> None:
-        super().__init__(transactions, name, tuple[key, value], key, value)
+    def __init__(self, home: Home, name: str, key: Any, value: Any) -> None:
+        super().__init__(home, name, key=key, value=value)
+        self._values: Codec[Value] = self._codecs["value"]
+        self._plain_key = self._key_codec.plain_class
 
     def __repr__(self) -> str:
-        return f"Dict({self.copy()!r})"
+        return f"Dict({dict(self._local(self._pairs))!r})"
 
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Mapping):
             return NotImplemented
-        return len(self) == len(other) and self.copy() == dict(other.items())
+        with self._consistent():
+            return len(self) == len(other) and self.copy() == dict(other.items())
 
-    def __reversed__(self) -> Iterator[_Key]:
-        with self._lock:
-            return self._map.keys(reverse=True)
+    def __reversed__(self) -> Iterator[Key]:
+        return self._iterate(self._table(), View.keys, self._key_codec, reverse=True)
 
-    def __getitem__(self, key: _Key) -> _Value:
-        value: _Value = self.get(key, ABSENT)
-        if value is ABSENT:
-            raise MissingKeyError(f"{self.name} does not contain {key!r}")
-        return value
+    def __getitem__(self, key: Key, default: Any = _REQUIRED) -> Value:
+        # This is the most frequent read, so the usual case does without `_reading` and `_stored`.
+        scope = self._current()
+        if scope is None or not scope.is_open or scope.unavailable:
+            scope = self._reading()
+        try:
+            stored = (
+                scope.view.get(self.name, encode(key)) if type(key) is self._plain_key else self._stored(scope, key)
+            )
+        except OverflowError, UnicodeError:
+            stored = None
 
-    def __setitem__(self, key: _Key, value: _Value) -> None:
-        with self._lock:
-            self._transactions.change(self)
-            self._put(key, self._values.keep(value))
+        if stored is not None:
+            return self._values.decode(stored)
+        if default is _REQUIRED:
+            raise self._missing(key)
+        return cast(Value, default)
 
-    def __delitem__(self, key: _Key) -> None:
-        self._remove(key)
+    def __setitem__(self, key: Key, value: Value) -> None:
+        view = self._writing()
+        encoded = self._values.encode(value)
+        codec = self._key_codec
+        view.put(self.name, codec.encode(key) if codec.is_exact else self._keys.for_write(view, key), encoded)
+
+    def __delitem__(self, key: Key) -> None:
+        if not self._remove(key):
+            raise self._missing(key)
 
     @overload
-    def get(self, key: _Key, default: None = None) -> _Value | None: ...
+    def get(self, key: Key, default: None = None) -> Value | None: ...
     @overload
-    def get(self, key: _Key, default: _Value) -> _Value: ...
+    def get(self, key: Key, default: Value) -> Value: ...
     @overload
-    def get(self, key: _Key, default: _Other) -> _Value | _Other: ...
-    def get(self, key: _Key, default: Any = None) -> Any:
+    def get[Other](self, key: Key, default: Other) -> Value | Other: ...
+    def get(self, key: Key, default: Any = None) -> Any:
         """Return the value of a key, or the default."""
-        with self._lock:
-            return self._map.get(key, default)
+        return self.__getitem__(key, default)
 
-    def popitem(self) -> tuple[_Key, _Value]:
+    def popitem(self) -> tuple[Key, Value]:
         """Remove and return the most recently added (key, value) pair. Raises KeyError if the dict is empty."""
-        with self._lock:
-            self._require_items()
-            key = self._map.last_key()
-            return key, self._remove(key)
+        self._writing()
+        value = next(self._each_value(self._table(), reverse=True), _ABSENT)  # This fails before the removal.
+        return self._pop_at(-1)[0], value
 
-    def copy(self) -> dict[_Key, _Value]:
+    def copy(self) -> dict[Key, Value]:
         """Return a copy as a plain dict."""
-        return dict(self._pairs())
+        with self._consistent():
+            if len(copy := dict(self._pairs())) != len(self):
+                raise indistinguishable(self.name)
+        return copy
 
-    def keys(self) -> KeysView[_Key]:
+    def keys(self) -> KeysView[Key]:
         """Return a view of the keys, which reflects later changes."""
         return _Keys(self)
 
-    def values(self) -> ValuesView[_Value]:
+    def values(self) -> ValuesView[Value]:
         """Return a view of the values, which reflects later changes."""
         return _Values(self)
 
-    def items(self) -> ItemsView[_Key, _Value]:
+    def items(self) -> ItemsView[Key, Value]:
         """Return a view of the (key, value) pairs, which reflects later changes."""
         return _Items(self)
 
-    def _capture(self) -> Iterable[bytes]:
-        return self._encode_parts(self._map.pairs())
+    def _each_value(self, table: View, reverse: bool = False) -> Iterator[Value]:
+        return self._iterate(table, View.values, self._values, reverse)
 
-    def _restore(self, parts: Iterable[bytes]) -> None:
-        self._restore_pairs(self._decode_parts(parts))
+    def _pairs(self, reverse: bool = False) -> Iterator[tuple[Key, Value]]:
+        table = self._table()
+        return zip(self._iterate(table, View.keys, self._key_codec, reverse), self._each_value(table, reverse))
+
+    def _seen(self, key: bytes, old: bytes | None, new: bytes | None) -> Changed[Key, Value]:
+        self._local(self._reading)
+        previous = None
+        with contextlib.suppress(SchemaError):  # A migration has changed the type.
+            previous = None if old is None else self._values.decode(old)
+        return Changed(self._key_codec.decode(key), previous, None if new is None else self._values.decode(new))
 
 
 # The standard views look up each key while they iterate, which fails if the key has been removed in the meantime.
 
 
-class _Keys(_FastIntersection[_Key], KeysView[_Key]):
-    _mapping: Dict[_Key, Any]
+class _Keys[Key](_SetOperations[Key], KeysView[Key]):
+    _mapping: Dict[Key, Any]
 
-    def __iter__(self) -> Iterator[_Key]:
-        return iter(self._mapping)
+    def _consistent(self) -> contextlib.AbstractContextManager[object]:
+        return self._mapping._consistent()
 
-    def __reversed__(self) -> Iterator[_Key]:
+    def __iter__(self) -> Iterator[Key]:
+        try:
+            return iter(self._mapping)
+        except SchemaError as error:  # `dict(field)` would replace any TypeError with a misleading one.
+            return map(_raise, [error])
+
+    def __reversed__(self) -> Iterator[Key]:
         return reversed(self._mapping)
 
 
-class _Values(ValuesView[_Value]):
-    _mapping: Dict[Any, _Value]
+def _raise(error: Exception) -> NoReturn:
+    raise error
+
+
+class _Values[Value](ValuesView[Value]):
+    _mapping: Dict[Any, Value]
 
     def __contains__(self, value: object) -> bool:
         return any(each is value or each == value for each in self)
 
-    def __iter__(self) -> Iterator[_Value]:
-        return map(itemgetter(1), self._mapping._pairs())
+    def __iter__(self) -> Iterator[Value]:
+        return self._mapping._each_value(self._mapping._table())
 
-    def __reversed__(self) -> Iterator[_Value]:
-        return map(itemgetter(1), self._mapping._pairs(reverse=True))
+    def __reversed__(self) -> Iterator[Value]:
+        return self._mapping._each_value(self._mapping._table(), reverse=True)
 
 
-class _Items(_FastIntersection[tuple[_Key, _Value]], ItemsView[_Key, _Value]):
-    _mapping: Dict[_Key, _Value]
+class _Items[Key, Value](_SetOperations[tuple[Key, Value]], ItemsView[Key, Value]):
+    _mapping: Dict[Key, Value]
+
+    def _consistent(self) -> contextlib.AbstractContextManager[object]:
+        return self._mapping._consistent()
 
     def __contains__(self, item: object) -> bool:
         return isinstance(item, tuple) and len(item) == 2 and super().__contains__(item)
 
-    def __iter__(self) -> Iterator[tuple[_Key, _Value]]:
+    def __iter__(self) -> Iterator[tuple[Key, Value]]:
         return self._mapping._pairs()
 
-    def __reversed__(self) -> Iterator[tuple[_Key, _Value]]:
+    def __reversed__(self) -> Iterator[tuple[Key, Value]]:
         return self._mapping._pairs(reverse=True)
 
 
-class Set(_Table[_Key, bool], _FastIntersection[_Key], MutableSet[_Key]):
+class Set[Key](_Table[Key, bool], _SetOperations[Key], MutableSet[Key]):
     """A replicated set.
 
         class Newsletter(Replicated):
@@ -325,45 +316,38 @@ class Set(_Table[_Key, bool], _FastIntersection[_Key], MutableSet[_Key]):
             def subscribe(self, address: str) -> None:
                 self.subscribers.add(address)
 
-    Unlike a built-in set, it iterates in insertion order, which is identical on every server. A loop sees the contents
-    as they were when it started, so its body may modify the set.
+    Unlike a built-in set, it iterates in insertion order. A loop sees the contents as they were when it started, so its
+    body may modify the set.
     """
 
-    def __init__(self, transactions: Transactions, name: str, element: Any) -> None:
-        super().__init__(transactions, name, element, element, bool)
+    def __init__(self, home: Home, name: str, element: Any) -> None:
+        super().__init__(home, name, key=element)
 
     def __repr__(self) -> str:
-        return f"Set({list(self)!r})"
+        return f"Set({self._local(lambda: list(self))!r})"
 
     @classmethod
-    def _from_iterable(cls, elements: Iterable[_Key]) -> set[_Key]:  # type: ignore[override]
+    def _from_iterable(cls, elements: Iterable[Key]) -> set[Key]:  # type: ignore[override]
         # The result of operators such as `|` is not replicated.
         return set(elements)
 
-    def add(self, value: _Key) -> None:
+    def add(self, value: Key) -> None:
         """Add an element."""
-        with self._lock:
-            self._change()
-            self._put(value, True)
+        view = self._writing()
+        view.put(self.name, self._keys.for_write(view, value), b"")
 
-    def discard(self, value: _Key) -> None:
+    def discard(self, value: Key) -> None:
         """Remove an element if it is present."""
-        with self._lock:
-            self._change()
-            if value in self._map:
-                self._remove(value)
-
-    def remove(self, value: _Key) -> None:
-        """Remove an element. Raises KeyError if it is not present."""
         self._remove(value)
 
-    def pop(self) -> _Key:
+    def remove(self, value: Key) -> None:
+        """Remove an element. Raises KeyError if it is not present."""
+        if not self._remove(value):
+            raise self._missing(value)
+
+    def pop(self) -> Key:
         """Remove and return the oldest element. Raises KeyError if the set is empty."""
-        with self._lock:
-            self._require_items()
-            value: _Key = self._map.first_key()
-            self._remove(value)
-            return value
+        return self._pop_at(0)[0]
 
     def __ior__(self, elements: Any) -> Any:  # type: ignore[misc]
         return super().__ior__(self._in_order(elements))
@@ -371,14 +355,13 @@ class Set(_Table[_Key, bool], _FastIntersection[_Key], MutableSet[_Key]):
     def __ixor__(self, elements: Any) -> Any:  # type: ignore[misc]
         return super().__ixor__(self._in_order(elements))
 
-    def _in_order(self, elements: Iterable[_Key]) -> KeysView[_Key]:
-        """Return the distinct elements, in the same order on every server even if they come from a built-in set."""
+    def _in_order(self, elements: Iterable[Key]) -> KeysView[Key]:
+        """Return the distinct elements, in the same order in every process even if they come from a built-in set."""
         if isinstance(elements, (set, frozenset)):
-            elements = sorted(map(self._keys.keep, elements), key=self._keys.encode)
+            canonical = Packing(sorts_attributes=True)
+            elements = sorted(elements, key=lambda element: encode(self._key_codec.pack(element, canonical)))
         return dict.fromkeys(elements).keys()
 
-    def _capture(self) -> Iterable[bytes]:
-        return self._encode_parts(self._map.keys())
-
-    def _restore(self, parts: Iterable[bytes]) -> None:
-        self._restore_pairs((element, True) for element in self._decode_parts(parts))
+    def _seen(self, key: bytes, old: bytes | None, new: bytes | None) -> Changed[Key, bool]:
+        self._local(self._reading)
+        return Changed(self._key_codec.decode(key), None if old is None else True, None if new is None else True)

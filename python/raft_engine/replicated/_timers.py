@@ -1,35 +1,38 @@
-"""Timers, which run an object's commands at a later time.
-
-Timers are part of the replicated state. The object reports the earliest timer as its deadline. On each tick, it runs
-every due timer as a separate command. Times are in nanoseconds.
-"""
+"""Timers, which run an object's commands at a later time. They are part of the replicated state."""
 
 from __future__ import annotations
 
-import heapq
-import itertools
+import contextlib
 import threading
-import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Any, NamedTuple, NewType
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, NamedTuple, NewType
 
-from ..errors import Rejected
-from ..types import Deadline, GroupTime
-from ._command import Version, decode_envelope
-from ._field import Field, Transactions
+import msgspec
+
+from ..errors import SchemaError
+from ..types import Deadline
+from . import _agenda
+from ._agenda import LOG_TIME, MAX_TIME, WALL_TIME, local_time
+from ._command import decode_call
+from ._values import encode
+
+if TYPE_CHECKING:
+    from .._native import View
+    from ._release import Release
+    from ._scope import Scope
 
 Timer = NewType("Timer", int)
 """A timer ID for `Replicated.cancel_timer`. It is an integer, so commands can store or return it."""
 
-LOG_TIME, WALL_TIME = range(2)
-"""The index of each clock in `GroupTime` and `Deadline`."""
-
 DELAY = 2
-"""Stands in for the clock of a timer whose `due` is a delay from the next tick. Migrations set such timers, because
-they do not know the current time."""
+"""Stands in for the clock of a timer whose `due` is a delay from the next tick. Only 1.0.0-rc.2 has set such timers."""
 
-_CLOCKS = (LOG_TIME, WALL_TIME, DELAY)
-_MAX_TIME = (1 << 63) - 1
+TIMERS = ".timers"
+_COUNTS = ".counts"
+LAST_ID, FAILURES = b"timers", b"failures"
+"""The keys of the two counts."""
+
+_FIRST_PAUSE, _MAX_PAUSE = 10**9, 60 * 10**9
 
 
 class PendingTimer(NamedTuple):
@@ -39,7 +42,8 @@ class PendingTimer(NamedTuple):
         timer: The timer's ID, for `Replicated.cancel_timer`.
         command: The name of the command that it runs.
         version: The version of that command.
-        arguments: The command's arguments, in the order of its parameters.
+        arguments: The command's arguments, in the order of its parameters. If this release cannot run the timer, they
+            are plain data.
         due: When it fires, in seconds. Comparable to `wall_time` if `is_wall_time` is true, and otherwise to `now`.
         is_wall_time: Whether it was set with `at` instead of `after`.
     """
@@ -52,150 +56,94 @@ class PendingTimer(NamedTuple):
     is_wall_time: bool
 
 
-class _Call(NamedTuple):
+class Scheduled(NamedTuple):
+    """A stored timer. Times are in nanoseconds, and `pause` is how long it was last postponed."""
+
     clock: int
     due: int
     data: bytes
+    pause: int = 0
+
+    @property
+    def slot(self) -> tuple[int, int]:
+        """The clock and the time of its tick."""
+        return (LOG_TIME, 0) if self.clock == DELAY else (self.clock, self.due)
 
 
-def nanoseconds(seconds: float) -> int:
-    """Convert seconds to integer nanoseconds, clamping the value because a client can send any number."""
-    if seconds != seconds:
-        raise Rejected("the time of a timer must be a number, not NaN")
-    return round(min(max(seconds, 0), _MAX_TIME / 1e9) * 1e9)
+_decode = msgspec.msgpack.Decoder(Scheduled).decode
 
 
-class Timers(Field[None]):
-    """An object's pending timers."""
+def count(view: View, key: bytes) -> int:
+    """Return `LAST_ID` or `FAILURES`."""
+    return int.from_bytes(view.get(_COUNTS, key) or b"")
 
-    def __init__(self, transactions: Transactions) -> None:
-        super().__init__(transactions, "timers", tuple[int, _Call | None])
-        self._calls: dict[int, _Call] = {}
-        self._last = 0
-        # One heap of (due time, timer) per clock. Fired and canceled timers are removed lazily when they reach the top.
-        self._heaps: tuple[list[tuple[int, int]], ...] = tuple([] for _ in _CLOCKS)
-        self._before: dict[int, _Call | None] = {}
-        self._last_before = 0
 
-    def add(self, clock: int, due: int, data: bytes) -> Timer:
-        """Schedule an encoded command for when `clock` reaches `due`. It never runs during the current tick."""
-        with self._lock:
-            running = self._change()
-            timer = self._last + 1
-            self._before[timer] = None
-            earliest = 1 if clock == DELAY else running.time[clock] + 1
-            self._last, self._calls[timer] = timer, _Call(clock, min(max(due, earliest), _MAX_TIME), data)
-            return Timer(timer)
+def increase(view: View, key: bytes, amount: int = 1) -> int:
+    """Add to a count, and return the result."""
+    total = count(view, key) + amount
+    if total:
+        view.put(_COUNTS, key, total.to_bytes(8))
+    return total
 
-    def remove(self, timer: int) -> bool:
-        """Cancel a timer and return whether it was pending."""
-        with self._lock:
-            self._change()
-            if not isinstance(timer, int) or timer not in self._calls:
-                return False
-            self._before.setdefault(int(timer), self._calls[timer])
-            del self._calls[timer]
-            return True
 
-    def start_delays(self, now: GroupTime) -> None:
-        """Convert each `DELAY` timer to one that is due in log time. Requires a running transaction."""
-        for _, timer in self._heaps[DELAY]:
-            if (call := self._calls.get(timer)) is not None and call.clock == DELAY:
-                self._change()
-                self._before[timer] = call
-                self._calls[timer] = _Call(LOG_TIME, min(now.log_time + call.due, _MAX_TIME), call.data)
+def get(view: View, timer: int) -> Scheduled | None:
+    """Return a timer if it is pending."""
+    stored = view.get(TIMERS, encode(timer))
+    return None if stored is None else _decode(stored)
 
-    def deadline(self) -> Deadline:
-        """Return the earliest due time for each clock. Requires the lock."""
-        log_time, wall_time, delay = (None if head is None else head[0] for head in map(self._head, _CLOCKS))
-        return Deadline(log_time if delay is None else self._transactions.time.log_time + 1, wall_time)
 
-    def take_due(self, now: GroupTime) -> Iterator[tuple[int, bytes]]:
-        """Remove and yield the due timers, most overdue first. Requires the lock, and no command may be running."""
-        while True:
-            heads = ((clock, self._head(clock)) for clock in (LOG_TIME, WALL_TIME))
-            left, timer = min(((head[0] - now[clock], head[1]) for clock, head in heads if head), default=(1, 0))
-            if left > 0:
-                return
-            yield timer, self._calls.pop(timer).data
+def put(view: View, timer: int, scheduled: Scheduled) -> None:
+    """Store a timer, or move it to another time."""
+    remove(view, timer)
+    view.put(TIMERS, encode(timer), encode(scheduled))
+    _agenda.add(view, *scheduled.slot, timer)
 
-    def _head(self, clock: int) -> tuple[int, int] | None:
-        """Return the due time and ID of a clock's earliest timer."""
-        heap = self._heaps[clock]
-        while heap:
-            call = self._calls.get(heap[0][1])
-            if call is not None and call.clock == clock:
-                return heap[0]
-            heapq.heappop(heap)
-        return None
 
-    def pending(self, commands: Mapping[tuple[str, int], Version]) -> list[PendingTimer]:
-        """Describe the pending timers, in the order in which they were set."""
-        with self._lock:
-            calls, now = sorted(self._calls.items()), self._transactions.now()
+def add(scope: Scope, clock: int, due: int, data: bytes) -> Timer:
+    """Schedule an encoded command for when `clock` reaches `due`. It never runs during the current tick."""
+    assert scope.stamp is not None, "only a command can set a timer"
+    earliest = 1 if clock == DELAY else scope.stamp[1 + clock] + 1
+    timer = increase(scope.view, LAST_ID)
+    put(scope.view, timer, Scheduled(clock, min(max(due, earliest), MAX_TIME), data))
+    return Timer(timer)
 
-        timers = []
-        for timer, call in calls:
-            name, version, arguments = decode_envelope(call.data)
-            due = call.due + (now.log_time if call.clock == DELAY else 0)
-            values = tuple(commands[name, version].decode(arguments))
-            timers.append(PendingTimer(Timer(timer), name, version, values, due / 1e9, call.clock == WALL_TIME))
-        return timers
 
-    def check(self, commands: Mapping[tuple[str, int], Version]) -> None:
-        """Raise an exception unless `commands` can run every pending timer. Requires the lock."""
-        for timer, call in self._calls.items():
-            name, version, arguments = decode_envelope(call.data)
-            if (name, version) not in commands:
-                raise LookupError(
-                    f"timer {timer} runs version {version} of command {name}, which this application does not define. "
-                    "Go back to the previous release, and keep the command until `pending_timers` no longer lists it"
-                )
-            try:
-                commands[name, version].decode(arguments)
-            except TypeError as error:
-                raise TypeError(f"this application cannot run timer {timer}: {error}") from None
+def remove(view: View, timer: int) -> bool:
+    """Cancel a timer and return whether it was pending."""
+    scheduled = get(view, int(timer)) if isinstance(timer, int) and 0 < timer <= MAX_TIME else None
+    if scheduled is not None:
+        view.remove(TIMERS, encode(int(timer)))
+        _agenda.remove(view, *scheduled.slot, timer)
+    return scheduled is not None
 
-    def _writes(self) -> Iterable[tuple[Any, ...]]:
-        return [(".timers", "set", timer, *self._calls.get(timer, ())) for timer in sorted(self._before)]
 
-    def _commit(self) -> None:
-        for timer in self._before:
-            if (call := self._calls.get(timer)) is not None:
-                heapq.heappush(self._heaps[call.clock], (call.due, timer))
-        self._before, self._last_before = {}, self._last
-        if sum(map(len, self._heaps)) > 2 * len(self._calls) + 100:
-            self._sort()
+def start_delay(view: View, timer: int, scheduled: Scheduled, log_time: int) -> None:
+    """Convert a `DELAY` timer to one that is due in log time."""
+    put(view, timer, Scheduled(LOG_TIME, min(log_time + scheduled.due, MAX_TIME), scheduled.data))
 
-    def _undo(self) -> None:
-        for timer, call in self._before.items():
-            if call is None:
-                self._calls.pop(timer, None)
-            else:
-                self._calls[timer] = call
-        self._before, self._last = {}, self._last_before
 
-    def _sort(self) -> None:
-        calls = self._calls.items()
-        self._heaps = tuple(
-            sorted((call.due, timer) for timer, call in calls if call.clock == clock) for clock in _CLOCKS
+def postpone(view: View, timer: int, scheduled: Scheduled, times: tuple[int, int]) -> None:
+    """Keep a timer that the leader cannot run. The pause doubles from a second to a minute."""
+    pause = min(max(2 * scheduled.pause, _FIRST_PAUSE), _MAX_PAUSE)
+    put(view, timer, scheduled._replace(due=times[scheduled.clock] + pause, pause=pause))
+
+
+def pending(scope: Scope, release: Release) -> list[PendingTimer]:
+    """Describe the pending timers, in the order in which they were set."""
+    view, timers = scope.view, []
+    for timer in sorted(msgspec.msgpack.decode(view.keys(TIMERS, 0, view.count(TIMERS)))):
+        scheduled = get(view, timer)
+        assert scheduled is not None, "the table has this key"
+        call = decode_call(scheduled.data)
+        values = msgspec.msgpack.decode(call.values)
+        with contextlib.suppress(SchemaError):
+            values = list(release.resolve(call, scope.fit)[1])
+
+        due = scheduled.due + ((scope.stamp or view.stamp)[1] if scheduled.clock == DELAY else 0)
+        timers.append(
+            PendingTimer(timer, call.name, call.version, tuple(values), due / 1e9, scheduled.clock == WALL_TIME)
         )
-
-    def _capture(self) -> Iterable[bytes]:
-        calls = self._calls.copy()
-        rows = ((timer, calls[timer]) for timer in sorted(calls))
-        return self._encode_parts(itertools.chain([(self._last, None)], rows) if self._last else ())
-
-    def _restore(self, parts: Iterable[bytes]) -> None:
-        rows = list(self._decode_parts(parts))
-        self._last = self._last_before = rows[0][0] if rows else 0
-        self._calls = {timer: call for timer, call in rows if call is not None}
-        self._sort()
-
-
-def local_time() -> GroupTime:
-    """Return the local time, which in-memory objects use as their group time."""
-    return GroupTime(time.monotonic_ns(), time.time_ns())
+    return timers
 
 
 class Ticker:

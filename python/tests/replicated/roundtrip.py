@@ -1,4 +1,4 @@
-"""Helpers for the tests of annotations."""
+"""Helpers for tests with in-memory objects."""
 
 import dataclasses
 import datetime
@@ -8,7 +8,7 @@ import zoneinfo
 
 import msgspec
 import pydantic
-from raft_engine import Dict, Replicated, command, query
+from raft_engine import Command, Dict, Replicated, command, query, testing
 
 
 def echo_class(kind):
@@ -39,15 +39,56 @@ def store_class(kind):
     return Store
 
 
+def snapshot_of(instance):
+    return instance._core.machine.store.view().snapshot()
+
+
+class Reader(io.BytesIO):
+    revision = version = 1
+
+
+def restore(target, snapshot):
+    """Replace the state of an in-memory object."""
+    target._core.machine.restore(Reader(snapshot))
+
+
 def restored(original, kind=None):
-    """Return an object that was restored from a snapshot of the original."""
-
-    class Reader(io.BytesIO):
-        revision, version = original.revision, 1
-
+    """Return an object, by default of the same class, that was restored from a snapshot of the original."""
     copy = (kind or type(original))()
-    copy._core.machine.restore(Reader(b"".join(original._core.machine.snapshot())))
+    restore(copy, snapshot_of(original))
     return copy
+
+
+def call_bytes(name, *values, version=1):
+    """Encode a call like a client of 1.0.0-rc.2, or one in another language."""
+    return msgspec.msgpack.encode((name, version, values))
+
+
+def encoded_call(instance, name, *args):
+    return instance._core.release.commands[name][0].encode(args, {})
+
+
+def propose(instance, data):
+    """Run an encoded call, and return the encoded result."""
+    return instance._core._propose(data, None)
+
+
+def leap(instance, seconds):
+    """Apply a future tick to an in-memory object, which simulates a jump in log time."""
+    core = instance._core
+    revision, *times = core.machine.store.view().stamp
+    log_time, wall_time = (at + seconds * 10**9 for at in times)
+    tick = Command(revision + 1, 1, log_time, b"", wall_time, is_tick=True)
+    with core._lock:
+        core._apply(tick, core.machine.tick(tick))
+
+
+def upgraded(old, kind):
+    """Return an in-memory object of another class that has taken over the state of `old`, and run its migrations."""
+    old.close()
+    new = restored(old, kind)
+    testing._upgrade_object(new, 1)
+    return new
 
 
 def described(value):

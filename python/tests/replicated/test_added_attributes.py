@@ -1,21 +1,21 @@
 """Adding an attribute to a class whose values are already stored or sent."""
 
-import asyncio
+import copy
 import dataclasses
-import uuid
+import pickle
+import secrets
 from dataclasses import dataclass
 from typing import Annotated, NamedTuple, Optional
 
 import msgspec
 import pydantic
 import pytest
-import raft_engine
 from cluster import SECONDS
 from raft_engine import List, Replicated, Since, command
-from raft_engine.replicated._values import Codec, encode
+from raft_engine.replicated._values import Codec, Format, encode
 
 from .roundtrip import echo_class, restored, store_class
-from .test_replicated import open_shop, open_shops
+from .test_replicated import lead, open_shop, open_shops
 
 Note = Annotated[str, Since(2)]
 
@@ -69,55 +69,62 @@ def shop_class(order):
             self.orders.append(new)
             return new
 
-        @command
-        def annotate(self, note: str) -> None:
-            self.orders[0] = dataclasses.replace(self.orders[0], note=note)
-
     return Shop
 
 
+def replaced(value, **changes):
+    if isinstance(value, pydantic.BaseModel):
+        return value.model_copy(update=changes)
+    if isinstance(value, msgspec.Struct):
+        return msgspec.structs.replace(value, **changes)
+    return value._replace(**changes) if isinstance(value, tuple) else dataclasses.replace(value, **changes)
+
+
 @pytest.mark.parametrize(("old", "new"), RELEASES)
-def test_both_releases_agree_while_the_attribute_has_its_default(old, new):
+def test_calls_omit_a_marked_attribute_that_has_its_default(old, new):
+    assert Format(old, "call").pack(old(sku="a")) == Format(new, "call").pack(new(sku="a"))
+
+
+@pytest.mark.parametrize(("old", "new"), RELEASES)
+@pytest.mark.parametrize("replace", [replaced, copy.replace])
+def test_an_unknown_attribute_survives_old_code(old, new, replace):
     before, after = Codec(old, "field"), Codec(new, "field")
-    assert before.encode(old(sku="a")) == after.encode(new(sku="a"))
-    assert after.decode_many(before.encode_many([old(sku="a")])) == [new(sku="a")]
-    assert before.decode_many(after.encode_many([new(sku="a")])) == [old(sku="a")]
+    seen = before.decode(after.encode(new(sku="a", note="fragile")))
+
+    assert isinstance(seen, old) and repr(seen) == repr(old(sku="a"))
+    assert seen == old(sku="a") == seen != old(sku="b") and hash(seen) == hash(old(sku="a"))
+    for value in (seen, pickle.loads(pickle.dumps(seen)), copy.deepcopy(seen)):
+        assert after.decode(before.encode(replace(value, sku="b"))) == new(sku="b", note="fragile")
 
 
-@pytest.mark.parametrize(("old", "new"), RELEASES)
-def test_an_unknown_attribute_in_a_snapshot_is_an_error(old, new):
-    store = store_class(new)()
-    store.put(new(sku="a", note="fragile"))
-    assert restored(store).values[0].note == "fragile"
-    with pytest.raises(TypeError, match="unknown attribute"):
-        restored(store, store_class(old))
+def test_an_unknown_attribute_is_not_a_field_of_the_dataclass():
+    seen = Codec(OldOrder, "field").decode(encode({"sku": "a", "note": "fragile"}))
+    assert dataclasses.asdict(seen) == {"sku": "a"}
 
 
-def test_an_attribute_that_was_added_without_the_marker_is_explained():
-    unmarked = dataclasses.make_dataclass("Order", [("sku", str), ("note", str, "")], frozen=True)
+def test_existing_values_keep_the_first_default_of_an_attribute():
+    def order(default):
+        return dataclasses.make_dataclass("Order", [("sku", str), ("note", str, default)], frozen=True)
+
     store = store_class(OldOrder)()
     store.put(OldOrder("a"))
-    with pytest.raises(TypeError, match=r"lacks the attribute 'note'.*Since"):
-        restored(store, store_class(unmarked))
+    first = order(dataclasses.field(default_factory=lambda: secrets.token_hex(8)))
+    store = restored(store, store_class(first))
+    store.put(first("b"))
 
-
-@pytest.mark.parametrize("new", [new for _, new in RELEASES])
-def test_the_attribute_can_be_stored_once_the_group_has_its_version(new):
-    value = (new(sku="a", note="fragile"),)
-    with pytest.raises(TypeError, match="must keep its default in version 1"):
-        Codec(tuple[new, ...], "field", lambda: 1).keep(value)
-    assert Codec(tuple[new, ...], "field", lambda: 2).keep(value) == value
+    later = restored(store, store_class(order("changed")))
+    assert [value.note for value in later.values.values()] == [value.note for value in store.values.values()]
+    assert later.values[0].note not in ("changed", later.values[1].note)
 
 
 def test_an_attribute_with_its_default_holds_the_position_of_a_later_one():
-    codec = Codec(NewTuple, "field")
-    assert codec.encode(NewTuple("a", rank=1)) == encode(["a", "", 1])
-    assert codec.encode(NewTuple("a", "b")) == encode(["a", "b"])
+    each = Format(NewTuple, "call")
+    assert (each.pack(NewTuple("a", rank=1)), each.pack(NewTuple("a", "b"))) == (["a", "", 1], ["a", "b"])
 
 
 def test_a_value_that_only_equals_the_default_is_preserved():
     kind = dataclasses.make_dataclass("Reading", [("value", Annotated[float, Since(2)], 0.0)], frozen=True)
-    assert str(Codec(kind, "field").keep(kind(-0.0)).value) == "-0.0"
+    assert str(echo_class(kind)().call(kind(-0.0)).value) == "-0.0"
 
 
 def test_the_marker_raises_the_version_wherever_the_class_appears():
@@ -135,35 +142,10 @@ def test_the_marker_raises_the_version_wherever_the_class_appears():
         assert kind()._core.machine.version() == 2
 
 
-def test_each_version_of_an_attribute_uses_the_implementation_before_it():
-    kind = dataclasses.make_dataclass("Order", [("note", Note, ""), ("rank", Annotated[int, Since(4)], 0)])
-
-    class Shop(Replicated):
-        @command(version=3)
-        def place(self, order: kind) -> int:
-            return 3
-
-        @place.earlier(version=1)
-        def _place_1(self, order: kind) -> int:
-            return 1
-
-    commands = Shop()._core.commands
-    results = {number: version.call([kind()])[0] for (_, number), version in commands.items()}
-    assert results == {1: b"\x01", 2: b"\x01", 3: b"\x03", 4: b"\x03"}
-
-    # A member refuses the attribute in a version that members with the old code would also receive.
-    with pytest.raises(TypeError, match="must keep its default in version 3"):
-        commands["place", 3].decode(msgspec.Raw(encode([{"rank": 1}])))
-
-
 @pytest.mark.parametrize(
     ("kind", "message"),
     [
-        (dataclasses.make_dataclass("A", [("a", Note)]), "needs a constant default"),
-        (
-            dataclasses.make_dataclass("A", [("a", Note, dataclasses.field(default_factory=uuid.uuid4))]),
-            "needs a constant default",
-        ),
+        (dataclasses.make_dataclass("A", [("a", Note)]), "needs a default"),
         (dataclasses.make_dataclass("A", [("a", Note, None)]), "the default of A.a: Expected `str`"),
         (dataclasses.make_dataclass("A", [("a", Optional[Note], None)]), "must annotate a whole attribute"),
         (msgspec.defstruct("A", [("a", Note, ""), ("b", int, 0)], array_like=True), "add new attributes at the end"),
@@ -183,23 +165,10 @@ def test_a_rolling_upgrade_adds_an_attribute(cluster):
     shops[1].close()
     shops[1] = open_shop(cluster, new, 1, addresses)
 
-    # Both releases serve calls and agree, but a call that sets the attribute is not proposed yet.
-    assert shops[1].place(NewOrder("b"), timeout=SECONDS) == NewOrder("b")
-    assert shops[2].place(OldOrder("c"), timeout=SECONDS) == OldOrder("c")
-    with pytest.raises(raft_engine.AbortedError, match="the group has version 1"):
-        shops[1].place(NewOrder("d", "fragile"), timeout=0.1)
-    shops[1].read_barrier(SECONDS)
-    assert shops[1]._core.machine.digest() == shops[2]._core.machine.digest()
+    for leader, follower in ((1, 2), (2, 1)):
+        lead(shops[leader], shops[follower])
+        assert shops[1].place(NewOrder("b", "fragile"), timeout=SECONDS) == NewOrder("b", "fragile")
+        assert shops[2].place(OldOrder("c"), timeout=SECONDS) == OldOrder("c")
 
-    async def upgrade():
-        waiting = asyncio.ensure_future(shops[1].place.aio(NewOrder("d", "fragile"), timeout=SECONDS))
-        await shops[1].place.aio(NewOrder("e"), timeout=SECONDS)
-        assert not waiting.done()
-
-        shops[2].close()
-        shops[2] = open_shop(cluster, new, 2, addresses)
-        return await waiting
-
-    assert asyncio.run(upgrade()) == NewOrder("d", "fragile")
-    shops[2].annotate("first", timeout=SECONDS)
-    assert list(shops[2].orders) == [NewOrder("a", "first"), *map(NewOrder, "bce"), NewOrder("d", "fragile")]
+    assert list(shops[1].orders) == [NewOrder("a"), *[NewOrder("b", "fragile"), NewOrder("c")] * 2]
+    assert list(shops[2].orders) == list(map(OldOrder, "abcbc"))

@@ -1,7 +1,6 @@
-"""The canonical encoding, from which digests are computed.
+"""The canonical encoding, from which 1.0.0-rc.2 computed its digests. Importing its log has to reproduce them.
 
-Digests are stored in the log and compared on replay. If one of the encodings here changes, a server that upgrades this
-package reports a divergence. Add cases to this file, but never edit the expected bytes.
+Add cases to this file, but never edit the expected bytes.
 """
 
 import decimal
@@ -22,7 +21,8 @@ import pydantic
 import pytest
 from raft_engine import Json, Since
 from raft_engine.replicated._command import Version
-from raft_engine.replicated._values import Codec
+from raft_engine.replicated._import import _CANONICAL
+from raft_engine.replicated._values import Codec, encode
 
 
 @dataclass(frozen=True)
@@ -113,15 +113,14 @@ RESULTS = [
 @pytest.mark.parametrize(("kind", "value", "expected"), STORED)
 def test_stored_values_before_and_after_a_restore(kind, value, expected):
     codec = Codec(kind, "field")
-    kept = codec.keep(value)
-    [restored] = codec.decode_many(codec.encode_many([kept]))
-    assert codec.encode(kept) == codec.encode(restored) == expected
+    for each in (value, codec.decode(codec.encode(value)), codec.decode(expected)):
+        assert encode(codec.pack(each, _CANONICAL)) == expected
 
 
 @pytest.mark.parametrize(("kind", "value", "expected"), RESULTS)
 def test_results(kind, value, expected):
-    _, canonical = Version("call", 1, lambda self: value, {"return": kind}, None).run(msgspec.Raw(b"\x90"))
-    assert canonical == expected
+    version = Version("call", 1, lambda self: value, {"return": kind}, None)
+    assert version.encode_result(value, _CANONICAL._replace(sorts_dicts=True)) == expected
 
 
 def test_the_hash_seed_has_no_effect():
@@ -141,25 +140,9 @@ def test_the_decimal_context_has_no_effect():
         check_all()
 
 
-def test_a_kept_set_iterates_like_a_restored_one():
-    codec = Codec(frozenset[int], "field")
-    for elements in ([0, 8, 16], [16, 8, 0]):  # These collide, so their order depends on how the set was built.
-        kept = codec.keep(frozenset(elements))
-        assert list(kept) == list(codec.decode_many(codec.encode_many([kept]))[0])
-
-
-def test_attributes_are_kept_and_restored_in_declaration_order():
-    codec = Codec(Order, "field")
-    kept = codec.keep(Order("a", 1))
-    [restored] = codec.decode_many(codec.encode_many([kept]))
-    assert list(vars(kept)) == list(vars(restored)) == ["sku", "count", "note"]
-
-
-def test_kept_nans_compare_like_restored_ones():
-    codec, value = Codec(tuple[float], "field"), (float("nan"),)
-    kept = [codec.keep(value), codec.keep(value)]
-    restored = codec.decode_many(codec.encode_many(kept))
-    assert (kept[0] == kept[1]) == (restored[0] == restored[1])
+def test_attributes_are_restored_in_declaration_order():
+    restored = Codec(Order, "field").decode(encode({"note": "", "count": 1, "sku": "a"}))
+    assert list(vars(restored)) == ["sku", "count", "note"]
 
 
 if __name__ == "__main__":

@@ -15,8 +15,6 @@ from raft_engine import Dict, Lock, Queue, Rejected, Replicated, command, query
 from raft_engine.operator import Operator
 from support import SETTINGS, in_child, started
 
-from .test_replicated import close_without_snapshot
-
 
 class Shop(Replicated):
     stock: Dict[str, int]
@@ -198,9 +196,8 @@ def test_malformed_client_commands_do_not_stop_the_group(cluster):
     ]
 
     for data in (b"", b"\xc1", b"\x91" * 10_000, b"\x93\xa1\xff\x01\x90", *map(msgspec.msgpack.encode, hostile)):
-        with pytest.raises(Rejected) as rejected:
+        with pytest.raises(Rejected):
             raw.propose(data, SECONDS)
-        assert not rejected.value.is_applied
     for ttl in (float("inf"), float("nan"), -1.0):
         with pytest.raises(Rejected, match="ttl must be positive"):
             raw.propose(msgspec.msgpack.encode(("nightly.take", 1, [1, ttl, ""])), SECONDS)
@@ -275,7 +272,7 @@ def test_a_command_that_is_closed_to_clients_stays_out_of_the_log(cluster):
         def order(self, sku: str) -> str:
             return "member"
 
-    close_without_snapshot(member)
+    member.close()
     assert open_member(cluster, Removed).deliver("a", 1, timeout=SECONDS) == -1
 
 

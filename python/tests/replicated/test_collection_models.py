@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import copy
 import heapq
-import io
-import itertools
 import operator
 from collections import deque
 from collections.abc import MutableSet
-from types import SimpleNamespace
 from typing import ClassVar, Union
 
 import msgspec
@@ -17,7 +14,9 @@ import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule, run_state_machine_as_test
-from raft_engine import Dict, List, PriorityQueue, Queue, Rejected, Replicated, Set, command
+from raft_engine import Command, Dict, List, PriorityQueue, Queue, Rejected, Replicated, Set, command
+
+from .roundtrip import encoded_call, restore, snapshot_of
 
 Key = Union[bool, int, float]
 Step = tuple[str, Key, int, int]
@@ -203,20 +202,9 @@ class Subject(Replicated):
         return outcomes
 
 
-def apply(replica: Replicated, revision: int, data: bytes):
-    """Apply a command as a server would, and return its result."""
-    entry = SimpleNamespace(
-        data=data, revision=revision, version=1, log_time=revision, wall_time=revision, is_tick=False, client=None
-    )
-    (result,) = replica._core.machine.apply([entry])
-    return result
-
-
-def restored(kind: type, snapshot: bytes, revision: int) -> Replicated:
-    reader = type("Reader", (io.BytesIO,), {"revision": revision, "version": 1})(snapshot)
-    replica = kind()
-    replica._core.machine.restore(reader)
-    return replica
+def apply(replica: Replicated, revision: int, effect: bytes) -> None:
+    """Apply an effect as a follower would."""
+    list(replica._core.machine.apply([Command(revision, 1, revision, effect, revision, is_effect=True)]))
 
 
 def comparison(name: str) -> type:
@@ -229,44 +217,46 @@ def comparison(name: str) -> type:
     numbers = st.integers(-6, 14)
     steps = st.lists(st.tuples(st.sampled_from(list(operations)), keys, numbers, numbers), min_size=1, max_size=6)
 
+    endings = st.sampled_from(["return", "return", "return", "reject", "raise"])
+
     class Comparison(RuleBasedStateMachine):
         def __init__(self):
             super().__init__()
             self.plain = plain_kind()
             self.steady, self.restarted = kind(), kind()  # Only the second one ever restores a snapshot.
             self.log = []
-            self.snapshots = deque()  # Snapshots in progress, as (revision, unread pieces, read pieces).
+            self.snapshots = deque()  # Snapshots in progress, as (revision, copy of the state).
             self.loops = []  # Iterators in progress, each with an iterator over the expected items.
 
-        @rule(steps=steps, ending=st.sampled_from(["return", "return", "return", "reject", "raise"]))
-        def run_command(self, steps, ending):
-            self.log.append(self.steady._core.commands["run", 1].encode((tuple(steps), ending), {}))
-            results = [apply(replica, len(self.log), self.log[-1]) for replica in (self.steady, self.restarted)]
+        @rule(batch=st.lists(st.tuples(steps, endings), min_size=1, max_size=3), is_steady=st.booleans())
+        def run_commands(self, batch, is_steady):
+            leader = self.steady if is_steady else self.restarted
+            calls = [encoded_call(leader, "run", tuple(steps), ending) for steps, ending in batch]
+            commands = [
+                Command(revision, 1, revision, data, revision) for revision, data in enumerate(calls, len(self.log) + 1)
+            ]
 
-            if ending == "return":
-                expected = perform(operations, self.plain, steps)
-                assert [msgspec.msgpack.decode(result) for result in results] == [expected, expected]
-            elif ending == "reject":
-                assert [result.reason for result in results] == ["on request", "on request"]
-            else:
-                assert all(b"ZeroDivisionError" in result for result in results)
+            for (steps, ending), outcome in zip(batch, leader._core.machine.evaluate(commands), strict=True):
+                if ending == "return":
+                    assert msgspec.msgpack.decode(outcome.result) == perform(operations, self.plain, steps)
+                    self.log.append(outcome.effect)
+                    for replica in (self.steady, self.restarted):
+                        apply(replica, len(self.log), outcome.effect)
+                elif ending == "reject":
+                    assert outcome.reason == "on request"
+                else:
+                    assert b"ZeroDivisionError" in outcome.result and not outcome.effect
 
         @rule()
         def begin_snapshot(self):
-            pieces = iter(self.restarted._core.machine.snapshot())
-            self.snapshots.append((len(self.log), pieces, [next(pieces)]))
-
-        @precondition(lambda self: self.snapshots)
-        @rule()
-        def continue_snapshot(self):
-            _, unread, read = self.snapshots[0]
-            read += itertools.islice(unread, 2)
+            self.snapshots.append((len(self.log), self.restarted._core.machine.store.view()))
 
         @precondition(lambda self: self.snapshots)
         @rule()
         def restart(self):
-            revision, unread, read = self.snapshots.popleft()
-            self.restarted = restored(kind, b"".join([*read, *unread]), revision)
+            revision, view = self.snapshots.popleft()
+            self.restarted = kind()
+            restore(self.restarted, view.snapshot())
             for position in range(revision, len(self.log)):
                 apply(self.restarted, position + 1, self.log[position])
 
@@ -289,19 +279,14 @@ def comparison(name: str) -> type:
         def replicas_have_the_same_digest_and_snapshot(self):
             first, second = self.steady._core.machine, self.restarted._core.machine
             assert first.digest() == second.digest()
-            assert b"".join(first.snapshot()) == b"".join(second.snapshot())
+            assert snapshot_of(self.steady) == snapshot_of(self.restarted)
 
     return Comparison
 
 
 @pytest.mark.parametrize("name", COLLECTIONS)
 def test_a_collection_behaves_like_its_builtin_counterpart(name, monkeypatch):
-    # Small limits make a few items span several pages and snapshot parts, and cause frequent compaction.
-    monkeypatch.setattr("raft_engine.replicated._array.PAGE_ITEMS", 4)
-    monkeypatch.setattr("raft_engine.replicated._field._ITEMS_PER_PART", 3)
-    monkeypatch.setattr("raft_engine.replicated._tables.MIN_GARBAGE", 2)
-    monkeypatch.setattr("raft_engine.replicated._queues.MIN_GARBAGE", 2)
-
+    monkeypatch.setattr("raft_engine.replicated._field._PAGE_ITEMS", 4)
     options = settings(
         max_examples=50,
         stateful_step_count=40,

@@ -12,34 +12,25 @@ from cluster import SECONDS
 from raft_engine import Changed, Dict, List, Rejected, Replicated, Set, command
 from support import started
 
+from .roundtrip import restore, restored, snapshot_of
 from .test_collection_costs import WRITES, Store, fill, filled, in_command
-from .test_collection_models import apply, restored
 from .test_commands import is_interrupted_at
 
 
 def digest_after(*actions) -> bytes:
     """Return the digest of a small `Store` after one command that performs the actions."""
-    store = Store()
-    data = store._core.commands["run", 1].encode((False,), {})
-    for revision, action in enumerate([lambda s: fill(s, 5), lambda s: [each(s) for each in actions]], 1):
-        Store.action = action
-        assert not isinstance(apply(store, revision, data), Rejected)
+    store = filled(5)
+    in_command(store, lambda s: [each(s) for each in actions])
     return store._core.machine.digest()
 
 
-def snapshot_of(replica: Replicated) -> bytes:
-    return b"".join(replica._core.machine.snapshot())
-
-
-def test_commands_with_different_effects_have_different_digests():
+def test_different_contents_have_different_digests():
     actions = [
         lambda s: None,
         lambda s: setitem(s.table, 1, 7),
         lambda s: setitem(s.table, 1, 8),
         lambda s: setitem(s.table, 2, 7),
-        lambda s: (s.table.pop(1), setitem(s.table, 1, 7)),
         lambda s: s.table.update({7: 0, 8: 0}),
-        lambda s: s.table.update({8: 0, 7: 0}),
         lambda s: (s.table.clear(), s.table.update({8: 0, 7: 0})),
         lambda s: delitem(s.table, 1),
         lambda s: s.table.clear(),
@@ -48,10 +39,8 @@ def test_commands_with_different_effects_have_different_digests():
         lambda s: s.members.clear(),
         lambda s: s.items.append(7),
         lambda s: s.items.append(8),
-        lambda s: s.items.insert(0, 7),
         lambda s: setitem(s.items, 0, 7),
         lambda s: s.items.pop(),
-        lambda s: s.items.reverse(),
         lambda s: s.line.put(7),
         lambda s: s.line.put(8),
         lambda s: s.line.get(),
@@ -74,33 +63,7 @@ def test_the_digest_ignores_the_order_of_independent_changes():
     assert len({digest_after(*order) for order in itertools.permutations(actions)}) == 1
 
 
-def test_writes_keep_the_form_that_logged_digests_depend_on():
-    store, writes = filled(3), []
-
-    def modify(s: Store) -> None:
-        s.table.update({7: 8, 1: 9})
-        del s.table[0]
-        s.members.clear(), s.members.add(7), s.items.insert(1, 7)
-        s.line.get(), s.line.put(7), s.line.clear(), s.heap.get(), s.heap.put(7, 2)
-        writes.append(s._core.transactions.running.writes)
-
-    in_command(store, modify)
-    assert writes[0] == [
-        ("heap", "get"),
-        ("heap", "put", 2.0, 7),
-        ("items", "splice", 1, 1, 7),
-        ("line", "get"),
-        ("line", "put", 7),
-        ("line", "clear"),
-        ("members", "clear"),
-        ("members", "append", 7, True),
-        ("table", "remove", 0),
-        ("table", "update", 1, 9),
-        ("table", "append", 7, 8),
-    ]
-
-
-def test_a_written_attribute_is_not_affected_by_a_new_default():
+def test_an_attribute_is_not_affected_by_a_new_initial_value():
     class Before(Replicated):
         written: int = 10
         rejected: int = 10
@@ -120,8 +83,8 @@ def test_a_written_attribute_is_not_affected_by_a_new_default():
     with pytest.raises(Rejected):
         before.write("rejected")
 
-    after = restored(After, snapshot_of(restored(Before, snapshot_of(before), 2)), 2)
-    assert (after.written, after.rejected) == (10, 20)
+    after = restored(restored(before), After)
+    assert (after.written, after.rejected) == (10, 10)
 
 
 def test_both_ends_of_a_dict_are_found_after_removals_in_any_order():
@@ -170,7 +133,7 @@ def test_a_nan_key_behaves_the_same_after_a_restore():
     first = Readings()
     first.add()
     first.count()
-    second = restored(Readings, snapshot_of(first), 2)
+    second = restored(first)
     assert first.count() == second.count()
 
 
@@ -180,8 +143,7 @@ def test_a_watch_reports_cleared_and_restored_keys():
     in_command(store, lambda s: (s.table.clear(), setitem(s.table, 1, 7)))
     assert [next(watch), next(watch)] == [Changed(0, 0, None), Changed(1, 1, 7)]
 
-    with store.frozen():
-        store.table._restore(filled(1).table._capture())
+    restore(store, snapshot_of(filled(1)))
     assert [next(watch), next(watch)] == [Changed(1, 7, None), Changed(0, None, 0)]
 
 
@@ -213,7 +175,7 @@ def test_readers_on_other_threads_never_see_a_partial_command():
 
 
 def shrink(store: Store) -> None:
-    """Remove enough to cause every kind of compaction."""
+    """Remove items from several collections."""
     for _ in range(2):
         store.table.popitem(), store.line.get(), store.heap.get()
     store.members.clear()
@@ -223,10 +185,7 @@ def shrink(store: Store) -> None:
 @pytest.mark.parametrize(
     "action", [shrink, lambda s: fill(s, 1), WRITES["Dict evict in a loop"], WRITES["List delete slice"]]
 )
-def test_ctrl_c_leaves_a_command_either_applied_or_not(action, is_rejected, monkeypatch):
-    monkeypatch.setattr("raft_engine.replicated._tables.MIN_GARBAGE", 0)
-    monkeypatch.setattr("raft_engine.replicated._queues.MIN_GARBAGE", 0)
-
+def test_ctrl_c_leaves_a_command_either_applied_or_not(action, is_rejected):
     def outcome(store: Store) -> tuple[str, str]:
         """Describe the state, and the state after another command, which would reveal hidden corruption."""
         first = repr(store)

@@ -1,7 +1,8 @@
-"""Tests commands that fail, are interrupted, or could behave differently on different servers."""
+"""Tests commands that fail or are interrupted."""
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import itertools
 import os
@@ -14,10 +15,11 @@ from typing import Optional
 
 import pytest
 from cluster import SECONDS, until
-from raft_engine import GroupTime, List, Rejected, Replicated, Set, command
+from raft_engine import List, Rejected, Replicated, Set, command
 from support import started
 
-from .test_replicated import Bag, copy_of, restore, stored
+from .roundtrip import restore, restored, snapshot_of
+from .test_replicated import Bag
 
 
 @dataclass(frozen=True, order=True)
@@ -98,17 +100,16 @@ def test_an_interrupted_command_takes_effect_completely_or_not_at_all():
 
     for seed in range(12):
         fails = seed % 3 == 0
-        data = original._core.commands["run", 1].encode((seed, fails), {})
-        complete = copy_of(original)
-        complete._core.machine.run(data, 99, GroupTime(1, 1))
-        allowed = [(repr(each), stored(each)) for each in (original, complete)]
+        complete = restored(original)
+        with contextlib.suppress(Rejected):
+            complete.run(seed, fails)
+        allowed = [repr(original), repr(complete)]
 
         for line in itertools.count(1):
-            restore(bag, original)
-            if not is_interrupted_at(line, functools.partial(bag._core.machine.run, data, 99, GroupTime(1, 1))):
+            restore(bag, snapshot_of(original))
+            if not is_interrupted_at(line, functools.partial(bag.run, seed, fails)):
                 break
-            bag._core.machine.deadline()  # Like any later use of the object, this completes an interrupted rollback.
-            assert (repr(bag), stored(bag)) in allowed, (seed, line)
+            assert repr(bag) in allowed, (seed, line)
         assert line > 20
 
 
@@ -134,7 +135,7 @@ def test_a_snapshot_keeps_a_value_that_equals_its_default():
     race = Race()
     race.pay(Decimal("5.00"))
     race.pay(Decimal("-5.00"))
-    assert str(copy_of(race).balance) == "0.00"
+    assert str(restored(race).balance) == "0.00"
 
 
 def test_a_plain_set_is_added_in_the_same_order_everywhere():

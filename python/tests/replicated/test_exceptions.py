@@ -15,10 +15,9 @@ import raft_engine
 from cluster import SECONDS, until
 from raft_engine import Dict, Rejected, Replicated, command, query
 from raft_engine.testing import simulate
-from support import started
 
 from .test_clients import connect, open_member
-from .test_replicated import close_without_snapshot, open_shop, open_shops
+from .test_replicated import open_shop, open_shops
 
 CONSTRUCTED: list[str] = []
 
@@ -201,7 +200,7 @@ def test_any_text_can_be_the_reason_of_a_rejection(faulty):
 
 
 def test_the_caller_does_not_import_or_construct_what_a_member_names():
-    exceptions = Faulty()._core.exceptions
+    exceptions = Faulty()._core.machine.exceptions
     CONSTRUCTED.clear()
     for name in ("this.Zen", "builtins.exec", "builtins.SystemExit", "sys.exit", "Faulty", "SoldOutError"):
         error = exceptions.decode(b"\xc1" + msgspec.msgpack.encode(([name], "text")))
@@ -226,52 +225,33 @@ def test_concurrent_buyers_get_their_own_outcomes_across_a_failover(cluster):
         calls = [shop.buy.aio(timeout=SECONDS) for _ in range(200) for shop in shops.values()]
         outcomes = asyncio.gather(*calls, return_exceptions=True)
         await asyncio.sleep(0)  # Let the tasks propose their commands.
-        await asyncio.to_thread(close_without_snapshot, leader)
+        await asyncio.to_thread(leader.close)
         return await outcomes
 
     outcomes = asyncio.run(buy())
     assert (outcomes.count(None), sum(isinstance(outcome, ValueError) for outcome in outcomes)) == (50, 350)
 
 
-def test_a_failed_command_fails_again_on_replay(cluster):
+def test_a_failed_command_has_no_effect_after_a_restart(cluster):
     addresses = cluster.addresses(1)
     shop = open_shop(cluster, Faulty, 1, addresses)
     with pytest.raises(ValueError):
         shop.buy(timeout=SECONDS)
     shop.deliver()
-    close_without_snapshot(shop)
+    shop.close()
     assert open_shop(cluster, Faulty, 1, addresses).left == 1
 
 
-def test_running_out_of_memory_stops_the_replica(cluster):
+def test_running_out_of_memory_fails_only_the_command(cluster):
     member = open_member(cluster, Faulty)
-    with pytest.raises(raft_engine.RequestError) as caught:
+    with pytest.raises(MemoryError):
         member.fail("memory", timeout=SECONDS)
-    assert not isinstance(caught.value, raft_engine.ApplicationError)
-    assert isinstance(member.node.failure, MemoryError)
+    member.deliver(timeout=SECONDS)
+    assert member.left == 1
 
 
-def test_a_logged_command_whose_parameters_have_changed_stops_the_replica(cluster):
-    class Edited(Faulty):
-        @command
-        def deliver(self, count: int) -> None: ...
-
-    addresses = cluster.addresses(1)
-    shop = open_shop(cluster, Faulty, 1, addresses)
-    shop.deliver(timeout=SECONDS)
-    close_without_snapshot(shop)
-    with pytest.raises(raft_engine.StoppedError, match="assign it a new version"):
-        open_shop(cluster, Edited, 1, addresses)
-
-
-def test_repeated_failures_are_logged_once_and_without_the_state_lock(cluster, caplog):
+def test_repeated_failures_are_logged_once(cluster, caplog):
     member = open_member(cluster, Faulty)
-
-    def read_from_another_thread(record):
-        return not record.exc_info or started(lambda: member.left).result(SECONDS) == 0
-
-    caplog.handler.addFilter(read_from_another_thread)
-    cluster.callback(caplog.handler.removeFilter, read_from_another_thread)
     for _ in range(20):
         with pytest.raises(ValueError):
             member.buy(timeout=SECONDS)

@@ -17,7 +17,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from raft_engine import Json, Since
 
-from .roundtrip import described, echo_class, restored, store_class
+from .roundtrip import described, echo_class, restored, snapshot_of, store_class
 
 
 class Case(NamedTuple):
@@ -205,4 +205,4 @@ def test_an_annotation_is_rejected_or_preserves_every_value(case, data):
         with restored(original) as copy:
             assert described(list(original.values.values())) == described(values)
             assert described(list(copy.values.values())) == described(values)
-            assert list(copy._core.machine.snapshot()) == list(original._core.machine.snapshot())
+            assert snapshot_of(copy) == snapshot_of(original)

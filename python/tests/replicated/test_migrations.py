@@ -7,7 +7,8 @@ import raft_engine
 from cluster import SECONDS, until
 from raft_engine import Dict, List, Replicated, command, migration, testing
 
-from .test_replicated import close_without_snapshot, copy_of, open_shop, open_shops
+from .roundtrip import leap, snapshot_of, upgraded
+from .test_replicated import open_shop, open_shops
 from .test_timers import HOUR
 
 
@@ -53,16 +54,13 @@ class New(Old):
 
 
 class WithoutExpire(Replicated):
-    @command(version=2)
+    @command
     def subscribe(self, name: str) -> None: ...
 
 
 class WithOtherParameters(Old):
     @command
     def expire(self, number: int) -> None: ...
-
-    @command(version=2)
-    def added(self) -> None: ...
 
 
 class Migrated(New):
@@ -89,37 +87,8 @@ class Broken(Migrated):
         raise ZeroDivisionError("a mistake")
 
 
-class Forgetful(WithoutExpire):
-    prices: Dict[str, float]
-
-    @command
-    def price(self, sku: str, price: float) -> None:
-        self.prices[sku] = price
-
-
-class Unmigrated(New):
-    @command(version=3)
-    def added(self) -> None: ...
-
-
 def calls(instance: Replicated) -> list[tuple]:
     return [(pending.command, pending.version, pending.arguments) for pending in instance.pending_timers()]
-
-
-def upgraded(old: Old, kind: type) -> Replicated:
-    """Return an in-memory object of a newer class that has taken over the state of `old` and has been upgraded."""
-    old.close()
-    new = copy_of(old, kind)
-    for version in range(2, new._core.version + 1):
-        new._core.machine.upgrade(version, new.revision + 1)
-    return new
-
-
-def tick(instance: Replicated, seconds: int) -> None:
-    core = instance._core
-    core.machine.tick(
-        instance.revision + 1, raft_engine.GroupTime(*(at + seconds * 10**9 for at in core.transactions.time))
-    )
 
 
 # ---- Timers ----
@@ -129,7 +98,7 @@ def test_an_earlier_version_sets_the_timers_that_it_always_did():
     old = Old()
     old.sweep()
     with upgraded(old, New) as new:
-        tick(new, 2 * HOUR)
+        leap(new, 2 * HOUR)
         new.sweep()
         assert list(new.runs) == ["sweep 1", "sweep 1", "sweep 2"]
         assert calls(new) == [("sweep", 1, ()), ("sweep", 2, (10,))]
@@ -148,45 +117,17 @@ def test_pending_timers_can_be_listed():
         assert pending == (1, "expire", 1, ("ann",), pytest.approx(old.now + HOUR), False)
 
 
-@pytest.mark.parametrize(
-    ("kind", "close", "message"),
-    [
-        (WithoutExpire, Old.close, "timer 1 runs version 1 of command expire"),
-        (WithOtherParameters, Old.close, "cannot run timer 1"),
-        (WithoutExpire, close_without_snapshot, "the log contains version 1 of command subscribe"),
-    ],
-)
-def test_code_that_cannot_run_a_timer_is_rejected_while_a_rollback_is_possible(cluster, kind, close, message):
-    addresses = cluster.addresses(1)
-    old = open_shop(cluster, Old, 1, addresses)
-    old.subscribe("ann", timeout=SECONDS)
-    close(old)
+@pytest.mark.parametrize("kind", [WithoutExpire, WithOtherParameters])
+def test_a_timer_waits_for_a_release_that_can_run_it(kind):
+    old = Old()
+    old.subscribe("ann")
+    with upgraded(old, kind) as unable:
+        leap(unable, 2 * HOUR)
+        assert (calls(unable), unable.timer_failures) == ([("expire", 1, ("ann",))], 0)
 
-    with pytest.raises((LookupError, TypeError), match=message):
-        testing.replay(cluster.directory / "1", kind)
-    with pytest.raises(raft_engine.StoppedError, match=message):
-        open_shop(cluster, kind, 1, addresses)
-    assert calls(open_shop(cluster, Old, 1, addresses)) == [("expire", 1, ("ann",))]
-
-
-def test_a_member_that_has_missed_a_timer_does_not_allow_the_upgrade(cluster):
-    addresses = cluster.addresses(3)
-    shops = open_shops(cluster, Old, addresses)
-    shops[3].price("a", 1, timeout=SECONDS)
-    shops[3].close()
-    shops[1].subscribe("ann", timeout=SECONDS)
-    for id in (1, 2):
-        shops[id].close()
-
-    shops = {id: open_shop(cluster, kind, id, addresses) for id, kind in ((3, Forgetful), (1, New), (2, New))}
-    until(lambda: shops[3].node.failure, "the third member to stop")
-    shops[1].price("a", 2, timeout=SECONDS)
-    assert shops[1].node.status().version == 1
-
-    shops[3].close()
-    old = open_shop(cluster, Old, 3, addresses)
-    old.read_barrier(SECONDS)
-    assert calls(old) == [("expire", 1, ("ann",))]
+    with upgraded(unable, Old) as able:
+        leap(able, 2)
+        assert (list(able.runs), calls(able)) == (["ann"], [])
 
 
 def test_a_configured_version_limit_is_kept(cluster):
@@ -202,7 +143,7 @@ def test_a_configured_version_limit_is_kept(cluster):
 # ---- Migrations ----
 
 
-def test_migrations_run_once_and_identically_on_every_member(cluster):
+def test_migrations_run_once(cluster):
     addresses = cluster.addresses(3)
     shops = open_shops(cluster, Old, addresses)
     shops[1].price("a", 1.5, timeout=SECONDS)
@@ -211,30 +152,25 @@ def test_migrations_run_once_and_identically_on_every_member(cluster):
         shops[id].close()
         shops[id] = open_shop(cluster, Migrated, id, addresses)
 
-    until(lambda: all(len(shop.runs) == 3 for shop in shops.values()), "both migrations")
+    until(
+        lambda: all(len(shop.runs) == 3 for shop in shops.values()), "both migrations", despite=raft_engine.SchemaError
+    )
     shops[1].close()
     shops[1] = open_shop(cluster, Migrated, 1, addresses)
     for shop in shops.values():
         assert (dict(shop.cents), calls(shop)) == ({"a": 150}, [("sweep", 2, (5,))])
         assert list(shop.runs) == list(shops[2].runs)
-    until(lambda: len({shop._core.machine.state_digest() for shop in shops.values()}) == 1, "identical states")
-
-
-def test_the_digest_covers_a_migration():
-    assert upgraded(Old(), Migrated)._core.machine.digest() != upgraded(Old(), Unmigrated)._core.machine.digest()
+    until(lambda: len({snapshot_of(shop) for shop in shops.values()}) == 1, "identical states")
 
 
 def test_a_delay_in_a_migration_counts_from_the_upgrade():
     old = Old()
     old.sweep()
-    with upgraded(old, Migrated) as new, copy_of(new) as restored:
-        for shop in (new, restored):
-            assert shop._core.machine.deadline().log_time <= shop._core.transactions.time.log_time + 1
-            tick(shop, 100 * HOUR)  # The group was idle for a long time before the upgrade.
-            tick(shop, HOUR - 1)
-            assert shop.runs[-1] == "migration 3"
-            tick(shop, 1)
-            assert shop.runs[-1] == "sweep 2"
+    with upgraded(old, Migrated) as new:
+        leap(new, HOUR - 1)
+        assert new.runs[-1] == "migration 3"
+        leap(new, HOUR + 1)
+        assert new.runs[-1] == "sweep 2"
 
 
 def test_a_new_group_does_not_run_migrations(cluster):
@@ -249,20 +185,20 @@ def test_replay_runs_pending_migrations_and_a_failed_one_can_be_corrected(cluste
         old.price("a", 1.5, timeout=SECONDS)
 
     assert dict(testing.replay(directory, Migrated).cents) == {"a": 150}
-    message = "migration _convert_to_cents to version 2 failed: ZeroDivisionError: a mistake"
-    with pytest.raises(RuntimeError, match=message):
+    with pytest.raises(raft_engine.SchemaError, match="ZeroDivisionError: a mistake"):
         testing.replay(directory, Broken)
 
-    with pytest.raises(raft_engine.StoppedError, match=message):
-        open_shop(cluster, Broken, 1, addresses)
+    for kind in (Broken, Old):
+        with open_shop(cluster, kind, 1, addresses) as shop:
+            assert (shop.prices, shop.group_version, shop.node.status().version) == ({"a": 1.5}, 1, 1)
     assert dict(open_shop(cluster, Migrated, 1, addresses).cents) == {"a": 150}
 
 
 def test_invalid_migrations_are_rejected():
     with pytest.raises(TypeError, match="would never run"):
         migration(version=1)(lambda self: None)
-    with pytest.raises(TypeError, match="only parameter"):
-        migration(version=2)(lambda self, extra: None)
+    with pytest.raises(TypeError, match="must be a plain method"):
+        migration(version=2)(lambda self, old, extra: None)
     with pytest.raises(TypeError, match="two migrations to version 2"):
         type("Twice", (Migrated,), {"_again": migration(version=2)(lambda self: None)})()
 
@@ -332,7 +268,7 @@ def test_a_timer_that_writes_to_a_retired_field_is_counted_as_failed():
     old = Old()
     old.subscribe("ann")
     with upgraded(old, Sweeping) as new:
-        tick(new, 2 * HOUR)
+        leap(new, 2 * HOUR)
         assert (list(new.runs), new.timer_failures) == ([], 1)
 
 

@@ -66,7 +66,7 @@ def test_a_mistake_in_a_command_undoes_it(mistake, error, advice):
 
 
 def test_attributes_that_need_a_command_or_a_member_say_so():
-    with pytest.raises(NotInCommandError, match="use the `random` module"):
+    with pytest.raises(NotInCommandError, match="only in a command"):
         Shop().random.random()
     with pytest.raises(RaftError, match=r"raft_engine\.open"):
         Shop().node.status()

@@ -8,9 +8,10 @@ from typing import Any, Optional
 import msgspec
 import pytest
 from raft_engine import Json, Rejected, Replicated, command
-from raft_engine.replicated._command import command_bytes
 from raft_engine.replicated._values import MAX_NESTING, encode
 from raft_engine.replicated._values.nesting import is_shallow
+
+from .roundtrip import propose
 
 
 @dataclass(frozen=True)
@@ -62,8 +63,8 @@ def test_bytes_in_the_log_are_rejected_at_the_same_depth():
     for depth in (MAX_NESTING, 500, 950, 20_000):
         arguments = b"\x91" * (depth + 1) + b"\x00"
         with pytest.raises(Rejected):
-            notes._core.run_here(command_bytes("note", 1, arguments))
-    notes._core.run_here(command_bytes("note", 1, b"\x91" * MAX_NESTING + b"\x00"))
+            propose(notes, encode(("note", 1, msgspec.Raw(arguments))))
+    propose(notes, encode(("note", 1, msgspec.Raw(b"\x91" * MAX_NESTING + b"\x00"))))
 
 
 def test_deeply_nested_results_and_state_are_rejected():

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import io
 import math
 import random
 import threading
@@ -29,8 +28,9 @@ from raft_engine import (
     Set,
     command,
 )
-from raft_engine.replicated._command import command_bytes
 from support import SETTINGS, started
+
+from .roundtrip import call_bytes, restored, snapshot_of
 
 
 @dataclass(frozen=True)
@@ -190,7 +190,7 @@ def test_fields_behave_like_plain_python_even_after_rejections():
             bag.run(seed, False)
             mutate(plain, random.Random(seed))
         if seed % 500 == 1:
-            bag = copy_of(bag)
+            bag = restored(bag)
 
         assert set(bag.table.items()) == set(plain.table.items()), seed
         assert set(bag.members) == set(plain.members), seed
@@ -202,11 +202,11 @@ def test_fields_behave_like_plain_python_even_after_rejections():
 def test_a_rejected_command_changes_nothing():
     shop = Shop()
     shop.deliver("a", 2)
-    before = repr(shop), stored(shop)
+    before = repr(shop), snapshot_of(shop)
     with pytest.raises(Rejected) as caught:
         shop.reserve("a", 3)
     assert (caught.value.reason, caught.value.rejection_code) == ("too few", 7)
-    assert (repr(shop), stored(shop)) == before
+    assert (repr(shop), snapshot_of(shop)) == before
     assert shop.reserve("a", 2) == 0
     assert (shop.sold, shop.latest, shop.visits.value) == (2, Order("a", 2), 1)
 
@@ -300,14 +300,6 @@ def test_commands_do_not_call_commands():
     with pytest.raises(raft_engine.InCallbackError, match="method without @command"):
         nested.outer()
     nested.inner()
-
-
-def test_a_frozen_object_rejects_blocking_calls():
-    shop = Shop()
-    for call in (lambda: shop.deliver("a", 1), shop.read_barrier, shop.close):
-        with shop.frozen(), pytest.raises(raft_engine.InCallbackError):
-            call()
-    shop.deliver("a", 1)
 
 
 def test_an_invalid_result_fails_the_command():
@@ -410,7 +402,7 @@ async def test_a_waiter_can_be_cancelled_as_the_lock_is_freed(iterations):
 
     with shop.nightly.hold():
         waiter = asyncio.create_task(hold())
-        while not any(reference()._wakes for reference in shop.nightly._watches):
+        while not any(reference()._wakes for reference in shop._core.watches._by_table.get("nightly", ())):
             await asyncio.sleep(0)
 
     for _ in range(iterations):
@@ -455,31 +447,9 @@ def test_snapshots_hold_the_whole_state():
     for _ in range(3):
         shop.reserve("a", 2)
     with shop.nightly.hold(name="me"):
-        copy = copy_of(shop)
+        copy = restored(shop)
         assert repr(copy) == repr(shop)
-        assert copy._core.machine.state_digest() == shop._core.machine.state_digest()
-
-
-def stored(instance: Replicated) -> dict:
-    """Return the encoded contents of every field."""
-    with instance.frozen():
-        return {name: list(field._capture()) for name, field in instance._core.state.items()}
-
-
-def restore(target: Replicated, original: Replicated) -> None:
-    """Replace the state of `target` with a snapshot of the original."""
-
-    class Reader(io.BytesIO):
-        revision, version = original.revision, original._core.transactions.version
-
-    target._core.machine.restore(Reader(b"".join(original._core.machine.snapshot())))
-
-
-def copy_of(original: Replicated, kind: Optional[type] = None) -> Replicated:
-    """Return an object, by default of the same class, that was restored from a snapshot of the original."""
-    copy = (kind or type(original))()
-    restore(copy, original)
-    return copy
+        assert snapshot_of(copy) == snapshot_of(shop)
 
 
 # ---- Clusters ----
@@ -494,10 +464,17 @@ def open_shops(cluster, kind, addresses: dict) -> dict:
     return {id: open_shop(cluster, kind, id, addresses) for id in addresses}
 
 
-def close_without_snapshot(shop) -> None:
-    """Close a member so that its next start replays the log, as it would after a crash."""
-    shop.node.stop(SECONDS)
-    shop.close()
+def lead(target, *others) -> None:
+    """Make a member the leader."""
+    id = target.node.server.status().id
+
+    def has_taken_over():
+        for other in others:
+            if other.node.status().role is raft_engine.Role.LEADER:
+                other.node.transfer_leadership(id)
+        return target.node.status().role is raft_engine.Role.LEADER
+
+    until(has_taken_over, f"member {id} to lead", despite=raft_engine.RequestError)
 
 
 @pytest.fixture
@@ -523,7 +500,7 @@ def test_commands_run_on_all_servers_and_survive_the_leader(cluster):
     assert sorted(asyncio.run(buy())) == list(range(2600, 3000))
     other.read_barrier(SECONDS)
     assert (other.stock["a"], other.sold, other.visits.value) == (2600, 400, 400)
-    assert other._core.machine.state_digest() == follower._core.machine.state_digest()
+    assert snapshot_of(other) == snapshot_of(follower)
 
 
 def test_a_failing_command_does_not_stop_the_group(shop):
@@ -548,7 +525,7 @@ def test_a_restart_restores_snapshot_and_log(cluster):
     first = shop.draw(timeout=SECONDS)
     assert shop.reserve("a", 2, timeout=SECONDS) == 3
     before = repr(shop)
-    close_without_snapshot(shop)
+    shop.close()
 
     shop = open_shop(cluster, Shop, 1, addresses)
     assert repr(shop) == before
@@ -623,35 +600,6 @@ async def test_a_canceled_candidate_does_not_keep_the_lock(shop):
     assert shop.nightly.holder is None
 
 
-async def test_a_frozen_state_does_not_block_timeouts_or_the_event_loop(shop):
-    await shop.deliver.aio("a", 1)
-    is_frozen, may_thaw = threading.Event(), threading.Event()
-
-    def freeze():
-        with shop.frozen():
-            is_frozen.set()
-            return may_thaw.wait(SECONDS)
-
-    frozen = started(freeze)
-    assert is_frozen.wait(SECONDS)
-
-    with pytest.raises(raft_engine.RequestError):
-        shop.deliver("b", 1, timeout=0.05)
-    with pytest.raises(raft_engine.RequestError):
-        await shop.deliver.aio("b", 1, timeout=0.05)
-    with pytest.raises(raft_engine.RequestError):
-        shop.nightly.hold(ttl=0.05, timeout=0).__enter__()
-    for wait in (shop.nightly.hold().__aenter__, shop.stock.watch().__anext__):
-        with pytest.raises(asyncio.TimeoutError):
-            await asyncio.wait_for(wait(), 0.05)
-
-    waiting = asyncio.create_task(shop.deliver.aio("a", 1))
-    await asyncio.sleep(0)
-    may_thaw.set()
-    assert await waiting == 2
-    assert frozen.result(SECONDS), "a call blocked on the frozen state"
-
-
 def test_an_invalid_duration_is_rejected_before_the_command_is_proposed(shop):
     for wrong in (-1, math.nan):
         with pytest.raises(ValueError, match="timeout"):
@@ -685,14 +633,14 @@ def test_a_watch_wakes_a_coroutine_and_a_thread(shop):
 def test_a_watch_ends_when_the_server_closes(shop):
     shop.deliver("a", 4, timeout=SECONDS)
     before = started(lambda: list(shop.stock.watch()))
-    until(lambda: shop.stock._watches, "the watch")
+    until(lambda: shop._core.watches._by_table.get("stock"), "the watch")
     shop.node.close()
     after = started(lambda: list(shop.stock.watch()))
     assert (before.result(SECONDS), after.result(SECONDS)) == ([], [])
 
 
 def test_malformed_commands_are_rejected(shop):
-    for data in (b"", b"no command", b"\x05"):
+    for data in (b"", b"no command", b"\x05", call_bytes("gone"), call_bytes("deliver", 1), call_bytes(".other")):
         with pytest.raises(raft_engine.Rejected):
             shop.node.propose(data, timeout=SECONDS)
     shop.deliver("a", 4, timeout=SECONDS)
@@ -700,9 +648,7 @@ def test_malformed_commands_are_rejected(shop):
 
 def test_a_watch_ends_when_the_group_stops(shop):
     shop.deliver("a", 4, timeout=SECONDS)
-    # The application does not define this command.
-    with pytest.raises(raft_engine.RequestError):
-        shop.node.propose(command_bytes("gone", 1, b"\x90"), timeout=SECONDS)
+    shop.node.stop(SECONDS)
     assert started(lambda: list(shop.stock.watch())).result(SECONDS) == []
 
 

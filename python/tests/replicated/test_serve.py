@@ -47,8 +47,6 @@ def test_a_named_server_can_be_configured_with_options_or_settings(cluster):
             shop.deliver(timeout=SECONDS)
             assert member.end(signal.SIGTERM) == 0
 
-    [group] = raft_engine.recover.inspect(cluster.directory / "faulty-a").groups
-    assert group.snapshot_index > 0
     assert raft_engine.testing.replay(cluster.directory / "faulty-a", Faulty).left == len(ways)
 
 
@@ -67,15 +65,18 @@ def test_the_http_endpoints_report_readiness_and_metrics(cluster):
     assert first.end(signal.SIGTERM) == 0
 
 
-def test_a_member_that_stops_prints_the_reason_and_fails(cluster):
-    port = cluster.address()
-    member = serve(cluster, "1", "--members", cluster.address(), "--client-listen", port)
-    member.line()
+def test_a_member_that_cannot_use_its_data_prints_the_reason_and_fails(cluster):
+    common = ["--members", cluster.address(), "--client-listen", port := cluster.address()]
+    member = serve(cluster, "1", *common)
     with raft_engine.connect(Faulty, [port]) as shop:
         shop.deliver(timeout=SECONDS)
-        shop._core.submit("fail", "memory")
-        assert member.wait(SECONDS) == 1
-    assert member.log().splitlines()[-1].startswith("error: ") and "MemoryError" in member.log().splitlines()[-1]
+    assert member.end(signal.SIGTERM) == 0
+
+    (cluster.directory / "other.py").write_text("import raft_engine\nclass Faulty(raft_engine.Replicated): n: int = 0")
+    command = [sys.executable, "-m", "raft_engine", "serve", "other:Faulty", "--data-dir", "faulty-1"]
+    member = Process(cluster, "2", *command, *common)
+    assert member.wait(SECONDS) == 1
+    assert member.log().splitlines()[-1].startswith("error: this release of Faulty adds `n` and omits")
 
 
 def test_an_unusable_http_address_is_explained(cluster):
@@ -158,13 +159,3 @@ def test_members_and_clients_see_the_lineage_change(cluster):
     open_member(cluster, Faulty, port)
     with pytest.raises(raft_engine.AuthError, match="created separately"):
         client.changes(timeout=SECONDS)
-
-
-def test_a_command_cannot_use_the_lineage():
-    class Curious(Faulty):
-        @raft_engine.command
-        def peek(self) -> bool:
-            return self.lineage is None
-
-    with pytest.raises(raft_engine.ApplicationError, match="cannot use the lineage"):
-        Curious().peek()

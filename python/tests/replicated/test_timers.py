@@ -8,11 +8,12 @@ import time
 import pytest
 import raft_engine
 from cluster import SECONDS, until
-from raft_engine import GroupTime, List, Lock, Rejected, Replicated, Timer, command
+from raft_engine import List, Lock, Rejected, Replicated, Timer, command
 from raft_engine.testing import simulate
 from support import undo
 
-from .test_replicated import copy_of, open_shop, open_shops
+from .roundtrip import leap, restored, snapshot_of
+from .test_replicated import open_shop, open_shops
 
 HOUR = 3600
 
@@ -39,23 +40,25 @@ class Kitchen(Replicated):
         self.at(when, self.ring, name="at")
 
     @command
+    def set_wrong(self) -> None:
+        self.after(1, print)
+
+    @command
+    def note_revision(self) -> None:
+        self.rung.append((str(self.revision), 0, 0))
+
+    @command
+    def set_together(self, count: int) -> None:
+        for _ in range(count):
+            self.after(0, self.note_revision)
+
+    @command
     def cancel(self, timer: Timer) -> bool:
         return self.cancel_timer(timer)
 
 
 def names(kitchen):
     return [name for name, _, _ in kitchen.rung]
-
-
-def leap(kitchen, seconds):
-    """Apply a future tick to an in-memory object, simulating a jump in log time."""
-    core = kitchen._core
-    now = GroupTime(*(at + seconds * 10**9 for at in core.transactions.time))
-    return list(
-        core.machine.apply(
-            [raft_engine.Command(kitchen.revision + 1, 1, now.log_time, b"", now.wall_time, is_tick=True)]
-        )
-    )
 
 
 @pytest.fixture(params=["in memory", "on a server"])
@@ -80,6 +83,13 @@ def test_timers_fire_in_order_and_never_early(kitchen):
     assert not kitchen.cancel(timers["soon"][0])
 
 
+def test_timers_that_are_due_together_have_their_own_revisions(kitchen):
+    kitchen.set_together(2500, timeout=SECONDS)  # More than one tick fires.
+    until(lambda: len(kitchen.rung) == 2500, "all timers")
+    revisions = list(map(int, names(kitchen)))
+    assert revisions == sorted(set(revisions))
+
+
 def test_a_wall_clock_timer_requires_a_time_zone(kitchen):
     with pytest.raises(Rejected, match="zone"):
         kitchen.set_at(datetime.datetime(2030, 1, 1), timeout=SECONDS)
@@ -93,15 +103,15 @@ def test_timers_are_set_only_in_commands(kitchen):
     with pytest.raises(raft_engine.NotInCommandError):
         kitchen.after(1, kitchen.ring, "a")
     with pytest.raises(TypeError, match="@command"):
-        kitchen.after(1, print)
+        kitchen.set_wrong()
 
 
 def test_a_snapshot_preserves_timers_and_their_ids():
     with Kitchen() as kitchen:
         timers = [kitchen.set(hours * HOUR, str(hours))[0] for hours in (3, 1, 2)]
         kitchen.cancel(timers[2])
-        with copy_of(kitchen) as copy:
-            assert copy._core.machine.state_digest() == kitchen._core.machine.state_digest()
+        with restored(kitchen) as copy:
+            assert snapshot_of(copy) == snapshot_of(kitchen)
             leap(copy, 4 * HOUR)
             assert names(copy) == ["1", "3"]
             assert copy.set(HOUR, "new")[0] not in timers
@@ -133,7 +143,6 @@ def test_a_time_jump_does_not_expire_a_lock():
     with Kitchen() as kitchen:
         kitchen.oven.take(1, HOUR, "baker")
         leap(kitchen, 2 * HOUR)
-        kitchen._core._tick_here()
         assert kitchen.oven.holder == "baker"
         assert kitchen.oven.take(2, HOUR, "thief").token == 0
 

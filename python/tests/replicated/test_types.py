@@ -22,10 +22,9 @@ import pytest
 import raft_engine
 from msgspec import Meta
 from raft_engine import Dict, Rejected, Replicated, command, query
-from raft_engine.replicated._command import command_bytes
 from raft_engine.replicated._values import Codec, encode
 
-from .roundtrip import described, echo_class, restored, store_class
+from .roundtrip import call_bytes, described, echo_class, propose, restored, store_class
 
 T = TypeVar("T")
 Positive = Annotated[int, Meta(gt=0)]
@@ -311,8 +310,7 @@ def test_an_integer_out_of_range_is_rejected_unless_it_is_an_argument():
     ("kind", "plain", "message"),
     [
         (Positive, 0, "gt=0"),
-        (Point, {"x": 1, "y": 2, "z": 3}, "unknown attribute 'z'"),
-        (Pair, [1, 2, 3], "unknown attribute at position 2"),
+        (Point, {"y": 1}, "lacks the attribute 'x'"),
         (Options, {"height": 1}, "does not declare the key 'height'"),
         (Union[Cat, Dog], {"type": "os.system"}, "without the tag"),
         (datetime, "2030-01-02T03:00:00[../../etc/passwd]", "not a valid"),
@@ -321,15 +319,14 @@ def test_an_integer_out_of_range_is_rejected_unless_it_is_an_argument():
     ],
 )
 def test_members_validate_the_arguments_that_they_receive(kind, plain, message):
-    version = echo_class(kind)()._core.commands["call", 1]
     with pytest.raises(TypeError, match=message):
-        version.run(msgspec.Raw(encode([plain])))
+        propose(echo_class(kind)(), call_bytes("call", plain))
 
 
 def test_data_in_the_msgspec_encoding_is_still_read():
     when = datetime(2030, 1, 2, 3, 4, 5, 6, timezone.utc)
     for kind, value in ((datetime, when), (time, when.timetz()), (Cat, Cat()), (Price, Price(1)), (Pair, Pair(1, 2))):
-        assert described(Codec(kind, "field").decode_many(encode([value]))) == described([value])
+        assert described(list(Codec(kind, "field").decode_many(encode([value])))) == described([value])
 
 
 @pytest.mark.parametrize(
@@ -351,9 +348,7 @@ def test_omitted_arguments_receive_a_new_copy_of_their_default():
     log = Log()
     assert [log.add(0), log.add(last=3, first=0)] == [[1, 0, 2], [1, 0, 3]]
 
-    version = log._core.commands["add", 1]
-    assert version.encode((0,), {}) == command_bytes("add", 1, encode([0, [1], 2]))
-    assert [version.run(msgspec.Raw(encode([0])))[0] for _ in range(2)] == [encode([1, 0, 2])] * 2
+    assert [propose(log, call_bytes("add", 0)) for _ in range(2)] == [encode([1, 0, 2])] * 2
 
 
 # ---- Annotations that are rejected ----

@@ -6,12 +6,11 @@ import threading
 
 import pytest
 import raft_engine
-from cluster import SECONDS, Process
+from cluster import SECONDS, Process, until
 from raft_engine import Config, Dict, Lock, Rejected, Replicated, command, field
-from raft_engine.replicated._command import command_bytes
 
-from .roundtrip import restored
-from .test_replicated import SETTINGS, close_without_snapshot, open_shop, open_shops
+from .roundtrip import call_bytes
+from .test_replicated import SETTINGS, open_shop, open_shops
 
 
 class Old(Replicated):
@@ -63,8 +62,8 @@ def test_new_versions_are_used_once_all_servers_know_them(cluster):
         pass
 
     # An application that bypasses these checks does not stop any server.
-    with pytest.raises(Rejected, match="needs version 2"):
-        shops[1].node.propose(command_bytes("double", 2, b"\x90"), SECONDS)
+    with pytest.raises(Rejected, match="version 2"):
+        shops[1].node.propose(call_bytes("double", version=2), SECONDS)
     assert shops[2].add(1, timeout=SECONDS) == 3
 
     waiting = threading.Thread(target=lambda: shops[1].add(1, "note"))
@@ -77,7 +76,7 @@ def test_new_versions_are_used_once_all_servers_know_them(cluster):
     shops[1].read_barrier(SECONDS)
     assert (shops[1].total, dict(shops[1].notes)) == (8, {"note": 1})
     with shops[2].nightly.hold(ttl=9, timeout=SECONDS):
-        assert shops[2].node.status().version == 2
+        until(lambda: shops[2].node.status().version == 2, "the version of the group")
 
 
 def test_tasks_that_waited_for_a_version_are_not_overtaken(cluster):
@@ -155,104 +154,3 @@ def test_an_old_application_cannot_open_a_newer_group(cluster):
         assert shop.add(1, "a", timeout=SECONDS) == 1
     with pytest.raises(raft_engine.StartError, match="needs version 2"):
         open_shop(cluster, Old, 1, addresses)
-
-
-def test_an_unversioned_new_command_stops_an_old_application_until_it_is_upgraded(cluster):
-    class Careless(Old):
-        @command
-        def clear(self) -> None:
-            self.total = 7
-
-    addresses = cluster.addresses(1)
-    shop = open_shop(cluster, Careless, 1, addresses)
-    shop.clear(timeout=SECONDS)
-    close_without_snapshot(shop)
-    with pytest.raises(raft_engine.StoppedError, match="install it here") as caught:
-        open_shop(cluster, Old, 1, addresses)
-    assert isinstance(caught.value.__cause__, LookupError)
-    assert open_shop(cluster, Careless, 1, addresses).add(1, timeout=SECONDS) == 8
-
-
-class Parking(Replicated):
-    permits: Dict[str, int]
-    unused: int = 0
-
-    @command
-    def issue(self, plate: str) -> None:
-        self.permits[plate] = 1
-
-
-def parking_with(*names: str) -> type:
-    return type("Parking", (Replicated,), {"__annotations__": dict.fromkeys(names, Dict[str, int])})
-
-
-def test_a_renamed_field_is_an_error_instead_of_being_empty(cluster):
-    addresses = cluster.addresses(1)
-    with open_shop(cluster, Parking, 1, addresses) as parking:
-        parking.issue("a", timeout=SECONDS)
-
-    with pytest.raises(raft_engine.StoppedError, match="declares `passes` instead of `permits`"):
-        open_shop(cluster, parking_with("passes"), 1, addresses)
-    assert open_shop(cluster, Parking, 1, addresses).permits == {"a": 1}
-
-
-def test_fields_can_be_removed_and_added_in_separate_releases():
-    parking = Parking()
-    parking.issue("a")
-    removed = restored(parking, parking_with())
-    added = restored(removed, parking_with("passes"))
-    assert restored(added, Parking).permits == {"a": 1}
-
-
-def test_a_field_without_data_can_be_renamed():
-    parking = Parking()
-    parking.issue("a")
-    assert restored(parking, parking_with("permits", "renamed")).permits == {"a": 1}
-
-
-class Replaced(Replicated):
-    """Replaces the fields of `Parking`."""
-
-    passes: Dict[str, int]
-
-    @command
-    def issue(self, plate: str) -> None:
-        self.passes[plate] = 1
-
-
-def test_a_release_that_replaced_an_empty_field_can_be_rolled_back(cluster):
-    addresses = cluster.addresses(1)
-    with open_shop(cluster, Parking, 1, addresses) as parking:
-        parking.read_barrier(SECONDS)
-    for plate in "ab":
-        with open_shop(cluster, Replaced, 1, addresses) as replaced:
-            replaced.issue(plate, timeout=SECONDS)
-
-    with open_shop(cluster, Parking, 1, addresses) as parking:
-        assert parking.permits == {}
-    assert open_shop(cluster, Replaced, 1, addresses).passes == {"a": 1, "b": 1}
-
-
-def test_a_rollback_can_skip_releases():
-    replaced = restored(restored(Parking(), parking_with("permits")), Replaced)
-    replaced.issue("a")
-    assert restored(restored(replaced, parking_with("passes", "fines")), Parking).permits == {}
-
-
-def test_a_release_that_was_rolled_back_is_a_rename_once_the_field_has_data():
-    parking = restored(restored(Parking(), Replaced), Parking)
-    parking.issue("a")
-    with pytest.raises(LookupError, match="declares `passes` instead of `permits`"):
-        restored(parking, Replaced)
-
-
-def test_reusing_the_name_of_an_earlier_field_is_still_a_rename():
-    replaced = restored(Parking(), Replaced)
-    replaced.issue("a")
-    with pytest.raises(LookupError, match="declares `permits` instead of `passes`"):
-        restored(replaced, parking_with("permits"))
-
-
-def test_earlier_fields_do_not_affect_the_digests():
-    upgraded, new = restored(Parking(), Replaced)._core.machine, restored(Replaced())._core.machine
-    assert (upgraded.digest(), upgraded.state_digest()) == (new.digest(), new.state_digest())

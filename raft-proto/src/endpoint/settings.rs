@@ -101,7 +101,7 @@ pub struct Settings {
     /// again.
     ///
     /// With `auto`, a group is checked about once a second, but only while its digest takes less than about 10 ms. With
-    /// an interval, it is checked however long its digest takes. Python's replicated objects default to 1000.
+    /// an interval, it is checked however long its digest takes.
     pub consistency_check_interval: Option<Duration>,
     /// Whether the absence of a `consistency_check_interval` means `auto` rather than `off`.
     pub default_consistency_checks: bool,
@@ -156,7 +156,7 @@ pub struct Settings {
     pub snapshot_log_bytes: u64,
     /// Approximately how long after applying a command a group takes a snapshot that includes it, even if its log is
     /// small. This limits the age of the commands that a restart replays. With `None`, only the size of the log and
-    /// `history_retention_ms` trigger snapshots. Python's replicated objects default to ten minutes.
+    /// `history_retention_ms` trigger snapshots.
     pub snapshot_interval: Option<Duration>,
     /// Maximum rate, in bytes per second, at which a snapshot is sent to one peer. 0 means unlimited.
     pub snapshot_bytes_per_second: u64,

@@ -45,7 +45,8 @@ def test_clients_work(cluster: Cluster, pairing: str, kind: str, has_secrets: bo
     group.check_consistency()
 
 
-@pytest.mark.parametrize("pairing", PAIRINGS)
+# The members of a replicated object are upgraded before its clients.
+@pytest.mark.parametrize("pairing", [name for name, (client, _) in PAIRINGS.items() if client is OLD])
 def test_client_of_a_replicated_object_works(cluster: Cluster, pairing: str) -> None:
     build, servers = PAIRINGS[pairing]
     group = MixedGroup(cluster, Layout("object", has_secrets=True), build)

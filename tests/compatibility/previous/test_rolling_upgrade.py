@@ -104,13 +104,6 @@ def test_state_machine_keeps_every_write(cluster: Cluster, layout: str) -> None:
     group.check_writes()
 
 
-def test_replicated_object_keeps_every_write(cluster: Cluster) -> None:
-    group = LoadedGroup(cluster, Layout("object"))
-    group.upgrade_downgrade_and_upgrade()
-    group.raise_format()
-    group.check_writes()
-
-
 def test_previous_release_refuses_a_raised_format(cluster: Cluster) -> None:
     """The trial format gives the current build a format to raise to, even if it has no new one of its own."""
     group = LoadedGroup(cluster, LAYOUTS["c"])

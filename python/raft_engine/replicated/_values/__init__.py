@@ -4,27 +4,36 @@ An annotation is parsed into a tree of shapes. A shape *packs* a value into plai
 MessagePack, and *unpacks* plain data into an identical value. Both directions validate. The annotation alone decides
 which classes are instantiated, so bytes from the network or disk cannot make this package execute code.
 
-msgspec's typed encoding is not used in general, because it does not check values against their annotations, drops
-unknown attributes and UTC offsets, and can encode equal values differently. docs/developing/python.md describes the
-supported types and their encoding.
+msgspec's typed encoding is not used in general, because it does not check values against their annotations, and drops
+unknown attributes and UTC offsets. docs/reference/python-types.md describes the supported types and their encoding.
 """
 
 from .arguments import Arguments
-from .codec import Codec, Format
+from .codec import Codec, Format, split
+from .description import Conflict, count_defaults, has_positions, merge, quoted
 from .markers import Json, Since
 from .nesting import MAX_NESTING
+from .previous import unpack_described
 from .records import UnresolvedError, hints_of
-from .shape import Packing, encode
+from .shape import Description, Packing, encode
 
 __all__ = [
     "MAX_NESTING",
     "Arguments",
     "Codec",
+    "Conflict",
+    "Description",
     "Format",
     "Json",
     "Packing",
     "Since",
     "UnresolvedError",
+    "count_defaults",
     "encode",
+    "has_positions",
     "hints_of",
+    "merge",
+    "quoted",
+    "split",
+    "unpack_described",
 ]

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import dataclasses
+import functools
 from collections.abc import Sequence
 from typing import Any
 
 import msgspec
 
-from .records import NO_DEFAULT, Attribute, Declared, Record, Tag, UnresolvedError, annotated, hints_of
+from .carriers import UNKNOWN
+from .records import Attribute, Declared, Default, Record, Tag, UnresolvedError, annotated, hints_of
 from .shape import MismatchError, Packing
 
 
@@ -25,11 +27,11 @@ def record_for(kind: type) -> Record | None:
     return None
 
 
-def _constant(default: Any, factory: Any, missing: Any) -> Any:
-    """Return an attribute's default. An arbitrary factory does not count, because its results may vary."""
-    if factory in (tuple, frozenset, list, set, dict):
-        return factory()
-    return NO_DEFAULT if default is missing else default
+def _default(value: Any, factory: Any, missing: Any) -> Default:
+    """Return an attribute's default, which a library specifies as either a value or a factory."""
+    if value is not missing:
+        return lambda: value
+    return None if factory is missing else factory
 
 
 class _Dataclass(Record):
@@ -57,7 +59,7 @@ class _Dataclass(Record):
                 field.name,
                 field.name,
                 hints[field.name],
-                _constant(field.default, field.default_factory, dataclasses.MISSING),
+                _default(field.default, field.default_factory, dataclasses.MISSING),
             )
             for field in fields
         ]
@@ -76,9 +78,10 @@ class _NamedTuple(Record):
         super().__init__(kind, is_list=True)
 
     def declared(self) -> list[Declared]:
-        hints, defaults = hints_of(self.kind), self.kind._field_defaults
+        hints, defaults, missing = hints_of(self.kind), self.kind._field_defaults, dataclasses.MISSING
         return [
-            Declared(name, name, hints.get(name, Any), defaults.get(name, NO_DEFAULT)) for name in self.kind._fields
+            Declared(name, name, hints.get(name, Any), _default(defaults.get(name, missing), missing, missing))
+            for name in self.kind._fields
         ]
 
     def build(self, values: dict[str, Any]) -> Any:
@@ -106,7 +109,7 @@ class _Struct(Record):
                 field.name,
                 field.encode_name,
                 hints[field.name],
-                _constant(field.default, field.default_factory, msgspec.NODEFAULT),
+                _default(field.default, field.default_factory, msgspec.NODEFAULT),
             )
             for field in msgspec.structs.fields(self.kind)
         ]
@@ -137,8 +140,8 @@ class Model(Record):
         declared = []
         for name, field in kind.model_fields.items():
             hint = annotated(field.annotation, field.metadata)
-            has_default = not field.is_required() and field.default_factory is None
-            default = _constant(field.default if has_default else NO_DEFAULT, field.default_factory, NO_DEFAULT)
+            has_default = not field.is_required() and not field.default_factory_takes_validated_data
+            default = functools.partial(field.get_default, call_default_factory=True) if has_default else None
             declared.append(Declared(name, name, hint, default))
         return declared
 
@@ -148,7 +151,7 @@ class Model(Record):
 
     def pack(self, value: Any, packing: Packing) -> Any:
         plain = super().pack(value, packing)
-        if unset := sorted(plain.keys() - value.model_fields_set):
+        if type(value) is self.kind and (unset := sorted((plain.keys() & self._keys) - value.model_fields_set)):
             plain[self._UNSET] = unset
         return plain
 
@@ -160,15 +163,23 @@ class Model(Record):
         unset = plain.pop(self._UNSET, [])
         if type(unset) is not list:
             raise MismatchError(f"Expected a list of the unset attributes of `{self.name}`")
-        values = self._unpack_attributes(plain)
 
+        instance = super().unpack(plain)
+        instance.model_fields_set.intersection_update(name for name in plain if name not in unset)
+        return instance
+
+    def build(self, values: dict[str, Any]) -> Any:
         instance = self.kind.__new__(self.kind)
         instance.__setstate__(
             {
                 "__dict__": values,
-                "__pydantic_fields_set__": {name for name in plain if name not in unset},
+                "__pydantic_fields_set__": set(values),
                 "__pydantic_extra__": None,
                 "__pydantic_private__": None,
             }
         )
+        return instance
+
+    def _carry(self, instance: Any, unknown: dict[Any, Any]) -> Any:
+        vars(instance)[UNKNOWN] = unknown  # pydantic copies this, but otherwise ignores it.
         return instance

@@ -3,30 +3,23 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Sequence
-from typing import Any, Generic, TypeVar
+from collections.abc import Iterable
+from typing import Any
 
 import msgspec
 
-from ...errors import Rejected
+from ...errors import Rejected, SchemaError
+from .description import adopt, describe, header_of_flat_record, without_defaults
 from .nesting import is_shallow, too_deep
 from .parser import Parser, Scope
-from .scalars import MAX_INT, MIN_INT, Scalar
-from .shape import MismatchError, Packing, encode
-
-_Value = TypeVar("_Value")
+from .shape import Description, MismatchError, Packing, encode
 
 Encoded = bytes | memoryview | msgspec.Raw
 
-_ANY_VERSION = Packing()
+_IN_CALLS = Packing()
 _decode = msgspec.msgpack.Decoder().decode
-
-# For the most common annotations, a quick test for values that need no further validation.
-_IS_PLAIN: dict[type, Callable[[Any], bool]] = {
-    str: str.isascii,
-    bytes: bool,
-    int: range(MIN_INT, MAX_INT + 1).__contains__,
-}
+split = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
+"""Split an encoded array into its encoded items."""
 
 
 class Format:
@@ -38,7 +31,6 @@ class Format:
     Attributes:
         versions: The versions that added attributes to the classes in the annotation.
         version: The highest of these, or 1.
-        has_dicts: Whether `Packing.sorts_dicts` can make a difference.
         is_recursive: Whether values can exceed the nesting limit.
     """
 
@@ -51,13 +43,20 @@ class Format:
 
         self._place = place
         self._shape = parser.shape
-        self._has_defaults = parser.has_defaults
         self.versions = parser.versions
         self.version = max(parser.versions, default=1)
-        self.has_dicts = parser.has_dicts
+        self._constraints = parser.constraints
         self.is_recursive = parser.is_recursive
 
-    def pack(self, value: Any, packing: Packing = _ANY_VERSION) -> Any:
+    def describe(self) -> Description:
+        """Describe the annotation. This calls the default factories of its classes."""
+        return describe(self._shape)
+
+    def outline(self) -> bytes:
+        """Return bytes that are equal for two annotations only if they allow the same data."""
+        return encode((without_defaults(self.describe()), self._constraints))
+
+    def pack(self, value: Any, packing: Packing = _IN_CALLS) -> Any:
         """Return the plain data for a value."""
         try:
             plain = self._shape.pack(value, packing)
@@ -95,58 +94,71 @@ def decode_plain(encoded: Encoded, place: str, is_recursive: bool) -> Any:
         raise TypeError(f"{place}: the data is malformed: {error}") from None
 
 
-class Codec(Format, Generic[_Value]):
-    """Validates and encodes the stored values of one annotation, which must be immutable."""
+class Codec[Value](Format):
+    """Validates, encodes and decodes the stored values of one annotation, which must be immutable.
 
-    def __init__(self, kind: Any, place: str, version: Callable[[], int] | None = None) -> None:
-        """`version` returns the group's version, which determines the attributes that `keep` accepts."""
+    Attributes:
+        packing: How to encode values. Every attribute is stored, so that changing a default cannot affect them.
+        is_exact: See `Shape`.
+        plain_class: The annotation if it is `str`, `bytes` or `int`, and otherwise None.
+    """
+
+    def __init__(self, kind: Any, place: str) -> None:
         super().__init__(kind, place, Scope(immutable="values of replicated state"))
-        self._group_version = version if self.versions else None
-        self._is_scalar = isinstance(self._shape, Scalar)
-        self._plain_kind = kind if isinstance(kind, type) and kind in _IS_PLAIN else None
+        self.packing = Packing(omits_added=False)
+        self.is_exact = self._shape.is_exact
+        self.plain_class: type | None = kind if kind in (str, bytes, int) else None
 
-        # msgspec's decoder is several times faster than `unpack`, but ignores unknown attributes. `decode_many` detects
-        # that by encoding the result again, which would not reveal a missing attribute that has a default.
+        # msgspec's decoder is several times faster than `unpack`, but drops unknown attributes and fills in the class's
+        # defaults. Encoding its result again reveals both.
         self._native: msgspec.msgpack.Decoder[Any] | None = None
-        if self._shape.is_native and not self._has_defaults:
+        self._native_many: msgspec.msgpack.Decoder[Any] | None = None
+        self._header: int | None = None  # A first byte that makes that check unnecessary.
+        if self._shape.is_native:
             with contextlib.suppress(TypeError):  # msgspec supports fewer unions and literals.
-                self._native = msgspec.msgpack.Decoder(list[kind])
+                self._native, self._native_many = msgspec.msgpack.Decoder(kind), msgspec.msgpack.Decoder(list[kind])
 
-    def keep(self, value: _Value) -> _Value:
-        """Validate a value, and return a copy that is indistinguishable from what a restore would produce."""
-        if type(value) is self._plain_kind and _IS_PLAIN[type(value)](value):
-            return value
+    def adopt(self, recorded: Description) -> None:
+        """Give values that lack an attribute its recorded default."""
+        if adopt(self._shape, recorded):
+            self._native = self._native_many = None
+        is_unchanged = without_defaults(recorded) == without_defaults(self.describe())
+        self._header = header_of_flat_record(recorded) if is_unchanged else None
 
-        plain = self.pack(value, _ANY_VERSION if self._group_version is None else Packing(self._group_version()))
-        kept: _Value = plain if self._is_scalar else self.unpack(plain)
-        return kept
+    def encode(self, value: Value) -> bytes:
+        """Validate and encode a value."""
+        if type(value) is self.plain_class:
+            try:
+                return encode(value)
+            except OverflowError, UnicodeError:
+                pass  # `pack` explains the problem.
+        return encode(self.pack(value, self.packing))
 
-    def wire(self, kept: _Value) -> object:
-        """Return the canonical plain data for a kept value, which is the same in every process and release."""
-        return kept if self._is_scalar else self._shape.pack(kept, _ANY_VERSION)
+    def decode(self, encoded: Encoded) -> Value:
+        """Decode a stored value. Raises `SchemaError` if this release cannot represent it."""
+        value: Value
+        if (native := self._native) is not None:
+            try:
+                value = native.decode(encoded)
+                if encoded[0] == self._header or self.plain_class is not None or encode(value) == encoded:
+                    return value
+            except Exception:
+                pass  # This includes the errors of a default factory or of an enum's `_missing_`.
 
-    def encode(self, kept: _Value) -> bytes:
-        """Return the canonical encoding of a kept value."""
-        return encode(self.wire(kept))
-
-    def decode(self, encoded: Encoded) -> _Value:
-        """Decode the output of `encode`."""
-        value: _Value = super().decode(encoded)
+        try:
+            value = self._shape.unpack(_decode(encoded))
+        except MismatchError as error:
+            raise SchemaError(
+                f"{self._place} has a value that this release cannot represent: {error}. The value is intact, so use "
+                "a release whose types allow it"
+            ) from None
         return value
 
-    def encode_many(self, kept: Sequence[_Value]) -> bytes:
-        """Encode kept values as one array for a snapshot. For speed, attributes may be left in declaration order."""
-        return encode(kept if self._shape.is_native else [self.wire(value) for value in kept])
-
-    def decode_many(self, encoded: Encoded) -> list[_Value]:
-        """Decode the output of `encode_many`."""
-        if self._native is not None:
-            with contextlib.suppress(msgspec.DecodeError):
-                values: list[_Value] = self._native.decode(encoded)
-                if encode(values) == bytes(encoded):
-                    return values
-
-        plain = decode_plain(encoded, self._place, is_recursive=False)
-        if type(plain) is not list:
-            raise TypeError(f"{self._place}: the data is malformed: expected an array")
-        return [self.unpack(item) for item in plain]
+    def decode_many(self, array: bytes, reverse: bool = False) -> Iterable[Value]:
+        """Decode an array of stored values. A `SchemaError` is raised only when the iteration reaches that value."""
+        if self._native_many is not None:
+            with contextlib.suppress(Exception):
+                values: list[Value] = self._native_many.decode(array)
+                if self.plain_class is not None or encode(values) == array:
+                    return reversed(values) if reverse else values
+        return (self.decode(bytes(item)) for item in split(array)[:: -1 if reverse else 1])

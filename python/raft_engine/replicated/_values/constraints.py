@@ -10,7 +10,7 @@ import decimal
 import operator
 import re
 from collections import OrderedDict
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 import msgspec
@@ -69,11 +69,15 @@ class _Constrained(Shape):
         self._inner = inner
         self._limits = limits
         self.name, self.classes, self.forms = inner.name, inner.classes, inner.forms
+        self.is_exact = inner.is_exact
 
         for rule, limit in limits:
             for kind in inner.classes - {type(None)}:
                 if not _applies(rule, limit, kind):
                     raise TypeError(f"the constraint {rule}={limit!r} cannot be enforced on `{inner.name}`: remove it")
+
+    def alternatives(self) -> Sequence[Shape]:
+        return self._inner.alternatives()
 
     def pack(self, value: Any, packing: Packing) -> Any:
         plain = self._inner.pack(value, packing)

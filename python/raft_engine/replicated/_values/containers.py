@@ -11,7 +11,7 @@ from collections import abc
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from .shape import MismatchError, Packing, Shape, encode
+from .shape import MismatchError, Packing, Shape, Type, encode
 
 _SEQUENCES = (list, tuple)
 _SETS = (set, frozenset)
@@ -51,6 +51,13 @@ class Items(_Container):
         super().__init__(declared, _SETS if self._is_set else _SEQUENCES, list)
         self.item = item
         self.is_native = item.is_native and not self._is_set
+        self.is_exact = item.is_exact
+
+    def describe(self) -> Type:
+        return Type("set" if self._is_set else "sequence", self.name)
+
+    def parts(self) -> dict[str, Shape]:
+        return {"item": self.item}
 
     def pack(self, value: Any, packing: Packing) -> Any:
         self._check(value)
@@ -70,7 +77,10 @@ class Items(_Container):
     def unpack(self, plain: Any) -> Any:
         if type(plain) is not list:
             raise self.mismatch(plain)
-        return self._kind(map(self.item.unpack, plain))
+        items = self._kind(map(self.item.unpack, plain))
+        if len(items) != len(plain) and len(items) != len(set(map(encode, plain))):
+            raise MismatchError("the set has elements that this release cannot tell apart")
+        return items
 
 
 class FixedTuple(_Container):
@@ -80,6 +90,10 @@ class FixedTuple(_Container):
         super().__init__(tuple, _SEQUENCES, list)
         self._items = items
         self.is_native = all(item.is_native for item in items)
+        self.is_exact = all(item.is_exact for item in items)
+
+    def parts(self) -> dict[str, Shape]:
+        return {str(position): item for position, item in enumerate(self._items)}
 
     def pack(self, value: Any, packing: Packing) -> Any:
         self._check_length(value)
@@ -110,6 +124,12 @@ class Mapping(_Container):
         super().__init__(declared, _DICTS, dict if self._is_map else list)
         self._key = key
         self.value = value
+
+    def describe(self) -> Type:
+        return Type("dict")
+
+    def parts(self) -> dict[str, Shape]:
+        return {"key": self._key, "value": self.value}
 
     def pack(self, value: Any, packing: Packing) -> Any:
         self._check(value)
@@ -143,6 +163,12 @@ class TypedDict(_Container):
         self.name = name
         self.items: dict[str, Shape] = {}
         self.required: set[str] = set()
+
+    def describe(self) -> Type:
+        return Type("typed dict", self.name)
+
+    def parts(self) -> dict[str, Shape]:
+        return self.items
 
     def pack(self, value: Any, packing: Packing) -> Any:
         self._check_keys(value)

@@ -8,18 +8,15 @@ from typing import Annotated, Any
 
 @dataclass(frozen=True)
 class Since:
-    """Marks an attribute that was added to a class whose values are already stored or sent.
+    """Marks an attribute that a version added. This is optional, because any attribute with a default can be added.
 
         @dataclass(frozen=True)
         class Order:
             sku: str
             note: Annotated[str, Since(2)] = ""
 
-    `version` must be higher than any version that the replicated class has used so far, and becomes its new version.
-    The attribute needs a default, which existing values receive and which must never change.
-
-    While the attribute has its default, it is not encoded, so members with the old and the new code agree. Until the
-    group has upgraded, storing any other value raises TypeError, and a call that passes one waits for the upgrade.
+    `version` becomes the version of every replicated class that uses `Order`, unless that is higher already. Arguments
+    and results omit the attribute while it has its default, so that clients of 1.0.0-rc.2 without it keep working.
     """
 
     version: int

@@ -8,7 +8,7 @@ MAX_NESTING = 64
 """The maximum nesting depth of lists, dicts and objects in arguments, results and the state.
 
 The depth at which Python raises RecursionError depends on the current call stack. Without a much lower limit, a command
-could succeed on one server and fail on another.
+could store a value that another one cannot read.
 """
 
 

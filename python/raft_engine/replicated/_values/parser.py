@@ -15,12 +15,12 @@ from .classes import Model, record_for
 from .constraints import constrain
 from .containers import CONTAINERS, FixedTuple, Items, Mapping, TypedDict
 from .markers import Json, Since
-from .records import NO_DEFAULT, Attribute, Declared, Record, annotated, hints_of
+from .records import Attribute, Declared, Record, annotated, hints_of
 from .shape import Shape, name_of
 from .times import Time
 from .unions import OneOf
 
-_SCALARS: dict[Any, Shape] = {
+SCALARS: dict[Any, Shape] = {
     type(None): scalars.Scalar(type(None)),
     bool: scalars.Scalar(bool),
     int: scalars.Int(int),
@@ -66,25 +66,23 @@ class Parser:
         shape: The result.
         versions: The versions in `Since` markers.
         is_recursive: Whether values can be nested to any depth.
-        has_dicts: Whether values can contain dicts.
-        has_defaults: Whether any attribute has a constant default.
+        constraints: The text of the literals and the metadata.
     """
 
     def __init__(self, hint: Any, scope: Scope) -> None:
         """Raise TypeError if the annotation is not supported."""
         self.versions: set[int] = set()
         self.is_recursive = False
-        self.has_dicts = False
-        self.has_defaults = False
+        self.constraints: list[str] = []
         self._open: dict[object, Shape] = {}  # The classes whose attributes are being parsed.
-        self._records: dict[object, Record] = {}
+        self._records: list[Record] = []  # One for each place, because their recorded defaults may differ.
 
         try:
             self.shape = self._parse(hint, scope)
         except RecursionError:
             raise TypeError("recursive type aliases are not supported: use a dataclass or raft_engine.Json") from None
 
-        for record in self._records.values():
+        for record in self._records:
             record.pack_defaults()
 
     def _parse(self, hint: Any, scope: Scope) -> Shape:
@@ -96,6 +94,7 @@ class Parser:
         if origin is Union:
             return self._union(arguments, scope)
         if origin is Literal:
+            self.constraints.append(repr(arguments))
             return scalars.Choice(f"Literal{list(arguments)}", arguments)
         if _special_name(hint) in ("NoReturn", "Never"):
             return scalars.Choice("NoReturn", ())
@@ -119,8 +118,8 @@ class Parser:
         )
 
     def _class(self, hint: Any, kind: type, arguments: tuple[Any, ...], scope: Scope) -> Shape | None:
-        if kind in _SCALARS:
-            return _SCALARS[kind]
+        if kind in SCALARS:
+            return SCALARS[kind]
         if kind in CONTAINERS:
             return self._container(hint, kind, arguments, scope)
         if issubclass(kind, enum.Flag):
@@ -138,7 +137,7 @@ class Parser:
             return self._open[key]
         if record is None:
             return self._typed_dict(key, kind, arguments, scope)
-        return self._records.get(key) or self._record(key, record, arguments, scope)
+        return self._record(key, record, arguments, scope)
 
     def _annotated(self, hint: Any, metadata: tuple[Any, ...], scope: Scope) -> Shape:
         if any(isinstance(item, Since) for item in metadata):
@@ -147,16 +146,17 @@ class Parser:
                 "`note: Annotated[str | None, Since(2)] = None`"
             )
 
+        self.constraints.append(repr(metadata))
         is_json = hint is Any and metadata[0] == typing.get_args(Json)[1]
         return constrain(self._json(scope) if is_json else self._parse(hint, scope), metadata, scope.is_in_model)
 
     def _json(self, scope: Scope) -> Shape:
         scope.refuse_mutable("store JSON as a string, or use a frozen dataclass")
-        self.is_recursive = self.has_dicts = True
+        self.is_recursive = True
 
-        text = _SCALARS[str]
+        text = SCALARS[str]
         items, mapping = Items(list, text), Mapping(dict, text, text)
-        shape = OneOf([*(_SCALARS[kind] for kind in (type(None), bool, int, float, str)), items, mapping])
+        shape = OneOf([*(SCALARS[kind] for kind in (type(None), bool, int, float, str)), items, mapping])
         items.item = mapping.value = shape
         return shape
 
@@ -179,13 +179,11 @@ class Parser:
 
         hashed = scope._replace(immutable=scope.immutable or "set elements and dict keys")
         if kind is dict:
-            self.has_dicts = True
             return Mapping(declared, self._parse(arguments[0], hashed), self._parse(arguments[1], scope))
         return Items(declared, self._parse(arguments[0], hashed if kind in (set, frozenset) else scope))
 
     def _typed_dict(self, key: object, kind: Any, arguments: tuple[Any, ...], scope: Scope) -> Shape:
         scope.refuse_mutable(_IMMUTABLE_ADVICE[dict])
-        self.has_dicts = True
 
         variables = _type_variables(kind, arguments)
         shape = self._open[key] = TypedDict(kind.__name__)
@@ -216,7 +214,7 @@ class Parser:
                 raise type(error)(f"{record.name}.{declared.name}: {error}") from None
 
         record.define(attributes)
-        self._records[key] = record
+        self._records.append(record)
         return self._open.pop(key)
 
     def _attribute(self, declared: Declared, hint: Any, scope: Scope) -> Attribute:
@@ -226,10 +224,9 @@ class Parser:
             since = max((item.version for item in metadata if isinstance(item, Since)), default=0)
             hint = annotated(hint, [item for item in metadata if not isinstance(item, Since)])
 
-        self.has_defaults |= declared.default is not NO_DEFAULT
         if since:
-            if declared.default is NO_DEFAULT:
-                raise TypeError("an added attribute needs a constant default, which existing values receive")
+            if declared.default is None:
+                raise TypeError("an added attribute needs a default, which existing values receive")
             self.versions.add(since)
         return Attribute(declared.name, declared.key, self._parse(hint, scope), declared.default, since)
 

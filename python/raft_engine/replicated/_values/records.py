@@ -1,19 +1,26 @@
 """The shape for classes with named attributes. `classes` adapts it to each kind of class.
 
 Like `pickle`, unpacking restores the attributes without running `__init__`, `__post_init__` or validators. They ran
-when the value was created, and running them again could change it, or give a different result on each server.
+when the value was created, and running them again could change it.
 """
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import typing
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Annotated, Any, NamedTuple
 
-from .shape import MismatchError, Packing, Shape, encode
+import msgspec
 
-NO_DEFAULT: Any = object()
+from .carriers import UNKNOWN, carry, is_carrier
+from .nesting import is_shallow
+from .shape import MismatchError, Packing, Shape, Type, encode
+from .stand_ins import OldRecord
+
+Default = Callable[[], Any] | None
+"""Returns an attribute's default, if it has one."""
 
 
 class UnresolvedError(TypeError):
@@ -40,13 +47,12 @@ class Declared(NamedTuple):
 
     Attributes:
         key: The attribute's name in the encoding.
-        default: The default, if it is the same in every process, and otherwise `NO_DEFAULT`.
     """
 
     name: str
     key: str
     hint: Any
-    default: Any
+    default: Default
 
 
 class Attribute(NamedTuple):
@@ -55,7 +61,7 @@ class Attribute(NamedTuple):
     name: str
     key: str
     shape: Shape
-    default: Any
+    default: Default
     since: int
 
 
@@ -67,13 +73,13 @@ class Tag(NamedTuple):
 
 
 class Record(Shape):
-    """A class with named attributes. It is encoded as a map with sorted keys, or as a list in declaration order.
+    """A class with named attributes. It is encoded as a map, or as a list in declaration order.
 
     Attributes:
         is_frozen: Whether instances are immutable.
         compares_by_value: Whether a copy is equal to the original.
         frozen_advice: How to declare such a class.
-        may_omit_defaults: Whether other encoders leave out attributes that have their default.
+        may_omit_defaults: Whether msgspec leaves out attributes that have their default.
     """
 
     is_frozen: bool
@@ -88,6 +94,7 @@ class Record(Shape):
         self.forms = frozenset({list if is_list else dict})
         self.compares_by_value = kind.__eq__ is not object.__eq__
         self._is_list = is_list
+        self._recorded: dict[str, Any] = {}  # The plain data of the defaults that the group has recorded.
 
     def declared(self) -> list[Declared]:
         """Return the attributes in declaration order."""
@@ -104,61 +111,107 @@ class Record(Shape):
             raise TypeError(f"{self.name} is encoded by position: add new attributes at the end, in version order")
 
         self._attributes = attributes
-        self._packing_order = attributes if self._is_list else sorted(attributes, key=lambda attribute: attribute.key)
+        self._sorted = attributes if self._is_list else sorted(attributes, key=lambda attribute: attribute.key)
         self._names = frozenset(attribute.name for attribute in attributes)
         self._keys = frozenset(attribute.key for attribute in attributes)
         self._added = [attribute for attribute in reversed(self._attributes) if attribute.since]
 
         self.is_native = (
             all(attribute.shape.is_native and not attribute.name.startswith("_") for attribute in attributes)
-            and not (self._added or self.may_omit_defaults)
+            and not self.may_omit_defaults
             and not hasattr(self.kind, "__post_init__")
         )
 
     def pack_defaults(self) -> None:
-        """Validate the defaults that stand in for absent attributes. Requires every shape to be complete."""
-        self._defaults: dict[str, Any] = {}
-        for name, key, shape, default, since in self._attributes:
-            if default is not NO_DEFAULT and (since or self.may_omit_defaults):
-                try:
-                    self._defaults[key] = shape.pack(default, Packing())
-                except (MismatchError, OverflowError) as error:
-                    raise TypeError(f"the default of {self.name}.{name}: {error}") from None
+        """Validate the defaults of the `Since` attributes. Requires every shape to be complete."""
+        self._added_defaults: dict[str, Any] = {}
+        for attribute in self._added:
+            try:
+                self._added_defaults[attribute.key] = self._pack_default(attribute)
+            except (MismatchError, OverflowError) as error:
+                raise TypeError(f"the default of {self.name}.{attribute.name}: {error}") from None
+
+    def _pack_default(self, attribute: Attribute) -> Any:
+        if attribute.default is None:
+            raise MismatchError(f"the data for `{self.name}` lacks the attribute {attribute.key!r}")
+        return attribute.shape.pack(attribute.default(), Packing())
+
+    # ---- Descriptions ----
+
+    def describe(self) -> Type:
+        defaults = {}
+        for attribute in self._attributes:
+            with contextlib.suppress(MismatchError, OverflowError):  # A default such as None may only be a placeholder.
+                defaults[attribute.key] = encode(self._pack_default(attribute))
+        tag = self.tag and (self.tag.key, self.tag.value)
+        return Type("row" if self._is_list else "record", self.name, defaults=defaults, tag=tag)
+
+    def parts(self) -> dict[str, Shape]:
+        return {attribute.key: attribute.shape for attribute in self._attributes}
+
+    def adopt(self, recorded: Type) -> bool:
+        self._recorded = {key: msgspec.msgpack.decode(default) for key, default in recorded.defaults.items()}
+
+        # msgspec neither sets nor encodes an absent attribute whose default is also an attribute of the class.
+        own = self.describe().defaults
+        return any(
+            default is not None and getattr(self.kind, name, UNKNOWN) is default()
+            for name, key, _, default, _ in self._attributes
+            if key in recorded.defaults and recorded.defaults[key] != own.get(key)
+        )
 
     # ---- Packing ----
 
     def pack(self, value: Any, packing: Packing) -> Any:
-        if type(value) is not self.kind:
+        unknown = None
+        if type(value) is OldRecord:
+            value = self._converted(value)
+        elif type(value) is not self.kind and not is_carrier(value, self.kind):
             raise self.mismatch(value)
-        if not self._names.issuperset(getattr(value, "__dict__", ())):
+        if type(value) is not self.kind or not self._names.issuperset(getattr(value, "__dict__", ())):
             self._refuse_undeclared(value)
+            unknown = getattr(value, UNKNOWN, None)
 
         plain = {}
         try:
-            for name, key, shape, _, _ in self._packing_order:
+            for name, key, shape, _, _ in self._sorted if packing.sorts_attributes else self._attributes:
                 plain[key] = shape.pack(getattr(value, name), packing)
         except MismatchError as error:
             raise error.inside(f".{name}") from None
         except AttributeError:
             raise MismatchError(f"`{self.name}.{name}` is not set") from None
 
-        if self._added:
+        if unknown:
+            plain |= unknown
+        elif self._added and packing.omits_added:
             self._omit_added(plain, packing)
         if self.tag is not None:
             plain = {self.tag.key: self.tag.value, **plain}
         return list(plain.values()) if self._is_list else plain
 
+    def _converted(self, old: OldRecord) -> Any:
+        """Return an instance with the attributes of the same names."""
+        if old._tag is not None and self.tag not in (None, old._tag):
+            raise self.mismatch(old)
+        if lost := vars(old).keys() - self._keys:
+            raise MismatchError(f"`{self.name}` has no attribute {min(lost)!r}: create the new value explicitly")
+
+        plain = {
+            key: shape.pack(getattr(old, key), Packing()) for key, shape in self.parts().items() if key in vars(old)
+        }
+        return self._instance(self._completed(plain, {}))
+
     def _refuse_undeclared(self, value: Any) -> None:
-        for name in vars(value):
+        for name in getattr(value, "__dict__", ()):
             is_cache = isinstance(getattr(self.kind, name, None), functools.cached_property)
-            if name not in self._names and name != "__orig_class__" and not is_cache:
+            if name not in self._names and name not in ("__orig_class__", UNKNOWN) and not is_cache:
                 raise MismatchError(f"`{self.name}.{name}` would be lost: declare it as an attribute of the class")
 
     def _omit_added(self, plain: dict[str, Any], packing: Packing) -> None:
         """Remove the added attributes that have their default, which leaves what the earlier code would encode."""
         for name, key, _, _, since in self._added:
             # Compare the encodings, because equal values such as 0.0 and -0.0 can still behave differently.
-            if encode(plain[key]) == encode(self._defaults[key]):
+            if encode(plain[key]) == encode(self._added_defaults[key]):
                 del plain[key]
             elif since > packing.version:
                 raise MismatchError(
@@ -177,26 +230,40 @@ class Record(Shape):
         return bool((plain[0] if self._is_list else plain.get(self.tag.key)) == self.tag.value)
 
     def unpack(self, plain: Any) -> Any:
-        return self.build(self._unpack_attributes(plain))
-
-    def _unpack_attributes(self, plain: Any) -> dict[str, Any]:
         if type(plain) not in self.forms:
             raise self.mismatch(plain)
         if self._is_list or self.tag is not None:
             plain = self._by_key(plain)
-        if plain.keys() != self._keys:
-            plain = self._with_defaults(plain)
+        if plain.keys() == self._keys:
+            return self._instance(plain)
 
+        instance = self._instance(self._completed(plain, self._recorded))
+        unknown = {key: item for key, item in plain.items() if key not in self._keys}
+        if not unknown:
+            return instance
+        if absent := [each.key for each in self._attributes if each.key not in plain and not each.since]:
+            # The default would replace an attribute that a migration has renamed.
+            raise MismatchError(f"the data for `{self.name}` has {next(iter(unknown))!r:.100} instead of {absent[0]!r}")
+        if not (self._is_list or all(type(key) is str for key in unknown)) or not is_shallow(
+            memoryview(encode(unknown))
+        ):
+            raise MismatchError(f"the data for `{self.name}` has malformed attributes")
+        return self._carry(instance, unknown)
+
+    def _instance(self, plain: dict[Any, Any]) -> Any:
         values = {}
         try:
             for name, key, shape, _, _ in self._attributes:
                 values[name] = shape.unpack(plain[key])
         except MismatchError as error:
             raise error.inside(f".{name}") from None
-        return values
+        return self.build(values)
+
+    def _carry(self, instance: Any, unknown: dict[Any, Any]) -> Any:
+        return carry(instance, unknown)
 
     def _by_key(self, plain: Any) -> dict[Any, Any]:
-        """Return the attributes as a map without the tag."""
+        """Return the attributes as a map without the tag. The key of an unknown position is its number."""
         if self.tag is not None:
             if not self.has_tag(plain):
                 raise MismatchError(f"Expected `{self.name}`, got data without the tag {self.tag.value!r}")
@@ -204,25 +271,12 @@ class Record(Shape):
                 return {key: item for key, item in plain.items() if key != self.tag.key}
             plain = plain[1:]
 
-        if len(plain) > len(self._attributes):
-            raise self._unknown(f"at position {len(self._attributes)}")
-        return {attribute.key: item for attribute, item in zip(self._attributes, plain)}
+        known = {attribute.key: item for attribute, item in zip(self._attributes, plain)}
+        return known | dict(enumerate(plain[len(known) :]))
 
-    def _with_defaults(self, plain: dict[Any, Any]) -> dict[Any, Any]:
-        for key in plain:
-            if key not in self._keys:
-                raise self._unknown(f"{key!r:.100}")
-
-        plain = {**self._defaults, **plain}
-        if missing := self._keys - plain.keys():
-            raise MismatchError(
-                f"the data for `{self.name}` lacks the attribute {min(missing)!r}. If you added the attribute, give it "
-                "a default and mark it with `Annotated[..., raft_engine.Since(version)]`"
-            )
-        return plain
-
-    def _unknown(self, attribute: str) -> MismatchError:
-        return MismatchError(
-            f"the data for `{self.name}` has an unknown attribute {attribute}. If a newer release added the attribute, "
-            "install that release here. If you removed or renamed it, restore it"
-        )
+    def _completed(self, plain: dict[Any, Any], recorded: dict[str, Any]) -> dict[Any, Any]:
+        """Add the defaults of the absent attributes."""
+        completed = recorded | plain
+        return completed | {
+            each.key: self._pack_default(each) for each in self._attributes if each.key not in completed
+        }

@@ -7,12 +7,15 @@ from __future__ import annotations
 
 import decimal
 import enum
-from collections.abc import Iterable
+import functools
+import operator
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 import msgspec
 
-from .shape import MismatchError, Packing, Shape, name_of
+from .shape import MismatchError, Packing, Shape, Type, name_of
+from .stand_ins import OldMember
 
 MIN_INT, MAX_INT = -(1 << 63), (1 << 64) - 1
 
@@ -20,7 +23,7 @@ MIN_INT, MAX_INT = -(1 << 63), (1 << 64) - 1
 class Scalar(Shape):
     """A class whose values are already plain data."""
 
-    is_native = True
+    is_native = is_exact = True
 
     def __init__(self, kind: type) -> None:
         self._kind = kind
@@ -75,10 +78,11 @@ class Bytes(Scalar):
 class Float(Scalar):
     """A float, for which an int is also accepted if the conversion is exact."""
 
+    is_exact = False
+
     def unpack(self, plain: Any) -> Any:
         if type(plain) is float:
-            # The sign and payload of a computed NaN depend on the CPU. Containers compare NaNs by identity, so create
-            # a new object, as a restore does.
+            # The sign and payload of a computed NaN depend on the CPU.
             return plain if plain == plain else float("nan")
 
         if type(plain) is not int:
@@ -92,7 +96,7 @@ class Text(Shape):
     """A class that msgspec converts to and from a string without loss, such as `UUID`."""
 
     forms = frozenset({str})
-    is_native = True
+    is_native = is_exact = True
 
     def __init__(self, kind: type) -> None:
         self._kind = kind
@@ -116,7 +120,7 @@ class Text(Shape):
 class Decimal(Text):
     """A decimal number, whose text must not depend on the thread's decimal context."""
 
-    is_native = False
+    is_native = is_exact = False
     _context = decimal.Context(capitals=1, traps=[decimal.InvalidOperation])
 
     def pack(self, value: Any, packing: Packing) -> Any:
@@ -151,8 +155,17 @@ class Choice(Shape):
 
         self.classes = frozenset(map(type, self._choices.values()))
         self.forms = frozenset(form for form, _ in self._choices)
+        self.is_exact = len(self.forms) == 1
+
+    def alternatives(self) -> Sequence[Shape]:
+        # A literal is a constraint on the classes of its values.
+        classes = dict.fromkeys(map(type, self._choices.values()))
+        return [_Members(kind) if issubclass(kind, enum.Enum) else Scalar(kind) for kind in classes]
 
     def pack(self, value: Any, packing: Packing) -> Any:
+        if type(value) is OldMember:
+            equal = [choice for choice in self._choices.values() if value == choice]
+            value = max(equal, key=lambda choice: choice.name == value.name, default=value)
         plain = _plain_of(value)
         if type(value) not in self.classes or type(self.unpack(plain)) is not type(value):
             raise self.mismatch(value)
@@ -167,6 +180,23 @@ class Choice(Shape):
             raise MismatchError(f"Expected `{self.name}`, got {plain!r:.100}") from None
 
 
+class _Members(Shape):
+    """Describes an enum."""
+
+    def __init__(self, kind: type[enum.Enum]) -> None:
+        self._kind = kind
+
+    def describe(self) -> Type:
+        # The last name of a value is its current one, so aliases come first.
+        named = sorted(self._kind.__members__.items(), key=lambda pair: pair[0] == pair[1].name)
+        members = [(name, member.value) for name, member in named]
+        if issubclass(self._kind, enum.Flag):  # A combination such as ALL changes whenever a flag is added.
+            single_bits = sum({bits for _, bits in members if bits.bit_count() == 1})
+            members = [(name, bits) for name, bits in members if bits.bit_count() == 1 or bits & ~single_bits]
+        members = [(name, value) for name, value in members if type(value) in _CHOICE_FORMS]
+        return Type("flags" if issubclass(self._kind, enum.Flag) else "enum", self._kind.__name__, members=members)
+
+
 _CHOICE_FORMS = (type(None), bool, int, str, bytes)
 
 
@@ -178,6 +208,7 @@ class Flags(Shape):
     """Any combination of the members of an `enum.Flag`."""
 
     forms = frozenset({int})
+    is_exact = True
 
     def __init__(self, kind: type[enum.Flag]) -> None:
         self._kind = kind
@@ -190,7 +221,14 @@ class Flags(Shape):
         if not 0 < self._mask <= MAX_INT:
             raise TypeError(f"{self.name} cannot be encoded: it needs members that are positive and fit in 64 bits")
 
+    def alternatives(self) -> Sequence[Shape]:
+        return [_Members(self._kind)]
+
     def pack(self, value: Any, packing: Packing) -> Any:
+        if type(value) is OldMember and all(name in self._kind.__members__ for name in value.name.split("|") if name):
+            value = functools.reduce(
+                operator.or_, (self._kind[name] for name in value.name.split("|") if name), self._kind(0)
+            )
         if type(value) is not self._kind:
             raise self.mismatch(value)
         return self.unpack(value.value).value

@@ -38,6 +38,11 @@ class OneOf(Shape):
         self.classes = frozenset(self._by_class)
         self.forms = frozenset(self._by_form)
         self.is_native = all(member.is_native for member in members)
+        # Members such as `int` and `bool` have equal values.
+        self.is_exact = all(member.is_exact for member in members) and len(self.classes - {type(None)}) == 1
+
+    def alternatives(self) -> Sequence[Shape]:
+        return [alternative for member in self._members for alternative in member.alternatives()]
 
     def pack(self, value: Any, packing: Packing) -> Any:
         if (exact := self._by_class.get(type(value))) is not None:

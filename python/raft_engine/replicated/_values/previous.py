@@ -1,0 +1,66 @@
+"""Decodes values by their recorded description, for a migration that no longer has their classes."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from .parser import SCALARS
+from .shape import Description, MismatchError, Type
+from .stand_ins import OldMember, OldRecord
+
+_SCALARS = {shape.name: shape for shape in SCALARS.values()}
+_FORMS: dict[str, Any] = {"record": dict, "row": list, "tuple": list, "sequence": list, "set": list, "flags": int}
+
+
+def unpack_described(description: Description, plain: Any, parents: tuple[Type, ...] = ()) -> Any:
+    """Return the value for stored plain data, with stand-ins for the application's classes."""
+    for described in description.values():
+        outer = parents
+        if described.kind == "parent":
+            described, outer = parents[-described.depth], parents[: -described.depth]
+        if _fits(described, plain):
+            return _unpack(described, plain, (*outer, described))
+    raise MismatchError(f"no release has recorded a type for {plain!r:.100}")
+
+
+def _fits(described: Type, plain: Any) -> bool:
+    if described.kind in _SCALARS:
+        return type(plain) in _SCALARS[described.kind].forms
+    if described.kind == "enum":
+        return any(type(value) is type(plain) for _, value in described.members)
+    if type(plain) is not _FORMS[described.kind]:
+        return False
+    if described.tag is None:
+        return True
+    key, value = described.tag
+    return bool(plain.get(key) == value if described.kind == "record" else plain[:1] == [value])
+
+
+def _unpack(described: Type, plain: Any, parents: tuple[Type, ...]) -> Any:
+    def part(name: str, item: Any) -> Any:
+        return unpack_described(described.parts[name], item, parents) if name in described.parts else item
+
+    match described.kind:
+        case "enum":
+            *aliases, name = (name for name, value in described.members if value == plain)
+            return OldMember(name, plain, tuple(aliases))
+        case "flags":
+            return OldMember("|".join(name for name, bits in described.members if bits and plain & bits == bits), plain)
+        case "sequence":
+            return tuple(part("item", item) for item in plain)
+        case "set":
+            return frozenset(part("item", item) for item in plain)
+        case "tuple":
+            return tuple(map(part, described.parts, plain))
+        case "record" | "row":
+            if described.kind == "row":
+                plain = dict(zip(described.parts, plain[described.tag is not None :]))
+            absent = {
+                name: msgspec.msgpack.decode(data) for name, data in described.defaults.items() if name not in plain
+            }
+            ignored = (".unset", described.tag and described.tag[0])
+            attributes = {name: part(name, item) for name, item in (plain | absent).items() if name not in ignored}
+            return OldRecord.of(attributes, described.tag)
+    return _SCALARS[described.kind].unpack(plain)
