@@ -5,7 +5,7 @@
 bench: ## Benchmark the engine against the baseline; ARGS are passed to bench/run.py
 	@$(MAKE) --no-print-directory -C bench run ARGS="$(ARGS)"
 
-bench-python: python ## Benchmark the Python package against C and PySyncObj
+bench-python: python ## Benchmark the Python package against C, PySyncObj and 1.0.0-rc.2
 	@$(VENV_PYTHON) -m pip install --quiet --disable-pip-version-check pysyncobj==0.3.17
 	@PATH="$(VENV)/bin:$$PATH" $(MAKE) --no-print-directory -C bench run ARGS="--python $(ARGS)"
 

@@ -24,6 +24,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from measures import READS, figure, measures, table
+from objects import large_objects, migration_seconds, rc_2_package
 from scale import Scale
 from servers import DATA, Node, NodeError, NotInTime, Servers
 
@@ -116,6 +117,7 @@ class Bench:
         self.against()
         self.against_python()
         self.python()
+        self.objects()
         self.snapshot_pause()
         self.scale()
 
@@ -427,8 +429,7 @@ class Bench:
             Build(str(root), root / node, env={**os.environ, "PYTHONPATH": str(root / "python")})
             for root in (HERE.parent, self.other.resolve())
         ]
-        # The interpreter is the bottleneck, so the state of the log files does not matter.
-        self.compare_builds("against_python", DICT_WRITES, *builds, warm_up=None)
+        self.compare_builds("against_python", DICT_WRITES, *builds)
 
         if "against_python_snapshot_pause" in self.wanted:
             for number in range(min(self.rounds, ROUNDS)):
@@ -438,7 +439,8 @@ class Bench:
 
     def python(self) -> None:
         """Compares the Python applications with the C application. Only one is under load at a time."""
-        if not any(name.startswith("python_") for name in self.wanted - {"python_snapshot_pause"}):
+        others = ("python_snapshot_pause", "python_rc2_", "python_migration")
+        if not any(name.startswith("python_") and not name.startswith(others) for name in self.wanted):
             return
 
         print("Python", flush=True)
@@ -463,6 +465,23 @@ class Bench:
                         self.record(f"python_{name}_{commands}x128", figures[key], floor[key])
             for servers in (c, python, replicated, pysyncobj):
                 servers.check_replicas()
+
+    def objects(self) -> None:
+        """Compares replicated objects with those of 1.0.0-rc.2, and times a migration."""
+        if any(name.startswith("python_rc2_") for name in self.wanted):
+            package = rc_2_package()
+            node = Path("bench", "python", "replicated_node.py")
+            ours = Build("this build", HERE.parent / node)
+            rc_2 = Build("rc.2", package.parent / node, env={**os.environ, "PYTHONPATH": str(package)})
+            self.compare_builds("python_rc2", DICT_WRITES, ours, rc_2)
+
+            if any(name.startswith("python_rc2_") and "_dict_" not in name for name in self.wanted):
+                for figures, floor in large_objects(self.rounds, rc_2.env):
+                    for name, value in figures.items():
+                        self.record(f"python_rc2_{name}", value, floor[name])
+
+        if "python_migration" in self.wanted:
+            self.record("python_migration", migration_seconds())
 
     def snapshot_pause(self) -> None:
         """Measures how long a snapshot of a large replicated object pauses commands."""

@@ -18,7 +18,7 @@ class Table(raft_engine.Replicated):
 
 options, keys = arguments(), itertools.cycle([f"key-{number}" for number in range(10_000)])
 config = raft_engine.Config(options.cluster, options.id, options.data, options.member, settings=options.config)
-with raft_engine.open(Table, config) as table:
+with raft_engine.open(Table, config, consistency=raft_engine.STALE) as table:
     asyncio.run(
         serve(lambda: status_of(table.node.status(), len(table.items), 0), lambda data: table.put.aio(next(keys), data))
     )

@@ -74,6 +74,20 @@ def released(release: str) -> Build:
     return build
 
 
+def optimized_package(release: str) -> Path:
+    """Return a directory with a release's Python package, built for benchmarks."""
+    source = released(release).source
+    native = source / "optimized/raft_engine/_native.abi3.so"
+    if not native.exists():
+        print(f"--- building the Python package of {release} with optimization (several minutes)", flush=True)
+        cargo = [os.environ.get("CARGO", "cargo"), "build", "--quiet", "--locked", "--release", "-p", "raft-python"]
+        subprocess.run([*cargo, "--target-dir", "target"], cwd=source, check=True)
+        ignored = shutil.ignore_patterns("*.so")
+        shutil.copytree(source / "python/raft_engine", native.parent, ignore=ignored, dirs_exist_ok=True)
+        shutil.move(source / "target/release/lib_native.so", native)
+    return native.parents[1]
+
+
 if __name__ == "__main__":
     for name in sys.argv[1:] or [PREVIOUS]:
         released(name)
