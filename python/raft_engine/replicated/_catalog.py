@@ -9,7 +9,7 @@ import msgspec
 
 from .._native import View
 from ._command import Signature
-from ._field import ONLY_KEY
+from ._keys import ONLY_KEY
 from ._values import Conflict, Description, encode, merge, quoted
 
 CATALOG = ".catalog"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 import typing
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
+from typing import Any, ClassVar, NamedTuple
 
 from .._native import Store
 from ._command import Command, Version, checked_version
@@ -20,9 +20,6 @@ from ._single import Counter, Value
 from ._tables import Dict, Set
 from ._values import hints_of
 from ._watch import Watches
-
-if TYPE_CHECKING:
-    from ._object import Replicated
 
 _FIELDS: set[Callable[..., Field[Any]]] = {Counter, Dict, Election, List, Lock, PriorityQueue, Queue, Set}
 
@@ -48,20 +45,20 @@ class _Attribute:
         self._name = name
         self._default = default
 
-    def __get__(self, owner: Replicated | None, kind: type) -> Any:
+    def __get__(self, owner: Any, kind: type) -> Any:
         return self._default if owner is None else owner._core.values[self._name].read()
 
-    def __set__(self, owner: Replicated, value: Any) -> None:
+    def __set__(self, owner: Any, value: Any) -> None:
         owner._core.values[self._name].write(value)
 
-    def __delete__(self, owner: Replicated) -> None:
+    def __delete__(self, owner: Any) -> None:
         raise AttributeError(f"{self._name} is a replicated field and cannot be deleted: assign a new value instead")
 
 
 class Declarations:
     """The fields, commands and queries that a class declares. Built once per class."""
 
-    def __init__(self, kind: type[Replicated], base: type) -> None:
+    def __init__(self, kind: type[Any], base: type) -> None:
         """`base` is `Replicated` itself."""
         self.kind = kind
         self.defaults: dict[str, Any] = {}

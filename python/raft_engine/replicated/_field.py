@@ -19,9 +19,6 @@ from ._watch import Watch, Watches
 if TYPE_CHECKING:
     from .._native import View
 
-ONLY_KEY = b""
-"""The key of a table that holds a single value."""
-
 # A loop decodes pages of doubling length up to these limits, so that it pays little for items that it never reaches.
 _PAGE_ITEMS = 512
 _PAGE_BYTES = 32 << 10

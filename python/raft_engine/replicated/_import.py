@@ -23,8 +23,9 @@ from ..errors import Rejected, SchemaError
 from . import _agenda, _locks, _timers
 from ._command import FIRST_VERSION, Version
 from ._exceptions import PENDING, Exceptions, is_deliberate, plain_rejection
-from ._field import ONLY_KEY, Field
+from ._field import Field
 from ._import_state import PROGRESS, UNDECLARED, Progress, progress
+from ._keys import ONLY_KEY
 from ._queues import PriorityQueue, Queue
 from ._release import Release
 from ._scope import Scope, Scopes

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from .._native import View
-from ._field import ONLY_KEY
+from ._keys import ONLY_KEY
 
 PROGRESS = ".import"
 """Holds the `Progress` until the group's first effect."""

@@ -13,8 +13,9 @@ from ..types import GroupStatus, MemberRole, Role
 from ._catalog import CATALOG
 from ._command import FIRST_VERSION, encode_call
 from ._exceptions import PENDING
+from ._fit import Fit
 from ._machine import NOTE_FAILURE, RECORD, UPGRADE, Machine
-from ._release import Fit, Release
+from ._release import Release
 from ._values import encode
 
 _STEP_SECONDS = 10.0

@@ -14,6 +14,9 @@ from .._native import View
 from ..errors import Rejected, SchemaError
 from ._values import Codec
 
+ONLY_KEY = b""
+"""The key of a table that holds a single value."""
+
 # No instance of one of these classes equals an instance of another.
 _DISJOINT = (type(None), str, bytes, int)
 

@@ -38,7 +38,8 @@ from ..errors import (
 )
 from . import _agenda
 from ._agenda import LOG_TIME, MAX_TIME, nanoseconds
-from ._field import ONLY_KEY, Field, Home
+from ._field import Field, Home
+from ._keys import ONLY_KEY
 from ._values import encode
 
 if TYPE_CHECKING:

@@ -26,9 +26,10 @@ from ._command import FIRST_VERSION, Call, decode_call
 from ._exceptions import MISFIT, OUTDATED, PENDING, Exceptions, is_deliberate, plain_rejection
 from ._failure_log import FailureLog
 from ._field import Home, Waiting, topic
+from ._fit import Fit
 from ._import import NOT_SWITCHED, Import
 from ._import_state import PROGRESS, UNDECLARED
-from ._release import Fit, Release, unknown_command, with_version
+from ._release import Release, unknown_command, with_version
 from ._scope import Scope
 from ._upgrade import upgrade
 from ._values import encode

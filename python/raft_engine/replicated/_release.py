@@ -1,8 +1,7 @@
-"""`Release`, the application's code in this process, and `Fit`, what that code can do with a given state."""
+"""`Release`, the application's code in this process, and how it fits a given state."""
 
 from __future__ import annotations
 
-import dataclasses
 import itertools
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
@@ -15,51 +14,12 @@ from . import _import_state
 from ._catalog import CATALOG, Catalog, Declaration, Merged, decode_catalog, merge_release, misreadings
 from ._command import FIRST_VERSION, RESULT, Call, Command, Version
 from ._exceptions import MISFIT, OUTDATED
-from ._field import ONLY_KEY, Field
+from ._field import Field
+from ._fit import Fit
+from ._keys import ONLY_KEY
 from ._migration import Migration, migrations_of
 from ._names import names_in
 from ._values import count_defaults, hints_of
-
-
-@dataclasses.dataclass(frozen=True, eq=False)
-class Fit:
-    """How a release fits a state.
-
-    Attributes:
-        catalog: The state's catalog.
-        merged: The catalog once this release has been recorded.
-        is_recorded: Whether the two are equal.
-        lacks_values: Whether the version, an initial value or a default is not recorded yet, so members might disagree.
-        refusal: Why this release cannot use the state at all.
-        conflicts: The fields that a migration has to convert or add.
-        unavailable: These, and the other fields that must wait for a migration, each with the reason.
-        guarded: The fields for which a write needs `Scope.check_write`.
-        done, pending: The release's migrations, in order.
-    """
-
-    catalog: Catalog
-    merged: Catalog
-    is_recorded: bool
-    lacks_values: bool
-    refusal: str | None
-    conflicts: dict[str, str]
-    unavailable: dict[str, str]
-    guarded: frozenset[str]
-    done: list[Migration]
-    pending: list[Migration]
-
-    @property
-    def problem(self) -> str | None:
-        """What an operator has to know about."""
-        if self.refusal is not None:
-            return f"this member keeps replicating, but cannot read or run commands: {self.refusal}"
-        if self.pending and self.catalog.failure:
-            return f"a migration has failed and changed nothing. Correct it, or roll back: {self.catalog.failure}"
-        return None
-
-    def code_for(self, temporary: int) -> int:
-        """Return the rejection code of a call that has to wait. Waiting is pointless once a migration has failed."""
-        return MISFIT if self.catalog.failure else temporary
 
 
 class Release:

@@ -11,10 +11,10 @@ from ..errors import InCallbackError, NotInCommandError, SchemaError
 from ._agenda import LOG_TIME
 from ._command import Version, encode_call
 from ._exceptions import OUTDATED, PENDING
+from ._fit import Fit
 
 if TYPE_CHECKING:
     from .._native import View
-    from ._release import Fit
 
 
 class Scope:

@@ -6,7 +6,8 @@ import operator
 from collections.abc import Callable
 from typing import Any, cast
 
-from ._field import ONLY_KEY, Field, Home
+from ._field import Field, Home
+from ._keys import ONLY_KEY
 from ._values import Codec
 
 

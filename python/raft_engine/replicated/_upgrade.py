@@ -10,8 +10,8 @@ import msgspec
 from .._native import View
 from ..errors import SchemaError
 from ._catalog import Catalog, Declaration, write_catalog
-from ._field import ONLY_KEY
 from ._import_state import UNDECLARED
+from ._keys import ONLY_KEY
 from ._migration import Migration
 from ._release import Release, with_version
 from ._scope import Scope
