@@ -19,6 +19,7 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
+      - uses: ./.github/actions/toolchains
       - run: ulimit -n 10240 && make test-unix library demo
 
   freebsd:
@@ -30,5 +31,5 @@ jobs:
         with:
           release: "14.3"
           usesh: true
-          prepare: pkg install -y bash binutils gmake python3 rust
-          run: OBJCOPY=/usr/local/bin/objcopy LD=/usr/local/bin/ld gmake test-unix library demo
+          prepare: pkg install -y bash binutils gmake python315 rust
+          run: OBJCOPY=/usr/local/bin/objcopy LD=/usr/local/bin/ld gmake PYTHON=python3.15 test-unix library demo
