@@ -37,6 +37,12 @@ DATA_DIR = "Pass `--data-dir` to `serve`"
 
 BREAKS: list[Break] = [
     Break(
+        program="tests/fragments/test_fragments.py::"
+        "test_developer_guide_opens_with_a_runnable_example[docs/developing/testing.md]",
+        step="`raft_sim` does not report a command that uses clocks or random numbers",
+        edits=(Edit("docs/developing/testing.md", "BuggyTickets diverged", "BuggyTickets passed"),),
+    ),
+    Break(
         program="examples/test_tickets.py",
         step=DATA_DIR,
         edits=(Edit("examples/demo.py", '"--id", id,', '"--id", id, "--data-dir", f"theater-{id}",'),),
