@@ -57,7 +57,8 @@ demo: ## Run a group with servers in several languages, and kill its leader
 	@echo "--- building the library and the Python package, unoptimized (about two minutes the first time)"
 	@$(CARGO) build --quiet --profile demo -p raft-ffi -p raft-python -p raftctl -p raft-tests --lib --bin raftctl --bin bindings-driver
 	@raft-ffi/install/library.sh "$(TARGET)/demo"
-	@cp -r python/raft_engine "$(TARGET)/demo" && cp "$(TARGET)/demo/lib_native.$(SHARED)" "$(TARGET)/demo/raft_engine/_native.abi3.so"
+	@cp -r python/raft_engine "$(TARGET)/demo" && rm -f "$(TARGET)"/demo/raft_engine/_native.*.so
+	@cp "$(TARGET)/demo/lib_native.$(SHARED)" "$(TARGET)/demo/raft_engine/_native.abi3.so"
 	@$(MAKE) --silent --no-print-directory -C bindings BUILT="$(TARGET)/demo" $(ROOT)/build/bindings/driver-c
 	@$(PYTHON) -m venv build/demo
 	@build/demo/bin/python -m pip install --quiet --disable-pip-version-check -c tests/requirements.txt msgspec
@@ -92,6 +93,8 @@ python: $(VENV)/ready ## Build the Python package into .venv
 	@echo "--- building the Python package into .venv"
 ifeq ($(PROFILE),checked)
 	@$(CARGO) build --quiet $(BUILD_CHECKED)
+	@# Python would prefer the module of another profile, which has the platform in its name.
+	@rm -f python/raft_engine/_native.abi3-*.so
 	@# Replace the module atomically, because a running test may have it loaded.
 	@cp $(TARGET)/checked/lib_native.$(SHARED) python/$$$$.so && mv python/$$$$.so python/raft_engine/_native.abi3.so
 	@echo $(ROOT)/python > $$($(VENV_PYTHON) -c 'import site; print(site.getsitepackages()[0])')/raft_engine.pth
