@@ -356,12 +356,20 @@ fn a_successor_is_admitted_at_the_address_at_which_another_group_has_found_it() 
     let moved = MemberChange::SetAddress { id: ServerId(3), address: "elsewhere:1".into() };
     assert!(cluster.change(vec![moved]).contains("MembersChanged"));
 
+    // The successor starts the second group only once the first has found it.
+    cluster.groups = 1;
     cluster.lose_volume(3, 13);
+    cluster.names.extend([("shop-3:1".into(), 0), ("elsewhere:1".into(), 13)]);
+    cluster.advance(6 * AFTER_MS);
+    cluster.groups = 2;
+    cluster.kill(13);
+    cluster.start_at(3, 13);
     cluster.names.extend([("shop-3:1".into(), 0), ("elsewhere:1".into(), 13)]);
     cluster.advance(6 * AFTER_MS);
     for group in cluster.group_ids() {
         let configuration = cluster.endpoint(1).group_status(group).unwrap().configuration.unwrap();
         assert!(configuration.is_voter(ServerId(13)), "group {group}");
+        assert_eq!(configuration.member(ServerId(13)).unwrap().address, "elsewhere:1", "group {group}");
     }
 }
 
