@@ -86,7 +86,7 @@ fn make_durable(file: &File, mode: WriteMode) -> io::Result<()> {
     }
 
     // Writes to a deleted file succeed while it is open. The server itself never removes a segment during a write.
-    if rustix::fs::fstat(file)?.st_nlink == 0 {
+    if crate::os::system::is_deleted(file)? {
         return Err(io::Error::other(DiskError::LOG_DELETED));
     }
     Ok(())

@@ -9,7 +9,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::path::PathBuf;
 
 use rustix::event::{EventfdFlags, eventfd};
-use rustix::fs::{FallocateFlags, OFlags};
+use rustix::fs::{AtFlags, FallocateFlags, OFlags, StatxFlags};
 
 /// The open flag for direct I/O, if the system supports it.
 pub(crate) const DIRECT: Option<OFlags> = Some(OFlags::DIRECT);
@@ -62,6 +62,15 @@ pub(crate) fn write_back(file: &File, range: Range<u64>) -> io::Result<()> {
         Ok(())
     } else {
         Err(error)
+    }
+}
+
+/// Returns whether an open file no longer has a name.
+pub(crate) fn is_deleted(file: &File) -> io::Result<bool> {
+    // `fstat` also reads the file's times. Since Linux 6.13, the next write then has to update the inode.
+    match rustix::fs::statx(file, c"", AtFlags::EMPTY_PATH, StatxFlags::NLINK) {
+        Err(rustix::io::Errno::NOSYS) => Ok(rustix::fs::fstat(file)?.st_nlink == 0),
+        status => Ok(status?.stx_nlink == 0),
     }
 }
 

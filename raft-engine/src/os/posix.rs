@@ -63,6 +63,10 @@ pub(crate) fn write_back(file: &File, range: Range<u64>) -> io::Result<()> {
     Ok(())
 }
 
+pub(crate) fn is_deleted(file: &File) -> io::Result<bool> {
+    Ok(fs::fstat(file)?.st_nlink == 0)
+}
+
 /// Looks for the directory in its parent, and so on up to the root, as `getcwd` once did.
 pub(crate) fn path_of(directory: &File) -> io::Result<PathBuf> {
     let parent = fs::openat(directory, "..", OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
