@@ -32,9 +32,6 @@ from .types import BackupSource, GroupSettings, Member, ServerStatus
 
 __all__ = ["Node", "Opening", "Server", "generate_secret"]
 
-# How long each `dispatch` call waits for work. It returns early when the server is closed.
-_WAIT_SECONDS = 3600.0
-
 
 def generate_secret() -> str:
     """Generate a cluster secret, for use as the `secret` setting or as the contents of a `secret_file`.
@@ -43,11 +40,6 @@ def generate_secret() -> str:
     private key, because anyone who has it can impersonate any server. `raftctl secret FILE` creates a secret file.
     """
     return _native.generate_secret()
-
-
-def _dispatch(native: _native.Server) -> None:
-    while native.dispatch(_WAIT_SECONDS):
-        pass
 
 
 class Server(ProcessLocal):
@@ -469,7 +461,7 @@ class _Running:
             threading.Thread(target=write_log, args=(native, id, self.bridges), name="raft-log", daemon=True)
         ]
         if not is_threaded:
-            self._callers.append(threading.Thread(target=_dispatch, args=(native,), name="raft-dispatch", daemon=True))
+            self._callers.append(threading.Thread(target=native.dispatch, name="raft-dispatch", daemon=True))
         self._closer = threading.Thread(target=self._close_on_request, name="raft-close", daemon=True)
 
         try:

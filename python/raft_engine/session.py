@@ -83,7 +83,8 @@ class AsyncSession(_Proposer):
         requester = self._requester
         if min_version:
             return await requester.wait_async(self._call("propose", [data], min_version), timeout)
-        return requester.applied(await requester.bridge.requests.propose(self._native, data, timeout))
+        completion = await requester.bridge.requests.propose(self._native, data, timeout)
+        return completion if type(completion) is Applied else requester.applied(completion)
 
     async def propose_many(
         self, proposals: Iterable[Bytes], timeout: float | None = None, *, min_version: int = 0

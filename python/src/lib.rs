@@ -26,8 +26,10 @@ mod machine;
 mod objects;
 mod operator;
 mod outcome;
+mod precedence;
 mod process;
 mod reader;
+mod reply;
 mod server;
 mod session;
 mod simulation;
@@ -56,6 +58,8 @@ mod _native {
     use crate::operator::Operator;
     #[pymodule_export]
     use crate::reader::SnapshotReader;
+    #[pymodule_export]
+    use crate::reply::{Reply, resolve};
     #[pymodule_export]
     use crate::server::{Server, generate_secret};
     #[pymodule_export]

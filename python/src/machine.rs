@@ -8,7 +8,7 @@ use raft_engine::{
 };
 
 use crate::command::Command;
-use crate::{event, outcome, reader};
+use crate::{event, outcome, precedence, reader};
 
 /// Calls a `raft_engine._edge.bridge.Bridge`, which calls the state machine.
 pub(crate) struct PythonMachine {
@@ -136,7 +136,9 @@ impl StateMachine for PythonMachine {
     }
 
     fn evaluate(&mut self, batch: &mut EvaluateBatch<'_>) -> Result<(), String> {
+        precedence::claim();
         self.with_bridge(|bridge| {
+            precedence::withdraw();
             let py = bridge.py();
             let commands = (0..batch.len()).map(|position| Command::copy(py, batch.command(position)));
             let outcomes = bridge.call_method1(pyo3::intern!(py, "evaluate"), (PyList::new(py, commands)?,))?;

@@ -92,14 +92,16 @@ impl Server {
         started.map(|client| Kv::new(client, Some(self.process))).map_err(error::coordination)
     }
 
-    /// Runs pending callbacks, blocking up to the timeout if there are none. Returns false if the server is closed.
-    fn dispatch(&self, py: Python<'_>, timeout_seconds: f64) -> PyResult<bool> {
-        let timeout = Duration::try_from_secs_f64(timeout_seconds).unwrap_or(Duration::ZERO);
-        match py.detach(|| self.server.dispatch(ApplyBudget::ALL, timeout)) {
-            Ok(_) => Ok(true),
-            Err(DispatchError::Closed) => Ok(false),
-            Err(failure) => Err(error::dispatch(failure)),
-        }
+    /// Runs callbacks until the server is closed. Only those that call Python need the GIL.
+    fn dispatch(&self, py: Python<'_>) -> PyResult<()> {
+        let ended = py.detach(|| {
+            loop {
+                if let Err(ended) = self.server.dispatch(ApplyBudget::ALL, Duration::MAX) {
+                    return ended;
+                }
+            }
+        });
+        if matches!(ended, DispatchError::Closed) { Ok(()) } else { Err(error::dispatch(ended)) }
     }
 
     fn status<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import contextvars
 
 import pytest
 import raft_engine
@@ -97,3 +99,34 @@ async def test_a_cancelled_task_leaves_its_batch_alone(node, machine):
     await asyncio.sleep(0)
     tasks.pop(2).cancel()
     assert [applied.result for applied in await asyncio.gather(*tasks)] == [b"1", b"2", b"4"]
+
+
+async def test_tasks_resume_in_their_own_context_and_a_cancellation_keeps_its_message(node):
+    name = contextvars.ContextVar("name")
+
+    async def propose(own):
+        name.set(own)
+        await node.aio.propose(b"a", SECONDS)
+        return name.get()
+
+    tasks = [asyncio.create_task(propose(number)) for number in range(4)]
+    await asyncio.sleep(0)
+    tasks[0].cancel("no longer needed")
+    assert await asyncio.gather(*tasks[1:]) == [1, 2, 3]
+    with pytest.raises(asyncio.CancelledError, match="no longer needed"):
+        await tasks[0]
+
+
+def test_an_interrupted_task_does_not_strand_the_rest_of_its_batch(node):
+    async def propose(command):
+        await node.aio.propose(command, SECONDS)
+        if command == b"exit":
+            raise SystemExit
+        return command
+
+    with contextlib.closing(asyncio.new_event_loop()) as loop:
+        tasks = [loop.create_task(propose(command)) for command in (b"alone", b"exit", b"a", b"b")]
+        with pytest.raises(SystemExit):
+            loop.run_until_complete(tasks[-1])
+        assert isinstance(tasks[1].exception(), SystemExit)
+        assert loop.run_until_complete(asyncio.wait_for(asyncio.gather(*tasks[2:]), SECONDS)) == [b"a", b"b"]

@@ -10,7 +10,6 @@ executes atomically. A forked child therefore never inherits a held lock.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import functools
 import itertools
 import operator
@@ -22,6 +21,7 @@ from typing import Any, Protocol, TypeVar
 
 from .. import errors
 from .._log import report_unraisable
+from .._native import Reply, resolve
 from ..types import Applied, Completion
 
 _Result = TypeVar("_Result")
@@ -285,7 +285,7 @@ class Gathered(Waiter):
     def __init__(self, loop: asyncio.AbstractEventLoop, proposer: Proposer, timeout: float | None) -> None:
         self.loop, self.proposer, self.timeout = loop, proposer, timeout
         self.commands: list[object] = []
-        self.futures: list[asyncio.Future[Completion]] = []
+        self.futures: list[Reply] = []
         self._all_done: asyncio.Future[None] | None = None
 
     def accepts(self, loop: asyncio.AbstractEventLoop, proposer: Proposer, timeout: float | None) -> bool:
@@ -313,8 +313,7 @@ class Gathered(Waiter):
 
     def _time_out(self) -> None:
         for future in self.futures:
-            if not future.done():
-                future.set_result(timeout_error())
+            future.set_result(timeout_error())
 
     def complete(self, position: int, completion: Completion, wakeups: Wakeups) -> None:
         self.complete_run(position, [completion], wakeups)
@@ -344,7 +343,9 @@ def resolve_after(
     future.add_done_callback(lambda _: timer.cancel())
 
 
-Wakeups = dict[asyncio.AbstractEventLoop, list[tuple[asyncio.Future[Any], Any]]]
+_Results = list[tuple[asyncio.Future[Any] | Reply, Any]]
+
+Wakeups = dict[asyncio.AbstractEventLoop, _Results]
 """Futures and their results, grouped by event loop."""
 
 
@@ -353,11 +354,11 @@ class Waker:
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
-        self._gathered: deque[list[tuple[asyncio.Future[Any], Any]]] = deque()
+        self._gathered: deque[_Results] = deque()
         # Holds one token while no wakeup is scheduled. The thread that pops the token wakes the loop.
         self._idle = deque([True])
 
-    def deliver(self, results: list[tuple[asyncio.Future[Any], Any]]) -> None:
+    def deliver(self, results: _Results) -> None:
         """Pass results to the event loop. Safe to call from several threads concurrently."""
         self._gathered.append(results)
         if self._must_wake():
@@ -374,15 +375,11 @@ class Waker:
             return False
 
     def _take(self) -> None:
-        while True:
-            while self._gathered:
-                for future, result in self._gathered.popleft():
-                    if not future.done():
-                        future.set_result(result)
-            self._idle.append(True)
-            # A thread may have added results just before the token was returned, relying on this wakeup.
-            if not self._gathered or not self._must_wake():
-                return
+        self._idle.append(True)  # Results that arrive from now on get another wakeup.
+        results: _Results = []
+        while self._gathered:
+            results += self._gathered.popleft()
+        resolve(results)
 
 
 class Wakers:
@@ -415,13 +412,13 @@ class Requests:
     def __len__(self) -> int:
         return len(self._pending)
 
-    def propose(self, proposer: Proposer, data: object, timeout: float | None) -> asyncio.Future[Completion]:
+    def propose(self, proposer: Proposer, data: object, timeout: float | None) -> Reply:
         """Propose a command on behalf of a coroutine.
 
         If other requests are pending, submission is deferred to the end of the current event loop iteration.
         """
         loop, thread = running_loop(), threading.get_ident()
-        future: asyncio.Future[Completion] = asyncio.Future(loop=loop)
+        future = Reply(loop)
 
         batch = self._gathering.get(thread)
         is_alone = False
@@ -456,9 +453,7 @@ class Requests:
         except Exception as error:
             batch.abandon()
             if len(commands) == 1:
-                with contextlib.suppress(asyncio.InvalidStateError):  # The future was canceled.
-                    batch.futures[0].set_exception(error)
-                return
+                return batch.futures[0].set_exception(error)
 
             for command, future in zip(commands, batch.futures):
                 alone = Gathered(batch.loop, batch.proposer, batch.timeout)

@@ -214,6 +214,7 @@ class Version:
         key: The name under which the catalog lists the signature.
         function, newest_function: The method, and that of the highest version.
         call: Calls the method, given a value for each parameter.
+        decode_simple: Decodes a value for each parameter, if they all have simple types.
         content: The type of the encoded value that the result of a field's command contains.
         version: The highest version that added an attribute to a class in the annotations, or 1.
     """
@@ -237,6 +238,9 @@ class Version:
         else:
             self.results = Format(Json, f"the result of {name}(), which has no return annotation")
         self._declares_none = hints.get("return") is type(None)
+        row: Any = tuple
+        classes = self.arguments.simple_classes
+        self.decode_simple = None if classes is None else msgspec.msgpack.Decoder(row[*classes]).decode
         self.version = max({self.results.version, *self.arguments.versions})
 
     def predates(self, version: int) -> bool:
@@ -264,6 +268,12 @@ class Version:
 
         Raises TypeError if the arguments do not match the signature, and `Rejected` if they are nested too deeply.
         """
+        if not kwargs and list(map(type, args)) == self.arguments.simple_classes and self.unconfirmed is None:
+            try:
+                return encode((self.name, self.number, args, self.arguments.names))
+            except OverflowError, UnicodeError:
+                pass  # The general path reports which argument is wrong.
+
         values, names = self.arguments.encode(args, kwargs)
         if self.unconfirmed is None:
             return encode((self.name, self.number, msgspec.Raw(values), names))

@@ -34,6 +34,7 @@ class MemberCore(Core):
         try:
             self._of_members.add(self)
             self._session = node.session()
+            self._propose_async = self._session.aio.propose  # type: ignore[method-assign]
             self.reads.attach(node, consistency, float(str(config.settings.get("election_timeout_ms", 0))))
             node._requester.bridge.at_end = self._end
             node.recover()
@@ -50,9 +51,6 @@ class MemberCore(Core):
 
     def _propose(self, data: bytes, timeout: float | None) -> bytes:
         return self._session.propose(data, timeout).result
-
-    def _propose_async(self, data: bytes, timeout: float | None) -> Awaitable[Applied]:
-        return self._session.aio.propose(data, timeout)
 
     def _submit(self, data: bytes) -> None:
         self._session.propose_submit(data)

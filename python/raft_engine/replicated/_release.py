@@ -92,8 +92,11 @@ class Release:
                     raise SchemaError(
                         f"the call needs version {call.version}, but the group has {fit.catalog.version}", OUTDATED
                     )
-                if call.signature is None and (simple := method.arguments.decode_simple(call.values, call.names)):
-                    return method, simple
+                if method.decode_simple and call.names == method.arguments.names and call.signature is None:
+                    try:
+                        return method, method.decode_simple(call.values)
+                    except msgspec.MsgspecError, UnicodeError:
+                        pass  # The general path reports which argument is wrong.
                 return method, self.arguments(method, call, fit)
         raise unknown_command(call)
 

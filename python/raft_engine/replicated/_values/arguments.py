@@ -6,8 +6,6 @@ import inspect
 from collections.abc import Callable, Sequence
 from typing import Any
 
-import msgspec
-
 from ...errors import Rejected
 from .codec import Encoded, Format, decode_plain, split
 from .nesting import is_shallow, too_deep
@@ -27,6 +25,7 @@ class Arguments:
         formats: The format of each parameter.
         defaults: The plain data of the parameters' defaults.
         versions: The versions that added attributes to the classes in the annotations.
+        simple_classes: The annotations, if comparing the classes of the values is all the validation that they need.
     """
 
     def __init__(self, name: str, function: Callable[..., Any], hints: dict[str, Any]) -> None:
@@ -42,13 +41,8 @@ class Arguments:
         self.names = list(self.formats)
         self.keywords = [parameter.name for parameter in parameters if parameter.kind is parameter.KEYWORD_ONLY]
         self.versions = {version for each in self.formats.values() for version in each.versions}
-        # If every parameter has a simple type, comparing the classes of the values is all the validation they need.
         classes = [hints[name] for name in self.names]
-        self._simple_classes = classes if all(kind in _SIMPLE for kind in classes) else None
-        row: Any = tuple
-        self._simple_decoder: msgspec.msgpack.Decoder[Sequence[Any]] | None = (
-            msgspec.msgpack.Decoder(row[*classes]) if self._simple_classes else None
-        )
+        self.simple_classes = classes if all(kind in _SIMPLE for kind in classes) and not self.keywords else None
         self._is_recursive = any(each.is_recursive for each in self.formats.values())
 
     def _add(self, parameter: inspect.Parameter, hints: dict[str, Any]) -> None:
@@ -73,12 +67,6 @@ class Arguments:
         if kwargs or self.keywords or len(args) != len(names):
             passed = self._bind(args, kwargs)
             args, names = list(passed.values()), list(passed)
-
-        if names is self.names and list(map(type, args)) == self._simple_classes:
-            try:
-                return encode(args), names
-            except OverflowError, UnicodeError:
-                pass  # The general path reports which argument is wrong.
 
         try:
             encoded = encode([self.formats[name].pack(value, packing) for name, value in zip(names, args)])
@@ -113,15 +101,6 @@ class Arguments:
         if unused:
             raise TypeError(f"{self._place}: the argument `{min(unused)}` is unknown, or was passed twice")
         return passed
-
-    def decode_simple(self, encoded: Encoded, names: Sequence[str] | None) -> Sequence[Any] | None:
-        """A quicker `decode`, which returns None unless the call passes all parameters and they have simple types."""
-        if self._simple_decoder is not None and names == self.names:
-            try:
-                return self._simple_decoder.decode(encoded)
-            except msgspec.MsgspecError, UnicodeError:
-                pass
-        return None
 
     def decode(self, encoded: Encoded, names: Sequence[str]) -> list[Any]:
         """Return a value for each parameter. There may be more names than values. Raises like `encode`."""
