@@ -110,6 +110,7 @@ impl Machine {
     pub(super) fn evaluate(&mut self, commands: &[Logged]) -> Result<Vec<Logged>, String> {
         let Logged { revision, term, log_time, .. } = commands[0];
         let proposals = Proposals {
+            may_have_old_holders: false,
             after: Position { term, index: revision },
             revision: revision - 1,
             log_time,

@@ -1,6 +1,6 @@
 //! Commands that the leader's state machine runs before they are appended to the log.
 
-use raft_proto::apply::{Command, CommandOutcome, Evaluation};
+use raft_proto::apply::{Circumstances, Command, CommandOutcome, Evaluation};
 
 use super::state_machine::ApplyBatch;
 
@@ -38,6 +38,12 @@ impl<'a> EvaluateBatch<'a> {
     /// Panics if `position` is not less than [`EvaluateBatch::len`].
     pub fn command(&self, position: usize) -> Command<'_> {
         self.0.command(position)
+    }
+
+    /// Returns what Python's replicated objects have to know about the group.
+    #[doc(hidden)]
+    pub fn circumstances(&self) -> Circumstances {
+        self.0.circumstances()
     }
 
     /// Sets the bytes that every replica receives in `apply` for the command at `position`. They are copied. An empty

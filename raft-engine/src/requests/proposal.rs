@@ -32,6 +32,8 @@ pub struct Proposal<'a> {
     pub min_version: Version,
     /// Whether the command is admitted even if the backlog makes it unlikely to finish within its timeout. This is
     /// meant for rare commands that are still useful when they are late, such as the renewal of a lease.
+    ///
+    /// In a group that evaluates, it also overtakes other commands, so it needs a session or a client of its own.
     #[doc(hidden)]
     pub is_urgent: bool,
 }

@@ -40,6 +40,19 @@ pub struct Proposals {
     pub max_entry_bytes: usize,
     /// The limit on the size of all new entries. The first proposal may exceed it.
     pub max_batch_bytes: usize,
+    /// Whether applications may still rely on the leases of an earlier lineage.
+    pub may_have_old_holders: bool,
+}
+
+/// What a state machine that keeps leases, or limits its results, has to know about the group.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Circumstances {
+    /// The revision at which the lineage began.
+    pub first_revision: Revision,
+    /// See [`Proposals::may_have_old_holders`].
+    pub may_have_old_holders: bool,
+    /// The size of the largest result that reaches its caller, in bytes.
+    pub result_limit_bytes: usize,
 }
 
 /// An evaluation in progress.
@@ -61,17 +74,18 @@ pub struct Evaluation {
     bytes: Vec<u8>,
     /// Set if the current call has exceeded a limit, even if the application has ignored the error.
     excess: Option<String>,
-    result_limit_bytes: usize,
+    circumstances: Circumstances,
     max_entry_bytes: usize,
     max_batch_bytes: usize,
 }
 
 impl Evaluation {
     pub(super) fn new(
-        Proposals { after, mut revision, log_time, entries, max_entry_bytes, max_batch_bytes }: Proposals,
+        proposals: Proposals,
         (sessions, version): (&Sessions, Version),
         (max_commands, result_limit_bytes): (usize, usize),
     ) -> Self {
+        let Proposals { after, mut revision, log_time, entries, max_entry_bytes, max_batch_bytes, .. } = proposals;
         let (last_revision, mut numbered) = (revision + max_commands as u64, Vec::new());
         for (index, NewEntry { kind, count, payload, .. }) in (after.index + 1..).zip(entries) {
             revision += Revision::from(count);
@@ -102,7 +116,11 @@ impl Evaluation {
             verdicts: Vec::new(),
             bytes: Vec::new(),
             excess: None,
-            result_limit_bytes,
+            circumstances: Circumstances {
+                first_revision: sessions.beginning().revision,
+                may_have_old_holders: proposals.may_have_old_holders,
+                result_limit_bytes,
+            },
             max_entry_bytes,
             max_batch_bytes,
         };
@@ -160,6 +178,11 @@ impl Evaluation {
         self.admitted.command(self.called()[at])
     }
 
+    /// Returns the circumstances of this evaluation.
+    pub fn circumstances(&self) -> Circumstances {
+        self.circumstances
+    }
+
     /// Whether a tick is being evaluated, which is then the only command.
     pub fn is_tick(&self) -> bool {
         self.admitted.entries()[0].kind == EntryKind::Tick
@@ -191,7 +214,7 @@ impl Evaluation {
     pub fn set_outcome(&mut self, at: usize, outcome: CommandOutcome, result: &[u8]) -> Result<(), String> {
         self.verdict(at)?;
         let (outcome, result) = match outcome {
-            _ if result.len() <= self.result_limit_bytes => (outcome, self.store(result)?),
+            _ if result.len() <= self.circumstances.result_limit_bytes => (outcome, self.store(result)?),
             CommandOutcome::Applied => (CommandOutcome::ResultTooLarge, 0..0),
             outcome => (outcome, 0..0),
         };

@@ -60,7 +60,7 @@ pub use self::batch::{Applied, Batch, EntryOutcomes, Proposed};
 pub use self::checks::Candidate;
 pub use self::completion::{Completion, Outcome};
 pub use self::digest::{DigestKind, DigestTiming};
-pub use self::evaluation::{EVALUATION_FAILED, Evaluation, MAX_EFFECT_BYTES, Proposals};
+pub use self::evaluation::{Circumstances, EVALUATION_FAILED, Evaluation, MAX_EFFECT_BYTES, Proposals};
 pub use self::executor::{Executor, Recipient, Report, Task, TaskResult, Work};
 pub use self::queries::{PendingQuery, Queries};
 pub use self::results::Results;

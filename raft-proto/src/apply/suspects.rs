@@ -127,6 +127,7 @@ mod tests {
         let (mut executor, mut outcomes) = (Executor::new(0, 100), Outcomes::default());
         executor.set_suspects(Suspects::read(record));
         executor.push(Work::Evaluate(Proposals {
+            may_have_old_holders: false,
             after: Position { term: 1, index: 0 },
             revision: 0,
             log_time: LogTime(0),

@@ -20,7 +20,7 @@ use bytes::Bytes;
 
 use super::pacing::{Attempt, Pacing, time_needed};
 use super::window::Window;
-use super::wire::{End, Request, timeout_ms};
+use super::wire::{End, OLDEST_VERSION, Request, timeout_ms};
 use super::{Backoff, CALL_BYTES, CommandOptions, Ended, Explain, Link, Tag};
 use crate::apply::{Completion, Outcome};
 use crate::types::{NotApplied, Revision, SessionId, SessionKey, Term, Time, Unknown, Version};
@@ -179,6 +179,9 @@ impl Commands {
             Attachment::Asked => return None,
             Attachment::None | Attachment::Until(_) => {
                 self.attachment = Attachment::Asked;
+                if first.is_urgent && link.version() > Some(OLDEST_VERSION) {
+                    link.call(SESSION_CALL, Request::Expedite);
+                }
                 link.call(SESSION_CALL, Request::Session(self.session));
                 return first.timeout;
             }

@@ -29,7 +29,8 @@ pub const PREFACE: [u8; 4] = *b"RAFT";
 
 /// The newest version of the client protocol, which is independent of the peer protocol's formats.
 pub const VERSION: u16 = 3;
-/// The oldest supported version, which is that of 1.0.0-rc.2. It lacks the additions (`additions.rs`) and `Init`.
+/// The oldest supported version, which is that of 1.0.0-rc.2. It lacks the additions (`additions.rs`), `Init`
+/// and `Expedite`.
 pub const OLDEST_VERSION: u16 = 2;
 
 /// The maximum number of calls per connection whose responses have not been sent yet.
@@ -169,6 +170,8 @@ pub enum Request {
     CloseSession(SessionId),
     /// An operator request concerning a group or the server.
     Operate { group: GroupId, request: OperatorRequest },
+    /// Makes the connection's later commands and session requests urgent. It has no response, and needs version 3.
+    Expedite,
 }
 
 /// A frame that a server sends after its greeting.

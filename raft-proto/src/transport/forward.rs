@@ -51,6 +51,7 @@ pub enum ForwardRefusal {
 /// A proposal's metadata.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct ForwardRow {
+    /// The entry's kind, plus [`Self::URGENT`].
     kind: u8,
     pub(super) length: u32,
     crc: u32,
@@ -60,9 +61,12 @@ impl ForwardRow {
     /// The length of an encoded row in bytes.
     pub(super) const BYTES: usize = 9;
 
+    /// Marks an urgent proposal. It is set only in a group that evaluates.
+    const URGENT: u8 = 0x80;
+
     pub(super) fn of(proposed: &NewEntry) -> Self {
         Self {
-            kind: proposed.kind as u8,
+            kind: proposed.kind as u8 | if proposed.is_urgent { Self::URGENT } else { 0 },
             length: u32::try_from(proposed.payload.len()).expect("an entry is smaller than 4 GiB"),
             crc: crc32c::crc32c(&proposed.payload),
         }
@@ -83,8 +87,9 @@ pub(super) fn scatter(rows: Vec<ForwardRow>, mut payload: Bytes) -> Result<Vec<N
             return Err(Violation::PieceDamaged { kind });
         }
         // Internal entries are created only by the leader and are never forwarded.
-        let proposed = EntryKind::from_number(row.kind).and_then(|kind| NewEntry::proposed(kind, payload));
-        proposed.ok_or(Violation::Value { kind, field: "proposal" })
+        let (number, is_urgent) = (row.kind & !ForwardRow::URGENT, row.kind & ForwardRow::URGENT != 0);
+        let proposed = EntryKind::from_number(number).and_then(|kind| NewEntry::proposed(kind, payload));
+        proposed.map(|entry| NewEntry { is_urgent, ..entry }).ok_or(Violation::Value { kind, field: "proposal" })
     };
     rows.into_iter().map(proposed).collect()
 }

@@ -197,8 +197,7 @@ pub enum PeerMessage {
     Forward {
         /// The request ID, which is echoed in the response.
         request: ForwardId,
-        /// If set, the leader accepts the proposals only if this is the last Forward message it accepted from the
-        /// sender.
+        /// If set, the leader accepts the proposals only if it has accepted this Forward message.
         previous: Option<ForwardId>,
         /// The term in which the sender believes the receiver is the leader. A leader in a different term rejects the
         /// request.

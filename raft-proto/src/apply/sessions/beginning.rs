@@ -13,7 +13,7 @@ const IDS: u64 = (1 << 53) - 1;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Beginning {
     /// The revision of the entry that started the lineage. Lower revisions belong to other lineages.
-    pub(super) revision: Revision,
+    pub(in crate::apply) revision: Revision,
     /// The first bytes of the lineage ID. Two lineages can use the same revisions if a clock is wrong or if both have
     /// the same revision floor. This offset keeps their session IDs distinct even then.
     shift: u64,

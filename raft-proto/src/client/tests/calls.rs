@@ -537,6 +537,16 @@ fn a_client_does_not_send_more_commands_than_can_finish_in_time() {
 }
 
 #[test]
+fn a_client_expedites_a_connection_that_it_opens_for_an_urgent_command() {
+    for (is_urgent, expected) in [(false, None), (true, Some(Request::Expedite))] {
+        let (mut scene, options) = (Scene::new(), crate::client::CommandOptions { min_version: 0, is_urgent });
+        scene.client.propose(Tag::Submitted(1), Bytes::new(), options, scene.now + Duration::from_secs(2));
+        let requests = scene.after(0).into_iter().map(|call| call.request);
+        assert!(requests.eq(expected.into_iter().chain([Request::Session(None)])));
+    }
+}
+
+#[test]
 fn a_command_that_has_waited_does_not_make_the_client_leave_sooner() {
     let mut scene = Scene::new();
     scene.client.propose(Tag::Submitted(1), Bytes::new(), Default::default(), scene.now + Duration::from_secs(2));

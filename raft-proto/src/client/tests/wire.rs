@@ -11,7 +11,7 @@ use crate::types::{ClientName, Consistency, NotApplied, ServerId, SessionId, Sub
 const SESSION: SessionId = SessionId(9);
 
 /// Returns each kind of client request with its name and encoding.
-pub(crate) fn requests() -> [(&'static str, Request, &'static str); 5] {
+pub(crate) fn requests() -> [(&'static str, Request, &'static str); 6] {
     let (consistency, data) = (Consistency::AtLeast(5), Bytes::from_static(b"x"));
     [
         ("session", Request::Session(Some(SESSION)), "00000000 01 0900000000000000"),
@@ -32,6 +32,7 @@ pub(crate) fn requests() -> [(&'static str, Request, &'static str); 5] {
             "02000000 02000000 0500000000000000 0300000000000000 0400000000000000 01 0100000000000000 78",
         ),
         ("cancel", Request::Cancel, "03000000"),
+        ("expedite", Request::Expedite, "06000000"),
         ("close session", Request::CloseSession(SessionId(9)), "04000000 0900000000000000"),
     ]
 }

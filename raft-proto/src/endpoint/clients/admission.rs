@@ -221,6 +221,7 @@ impl Endpoint {
         *self.clients.names.entry(name).or_default() += 1;
         let (session, queries) = (None, BTreeMap::new());
         let client = Client {
+            is_expedited: false,
             group,
             name,
             is_read_only,

@@ -207,13 +207,17 @@ impl Endpoint {
         let open = [Kind::Query, Kind::Wait, Kind::Other].map(|kind| connection.open(kind));
         let is_in_window = connection.window.has_room(connection.open(Kind::Command));
         let client = connection.client_mut().expect("the connection was admitted as a client");
-        let (group, name, session) = (client.group, client.name, client.session);
+        let (group, name, session, is_urgent) = (client.group, client.name, client.session, client.is_expedited);
 
         let (kind, length, has_slot) = match &request {
             wire::Request::Operate { .. } => return Err(Violation::Rule("a client sent an operator request")),
             wire::Request::Cancel => {
                 let request_id = client.queries.get(&call).copied();
                 self.clients.cancel(group, request_id.into_iter(), &mut self.shared.effects);
+                return Ok(());
+            }
+            wire::Request::Expedite => {
+                client.is_expedited = true;
                 return Ok(());
             }
             wire::Request::Query { .. } if client.queries.contains_key(&call) => {
@@ -281,11 +285,12 @@ impl Endpoint {
             (wire::Request::Session(session), _) => {
                 let request_id = self.clients.begin(Pending::Session(caller, session));
                 let entry = session.map_or_else(NewEntry::session_open, NewEntry::session_renewal);
-                self.propose(now, group, vec![(request_id, entry.for_client(name))], None);
+                self.propose(now, group, vec![(request_id, NewEntry { is_urgent, ..entry.for_client(name) })], None);
             }
             (wire::Request::CloseSession(session), _) => {
                 let request_id = self.clients.begin(Pending::Other(caller));
-                self.propose(now, group, vec![(request_id, NewEntry::session_close(session).for_client(name))], None);
+                let entry = NewEntry { is_urgent, ..NewEntry::session_close(session).for_client(name) };
+                self.propose(now, group, vec![(request_id, entry)], None);
             }
             _ => self.clients.answer(
                 caller,
@@ -421,7 +426,7 @@ impl Endpoint {
     }
 
     fn propose_commands(&mut self, now: Time, group: GroupId, commands: Vec<CommandCall>, candidates: Vec<Candidate>) {
-        let mut entries: Vec<(CommandsBuilder, VecDeque<Caller>)> = Vec::new();
+        let mut entries: Vec<(CommandsBuilder, VecDeque<Caller>, bool)> = Vec::new();
         let max_bytes = self.shared.settings.uncommitted_bytes;
         let mut left_bytes: usize =
             candidates.iter().map(|it| CommandsBuilder::cost_bytes(Some(&SessionKey::PLACEHOLDER), &it.data)).sum();
@@ -438,28 +443,31 @@ impl Endpoint {
                 continue;
             }
 
+            let mut is_urgent = false;
             if let Some(client) = self.clients.connections.get_mut(&caller.connection).and_then(|it| it.client_mut()) {
                 // The session would not apply a command whose predecessor was rejected, so keep it out of the log.
                 if key.sequence > key.lowest_outstanding && key.sequence - 1 > client.last_proposed {
                     self.clients.answer(caller, NotApplied::Busy.into());
                     continue;
                 }
-                client.last_proposed = key.sequence;
+                (client.last_proposed, is_urgent) = (key.sequence, client.is_expedited);
             }
 
             let fits =
                 |builder: &CommandsBuilder| builder.has_capacity(bytes) && builder.payload_bytes() + bytes <= max_bytes;
-            if entries.last().is_none_or(|(builder, _)| !fits(builder)) {
+            if entries.last().is_none_or(|(builder, _, has_urgent)| !fits(builder) || *has_urgent != is_urgent) {
                 let mut builder = CommandsBuilder::default();
                 builder.reserve(0, (bytes + left_bytes).min(CommandsBuilder::MAX_BYTES));
-                entries.push((builder, VecDeque::new()));
+                entries.push((builder, VecDeque::new(), is_urgent));
             }
-            let (builder, callers) = entries.last_mut().expect("an entry was added above if there was none");
+            let (builder, callers, _) = entries.last_mut().expect("an entry was added above if there was none");
             builder.push(Some(&key), &data);
             callers.push_back(caller);
         }
 
-        let entry = |(builder, callers)| (self.clients.begin(Pending::Entry(callers)), NewEntry::commands(builder));
+        let entry = |(builder, callers, is_urgent)| {
+            (self.clients.begin(Pending::Entry(callers)), NewEntry { is_urgent, ..NewEntry::commands(builder) })
+        };
         let entries: Vec<_> = entries.into_iter().map(entry).collect();
         if entries.iter().map(|(_, entry)| entry.cost_bytes()).sum::<usize>() > max_bytes {
             // An idle leader would accept all of them at once, whatever their size.

@@ -55,6 +55,8 @@ pub(super) struct Client {
     pub(super) writes: bool,
     /// The urgency that the client declared when it connected.
     pub(super) urgency: Urgency,
+    /// Whether the client's entries are urgent.
+    pub(super) is_expedited: bool,
     /// The attached session, once the log has confirmed that it belongs to the client's name.
     pub(super) session: Option<SessionId>,
     /// The sequence number of the client's most recently proposed command.

@@ -1,8 +1,9 @@
 //! Queues proposals on the leader of a group that evaluates, has the state machine evaluate them, and appends the
 //! outcomes (docs/internals/evaluation.md). `raft/evaluation.rs` has the rule that makes this safe.
 //!
-//! Proposals leave the queue in order or all at once, and the queue belongs to one term. A proposal in it is in no log,
-//! so giving it up means that it was not applied.
+//! The queue has a lane for urgent proposals, such as the renewals of leases, which would be useless after a long
+//! backlog. Proposals leave each lane in order or all at once, and the queue belongs to one term. A proposal in it is
+//! in no log, so giving it up means that it was not applied.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -30,11 +31,20 @@ pub(crate) enum Proposer {
     Follower(ServerId, ForwardId),
 }
 
+/// A part of the queue.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Lane {
+    Urgent,
+    Ordinary,
+}
+
 /// The evaluation that the executor has been asked for.
 #[derive(Clone, Copy, Debug)]
 struct Running {
     reservation: Reservation,
-    /// Whether it is still for the front of the queue, which may have been given up since.
+    /// Where its proposals are. A tick has none.
+    lane: Lane,
+    /// Whether it is still for the front of that lane, which may have been given up since.
     is_wanted: bool,
     /// When the state machine was called. Until then, it is busy with other work.
     called_at: Option<Time>,
@@ -46,14 +56,17 @@ pub(crate) type Appended = Vec<(Position, RequestId)>;
 /// The proposals that are waiting to be evaluated.
 #[derive(Debug, Default)]
 pub(crate) struct Evaluation {
-    queue: VecDeque<(Proposer, NewEntry)>,
+    /// Indexed by [`Lane`].
+    lanes: [VecDeque<(Proposer, NewEntry)>; 2],
     /// The term in which the queue was filled.
     term: Term,
     bytes: usize,
     /// The number of requests in the queue.
     pub(super) requests: u64,
     running: Option<Running>,
-    /// Whether the last evaluation was of a tick. Ticks and commands take turns.
+    /// Whether the last evaluation was of urgent commands. They take turns with all other work.
+    was_urgent: bool,
+    /// Whether the last other evaluation was of a tick. Ticks and ordinary commands take turns.
     was_tick: bool,
 }
 
@@ -73,14 +86,15 @@ fn is_transferring(cx: &Context<'_>) -> bool {
 impl Evaluation {
     /// Whether the queue has room for `bytes` more. An empty queue accepts any size.
     pub(crate) fn has_room(&self, cx: &Context<'_>, bytes: usize) -> bool {
-        self.queue.is_empty() || self.bytes + bytes <= cx.settings.uncommitted_bytes
+        self.is_empty() || self.bytes + bytes <= cx.settings.uncommitted_bytes
     }
 
     /// Queues a proposal. The caller has [given up](Self::obstacle) the queue of an earlier term.
     pub(crate) fn push(&mut self, cx: &Context<'_>, proposer: Proposer, entry: NewEntry) {
         self.term = cx.common.raft().map_or(0, |raft| raft.hard_state().term);
         (self.bytes, self.requests) = (self.bytes + entry.cost_bytes(), self.requests + u64::from(entry.count));
-        self.queue.push_back((proposer, entry));
+        let lane = if entry.is_urgent { Lane::Urgent } else { Lane::Ordinary };
+        self.lanes[lane as usize].push_back((proposer, entry));
     }
 
     /// Queues the application's proposals, or rejects all of them.
@@ -93,8 +107,16 @@ impl Evaluation {
         }
     }
 
+    fn is_empty(&self) -> bool {
+        self.lanes.iter().all(VecDeque::is_empty)
+    }
+
+    fn front(&self, lane: Lane) -> Option<&NewEntry> {
+        self.lanes[lane as usize].front().map(|(_, entry)| entry)
+    }
+
     pub(crate) fn is_idle(&self) -> bool {
-        self.queue.is_empty() && self.running.is_none()
+        self.is_empty() && self.running.is_none()
     }
 
     pub(crate) fn is_running(&self) -> bool {
@@ -104,7 +126,7 @@ impl Evaluation {
     /// Returns why this server can no longer append the proposals in the queue, if there are any.
     pub(crate) fn obstacle(&self, cx: &Context<'_>) -> Option<NotApplied> {
         match () {
-            () if self.queue.is_empty() => None,
+            () if self.is_empty() => None,
             () if !leads_in(cx, self.term) => Some(NotApplied::NotLeader { leader: cx.common.leader() }),
             () => is_transferring(cx).then_some(NotApplied::Transferring),
         }
@@ -120,7 +142,7 @@ impl Evaluation {
             _ => ForwardRefusal::NotLeader(cx.common.leader().filter(|&id| id != cx.me())),
         });
         let mut local = Vec::new();
-        for (proposer, _) in std::mem::take(&mut self.queue) {
+        for (proposer, _) in std::mem::take(&mut self.lanes).into_iter().flatten() {
             match proposer {
                 Proposer::Local(request_id) => local.push(request_id),
                 Proposer::Follower(id, request) => {
@@ -139,18 +161,20 @@ impl Evaluation {
             return appended;
         }
 
-        while let Some((_, entry)) = self.queue.front().filter(|(_, entry)| entry.kind != EntryKind::Commands)
-            && cx.lacks_capacity().is_none()
-            && let Some(Ok(indexes)) = cx.common.run(|raft| raft.propose(now, vec![entry.clone()]))
-        {
-            self.pop(cx, Position { term: self.term, index: indexes.start }, &mut appended);
+        for lane in [Lane::Urgent, Lane::Ordinary] {
+            while let Some(entry) = self.front(lane).filter(|entry| entry.kind != EntryKind::Commands)
+                && cx.lacks_capacity().is_none()
+                && let Some(Ok(indexes)) = cx.common.run(|raft| raft.propose(now, vec![entry.clone()]))
+            {
+                self.pop(cx, lane, Position { term: self.term, index: indexes.start }, &mut appended);
+            }
         }
         cx.common.run(|raft| raft.prepare_evaluation(now));
         appended
     }
 
     fn has_work(&self, cx: &Context<'_>) -> bool {
-        !self.queue.is_empty() || cx.common.raft().is_some_and(|raft| raft.has_tick_to_evaluate(cx.now))
+        !self.is_empty() || cx.common.raft().is_some_and(|raft| raft.has_tick_to_evaluate(cx.now))
     }
 
     /// Starts the next evaluation if possible. Called after committed entries have been delivered.
@@ -161,23 +185,38 @@ impl Evaluation {
             return;
         }
 
-        let has_commands = self.queue.front().is_some_and(|(_, entry)| entry.kind == EntryKind::Commands);
+        let is_ready = |lane| self.front(lane).is_some_and(|entry| entry.kind == EntryKind::Commands);
+        let (has_urgent, has_commands) = (is_ready(Lane::Urgent), is_ready(Lane::Ordinary));
         let has_tick = cx.common.raft().is_some_and(|raft| raft.has_tick_to_evaluate(cx.now));
         let now = cx.now;
-        let reserve = |raft: &mut Raft| (has_commands || has_tick).then(|| raft.reserve(now)).flatten();
+        let reserve = |raft: &mut Raft| (has_urgent || has_commands || has_tick).then(|| raft.reserve(now)).flatten();
         let Some(reservation) = cx.common.run(reserve).flatten() else { return };
 
-        self.was_tick = has_tick && !(self.was_tick && has_commands);
-        let entries = if self.was_tick { vec![NewEntry::tick()] } else { self.next_commands() };
-        self.running = Some(Running { reservation, is_wanted: true, called_at: None });
+        self.was_urgent = has_urgent && !(self.was_urgent && (has_commands || has_tick));
+        let (lane, entries) = if self.was_urgent {
+            (Lane::Urgent, self.next_commands(Lane::Urgent))
+        } else {
+            self.was_tick = has_tick && !(self.was_tick && has_commands);
+            (Lane::Ordinary, if self.was_tick { vec![NewEntry::tick()] } else { self.next_commands(Lane::Ordinary) })
+        };
+        self.running = Some(Running { reservation, lane, is_wanted: true, called_at: None });
+
         let Reservation { after, revision, log_time } = reservation;
-        let (max_entry_bytes, max_batch_bytes) = (cx.settings.max_entry_bytes, cx.settings.uncommitted_bytes);
-        cx.execute(Work::Evaluate(Proposals { after, revision, log_time, entries, max_entry_bytes, max_batch_bytes }));
+        let proposals = Proposals {
+            after,
+            revision,
+            log_time,
+            entries,
+            max_entry_bytes: cx.settings.max_entry_bytes,
+            max_batch_bytes: cx.settings.uncommitted_bytes,
+            may_have_old_holders: cx.common.active().is_some_and(|group| group.may_have_old_holders),
+        };
+        cx.execute(Work::Evaluate(proposals));
     }
 
-    fn next_commands(&self) -> Vec<NewEntry> {
+    fn next_commands(&self, lane: Lane) -> Vec<NewEntry> {
         let (mut entries, mut bytes) = (Vec::new(), 0);
-        for (_, entry) in &self.queue {
+        for (_, entry) in &self.lanes[lane as usize] {
             if entry.kind != EntryKind::Commands || bytes >= BATCH_BYTES {
                 break;
             }
@@ -217,7 +256,7 @@ impl Evaluation {
         failure: Option<String>,
     ) -> Appended {
         let mut appended = Appended::new();
-        let Some(Running { reservation, is_wanted, .. }) = self.running.take() else { return appended };
+        let Some(Running { reservation, lane, is_wanted, .. }) = self.running.take() else { return appended };
 
         let (now, entries) = (cx.now, if is_wanted && cx.check_open().is_ok() { entries } else { Vec::new() });
         let offsets = (0..).zip(&entries).filter(|(_, entry)| entry.kind == EntryKind::Effects);
@@ -227,7 +266,7 @@ impl Evaluation {
         };
 
         for offset in offsets {
-            self.pop(cx, Position { term: reservation.after.term, index: first + offset }, &mut appended);
+            self.pop(cx, lane, Position { term: reservation.after.term, index: first + offset }, &mut appended);
         }
         if let Some(failure) = failure {
             cx.warn_about(cx.me(), Topic::Evaluation(cx.id()), failure);
@@ -235,9 +274,9 @@ impl Evaluation {
         appended
     }
 
-    /// Removes the first proposal, which has been appended at `position`.
-    fn pop(&mut self, cx: &mut Context<'_>, position: Position, appended: &mut Appended) {
-        let (proposer, entry) = self.queue.pop_front().expect("every appended entry has a proposal");
+    /// Removes the first proposal of a lane, which has been appended at `position`.
+    fn pop(&mut self, cx: &mut Context<'_>, lane: Lane, position: Position, appended: &mut Appended) {
+        let (proposer, entry) = self.lanes[lane as usize].pop_front().expect("every appended entry has a proposal");
         (self.bytes, self.requests) = (self.bytes - entry.cost_bytes(), self.requests - u64::from(entry.count));
         match proposer {
             Proposer::Local(request_id) => appended.push((position, request_id)),

@@ -181,12 +181,17 @@ impl Forwarding {
         self.send_reads(cx, route, reads);
     }
 
-    fn send_proposals(&mut self, cx: &mut Context<'_>, route: Route, entries: Vec<(RequestId, NewEntry)>) {
+    fn send_proposals(&mut self, cx: &mut Context<'_>, route: Route, mut entries: Vec<(RequestId, NewEntry)>) {
         // A leader accepts or rejects a message as a whole, so a message must not exceed the leader's limit on
         // uncommitted bytes.
         let max_bytes = MESSAGE_BYTES.min(cx.settings.uncommitted_bytes);
         // Evaluated entries need not be adjacent in the log, so each needs its own response.
-        let max_bytes = if cx.common.raft().is_some_and(Raft::evaluates) { 0 } else { max_bytes };
+        let evaluates = cx.common.raft().is_some_and(Raft::evaluates);
+        let max_bytes = if evaluates { 0 } else { max_bytes };
+        if !evaluates {
+            // Only the evaluation queue has a use for this flag, and the leader may be too old to know it.
+            entries.iter_mut().for_each(|(_, entry)| entry.is_urgent = false);
+        }
         let mut rest = entries.into_iter();
         while !rest.as_slice().is_empty() {
             let mut total_bytes = 0;
@@ -349,7 +354,7 @@ impl Forwarding {
 
     // ---- on a leader ----
 
-    /// Handles proposals from a follower, which must directly follow its `previous` forward. The response is sent
+    /// Handles proposals from a follower, whose `previous` forward must have been accepted. The response is sent
     /// before the entries.
     pub(crate) fn on_forward(
         &mut self,
@@ -360,7 +365,11 @@ impl Forwarding {
         evaluation: &mut Evaluation,
     ) {
         let Some(raft) = cx.common.raft() else { return };
-        let is_next = previous.is_none_or(|previous| self.taken.get(&from) == Some(&previous));
+        // An urgent forward can be answered before its predecessor, which the next one then names again.
+        let was_taken = |previous: ForwardId| {
+            self.taken.get(&from).is_some_and(|last| last.incarnation == previous.incarnation && previous <= *last)
+        };
+        let is_next = previous.is_none_or(was_taken);
         let answer = if let Some(refusal) = check(cx, raft, (from, term), is_next, &proposals) {
             Some(ForwardAnswer::Refused(refusal))
         } else if !evaluation::is_in_use(cx) {

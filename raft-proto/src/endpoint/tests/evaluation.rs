@@ -172,6 +172,43 @@ fn commands_keep_their_order_while_earlier_ones_are_evaluated() {
     }
 }
 
+fn urgent() -> NewEntry {
+    NewEntry { is_urgent: true, ..NewEntry::command(None, b"add") }
+}
+
+#[test]
+fn an_urgent_command_overtakes_the_backlog() {
+    for id in [1, 2] {
+        let mut cluster = Cluster::evaluating();
+        cluster.slow_down(1, |delays| delays.evaluate_ms = 100);
+        let mut tags = Vec::from_iter((0..40).map(|_| cluster.add(id)));
+        cluster.advance(50);
+        let overtaking = cluster.propose_entry(id, urgent());
+        cluster.advance(250);
+        let [number] = &cluster.results(id, overtaking)[..] else { panic!("there was one command") };
+        assert!(number.parse::<u32>().unwrap() < 40);
+
+        // The predecessor of this forward is older than the last one that the leader has accepted.
+        tags.push(cluster.add(id));
+        cluster.advance(10_000);
+        assert!(tags.iter().map(|&tag| cluster.results(id, tag)[0].parse::<u32>().unwrap()).is_sorted());
+        assert_eq!(cluster.endpoint(id).shared.counts.forwards.refused, 0);
+    }
+}
+
+#[test]
+fn urgent_commands_do_not_starve_the_others() {
+    let mut cluster = Cluster::evaluating();
+    cluster.slow_down(1, |delays| delays.evaluate_ms = 100);
+    cluster.propose_entry(1, urgent());
+    let ordinary = cluster.add(1);
+    for _ in 0..20 {
+        cluster.propose_entry(1, urgent());
+        cluster.advance(20);
+    }
+    assert_eq!(cluster.results(1, ordinary).len(), 1);
+}
+
 #[test]
 fn a_command_that_fails_is_rejected_and_no_other_sees_it() {
     let mut cluster = Cluster::evaluating();

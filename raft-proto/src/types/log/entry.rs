@@ -186,7 +186,8 @@ pub struct NewEntry {
     pub payload: Bytes,
     /// The minimum group version at which the proposing server accepts the entry. It is not stored in the log.
     pub min_version: Version,
-    /// Whether the proposing server admits the entry even if it is unlikely to finish in time. It is not stored either.
+    /// Whether the entry is admitted even if it is unlikely to finish in time, and overtakes the entries that are
+    /// waiting for evaluation. It is not stored either.
     pub is_urgent: bool,
 }
 
