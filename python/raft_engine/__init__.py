@@ -53,6 +53,7 @@ from .machine import StateMachine as StateMachine
 from .machine import StreamedSnapshot as StreamedSnapshot
 from .machine import Wait as Wait
 from .replicated import Changed as Changed
+from .replicated import Claim as Claim
 from .replicated import Counter as Counter
 from .replicated import Dict as Dict
 from .replicated import Election as Election

@@ -100,6 +100,7 @@ __all__ = [
     "ResultTooLargeError",
     "SchemaError",
     "SessionExpiredError",
+    "StaleTokenError",
     "StartError",
     "StateMachineError",
     "StoppedError",
@@ -165,7 +166,7 @@ class LockTimeoutError(RaftError, TimeoutError):
 
 
 class LockLostError(RaftError):
-    """The lock was lost during its `with` block, so another holder may have acquired it."""
+    """The lock or claim was lost during its `with` block, so another holder may have acquired it."""
 
 
 class RequestError(RaftError):
@@ -403,6 +404,10 @@ class Rejected(RequestError):
 
     def __str__(self) -> str:
         return self.reason
+
+
+class StaleTokenError(Rejected, LockLostError):
+    """A command of a replicated object was rejected, because the lock or claim of the token has been lost."""
 
 
 class SchemaError(Rejected, NotAppliedError, TypeError):

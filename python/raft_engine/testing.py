@@ -19,6 +19,7 @@ import functools
 import hashlib
 import importlib
 import json
+import math
 import os
 import pathlib
 import random
@@ -46,7 +47,7 @@ from .replicated._values import encode
 from .server import Node
 from .types import Deadline
 
-__all__ = ["NotDeterministicError", "Report", "determinism_check", "replay", "simulate"]
+__all__ = ["NotDeterministicError", "Report", "advance", "determinism_check", "replay", "simulate"]
 
 _Instance = TypeVar("_Instance", bound=StateMachine | Replicated)
 
@@ -296,6 +297,23 @@ class _CheckedEvaluating(_Checked, EvaluatingStateMachine):
 def _checked(subject: _Subject, invariant: Callable[[Any], None] | None, shows_state: bool) -> _Checked:
     evaluates = isinstance(subject.machine, EvaluatingStateMachine)
     return (_CheckedEvaluating if evaluates else _Checked)(subject, invariant, shows_state)
+
+
+def advance(instance: Replicated, seconds: float) -> None:
+    """Move the clock of an in-memory object forward, and fire the timers that become due, each at its own time.
+
+        shop = Shop()
+        shop.remind_tomorrow("ann")
+        raft_engine.testing.advance(shop, 86400)
+
+    This affects the object's `now` and `wall_time`, but not `time.time()`. Its locks and claims stay held.
+    """
+    if not isinstance(instance._core, MemoryCore):
+        raise TypeError(f"only an in-memory object, such as {type(instance).__name__}(), has a clock of its own")
+    if not 0 <= seconds < math.inf:
+        raise ValueError(f"seconds must be finite and at least 0, not {seconds}")
+    instance._core.scopes.refuse_wait("advance")
+    instance._core.advance(seconds)
 
 
 def replay(directory: str | os.PathLike[str], create: Callable[[], _Instance]) -> _Instance:

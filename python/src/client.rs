@@ -16,14 +16,15 @@ use crate::{error, outcome};
 
 /// A network client, which is not a member of the group. It remains usable in a forked child.
 #[pyclass(frozen, module = "raft_engine._native")]
-pub(crate) struct Client(raft_engine::Client, ClientWarning);
+pub(crate) struct Client(raft_engine::Client, ClientWarning, ClientConfig);
 
 #[pymethods]
 impl Client {
     #[staticmethod]
     fn connect(py: Python<'_>, cluster: &str, addresses: Vec<String>, pairs: Vec<(String, String)>) -> PyResult<Self> {
         let (config, warning) = config(cluster, addresses, &pairs)?;
-        py.detach(|| raft_engine::Client::connect(config)).map(|client| Self(client, warning)).map_err(error::open)
+        let client = py.detach(|| raft_engine::Client::connect(config.clone())).map_err(error::open)?;
+        Ok(Self(client, warning, config))
     }
 
     /// Submits commands under consecutive tags.
@@ -114,6 +115,10 @@ impl Client {
 }
 
 impl Client {
+    pub(crate) fn engine(&self) -> (&raft_engine::Client, &ClientConfig) {
+        (&self.0, &self.2)
+    }
+
     /// Makes a blocking call without the GIL. If a signal handler raises an exception, the call is canceled.
     fn block<'py>(
         &self,

@@ -26,6 +26,10 @@ impl Group {
     pub(crate) fn new(group: raft_engine::Group, process: Process) -> Self {
         Self { group, process }
     }
+
+    pub(crate) fn engine(&self) -> &raft_engine::Group {
+        &self.group
+    }
 }
 
 #[pymethods]
@@ -101,6 +105,10 @@ impl Group {
     fn time(&self) -> PyResult<Option<(u64, u64)>> {
         self.process.check()?;
         Ok(self.group.time().map(|now| (now.log_time.0, now.wall_time.0)))
+    }
+
+    fn may_have_old_holders(&self) -> bool {
+        self.group.status().and_then(|status| status.may_have_old_holders).unwrap_or(false)
     }
 
     fn lineage<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyBytes>>> {

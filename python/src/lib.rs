@@ -53,7 +53,7 @@ mod _native {
     #[pymodule_export]
     use crate::group::Group;
     #[pymodule_export]
-    use crate::objects::{Store, View};
+    use crate::objects::{Holder, Store, View};
     #[pymodule_export]
     use crate::operator::Operator;
     #[pymodule_export]

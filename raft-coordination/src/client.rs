@@ -275,7 +275,8 @@ impl Kv {
     /// the time reported by [`Kv::remaining`].
     pub fn renew(&self, lease: u64, timeout: Duration) -> Result<(), Error> {
         let route = self.route()?;
-        if self.remaining(lease).is_zero() || !route.renew(vec![lease], Deadline::after(timeout))?.is_empty() {
+        let send = |leases: &[u64]| route.send_renewal(leases, timeout);
+        if self.remaining(lease).is_zero() || !route.holding.renew(vec![lease], send)?.is_empty() {
             return Err(route.holding.why_closed().unwrap_or(Error::LeaseEnded(lease)));
         }
         Ok(())
@@ -307,7 +308,7 @@ impl Kv {
     /// when called from a callback.
     pub fn wait_lost(&self, lease: u64, timeout: Duration) -> bool {
         let timeout = if is_in_callback() { Duration::ZERO } else { timeout };
-        self.existing_route().is_none_or(|route| route.holding.wait_lost(lease, Deadline::after(timeout)))
+        self.existing_route().is_none_or(|route| route.holding.wait_lost(lease, timeout))
     }
 
     // ---- for operators ----
@@ -435,12 +436,7 @@ impl InProcess {
         let mut renewer = lock(&self.renewer);
         if renewer.is_none() && !self.route.holding.is_closed() {
             let route = self.route.clone();
-            let renew = move || {
-                while let Some(renewal) = route.holding.next_renewal() {
-                    // After a failure, the leases become due again until their deadlines pass.
-                    let _ = route.renew(renewal.leases, Deadline::after(renewal.timeout));
-                }
-            };
+            let renew = move || route.holding.keep_renewing(|leases, timeout| route.send_renewal(leases, timeout).ok());
             *renewer = Some(spawn("raft-renewal", renew).map_err(no_thread)?);
         }
         Ok(())

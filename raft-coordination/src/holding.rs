@@ -1,4 +1,6 @@
 //! Thread-safe access to a client's leases, for the threads that check them, wait for their loss or renew them.
+//!
+//! Python's replicated objects hold their locks and claims with this module too.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,10 +12,16 @@ use crate::error::Error;
 use crate::holder::{Holder, Renewal};
 use crate::lease_options::LeaseOptions;
 
+/// The leases that a process relies on.
 #[derive(Default)]
-pub(crate) struct Holding {
+pub struct Holding {
     holder: Mutex<Holder>,
+    /// Notified when a lease is lost.
     changed: Condvar,
+    /// Notified when a renewal is due before `renewer_wakes_at`, so that brief leases do not each wake the thread.
+    due: Condvar,
+    /// `None` unless the renewal thread is waiting with a timeout. It is only used under the lock of `holder`.
+    renewer_wakes_at: Mutex<Option<Duration>>,
     /// The lease requests that have been neither granted nor withdrawn.
     calls: Mutex<BTreeSet<u64>>,
     last_call: AtomicU64,
@@ -25,15 +33,43 @@ pub(crate) struct Holding {
 impl Holding {
     /// Updates the leases. The clock is read under the lock, so a lease that one thread saw as lost can never appear
     /// valid to another.
-    pub(crate) fn change<T>(&self, change: impl FnOnce(&mut Holder, Duration) -> T) -> T {
+    fn change<T>(&self, change: impl FnOnce(&mut Holder, Duration) -> T) -> T {
         let mut holder = lock(&self.holder);
         let result = change(&mut holder, now());
-        self.changed.notify_all();
+        if lock(&self.renewer_wakes_at).is_none_or(|at| holder.next().is_some_and(|next| next < at)) {
+            self.due.notify_all();
+        }
         result
     }
 
+    /// Relies on a lease that was requested no earlier than `asked_at`, on the clock of `boot_time`.
+    pub fn hold(&self, lease: u64, options: LeaseOptions, asked_at: Duration) {
+        self.change(|holder, _| holder.granted(lease, options, asked_at));
+    }
+
+    /// Renews leases, and returns those that were not renewed in time. `send` returns those that the group refused.
+    pub(crate) fn renew<E>(
+        &self,
+        mut leases: Vec<u64>,
+        send: impl FnOnce(&[u64]) -> Result<Vec<u64>, E>,
+    ) -> Result<Vec<u64>, E> {
+        let asked_at = now();
+        let refused = BTreeSet::from_iter(send(&leases)?);
+        self.change(|holder, now| leases.retain(|it| refused.contains(it) || !holder.renewed(*it, asked_at, now)));
+        Ok(leases)
+    }
+
+    /// Renews the leases as they become due, until [`Holding::close`]. `send` gets them with a timeout, and returns
+    /// those that the group refused, or `None` if it has not answered.
+    pub fn keep_renewing(&self, send: impl Fn(&[u64], Duration) -> Option<Vec<u64>>) {
+        while let Some(Renewal { leases, timeout }) = self.next_renewal() {
+            // After a failure, the leases become due again until their deadlines pass.
+            let _ = self.renew(leases, |leases| send(leases, timeout).ok_or(()));
+        }
+    }
+
     /// Marks these leases as lost, ignoring any that the client does not hold.
-    pub(crate) fn forget(&self, leases: impl IntoIterator<Item = u64>) {
+    pub fn forget(&self, leases: impl IntoIterator<Item = u64>) {
         let mut holder = lock(&self.holder);
         let mut has_changed = false;
         for lease in leases {
@@ -74,18 +110,19 @@ impl Holding {
         if !self.end_call(call) {
             return Err(self.why_closed().unwrap_or(Error::LeaseEnded(lease)));
         }
-        self.change(|holder, _| holder.granted(lease, options, asked_at));
+        self.hold(lease, options, asked_at);
         Ok(())
     }
 
-    pub(crate) fn remaining(&self, lease: u64) -> Duration {
+    /// Returns how much longer a lease can be relied on. Zero means that it is permanently lost.
+    pub fn remaining(&self, lease: u64) -> Duration {
         let holder = lock(&self.holder);
         if self.is_closed() { Duration::ZERO } else { holder.remaining(lease, now()) }
     }
 
-    /// Waits until the lease is lost or the deadline passes. Returns whether the lease is lost.
-    pub(crate) fn wait_lost(&self, lease: u64, deadline: Deadline) -> bool {
-        let mut holder = lock(&self.holder);
+    /// Waits until the lease is lost or the timeout expires. Returns whether the lease is lost.
+    pub fn wait_lost(&self, lease: u64, timeout: Duration) -> bool {
+        let (deadline, mut holder) = (Deadline::after(timeout), lock(&self.holder));
         loop {
             let remaining = holder.remaining(lease, now());
             if remaining.is_zero() || self.is_closed() {
@@ -99,14 +136,16 @@ impl Holding {
     }
 
     /// Waits until a renewal is due. Returns `None` once the client is closed.
-    pub(crate) fn next_renewal(&self) -> Option<Renewal> {
+    fn next_renewal(&self) -> Option<Renewal> {
         let mut holder = lock(&self.holder);
         while !self.is_closed() {
             if let Some(renewal) = holder.due(now()) {
                 return Some(renewal);
             }
             let timeout = holder.next().map(|at| at.saturating_sub(now()));
-            holder = wait(&self.changed, holder, timeout);
+            *lock(&self.renewer_wakes_at) = holder.next();
+            holder = wait(&self.due, holder, timeout);
+            *lock(&self.renewer_wakes_at) = None;
         }
         None
     }
@@ -127,7 +166,11 @@ impl Holding {
         self.is_closed().then(|| if self.is_deleted.load(Ordering::Acquire) { Error::Deleted } else { Error::Closed })
     }
 
-    pub(crate) fn close(&self) {
-        self.change(|_, _| self.is_closed.store(true, Ordering::Release));
+    /// Marks all leases as lost, and ends the renewals.
+    pub fn close(&self) {
+        let _holder = lock(&self.holder);
+        self.is_closed.store(true, Ordering::Release);
+        self.changed.notify_all();
+        self.due.notify_all();
     }
 }

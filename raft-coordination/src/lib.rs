@@ -72,6 +72,8 @@ mod tests;
 pub use client::Kv;
 pub use command::describe_command;
 pub use error::Error;
+#[doc(hidden)]
+pub use holding::Holding;
 pub use keys::{Item, KvResponse, Op};
 pub use lease_options::LeaseOptions;
 pub use request::{LeaseState, LockState, MemberState};

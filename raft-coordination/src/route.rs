@@ -12,7 +12,7 @@ use raft_engine::service::{decode, encode};
 use raft_engine::{CallError, ClientConfig, Consistency, Proposal};
 use serde::de::DeserializeOwned;
 
-use crate::clock::{Deadline, lock, now};
+use crate::clock::{Deadline, lock};
 use crate::command::{Command, Outcome, Process};
 use crate::error::Error;
 use crate::holding::Holding;
@@ -186,15 +186,15 @@ impl Route {
         }
     }
 
-    /// Renews leases, and returns those that are lost.
-    pub(crate) fn renew(&self, mut leases: Vec<u64>, deadline: Deadline) -> Result<Vec<u64>, Error> {
-        let (asked_at, command) = (now(), Command::Renew { owner: self.owner, leases: leases.clone() });
-        let Outcome::Renewed { ended } = self.propose_by(Remote::for_renewals, &command, deadline)? else {
+    /// Asks the group to renew leases. Returns those that have ended, which are then lost.
+    pub(crate) fn send_renewal(&self, leases: &[u64], timeout: Duration) -> Result<Vec<u64>, Error> {
+        let command = Command::Renew { owner: self.owner, leases: leases.to_vec() };
+        let Outcome::Renewed { ended } = self.propose_by(Remote::for_renewals, &command, Deadline::after(timeout))?
+        else {
             return Err(unexpected());
         };
-        self.holding.forget(ended);
-        self.holding.change(|holder, now| leases.retain(|&lease| !holder.renewed(lease, asked_at, now)));
-        Ok(leases)
+        self.holding.forget(ended.iter().copied());
+        Ok(ended)
     }
 
     /// Returns whether the local replica shows that a previously granted lease has ended. Always `false` for remote

@@ -10,11 +10,13 @@
 //! | `entry`, `map`, `table` | A key with its value, and the three kinds of tables |
 //! | `state` | All tables, their digest and their deadline |
 //! | `effect`, `draft` | Writes, and how the leader collects them |
+//! | `lease` | The leases of locks and claims |
 //! | `snapshot` | The snapshot format |
 
 mod draft;
 mod effect;
 mod entry;
+mod lease;
 mod map;
 mod snapshot;
 mod state;
@@ -26,6 +28,7 @@ mod tree;
 pub use draft::Draft;
 pub use effect::{Raw, Write};
 pub use entry::Entry;
+pub use lease::{Lease, Renewal};
 pub use snapshot::{MAGIC, Snapshot};
 pub use state::{Change, Observer, Stamp, State};
 pub use table::Table;

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::Error;
 use crate::effect::{Raw, codec};
 use crate::entry::Entry;
+use crate::lease::{Ages, LEASES};
 use crate::state::{Stamp, State};
 use crate::table::{Kind, Table};
 
@@ -103,7 +104,8 @@ impl State {
         };
 
         let tables =
-            tables.into_iter().map(|(name, (kind, parts))| (name, Table::new(kind, parts.into_iter().flatten(), now)));
-        Ok(Self { stamp, tables: Arc::new(tables.collect()) })
+            tables.into_iter().map(|(name, (kind, parts))| (name, Table::new(kind, parts.into_iter().flatten())));
+        let tables = BTreeMap::from_iter(tables);
+        Ok(Self { stamp, ages: Ages::restored(tables.get(LEASES), now), tables: Arc::new(tables) })
     }
 }

@@ -11,11 +11,11 @@ use sha2::{Digest, Sha256};
 use crate::Error;
 use crate::effect::{Effect, Origin, Write, codec};
 use crate::entry::Entry;
-use crate::map::Map;
+use crate::lease::{self, Ages, LEASES};
 use crate::table::{Kind, Table};
 
 /// The sorted tables of what is due in log time and in wall time. Each key starts with a big-endian time.
-const AGENDAS: [&str; 2] = [".due.log", ".due.wall"];
+const AGENDAS: [&[&str]; 2] = [&[".due.log", lease::AGENDA], &[".due.wall"]];
 
 /// The revision and the times of a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -26,7 +26,7 @@ pub struct Stamp {
     pub wall_time: u64,
 }
 
-/// A change to a table. Only a table that keeps insertion order reports its entries.
+/// A change to a table. A list does not report its entries.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
     /// The name of the table.
@@ -72,13 +72,11 @@ impl<'a> Observer<'a> {
         if !self.is_interested(table) {
             return;
         }
-        if old.into_iter().chain(new).any(|table| table.kind() != Kind::Map) {
+        if old.into_iter().chain(new).any(|table| table.kind() == Kind::List) {
             self.note(table, None, None);
         }
 
-        let empty = Map::default();
-        let [old, new] = [old, new].map(|table| table.and_then(Table::as_map).unwrap_or(&empty));
-        for (old, new) in new.changes_since(old) {
+        for (old, new) in Table::changes(old, new) {
             self.note(table, old, new);
         }
     }
@@ -91,6 +89,7 @@ pub struct State {
     pub stamp: Stamp,
     /// None of these is empty.
     pub(crate) tables: Arc<BTreeMap<Arc<str>, Table>>,
+    pub(crate) ages: Ages,
 }
 
 impl State {
@@ -103,7 +102,7 @@ impl State {
     #[must_use]
     pub fn only(&self, name: &str) -> Self {
         let table = self.tables.get_key_value(name).map(|(name, table)| (name.clone(), table.clone()));
-        Self { stamp: self.stamp, tables: Arc::new(table.into_iter().collect()) }
+        Self { stamp: self.stamp, tables: Arc::new(table.into_iter().collect()), ages: self.ages.clone() }
     }
 
     /// Applies an effect.
@@ -140,25 +139,32 @@ impl State {
         match *write {
             Write::Put { table, key, value } => {
                 let new = Entry::new(key.0, value.0);
-                let old = self.edit(table, Kind::Map, now, |map| map.put(new.clone()))?;
+                let old = self.edit(table, Kind::Map, |map| map.put(new.clone()))?;
+                if table == LEASES {
+                    self.ages.written(&new, now);
+                }
                 observer.note(table, old.as_ref(), Some(&new));
             }
             Write::PutSorted { table, key, value } => {
-                self.edit(table, Kind::Sorted, now, |sorted| sorted.put(Entry::new(key.0, value.0)))?;
-                observer.note(table, None, None);
+                let new = Entry::new(key.0, value.0);
+                let old = self.edit(table, Kind::Sorted, |sorted| sorted.put(new.clone()))?;
+                observer.note(table, old.as_ref(), Some(&new));
             }
             Write::Remove { table, key } => {
                 if let Some(kind) = self.table(table).map(Table::kind)
-                    && let Some(old) = self.edit(table, kind, now, |table| table.remove(key.0))?
+                    && let Some(old) = self.edit(table, kind, |table| table.remove(key.0))?
                 {
-                    observer.note(table, (kind == Kind::Map).then_some(&old), None);
+                    if table == LEASES {
+                        self.ages.removed(&old);
+                    }
+                    observer.note(table, Some(&old), None);
                 }
             }
             Write::Splice { table, start, stop, ref values } => {
                 if start > stop || stop > self.table(table).map_or(0, Table::count) {
                     return Err(Error::Misfit(table.into()));
                 }
-                self.edit(table, Kind::List, now, |list| list.splice(start..stop, values.iter().map(|raw| raw.0)))?;
+                self.edit(table, Kind::List, |list| list.splice(start..stop, values.iter().map(|raw| raw.0)))?;
                 observer.note(table, None, None);
             }
             Write::Clear { table } => {
@@ -171,22 +177,15 @@ impl State {
         Ok(())
     }
 
-    fn edit<R>(
-        &mut self,
-        name: &str,
-        kind: Kind,
-        now: Instant,
-        edit: impl FnOnce(&mut Table) -> R,
-    ) -> Result<R, Error> {
+    fn edit<R>(&mut self, name: &str, kind: Kind, edit: impl FnOnce(&mut Table) -> R) -> Result<R, Error> {
         let tables = Arc::make_mut(&mut self.tables);
         let table = match tables.get_mut(name) {
             Some(table) if table.kind() == kind => table,
             Some(_) => return Err(Error::Misfit(name.into())),
-            None => tables.entry(name.into()).or_insert(Table::new(kind, Vec::new(), now)),
+            None => tables.entry(name.into()).or_insert(Table::new(kind, Vec::new())),
         };
 
         let result = edit(table);
-        table.changed_at = now;
         if table.count() == 0 {
             tables.remove(name);
         }
@@ -203,9 +202,10 @@ impl State {
 
     /// Returns the earliest log time and the earliest wall time at which something is due.
     pub fn deadline(&self) -> [Option<u64>; 2] {
-        AGENDAS.map(|agenda| {
+        let first_of = |agenda: &&str| {
             let first = self.table(agenda)?.range(0..1).next()?;
             first.key().first_chunk().copied().map(u64::from_be_bytes)
-        })
+        };
+        AGENDAS.map(|agendas| agendas.iter().filter_map(first_of).min())
     }
 }

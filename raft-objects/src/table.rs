@@ -1,7 +1,6 @@
 //! The three kinds of tables. All of them are sequences of entries, and differ in what determines the order.
 
 use std::ops::Range;
-use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
 
@@ -27,18 +26,19 @@ enum Entries {
     List(Tree<Entry>),
 }
 
+/// The old and the new entry of a key.
+type Changed<'a> = (Option<&'a Entry>, Option<&'a Entry>);
+
 /// The contents of one field.
 #[derive(Clone, Debug)]
 pub struct Table {
     entries: Entries,
     /// The sum of the entries' checksums.
     pub(crate) sum: u64,
-    /// When this process last wrote or restored the table. It is not part of the replicated state.
-    pub changed_at: Instant,
 }
 
 impl Table {
-    pub(crate) fn new(kind: Kind, entries: impl IntoIterator<Item = Entry>, now: Instant) -> Self {
+    pub(crate) fn new(kind: Kind, entries: impl IntoIterator<Item = Entry>) -> Self {
         let mut sum = 0_u64;
         let entries = entries.into_iter().inspect(|entry| sum = sum.wrapping_add(entry.checksum()));
         let entries = match kind {
@@ -46,7 +46,7 @@ impl Table {
             Kind::Sorted => Entries::Sorted(entries.collect()),
             Kind::List => Entries::List(entries.collect()),
         };
-        Self { entries, sum, changed_at: now }
+        Self { entries, sum }
     }
 
     pub(crate) fn kind(&self) -> Kind {
@@ -57,10 +57,20 @@ impl Table {
         }
     }
 
-    pub(crate) fn as_map(&self) -> Option<&Map> {
-        match &self.entries {
-            Entries::Map(map) => Some(map),
-            Entries::Sorted(_) | Entries::List(_) => None,
+    /// Returns the old and the new entry of each key whose value differs between two versions of a table.
+    pub(crate) fn changes<'a>(old: Option<&'a Self>, new: Option<&'a Self>) -> Vec<Changed<'a>> {
+        let keyed = |table: Option<&'a Self>| {
+            table.filter(|table| table.kind() != Kind::List).into_iter().flat_map(|it| it.range(0..it.count()))
+        };
+        match (old.map(|table| &table.entries), new.map(|table| &table.entries)) {
+            (Some(Entries::Map(old)), Some(Entries::Map(new))) => new.changes_since(old),
+            (Some(Entries::Sorted(old)), Some(Entries::Sorted(new))) => {
+                let [replaced, written] = old.unshared(new);
+                let replaced = replaced.into_iter().map(|entry| (Some(entry), search(new, entry.key()).1));
+                let added = written.into_iter().filter(|entry| search(old, entry.key()).1.is_none());
+                replaced.filter(|(old, new)| old != new).chain(added.map(|entry| (None, Some(entry)))).collect()
+            }
+            _ => keyed(old).map(|it| (Some(it), None)).chain(keyed(new).map(|it| (None, Some(it)))).collect(),
         }
     }
 

@@ -143,7 +143,7 @@ class Bridge:
         self._directory = directory
         self._machine = machine
         self.store = machine.store if isinstance(machine, StoreMachine) else None
-        self._members = tuple(members)
+        self.members = tuple(members)
         self._is_joining = is_joining
         self.is_bootstrapped = False
         self.has_task = False
@@ -342,7 +342,7 @@ class Bridge:
                 self._last_problem = None
             self._wake_leader_waits()
         elif event.kind is EventKind.MEMBERS:
-            self._members, self.is_bootstrapped = event.members, True
+            self.members, self.is_bootstrapped = event.members, True
         elif event.kind is EventKind.REFUSED:
             self._last_problem = event.message
         elif event.kind in (EventKind.GROUP_STOPPED, EventKind.SERVER_STOPPED):
@@ -385,7 +385,7 @@ class Bridge:
 
     def obstacle(self, server: int, connected_peers: Iterable[int]) -> str:
         """Describe what is blocking requests, or return an empty string if the server knows of no problem."""
-        missing = [member.id for member in self._members if member.id not in (server, *connected_peers)]
+        missing = [member.id for member in self.members if member.id not in (server, *connected_peers)]
         if self._last_problem is not None:
             return self._last_problem
         if self._is_joining and not self.is_bootstrapped:

@@ -3,6 +3,7 @@
 See `Replicated` for an example, and docs/developing/python.md in the repository for a guide.
 """
 
+from ._claim import Claim
 from ._command import BoundCommand, Command, command
 from ._declarations import field
 from ._locks import Election, Hold, Lock
@@ -21,6 +22,7 @@ __all__ = [
     "BoundCommand",
     "BoundQuery",
     "Changed",
+    "Claim",
     "Command",
     "Counter",
     "Dict",

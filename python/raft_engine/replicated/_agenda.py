@@ -1,6 +1,6 @@
-"""The two sorted tables that say when timers and locks are due. The store derives its deadline from them.
+"""The two sorted tables that say when timers are due. The store derives its deadline from them.
 
-A key is a big-endian time in nanoseconds, followed by what is due then.
+A key is a big-endian time in nanoseconds, followed by the ID of the timer.
 """
 
 from __future__ import annotations
@@ -20,11 +20,7 @@ LOG_TIME, WALL_TIME = range(2)
 
 MAX_TIME = (1 << 63) - 1
 
-Subject = int | str
-"""The ID of a timer, or the name of a lock."""
-
 _TABLES = (".due.log", ".due.wall")
-_TIMER, _LOCK = b"t", b"l"
 
 
 def nanoseconds(seconds: float) -> int:
@@ -39,34 +35,32 @@ def local_time() -> GroupTime:
     return GroupTime(time.monotonic_ns(), time.time_ns())
 
 
-def _key(due: int, subject: Subject) -> bytes:
-    encoded = _LOCK + subject.encode() if isinstance(subject, str) else _TIMER + subject.to_bytes(8)
-    return min(due, MAX_TIME).to_bytes(8) + encoded
+def _key(due: int, timer: int) -> bytes:
+    return min(due, MAX_TIME).to_bytes(8) + b"t" + timer.to_bytes(8)
 
 
-def add(view: View, clock: int, due: int, subject: Subject) -> None:
+def add(view: View, clock: int, due: int, timer: int) -> None:
     """Schedule a tick for when `clock` reaches `due`."""
-    view.put_sorted(_TABLES[clock], _key(due, subject), b"")
+    view.put_sorted(_TABLES[clock], _key(due, timer), b"")
 
 
-def remove(view: View, clock: int, due: int, subject: Subject) -> None:
+def remove(view: View, clock: int, due: int, timer: int) -> None:
     """Undo `add`."""
-    view.remove(_TABLES[clock], _key(due, subject))
+    view.remove(_TABLES[clock], _key(due, timer))
 
 
-def overdue(view: View, clock: int, now: int) -> Iterator[tuple[int, Subject]]:
-    """Yield what is due on one clock, most overdue first, with the nanoseconds by which it is."""
+def overdue(view: View, clock: int, now: int) -> Iterator[tuple[int, int]]:
+    """Yield the timers that are due on one clock, most overdue first, each after the nanoseconds by which it is."""
     for index in range(view.count(_TABLES[clock])):
         entry = view.at(_TABLES[clock], index)
         assert entry is not None, "the caller does not change the agenda while it iterates"
-        due, kind, subject = int.from_bytes(entry[0][:8]), entry[0][8:9], entry[0][9:]
-        if due > now:
+        if (due := int.from_bytes(entry[0][:8])) > now:
             return
-        yield now - due, subject.decode() if kind == _LOCK else int.from_bytes(subject)
+        yield now - due, int.from_bytes(entry[0][9:])
 
 
-def next_due(view: View, log_time: int, wall_time: int) -> Subject | None:
-    """Return what is most overdue. A tie goes to the earlier timer."""
+def next_due(view: View, log_time: int, wall_time: int) -> int | None:
+    """Return the timer that is most overdue. A tie goes to the earlier one."""
     heads = (next(overdue(view, clock, now), None) for clock, now in enumerate((log_time, wall_time)))
-    ranked = [(-late, subject if isinstance(subject, int) else 0, subject) for late, subject in filter(None, heads)]
-    return min(ranked)[2] if ranked else None
+    ranked = [(-late, timer) for late, timer in filter(None, heads)]
+    return min(ranked)[1] if ranked else None

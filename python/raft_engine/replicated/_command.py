@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import functools
 import inspect
+import math
 from collections.abc import Callable, Coroutine
-from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, overload
+from typing import Annotated, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
 
 import msgspec
 
 from ..errors import Rejected, SchemaError, UnreadableResultError
 from ._names import names_in
 from ._values import Arguments, Description, Format, Json, Packing, encode, has_positions, hints_of
-
-MAX_RESULT_BYTES = 1 << 20
-"""The maximum size of a command's result. Every server accepts this size regardless of its settings."""
 
 FIRST_VERSION = 1
 """The version of a command that does not specify one."""
@@ -33,10 +31,14 @@ _Result = TypeVar("_Result")
 def command(function: Callable[Concatenate[Any, _Arguments], _Result]) -> Command[_Arguments, _Result]: ...
 @overload
 def command(
-    *, version: int = FIRST_VERSION, allow_clients: bool = True
+    *, waits: bool = False, version: int = FIRST_VERSION, allow_clients: bool = True
 ) -> Callable[[Callable[Concatenate[Any, _Arguments], _Result]], Command[_Arguments, _Result]]: ...
 def command(
-    function: Callable[..., Any] | None = None, *, version: int = FIRST_VERSION, allow_clients: bool = True
+    function: Callable[..., Any] | None = None,
+    *,
+    waits: bool = False,
+    version: int = FIRST_VERSION,
+    allow_clients: bool = True,
 ) -> Any:
     """Mark a method as a command, so that each call takes effect exactly once, on every server.
 
@@ -56,6 +58,16 @@ def command(
     any release. It must not act on the outside world, because a leader may run it again before it takes effect. If it
     raises an exception, it has no effect, and the caller receives the exception.
 
+    With `waits=True`, the command can call a field's `wait_for_change` if it cannot proceed yet. Its caller then waits
+    without writing to the log, and gets an `AbortedError` if the `timeout` expires first. Any member may run such a
+    command on a copy of its state, to find out whether it would succeed.
+
+        @command(waits=True)
+        def take_seat(self, guest: str) -> None:
+            if len(self.seated) >= 10:
+                self.seated.wait_for_change()
+            self.seated.add(guest)
+
     `version` is optional. It delays the command until all members have a class of at least that version. Until then,
     calls use an earlier implementation that accepts their arguments, or wait:
 
@@ -67,7 +79,7 @@ def command(
 
     With `allow_clients=False`, only members and timers can call the command.
     """
-    declare = functools.partial(Command, version=version, allow_clients=allow_clients)
+    declare = functools.partial(Command, version=version, allow_clients=allow_clients, waits=waits)
     return declare if function is None else declare(function)
 
 
@@ -75,7 +87,7 @@ class Command(Generic[_Arguments, _Result]):
     """A method decorated with `command`."""
 
     def __init__(
-        self, function: Callable[Concatenate[Any, _Arguments], _Result], version: int, allow_clients: bool
+        self, function: Callable[Concatenate[Any, _Arguments], _Result], version: int, allow_clients: bool, waits: bool
     ) -> None:
         self.name = function.__name__
         if inspect.iscoroutinefunction(function):
@@ -83,6 +95,7 @@ class Command(Generic[_Arguments, _Result]):
         self.functions: dict[int, Callable[..., Any]] = {checked_version(version): function}
         self.closed_to_clients: set[Callable[..., Any]] = set() if allow_clients else {function}
         self._allow_clients = allow_clients
+        self._waits = waits
         self.__doc__ = function.__doc__
 
     def __set_name__(self, owner: type, name: str) -> None:
@@ -112,7 +125,7 @@ class Command(Generic[_Arguments, _Result]):
         for number, function in sorted(self.functions.items(), reverse=True):
             versions.append(version := Version(name, number, function, hints_of(function), owner))
             version.newest, version.allows_clients = max(self.functions), function not in self.closed_to_clients
-            version.newest_function = self.functions[version.newest]
+            version.newest_function, version.waits = self.functions[version.newest], self._waits
         return versions
 
     @overload
@@ -168,10 +181,6 @@ class BoundCommand(Generic[_Arguments, _Result]):
         core.scopes.refuse_wait(self._name)
         return core.call(self._name, args, kwargs, timeout)
 
-    def _submit(self, *args: Any) -> None:
-        """Propose a field's built-in command without waiting for the result."""
-        self._owner._core.submit(self._name, *args)
-
 
 class Call(msgspec.Struct, array_like=True, forbid_unknown_fields=True, gc=False):
     """A call of a command or query.
@@ -179,6 +188,7 @@ class Call(msgspec.Struct, array_like=True, forbid_unknown_fields=True, gc=False
     Attributes:
         names: The parameter of each value. The default is the order that the group has recorded.
         signature: The caller's types, if it asks for them to be checked.
+        ticket: Identifies a call whose caller can wait. See `_turns`.
     """
 
     name: str
@@ -186,6 +196,7 @@ class Call(msgspec.Struct, array_like=True, forbid_unknown_fields=True, gc=False
     values: msgspec.Raw
     names: list[str] | None = None
     signature: Signature | None = None
+    ticket: Annotated[int, msgspec.Meta(ge=0)] = 0
 
 
 _decode_call = msgspec.msgpack.Decoder(Call).decode
@@ -228,7 +239,7 @@ class Version:
         self.key = f"{name}/{number}"
         self.function = self.newest_function = function
         self.content: Format | None = None
-        self.allows_clients = True
+        self.allows_clients, self.waits = True, False
         self._owner = owner
 
         self.arguments = Arguments(name, function, hints)
@@ -287,16 +298,15 @@ class Version:
         positional = len(values) - len(keywords := self.arguments.keywords)
         return self.function(self._owner, *values[:positional], **dict(zip(keywords, values[positional:])))
 
-    def encode_result(self, result: Any, packing: Packing = Packing()) -> bytes:
-        """Validate and encode a result."""
+    def encode_result(self, result: Any, limit: float = math.inf, packing: Packing = Packing()) -> bytes:
+        """Validate and encode a result, which may have up to `limit` bytes."""
         if result is None and self._declares_none:
             return b""
 
         plain = self.results.pack(result, packing)
         encoded = b"" if plain is None else encode(plain)
-        if self.number and len(encoded) > MAX_RESULT_BYTES:
-            size = len(encoded)
-            raise Rejected(f"the result of {self.name}() is {size} bytes, but the maximum is {MAX_RESULT_BYTES}")
+        if len(encoded) > limit:
+            raise Rejected(f"the result of {self.name}() is {len(encoded)} bytes, but the maximum is {limit}")
         return encoded
 
     def result(self, encoded: bytes) -> Any:

@@ -9,41 +9,34 @@ import os
 import time
 import weakref
 from collections.abc import Awaitable, Callable, Mapping, MutableMapping
+from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, ClassVar, NoReturn
 
 import msgspec
 
 from .._edge.deadline import Deadline
 from .._native import Store
-from ..errors import (
-    AbortedError,
-    BootstrappingError,
-    ForkedError,
-    NotLeaderError,
-    Rejected,
-    RequestError,
-    RequestTimeoutError,
-    SchemaError,
-)
+from ..errors import AbortedError, ForkedError, Rejected, RequestError, RequestTimeoutError, SchemaError
 from ..types import LINEARIZABLE, Freshness
 from ._command import FIRST_VERSION, BoundCommand, Command, Version
-from ._exceptions import FAILED, OUTDATED, PENDING, plain_rejection
+from ._exceptions import FAILED, FINISHED, OUTDATED, PENDING, plain_rejection
 from ._field import Field, Home
+from ._holding import Holdings
 from ._machine import Machine
 from ._query import BoundQuery, Query
 from ._reads import Reads
 from ._release import Release
 from ._scope import Scope, Scopes
 from ._single import Value
+from ._steps import Blocking, Steps, run_blocking
 from ._values import hints_of
+from ._waiting import CONFIDENT, TRANSIENT_ERRORS, Attempt, Habit, propose_when_ready
 from ._watch import Watches
 
 if TYPE_CHECKING:
     from ..client import Client
     from ..server import Node
 
-# The errors that one round of a waiting query can raise while there is no leader.
-_TRANSIENT_ERRORS = (BootstrappingError, NotLeaderError, RequestTimeoutError)
 MAX_WAIT_SECONDS = 10.0
 """A member cannot cancel a waiting query, so it waits in rounds of at most this length."""
 
@@ -59,6 +52,7 @@ Chosen = tuple[Version, bytes]
 """The selected version of a command, and a call encoded for that version."""
 
 _answer = msgspec.msgpack.Decoder(tuple[str | None, int, bytes])
+_finished = msgspec.msgpack.Decoder(tuple[list[int], bytes])
 
 
 def _version(owner: object, minimum: int) -> int:
@@ -102,7 +96,16 @@ class Core:
         self.reads = Reads(self.machine, self.release)
         self.scopes.for_one_read, self.scopes.local = self.reads.scope, self.reads.local
 
+        # A lock is usually free, whereas a queue is often empty.
+        self._habits = {
+            name: Habit(CONFIDENT if name.endswith(".acquire") else 0)
+            for name, versions in self.release.commands.items()
+            if versions[0].waits
+        }
+        self._holdings: dict[int, Holdings] = {}  # By process ID, because a client survives a fork.
+
         for name, field in self.fields.items():
+            field._core = self
             for verb in field._commands:
                 setattr(field, verb, BoundCommand(owner, f"{name}.{verb}"))
             for verb in field._queries:
@@ -124,7 +127,7 @@ class Core:
         """Return an awaitable for an object with the `result`."""
         raise NotImplementedError
 
-    def _submit(self, data: bytes) -> None:
+    def _submit(self, data: bytes) -> Future[Any]:
         raise NotImplementedError
 
     def _query(self, data: bytes, waits: bool, level: Freshness, timeout: float | None) -> bytes:
@@ -137,15 +140,45 @@ class Core:
         assert target is not None, "an in-memory object overrides this method"
         return await (target.aio.wait if waits else target.aio.query)(data, level, timeout)
 
+    def _connection(self) -> object:
+        """Return the native group or client, if there is one."""
+        return None
+
+    def rank(self) -> int:
+        """Return 0 on the leader or a client, and otherwise a small number that no other member has."""
+        return 0
+
+    def withdraw(self, ticket: int) -> None:
+        """Give up the turn of a waiting command."""
+        self.machine.turns.withdraw(ticket)
+
     def close(self) -> None:
         """Close the connection to the group."""
         raise NotImplementedError
+
+    async def close_async(self) -> None:
+        """Async version of `close`."""
+        if self._holdings:
+            await asyncio.to_thread(self.close_holdings)
+        self.close()
 
     def read_barrier(self, timeout: float | None) -> None:
         """Block until the local state is up to date, if there is one that can be out of date."""
 
     async def read_barrier_async(self, timeout: float | None) -> None:
         """Async version of `read_barrier`."""
+
+    # ---- Leases ----
+
+    def holdings(self) -> Holdings:
+        """Return the leases of this process."""
+        process = os.getpid()
+        return self._holdings.get(process) or self._holdings.setdefault(process, Holdings(self._connection()))
+
+    def close_holdings(self) -> None:
+        """Wait briefly for the commands that end leases, and stop renewing the others."""
+        if (holdings := self._holdings.get(os.getpid())) is not None:
+            holdings.close()
 
     # ---- The local state ----
 
@@ -255,22 +288,26 @@ class Core:
 
     # ---- Commands ----
 
-    def submit(self, name: str, *args: Any) -> None:
-        """Propose a built-in command without waiting for the result."""
-        self._submit(self.release.commands[name][0].encode(args, {}))
+    def submit(self, name: str, *args: Any) -> Future[Any]:
+        """Propose a built-in command without a timeout, and return a future that is done once it has completed."""
+        return self._submit(self.release.commands[name][0].encode(args, {}))
 
-    def call(self, name: str, args: Any, kwargs: Any, timeout: float | None) -> Any:
+    def call(self, name: str, args: Any, kwargs: Any, timeout: float | None, attempt: Attempt | None = None) -> Any:
         """Run a command and block until its result is available."""
         deadline, retries = Deadline(timeout), None
         while True:
             version, data = self._ask_and_choose(name, args, kwargs, deadline)
             try:
+                if version.waits:
+                    return run_blocking(self._call_when_ready(Blocking(self), version, data, deadline, attempt))
                 return self.result(version, self._propose(data, deadline.left()))
             except Rejected as rejected:
                 retries = retries or _Retries(self, deadline)
                 time.sleep(retries.pause_after(rejected, version))
 
-    async def call_async(self, name: str, args: Any, kwargs: Any, timeout: float | None) -> Any:
+    async def call_async(
+        self, name: str, args: Any, kwargs: Any, timeout: float | None, attempt: Attempt | None = None
+    ) -> Any:
         """Async version of `call`."""
         deadline, retries = _NO_DEADLINE if timeout is None else Deadline(timeout), None
         while True:
@@ -281,16 +318,28 @@ class Core:
                     chosen = await self._choose_in_turn(name, args, kwargs)
                 timeout = deadline.left()
             try:
+                if chosen[0].waits:
+                    return await self._call_when_ready(Steps(self), *chosen, deadline, attempt)
                 return self.result(chosen[0], (await self._propose_async(chosen[1], timeout)).result)
             except Rejected as rejected:
                 retries = retries or _Retries(self, deadline)
                 await asyncio.sleep(retries.pause_after(rejected, chosen[0]))
                 timeout = deadline.left()
 
+    async def _call_when_ready(
+        self, steps: Steps, version: Version, data: bytes, deadline: Deadline, attempt: Attempt | None
+    ) -> Any:
+        habit = self._habits[version.name]
+        return self.result(version, await propose_when_ready(steps, data, habit, deadline, attempt or Attempt()))
+
     def result(self, version: Version, encoded: bytes) -> Any:
         """Decode the result of a command or query, or raise its exception."""
         if encoded.startswith(FAILED):
-            raise self.machine.exceptions.decode(encoded)
+            if not encoded.startswith(FINISHED):
+                raise self.machine.exceptions.decode(encoded)
+            tokens, encoded = _finished.decode(encoded[len(FINISHED) :])
+            if (holdings := self._holdings.get(os.getpid())) is not None:
+                holdings.finished(tokens)
         return version.result(encoded)
 
     # ---- Queries ----
@@ -308,7 +357,7 @@ class Core:
                     with contextlib.suppress(RequestError):  # The leader's release may be able to answer.
                         answer = _answer.decode(self._propose(data, deadline.left()))
                 return self._answer(query, *answer)
-            except (AbortedError, *_TRANSIENT_ERRORS):
+            except (AbortedError, *TRANSIENT_ERRORS):
                 if deadline.is_over() or not waits:
                     raise
             except Rejected as rejected:
@@ -327,7 +376,7 @@ class Core:
                     with contextlib.suppress(RequestError):
                         answer = _answer.decode((await self._propose_async(data, deadline.left())).result)
                 return self._answer(query, *answer)
-            except (AbortedError, *_TRANSIENT_ERRORS):
+            except (AbortedError, *TRANSIENT_ERRORS):
                 if deadline.is_over() or not waits:
                     raise
             except Rejected as rejected:

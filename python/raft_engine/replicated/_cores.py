@@ -2,25 +2,29 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextvars
 import threading
 from collections.abc import Awaitable
+from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any
 
 from ..errors import AbortedError, ClosedError, RaftError, Rejected
 from ..evaluation import Evaluated
 from ..machine import Command, Request, Wait
-from ..types import Applied, Freshness
-from ._agenda import local_time
+from ..types import Applied, Freshness, GroupTime
+from ._agenda import local_time, nanoseconds
 from ._core import Core
-from ._exceptions import plain_rejection
+from ._exceptions import keeps_its_class, plain_rejection
 from ._member import MemberNode
-from ._timers import Ticker
+from ._timers import Ticker, time_until
 from ._watch import Watch, any_write
 
 if TYPE_CHECKING:
     from ..client import Client
     from ..config import Config
+
+_MIN_STEP_NANOSECONDS = 1_000_000
 
 
 class MemberCore(Core):
@@ -36,6 +40,7 @@ class MemberCore(Core):
             self._session = node.session()
             self._propose_async = self._session.aio.propose  # type: ignore[method-assign]
             self.reads.attach(node, consistency, float(str(config.settings.get("election_timeout_ms", 0))))
+            self.machine.time = self._time
             node._requester.bridge.at_end = self._end
             node.recover()
         except BaseException:
@@ -46,14 +51,33 @@ class MemberCore(Core):
         self.watches.end()
         self.node.keeper.wake()
 
+    def _time(self) -> GroupTime | None:
+        now = self.node._native.time()
+        return None if now is None else GroupTime(*now)
+
+    def _connection(self) -> object:
+        return self.node._native
+
+    def rank(self) -> int:
+        bridge, own = self.node._requester.bridge, self.node.keeper.id
+        return 0 if bridge.leader == own else 1 + sum(bridge.leader != member.id < own for member in bridge.members)
+
     def close(self) -> None:
+        self.close_holdings()
         self.node.close()
+
+    async def close_async(self) -> None:
+        try:
+            if self._holdings:
+                await asyncio.to_thread(self.close_holdings)
+        finally:
+            await self.node.aio.close()
 
     def _propose(self, data: bytes, timeout: float | None) -> bytes:
         return self._session.propose(data, timeout).result
 
-    def _submit(self, data: bytes) -> None:
-        self._session.propose_submit(data)
+    def _submit(self, data: bytes) -> Future[Any]:
+        return self._session.propose_submit(data)
 
     def read_barrier(self, timeout: float | None) -> None:
         self.node.read_barrier(timeout=timeout)
@@ -72,7 +96,14 @@ class ClientCore(Core):
         self.client = client
         self.refuse_state(lambda: RaftError("a client has no copy of the state: read it through a @query method"))
 
+    def _connection(self) -> object:
+        return self.client._connection.native
+
+    def withdraw(self, ticket: int) -> None:
+        """Do nothing, because the client cancels the query."""
+
     def close(self) -> None:
+        self.close_holdings()
         self.client.close()
 
     def _propose(self, data: bytes, timeout: float | None) -> bytes:
@@ -81,8 +112,8 @@ class ClientCore(Core):
     def _propose_async(self, data: bytes, timeout: float | None) -> Awaitable[Applied]:
         return self.client.aio.propose(data, timeout)
 
-    def _submit(self, data: bytes) -> None:
-        self.client.propose_submit(data)
+    def _submit(self, data: bytes) -> Future[Any]:
+        return self.client.propose_submit(data)
 
 
 class MemoryCore(Core):
@@ -92,15 +123,38 @@ class MemoryCore(Core):
         super().__init__(*arguments)
         self.known_version = self.release.version
         self._lock = threading.RLock()
-        self._ticker = Ticker(self._tick)
+        self._advanced = 0  # How far this object's clock is ahead, in nanoseconds.
+        self._ticker = Ticker(self._tick, self._now)
+        self.machine.time = self._now
+
+    def _now(self) -> GroupTime:
+        return GroupTime(*(time + self._advanced for time in local_time()))
+
+    def advance(self, seconds: float) -> None:
+        """Move the clock forward, and stop at each deadline on the way."""
+        with self._lock:
+            end = self._advanced + nanoseconds(seconds)
+            while (deadline := self.machine.deadline()) is not None:
+                # Each step takes some time, so that a timer that sets itself again cannot stop the clock.
+                step = max(time_until(deadline, self._now()), _MIN_STEP_NANOSECONDS)
+                if self._advanced >= end or self._advanced + step > end + _MIN_STEP_NANOSECONDS:
+                    break
+                self._advanced = min(self._advanced + step, end)
+                self._apply(tick := self._next(b"", is_tick=True), self.machine.tick(tick, has_own_clock=False))
+
+            self._advanced = end
+            self._ticker.set(None)
+            self._set_ticker()
+        self.machine.failures.flush()
 
     def close(self) -> None:
+        self.close_holdings()
         with self._lock:
             self.watches.end()
             self._ticker.set(None)
 
     def _next(self, data: bytes, is_tick: bool = False) -> Command:
-        revision, (log_time, wall_time) = self.machine.store.view().stamp[0] + 1, local_time()
+        revision, (log_time, wall_time) = self.machine.store.view().stamp[0] + 1, self._now()
         return Command(revision, 0, log_time, data, wall_time, is_tick=is_tick, version=self.release.version)
 
     def _apply(self, command: Command, effects: list[bytes]) -> None:
@@ -108,12 +162,15 @@ class MemoryCore(Core):
             self.machine.changed(
                 self.machine.store.apply(effect, (revision, command.log_time, command.wall_time), False)
             )
+
+    def _set_ticker(self) -> None:
         self._ticker.set(None if self.watches.has_ended else self.machine.deadline())
 
     def _tick(self) -> None:
         with self._lock:
             if not self.watches.has_ended:
                 self._apply(tick := self._next(b"", is_tick=True), self.machine.tick(tick))
+                self._set_ticker()
         self.machine.failures.flush()
 
     def _propose(self, data: bytes, timeout: float | None) -> bytes:
@@ -123,37 +180,42 @@ class MemoryCore(Core):
             [outcome] = contextvars.copy_context().run(self.machine.run, [command], lambda _, error: error)
             if isinstance(outcome, Evaluated):
                 self._apply(command, [outcome.effect])
+                self._set_ticker()
                 return outcome.result
 
         # Raise the same exceptions as a server would.
-        if isinstance(outcome, Rejected):
+        if isinstance(outcome, Rejected) and not keeps_its_class(outcome):
             raise plain_rejection(outcome)
         raise self.machine.exceptions.decode(self.machine.exceptions.encode(outcome)) from outcome
 
     async def _propose_async(self, data: bytes, timeout: float | None) -> Evaluated:
         return Evaluated(result=self._propose(data, timeout))
 
-    def _submit(self, data: bytes) -> None:
-        self._propose(data, None)
+    def _submit(self, data: bytes) -> Future[Any]:
+        future: Future[Any] = Future()
+        future.set_result(self._propose(data, None))
+        return future
 
     def _query(self, data: bytes, waits: bool, level: Freshness, timeout: float | None) -> bytes:
-        answer = self._answer_or_watch(data)
+        answer = self._answer_or_watch(data, waits)
         if isinstance(answer, bytes):
             return answer
         answer.wait(timeout if waits else 0)
         raise self._no_answer()
 
     async def _query_async(self, data: bytes, waits: bool, level: Freshness, timeout: float | None) -> bytes:
-        answer = self._answer_or_watch(data)
+        answer = self._answer_or_watch(data, waits)
         if isinstance(answer, bytes):
             return answer
         await answer._wait_async(timeout if waits else 0)
         raise self._no_answer()
 
-    def _answer_or_watch(self, data: bytes) -> bytes | Watch[None]:
+    def _answer_or_watch(self, data: bytes, waits: bool) -> bytes | Watch[None]:
         """Run a query. If it has to wait, return a watch of the field that it is waiting for."""
         with self._lock:
-            answer = contextvars.copy_context().run(self.machine.query, Request(data))
+            request = Request(data)
+            request.may_wait, request.revision = waits, self.machine.store.view().stamp[0]
+            answer = contextvars.copy_context().run(self.machine.query, request)
             return (
                 any_write(self.watches, answer.prefix.partition(b"\0")[0].decode())
                 if isinstance(answer, Wait)

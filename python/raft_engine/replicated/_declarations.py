@@ -23,6 +23,9 @@ from ._watch import Watches
 
 _FIELDS: set[Callable[..., Field[Any]]] = {Counter, Dict, Election, List, Lock, PriorityQueue, Queue, Set}
 
+_MAY_BE_HIDDEN = ("every",)
+"""The methods of `Replicated` whose names a class may use for something else."""
+
 
 class _Added(NamedTuple):
     version: int
@@ -72,13 +75,15 @@ class Declarations:
         if kind.__init__ is not vars(base)["__init__"]:
             raise TypeError(f"{kind.__qualname__} must not define __init__: assign initial values in the class body")
         for name in (*self.hints, *self.commands, *self.queries):
-            if hasattr(base, name):
+            if hasattr(base, name) and name not in _MAY_BE_HIDDEN:
                 raise TypeError(f"{kind.__qualname__}.{name}: this name is reserved by Replicated; choose another")
         refuse_mutable_attributes(kind, annotations, base)
 
         for name, hint in self.hints.items():
+            value = getattr(kind, name, _Added(0))
+            has_value = not isinstance(value, _Added) and value is not getattr(base, name, _Added(0))
             if (typing.get_origin(hint) or hint) in _FIELDS:
-                if hasattr(kind, name) and not isinstance(getattr(kind, name), _Added):
+                if has_value:
                     raise TypeError(
                         f"{kind.__qualname__}.{name} cannot have an initial value, because it always starts empty or "
                         "at 0: remove the value, and set the contents in a command"
@@ -87,7 +92,7 @@ class Declarations:
             instead = {dict: "Dict", list: "List", set: "Set"}.get(typing.get_origin(hint) or hint)
             if instead is not None:
                 raise TypeError(f"{kind.__qualname__}.{name}: import {instead} from raft_engine for replicated state")
-            if not hasattr(kind, name) or isinstance(getattr(kind, name), _Added):
+            if not has_value:
                 raise TypeError(f"{kind.__qualname__}.{name} needs an initial value: `{name}: ... = ...`")
 
             self.defaults[name] = getattr(kind, name)

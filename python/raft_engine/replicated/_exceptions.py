@@ -13,16 +13,30 @@ import functools
 import sys
 import types
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
 from .._text import encodable
-from ..errors import ApplicationError, InCallbackError, NotInCommandError, RaftError, Rejected, SchemaError
+from ..errors import (
+    ApplicationError,
+    InCallbackError,
+    NotInCommandError,
+    RaftError,
+    Rejected,
+    SchemaError,
+    StaleTokenError,
+)
 from ..evaluation import EVALUATION_FAILED
 
 FAILED = b"\xc1"
 """The prefix of an encoded exception. MessagePack never uses this byte, so no result starts with it."""
+
+MUST_WAIT = FAILED + b"\xc0"
+"""The result of a command that cannot proceed yet."""
+
+FINISHED = FAILED + FAILED
+"""Precedes an array with the tokens of the claims that a command has finished, and with its actual result."""
 
 MISFIT, PENDING, OUTDATED = range(EVALUATION_FAILED + 1, EVALUATION_FAILED + 4)
 """The rejection codes of a `SchemaError`. A caller retries after `PENDING`, and after `OUTDATED` if it has another
@@ -33,7 +47,16 @@ MAX_MESSAGE_CHARACTERS = 2_000
 _NOT_THE_APPLICATION = ("builtins", "raft_engine", "typing")
 _END_OF_ITERATION = (StopIteration, StopAsyncIteration)
 
-_decoder = msgspec.msgpack.Decoder(tuple[list[str], str])
+
+class _Failure(NamedTuple):
+    """An encoded exception. Only a rejection has a code."""
+
+    names: list[str]
+    message: str
+    rejection_code: int | None = None
+
+
+_decoder = msgspec.msgpack.Decoder(_Failure)
 
 
 class Exceptions:
@@ -46,17 +69,24 @@ class Exceptions:
     def encode(self, error: BaseException) -> bytes:
         """Encode an exception as the result of a command or query."""
         names = [_printable(self._name(kind)) for kind in type(error).__mro__ if issubclass(kind, BaseException)]
+        if isinstance(error, Rejected):
+            return FAILED + msgspec.msgpack.encode((names, _message_of(error), error.rejection_code))
         return FAILED + msgspec.msgpack.encode((names, _message_of(error)))
 
-    def decode(self, encoded: bytes) -> ApplicationError:
+    def decode(self, encoded: bytes) -> ApplicationError | Rejected:
         """Return an exception that is also an instance of the nearest class that this process knows."""
-        names, message = _decoder.decode(encoded[len(FAILED) :])
-        type_name = names[0].rpartition(".")[2]
+        names, message, rejection_code = _decoder.decode(encoded[len(FAILED) :])
+        if rejection_code is not None:
+            kinds = (self._known.get(name, Exception) for name in names)
+            return _create_rejection(next(filter(_is_own_rejection, kinds), Rejected), message, rejection_code)
 
+        type_name = names[0].rpartition(".")[2]
         for name in names:
             if name in self._known:
                 with contextlib.suppress(Exception):  # The class does not allow subclasses, or requires arguments.
-                    return _create(self._known[name], message if name == names[0] else f"{type_name}: {message}")
+                    text = message if name == names[0] else f"{type_name}: {message}"
+                    error: ApplicationError = _create(self._known[name], text)
+                    return error
         return ApplicationError(f"{type_name}: {message}")
 
     def _name(self, kind: type) -> str:
@@ -73,7 +103,7 @@ class Exceptions:
 
     def _visible(self) -> Iterator[Any]:
         """Yield everything that the application can refer to as `Name`, `module.Name` or `self.Name`."""
-        yield from (InCallbackError, NotInCommandError, *_contents(builtins))
+        yield from (InCallbackError, NotInCommandError, StaleTokenError, *_contents(builtins))
         for kind in self._classes:
             yield from _contents(kind)
             for found in _contents(sys.modules.get(kind.__module__)):
@@ -86,6 +116,20 @@ def plain_rejection(rejected: Rejected) -> Rejected:
     """Return a rejection as its caller receives it, with a reason that the engine can always store."""
     code = rejected.rejection_code or (MISFIT if isinstance(rejected, SchemaError) else 0)
     return (SchemaError if code in (MISFIT, PENDING, OUTDATED) else Rejected)(encodable(rejected.reason), code)
+
+
+def keeps_its_class(error: BaseException) -> bool:
+    """Return whether a rejection travels as a result, because the engine would keep only its reason and code."""
+    return _is_own_rejection(type(error))
+
+
+def _is_own_rejection(kind: type) -> bool:
+    is_of_application = kind.__module__.partition(".")[0] not in _NOT_THE_APPLICATION
+    return (
+        issubclass(kind, Rejected)
+        and not issubclass(kind, SchemaError)
+        and (is_of_application or kind is StaleTokenError)
+    )
 
 
 def is_deliberate(error: BaseException) -> bool:
@@ -107,13 +151,13 @@ def _can_be_raised(kind: type) -> bool:
     That excludes the exceptions that end a loop, task or process, and those that report the outcome of a request.
     """
     if issubclass(kind, RaftError):
-        return kind in (InCallbackError, NotInCommandError)
+        return kind in (InCallbackError, NotInCommandError) or _is_own_rejection(kind)
     return issubclass(kind, Exception) and kind is not Exception and not issubclass(kind, _END_OF_ITERATION)
 
 
 def _message_of(error: BaseException) -> str:
     try:
-        return _printable(str(error))
+        return _printable(error.reason or str(error) if isinstance(error, Rejected) else str(error))
     except BaseException:
         return "<the exception's __str__ failed>"
 
@@ -122,26 +166,36 @@ def _printable(text: str) -> str:
     return encodable(text if len(text) <= MAX_MESSAGE_CHARACTERS else text[:MAX_MESSAGE_CHARACTERS] + "...")
 
 
-def _create(kind: type, message: str) -> ApplicationError:
-    """Create an instance of both `ApplicationError` and `kind`, using only the constructor of a built-in exception."""
+def _create(kind: type, message: str) -> Any:
+    """Create an instance of a subclass of `kind`, using only the constructor of a built-in exception."""
     combined = _combined(kind)
     for base in combined.__mro__:
         if base.__module__ == "builtins":
             with contextlib.suppress(TypeError):  # Only the base that determines the memory layout can create it.
-                error: ApplicationError = base.__new__(combined)
+                error = base.__new__(combined)
                 error.args = (message,)
                 return error
     raise TypeError(f"cannot create {kind.__qualname__} without its constructor")
 
 
+def _create_rejection(kind: type, reason: str, rejection_code: int) -> Rejected:
+    if kind is not Rejected:
+        with contextlib.suppress(Exception):  # The class does not allow subclasses, or has such properties.
+            rejected: Rejected = _create(kind, reason)
+            rejected.reason, rejected.rejection_code = reason, rejection_code
+            return rejected
+    return Rejected(reason, rejection_code)
+
+
 @functools.cache
 def _combined(kind: type) -> Any:
+    """Return a subclass of `kind`, which is also an `ApplicationError` unless it is a rejection."""
     # The methods of `kind` may rely on attributes that its constructor sets, so replace those that Python calls itself.
     methods = ("__str__", "__repr__", "__eq__", "__hash__", "__setattr__")
     namespace = {name: getattr(Exception, name) for name in methods}
     namespace.update(
         __module__=kind.__module__,
         __qualname__=kind.__qualname__,
-        __reduce__=lambda error: (_create, (kind, str(error))),
+        __reduce__=lambda error: (_create, (kind, str(error)), vars(error)),
     )
-    return type(kind.__name__, (ApplicationError, kind), namespace)
+    return type(kind.__name__, (kind,) if issubclass(kind, Rejected) else (ApplicationError, kind), namespace)

@@ -18,6 +18,7 @@ from ._watch import Watch, Watches
 
 if TYPE_CHECKING:
     from .._native import View
+    from ._core import Core
 
 # A loop decodes pages of doubling length up to these limits, so that it pays little for items that it never reaches.
 _PAGE_ITEMS = 512
@@ -32,7 +33,7 @@ class Home(NamedTuple):
 
 
 class Waiting(BaseException):
-    """Unwinds a query that is waiting for a change. It is not an `Exception`, so queries do not catch it by mistake."""
+    """Unwinds a call that is waiting for a change. It is not an `Exception`, so it is not caught by mistake."""
 
     def __init__(self, table: str, key: bytes = b"") -> None:
         super().__init__(table)
@@ -49,13 +50,16 @@ class Field[Seen](ProcessLocal):
 
     _commands: tuple[str, ...] = ()
     """The built-in commands, implemented by `apply_*` methods. `Core` adds an attribute that proposes each one."""
+    _waiting_commands: tuple[str, ...] = ()
+    """Those of them that may wait until they can proceed."""
     _queries: tuple[str, ...] = ()
-    """The built-in waiting queries, implemented by `answer_*` methods and bound in the same way."""
+    """The built-in queries, implemented by `answer_*` methods and bound in the same way."""
     _version = FIRST_VERSION
     """The version of the built-in commands."""
     _initial = b""
     """The encoded initial value that the class declares."""
     _has_keys = False
+    _core: Core
 
     def __init__(self, home: Home, name: str, **types: Any) -> None:
         """`types` are the annotations of the stored keys, values or items."""
@@ -76,13 +80,14 @@ class Field[Seen](ProcessLocal):
         return Watch(self._watches, self.name, self._is_change, self._seen, self._has_keys)
 
     def wait_for_change(self, *key: Any) -> NoReturn:
-        """Exit the current query and rerun it when this field changes. Requires `@query(waits=True)`.
+        """Exit the current command or query without effect, and rerun it when this field changes.
 
-        Pass a `Dict` key or `Set` element to wait for changes to that item only. The query may also rerun spuriously.
+        The method must have `waits=True`. Pass a `Dict` key or `Set` element to wait for changes to that item only. The
+        method may also rerun spuriously.
         """
         scope = self._scopes.open()
-        if scope is None or not scope.is_query:
-            raise RaftError("only a method with @query(waits=True) can wait for a change")
+        if scope is None or not (scope.is_query or (scope.method is not None and scope.method.waits)):
+            raise RaftError("only a method with @command(waits=True) or @query(waits=True) can wait for a change")
         raise Waiting(self.name, self._awaited_key(*key) if key else b"")
 
     def _awaited_key(self, key: Any) -> bytes:
@@ -115,6 +120,12 @@ class Field[Seen](ProcessLocal):
         if self.name in scope.guarded:
             scope.check_write(self.name)
         return scope.view
+
+    def _stamp(self) -> tuple[int, int, int]:
+        """Return the revision and times of the running command."""
+        stamp = self._reading().stamp
+        assert stamp is not None, "only a command calls this"
+        return stamp
 
     def _consistent(self) -> contextlib.AbstractContextManager[object]:
         """Return a context manager within which all reads see the same state."""

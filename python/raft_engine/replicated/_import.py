@@ -20,7 +20,7 @@ from msgspec import Raw
 from .._edge.bridge import describe
 from .._native import Command, View
 from ..errors import Rejected, SchemaError
-from . import _agenda, _locks, _timers
+from . import _agenda, _claims, _leases, _locks, _timers
 from ._command import FIRST_VERSION, Version
 from ._exceptions import PENDING, Exceptions, is_deliberate, plain_rejection
 from ._field import Field
@@ -41,6 +41,8 @@ NOT_SWITCHED = (
 
 _FORMATS = (b"raftobj1", b"raftobj2")
 _DIGEST_BLOCK_BYTES = 4096
+_MAX_RESULT_BYTES = 1 << 20
+_MIN_TICK_INTERVAL = 5_000_000
 _RETURNED, _REJECTED, _FAILED, _TICK, _UPGRADE = range(5)
 _CANONICAL = Packing(sorts_attributes=True)
 
@@ -205,7 +207,8 @@ class Import:
 
         def call() -> tuple[bytes, bytes]:
             result = method.call(*arguments)
-            return method.encode_result(result), method.encode_result(result, _CANONICAL._replace(sorts_dicts=True))
+            encoded = method.encode_result(result, _MAX_RESULT_BYTES)
+            return encoded, method.encode_result(result, _MAX_RESULT_BYTES, _CANONICAL._replace(sorts_dicts=True))
 
         return self._transact(scope, call)
 
@@ -227,14 +230,13 @@ class Import:
         view, (_, log_time, wall_time) = scope.view, stamp
         before = view.copy()
         scope.begin(stamp)
-        for _, subject in _agenda.overdue(before, _agenda.LOG_TIME, log_time):
-            if isinstance(subject, str):
-                _postpone_expiry(view, subject, log_time)
-            elif (scheduled := _timers.get(view, subject)) is not None and scheduled.clock == _timers.DELAY:
-                _timers.start_delay(view, subject, scheduled, log_time)
+        _postpone_expiries(view, log_time)
+        for _, due in _agenda.overdue(before, _agenda.LOG_TIME, log_time):
+            if (scheduled := _timers.get(view, due)) is not None and scheduled.clock == _timers.DELAY:
+                _timers.start_delay(view, due, scheduled, log_time)
         scope.extend(_TICK, self._commit(scope, before))
 
-        while isinstance(timer := _agenda.next_due(view, log_time, wall_time), int):
+        while (timer := _agenda.next_due(view, log_time, wall_time)) is not None:
             scheduled = _timers.get(view, timer)
             assert scheduled is not None, "the agenda lists only pending timers"
             _timers.remove(view, timer)
@@ -266,8 +268,8 @@ class Import:
         """Commit a transaction, and return how rc.2 described its writes."""
         view, by_table = scope.view, dict[str, list[_Record]]()
         for table, *write in view.writes():
-            if table == _locks.TICKS:
-                by_table.setdefault(write[1].decode(), [])
+            if table == _leases.LEASES and (lease := _leases.get(view, int.from_bytes(write[1]))) is not None:
+                by_table.setdefault(lease.table, [])
             else:
                 by_table.setdefault(table, []).append(tuple(write))
 
@@ -297,7 +299,9 @@ class Import:
                 items = split(view.values(field.name, 0, view.count(field.name)))
                 view.clear(field.name)
                 for item in items:
-                    field._insert(view, _decode(split(item)[0]), bytes(item))
+                    _claims.append_with_priority(
+                        view, field.name, _claims.sortable(_decode(split(item)[0])), bytes(item)
+                    )
         view.clear(PROGRESS)
         view.expect_same_state()
         return noted.version or version
@@ -382,14 +386,15 @@ def _convert(view: View, field: Field[Any], parts: list[Raw]) -> None:
             elif isinstance(field, Set):
                 view.put(name, canonical("key", item), b"")
             elif isinstance(field, PriorityQueue):
-                field._insert(view, item[0], canonical("item", item))
+                _claims.append_with_priority(view, name, _claims.sortable(item[0]), canonical("item", item))
             elif isinstance(field, (List, Queue)):
                 view.splice(name, view.count(name), view.count(name), [canonical("item", item)])
             elif isinstance(field, Value):
                 view.put(name, ONLY_KEY, canonical("value", item))
             else:
-                *holding, tick_at = item
-                _locks.write(view, name, _locks.Holding(*holding), tick_at)
+                token, owner, holder, renewed, ttl, until, due = item
+                view.put(name, ONLY_KEY, encode(_locks.Holding(token, holder)))
+                view.put_lease(token, _leases.Lease(name, owner, ttl, renewed, until, due))
     except (TypeError, ValueError, LookupError) as error:
         raise SchemaError(
             f"the data of 1.0.0-rc.2 has a different type for `{name}`: {error}. "
@@ -435,9 +440,11 @@ def _other_records(field: Field[Any], view: View, writes: list[_Record]) -> Iter
     elif isinstance(field, Queue):
         for verb, *rest in writes:
             yield (name, "clear") if verb == "clear" else (name, "put", Raw(rest[2][0])) if rest[2] else (name, "get")
+    elif (held := _locks.read(view, name)) is None:
+        yield name, "hold", None
     else:
-        holding = _locks.read(view, name)
-        yield name, "hold", holding and (*msgspec.structs.astuple(holding), _locks.tick_at(view, name))
+        holding, lease = held
+        yield name, "hold", (holding.token, lease.owner, holding.name, lease.renewed, lease.ttl, lease.until, lease.due)
 
 
 def _keep_places(table: str, before: View, view: View, writes: list[_Record]) -> None:
@@ -452,23 +459,19 @@ def _keep_places(table: str, before: View, view: View, writes: list[_Record]) ->
         view.put(table, key, value)
 
 
-def _postpone_expiry(view: View, name: str, log_time: int) -> None:
-    """Schedule another tick for an overdue lock. In rc.2, a member then proposed the expiry."""
-    holding = _locks.read(view, name)
-    assert holding is not None, "the agenda lists only locks that are held"
-    pause = max(min(log_time - holding.until, holding.ttl // 10), _locks.MIN_TICK_INTERVAL)
-    _locks.write(view, name, holding, log_time + pause)
+def _postpone_expiries(view: View, log_time: int) -> None:
+    """Schedule another tick for each overdue lock. In rc.2, a member then proposed the expiry."""
+    for token in view.tokens():
+        if (lease := _leases.get(view, token)) is not None and lease.due <= log_time:
+            pause = max(min(log_time - lease.until, lease.ttl // 10), _MIN_TICK_INTERVAL)
+            view.put_lease(token, lease._replace(due=log_time + pause))
 
 
 def _expire(scope: Scope, name: str, renewed: int) -> bytes:
     if scope.client is not None:
         raise Rejected("only a member can expire a lock")
-    holding = _locks.read(scope.view, name)
-    if (
-        holding is not None
-        and scope.stamp is not None
-        and holding.renewed == renewed
-        and holding.until <= scope.stamp[1]
-    ):
-        _locks.write(scope.view, name, None)
+    if (held := _locks.read(scope.view, name)) is not None and scope.stamp is not None:
+        holding, lease = held
+        if lease.renewed == renewed and lease.until <= scope.stamp[1]:
+            _leases.end(scope.view, holding.token)
     return b""

@@ -7,6 +7,7 @@ import threading
 import time
 
 from .._log import logger
+from .._native import View
 from ..errors import ClosedError, Rejected, RemovedError, RequestError
 from ..server import Node
 from ..types import GroupStatus, MemberRole, Role
@@ -14,6 +15,7 @@ from ._catalog import CATALOG
 from ._command import FIRST_VERSION, encode_call
 from ._exceptions import PENDING
 from ._fit import Fit
+from ._leases import LEASES
 from ._machine import NOTE_FAILURE, RECORD, UPGRADE, Machine
 from ._release import Release
 from ._values import encode
@@ -53,7 +55,7 @@ class Keeper:
         self._limit = limit
         self._restores = restores
         self._session = node.session()
-        self._id = node.server.status().id
+        self.id = node.server.status().id
         self._allowed = int(min(release.version, limit.configured))
         self._has_recorded = False
         self._others_due = math.inf
@@ -97,8 +99,8 @@ class Keeper:
 
         if fit.catalog.version:
             self._hold_at(fit.catalog.version if fit.catalog.version < self._release.version else math.inf)
-        if not view.count(CATALOG) or self._must_record(fit):
-            self._propose(RECORD, self._release.declared, self._id, self._allowed)
+        if not view.count(CATALOG) or self._must_record(fit) or self._may_have_old_leases(view):
+            self._propose(RECORD, self._release.declared, self.id, self._allowed)
             self._has_recorded = True
             self._others_due = min(self._others_due, time.monotonic() + _TOGETHER_SECONDS)
             return 0
@@ -127,11 +129,17 @@ class Keeper:
 
     def _must_record(self, fit: Fit) -> bool:
         catalog = fit.catalog
-        if catalog.members.get(self._id, catalog.version) != max(self._allowed, catalog.version):
+        if catalog.members.get(self.id, catalog.version) != max(self._allowed, catalog.version):
             return True
         # Two releases can replace each other's declaration of an empty field, so each does that only once. A member
         # with a pending migration records itself on every start, which clears an earlier failure.
         return not self._has_recorded and (not fit.is_recorded or bool(fit.pending))
+
+    def _may_have_old_leases(self, view: View) -> bool:
+        """After a recovery, it takes a command to end the old leases, and to start the wait for their holders."""
+        if self._has_recorded:
+            return False
+        return bool(view.count(LEASES)) or (self._machine.has_locks and self._node._native.may_have_old_holders())
 
     def record_again(self) -> None:
         """Record the release even if it has been before, because a read is waiting for that."""
@@ -185,6 +193,6 @@ class Keeper:
         ]
         if voters:
             # Start after this server, so that members with the same problem do not just swap.
-            voters.sort(key=lambda voter: (voter < self._id, voter))
+            voters.sort(key=lambda voter: (voter < self.id, voter))
             self._node.transfer_leadership(voters[0], _STEP_SECONDS)
         return _HANDOVER_SECONDS

@@ -1,146 +1,57 @@
 """`Lock` and `Election`, which provide mutual exclusion that tolerates the failure of a holder.
 
-A lock has a time to live (TTL), and its holder renews it. It expires under the same rule as a coordination lease: the
-TTL must have elapsed both in log time, which can jump, *and* on the leader's own clock, measured from when that server
-applied the last renewal.
-
-A holder that is paused for longer than the TTL does not immediately know that it has lost the lock. Each acquisition
-therefore has a *fencing token* that is higher than all earlier tokens. The protected resource must reject any token
-lower than the highest it has seen, for example with `Lock.check` in a command or a conditional write in a database.
+A lock is held under a lease (`_leases` and `_holding`). A holder can be paused right after it has checked that lease,
+so each acquisition also has a *fencing token* that is higher than all earlier tokens. The protected resource must
+reject any token lower than the highest it has seen, for example with `Lock.check` in a command or a conditional write
+in a database.
 """
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
-import math
-import os
-import queue
-import secrets
-import threading
-import time
-from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
-from .._edge.deadline import Deadline
 from .._edge.requests import running_loop
-from ..errors import (
-    AbortedError,
-    BootstrappingError,
-    LockLostError,
-    LockTimeoutError,
-    NotLeaderError,
-    RaftError,
-    Rejected,
-    RequestTimeoutError,
-)
-from . import _agenda
-from ._agenda import LOG_TIME, MAX_TIME, nanoseconds
-from ._field import Field, Home
+from ..errors import LockLostError, LockTimeoutError, StaleTokenError
+from . import _leases
+from ._field import Field, Waiting
+from ._holding import Held
 from ._keys import ONLY_KEY
+from ._leases import LEASES, RECOVERY, Lease
+from ._steps import Blocking, Steps, run_blocking
 from ._values import encode
+from ._waiting import Attempt, CannotProceedError
 
 if TYPE_CHECKING:
     from .._native import View
-    from ._command import BoundCommand
-    from ._query import BoundQuery
-
-RENEWALS = 3
-"""The number of times a holder renews its lock per TTL."""
-
-# The timeout of a renewal, in TTLs. An overloaded group admits a command that it expects to finish within half of its
-# timeout, so this covers every renewal that could arrive before the lock expires.
-_RENEWAL_TTLS = 2 * (1 - 1 / RENEWALS)
-
-TICKS = ".ticks"
-"""The table of the log time at which each held lock is next checked."""
-
-MIN_TICK_INTERVAL = 5_000_000
-"""The minimum interval between a lock's ticks, in nanoseconds."""
-
-_RETRY_SECONDS = 1.0
-"""Waiters are normally woken by the expiry. As a fallback, they retry this many seconds after it was due."""
-
-
-def _require_ttl(seconds: float) -> None:
-    """Reject an invalid TTL, because a client can send any number."""
-    if not 0 < seconds < math.inf:
-        raise Rejected(f"ttl must be positive and finite, not {seconds}")
 
 
 class Holding(msgspec.Struct, frozen=True, array_like=True):
-    """The current holder of a lock. Times are log times, in nanoseconds.
-
-    Attributes:
-        renewed: The revision of the last renewal.
-        ttl: How long the lock is held after that renewal.
-        until: When the TTL elapses.
-    """
+    """The holder of a lock."""
 
     token: int
-    owner: int
     name: str
-    renewed: int
-    ttl: int
-    until: int
 
 
 _decode = msgspec.msgpack.Decoder(Holding).decode
-
-
-def read(view: View, name: str) -> Holding | None:
-    """Return the holder of a lock."""
-    return _holding(view.get(name, ONLY_KEY))
 
 
 def _holding(stored: bytes | None) -> Holding | None:
     return None if stored is None else _decode(stored)
 
 
-def write(view: View, name: str, holding: Holding | None, due: int | None = None) -> None:
-    """Replace the holder of a lock. `due` is the time of its next tick."""
-    if holding is None:
-        view.remove(name, ONLY_KEY)
-    else:
-        view.put(name, ONLY_KEY, encode(holding))
-    _schedule(view, name, due)
+def read(view: View, lock: str) -> tuple[Holding, Lease] | None:
+    """Return the holder of a lock, and its lease."""
+    if (holding := _holding(view.get(lock, ONLY_KEY))) is None:
+        return None
+    lease = _leases.get(view, holding.token)
+    assert lease is not None, "a lock is freed together with its lease"
+    return holding, lease
 
 
-def tick_at(view: View, name: str) -> int | None:
-    """Return the time of a lock's next tick."""
-    stored = view.get(TICKS, name.encode())
-    return None if stored is None else int.from_bytes(stored)
-
-
-def _schedule(view: View, name: str, due: int | None) -> None:
-    if (previous := tick_at(view, name)) is not None:
-        _agenda.remove(view, LOG_TIME, previous, name)
-    if due is None:
-        view.remove(TICKS, name.encode())
-    else:
-        view.put(TICKS, name.encode(), due.to_bytes(8))
-        _agenda.add(view, LOG_TIME, due, name)
-
-
-def tick(view: View, name: str, log_time: int) -> None:
-    """Expire a lock whose TTL has elapsed in log time, or check again once it has also elapsed on this server."""
-    try:
-        holding = read(view, name)
-    except msgspec.DecodeError:
-        holding = None  # A migration has replaced the lock with another field.
-
-    if holding is None:
-        _schedule(view, name, None)
-    elif (left := holding.ttl - view.age(name)) > 0:
-        _schedule(view, name, min(log_time + max(left, MIN_TICK_INTERVAL), MAX_TIME))
-    else:
-        write(view, name, None)
-
-
-class Attempt(NamedTuple):
-    """The result of an attempt to acquire a lock.
+class Taken(NamedTuple):
+    """The result of `take`.
 
     Attributes:
         token: The fencing token, or 0 if another holder has the lock.
@@ -151,84 +62,88 @@ class Attempt(NamedTuple):
     left: float
 
 
-class _Lease(Field[str | None]):
+class Exclusive(Field[str | None]):
     """The state and commands shared by `Lock` and `Election`."""
 
-    _commands = ("take", "renew", "release")
-    _queries = ("vacant",)
-
-    def __init__(self, home: Home, name: str) -> None:
-        super().__init__(home, name)
-        # `Core` sets these attributes, which propose the commands below.
-        self.take: BoundCommand[..., Attempt]
-        self.renew: BoundCommand[..., bool]
-        self.release: BoundCommand[..., bool]
-        self.vacant: BoundQuery[..., None]
-
-    def _holding(self) -> Holding | None:
-        return read(self._reading().view, self.name)
+    _commands = ("acquire", "release", "take", "renew")
+    _waiting_commands = ("acquire",)
+    _queries = ("vacant", "obstacle")
 
     def _holder(self) -> str | None:
-        current = self._holding()
+        current = _holding(self._reading().view.get(self.name, ONLY_KEY))
         return None if current is None else current.name
 
-    def _hold(self, token: int, owner: int, name: str, seconds: float) -> int:
-        """Renew the lock under `token`, or acquire it if `token` is 0. Return the fencing token."""
-        view, (revision, log_time, _), ttl = self._writing(), self._stamp(), nanoseconds(seconds)
-        token, until = token or revision, log_time + ttl
-        write(view, self.name, Holding(token, owner, name, revision, ttl, until), until)
-        return token
-
-    def _stamp(self) -> tuple[int, int, int]:
-        scope = self._reading()
-        return scope.stamp or scope.view.stamp
-
     def check(self, token: int) -> None:
-        """Reject the running command unless `token` is the current holder's fencing token.
+        """Reject the running command with a `StaleTokenError` unless `token` is the current holder's fencing token.
 
         Call `self.nightly.check(token)` in a command to restrict that command to the lock holder.
         """
-        current = self._holding()
+        current = _holding(self._reading().view.get(self.name, ONLY_KEY))
         if current is None or current.token != token:
-            raise Rejected(f"{self.name} is no longer held with token {token}")
+            raise StaleTokenError(f"{self.name} is no longer held with token {token}")
 
     # ---- Commands ----
 
-    def apply_take(self, owner: int, seconds: float, name: str) -> Attempt:
-        """Acquire the lock unless another owner holds it."""
-        _require_ttl(seconds)
-        current = self._holding()
-        if current is not None and current.owner != owner:
-            return Attempt(0, max(current.until - self._stamp()[1], 0) / 1e9)
-        return Attempt(self._hold(0 if current is None else current.token, owner, name, seconds), seconds)
-
-    def apply_renew(self, owner: int, seconds: float) -> bool:
-        """Renew the lock. Return whether `owner` still holds it."""
-        _require_ttl(seconds)
-        current = self._holding()
-        if current is None or current.owner != owner:
-            return False
-        self._hold(current.token, owner, current.name, seconds)
-        return True
+    def apply_acquire(self, owner: int, seconds: float, name: str) -> int:
+        """Wait until the lock is free, acquire it and return the fencing token."""
+        # Ticks do this too, but they are paused after a recovery.
+        _leases.end_expired(self._writing(), self._stamp()[1])
+        if not (token := self.apply_take(owner, seconds, name).token):
+            self.answer_vacant()
+        return token
 
     def apply_release(self, owner: int) -> bool:
         """Release the lock. Return whether `owner` still held it."""
-        current = self._holding()
-        if current is None or current.owner != owner:
+        current = read(self._reading().view, self.name)
+        if current is None or current[1].owner != owner:
             return False
-        write(self._writing(), self.name, None)
+        _leases.end(self._writing(), current[0].token)
+        return True
+
+    def answer_obstacle(self) -> str:
+        """Explain why the lock cannot be acquired."""
+        if _leases.get(self._reading().view, RECOVERY) is None:
+            return "it has another holder"
+        return (
+            "the group was recovered, and grants no locks for five minutes because their holders may still be running. "
+            "If none are, recover it again with `--holders-gone`"
+        )
+
+    # The clients of 1.0.0-rc.2 call the following three themselves.
+
+    def apply_take(self, owner: int, seconds: float, name: str) -> Taken:
+        """Acquire the lock unless another owner holds it."""
+        _leases.require_ttl(seconds)
+        view, stamp = self._reading().view, self._stamp()
+        holding, lease = read(view, self.name) or (Holding(stamp[0], name), _leases.get(view, RECOVERY))
+        if lease is not None and (lease.owner != owner or lease.table != self.name):
+            return Taken(0, max(lease.until - stamp[1], 0) / 1e9)
+
+        self._writing().put(self.name, ONLY_KEY, encode(Holding(holding.token, name)))
+        _leases.grant(view, stamp, holding.token, self.name, owner, seconds)
+        return Taken(holding.token, seconds)
+
+    def apply_renew(self, owner: int, seconds: float) -> bool:
+        """Renew the lock. Return whether `owner` still holds it."""
+        _leases.require_ttl(seconds)
+        current = read(self._reading().view, self.name)
+        if current is None or current[1].owner != owner:
+            return False
+        _leases.grant(self._writing(), self._stamp(), current[0].token, self.name, owner, seconds)
         return True
 
     def answer_vacant(self) -> None:
-        """Wait until there is no holder."""
-        if self._holding() is not None:
+        """Wait until the lock can be acquired."""
+        if _leases.get(self._reading().view, RECOVERY) is not None:
+            raise Waiting(LEASES, RECOVERY.to_bytes(8))
+        if self._holder() is not None:
             self.wait_for_change()
 
     # ---- Watches ----
 
     def _is_change(self, old: bytes | None, new: bytes | None) -> bool:
         try:
-            return _names(_holding(old)) != _names(_holding(new))
+            return _holding(old) != _holding(new)
         except msgspec.DecodeError:  # Until a migration, the field was something else.
             return False
 
@@ -236,11 +151,7 @@ class _Lease(Field[str | None]):
         return self._local(self._holder)
 
 
-def _names(holding: Holding | None) -> tuple[int, str] | None:
-    return None if holding is None else (holding.token, holding.name)
-
-
-class Lock(_Lease):
+class Lock(Exclusive):
     """A replicated lock that expires if its holder fails.
 
         class Shop(Replicated):
@@ -272,6 +183,9 @@ class Lock(_Lease):
             async with shop.nightly.hold(ttl=10) as token:
                 await shop.bill.aio(token)
 
+        If the lock is lost, an `async with` block is canceled. A `with` block can check for that with the methods of
+        `Hold`.
+
         Args:
             ttl: How many seconds the lock stays held if this process dies. The block can run for longer, because the
                 lock is renewed in the background.
@@ -283,12 +197,12 @@ class Lock(_Lease):
             RequestError: `timeout` is set, and the group has no majority or has not reached the lock's version. This is
                 raised after `ttl` seconds at the earliest.
             LockLostError: Raised at the end of the block if the lock was lost, or may have been lost because this
-                process could not reach the group for `ttl` seconds.
+                process could not reach the group in time or has closed the object.
         """
         return Hold(self, ttl, name, timeout)
 
 
-class Election(_Lease):
+class Election(Exclusive):
     """Elects a leader among named processes.
 
         class Workers(Replicated):
@@ -313,145 +227,51 @@ class Election(_Lease):
         return Hold(self, ttl, name, timeout)
 
 
-class Hold:
+class Hold(Held):
     """A context manager that acquires a lock on entry, keeps renewing it, and releases it on exit.
 
+        hold = workers.primary.lead("worker-1")
+        with hold as token:
+            while hold.is_held():
+                work_a_little(token)
+
     It supports both `with` and `async with`. Entering it a second time raises `RuntimeError`, because both blocks would
-    share a token. A child forked inside the block does not hold the lock, and does not release it on exit.
+    share a token.
     """
 
-    def __init__(self, lease: _Lease, ttl: float, name: str, timeout: float | None) -> None:
-        if not 0 < ttl <= threading.TIMEOUT_MAX:
-            raise ValueError(f"ttl must be positive and at most {threading.TIMEOUT_MAX:.0f} seconds, not {ttl}")
-
-        self._lease = lease
-        self._ttl = ttl
+    def __init__(self, lock: Exclusive, ttl: float, name: str, timeout: float | None) -> None:
+        super().__init__(lock._core, lock.name, ttl, timeout)
         self._name = name
-        self._timeout = timeout
-        self._owner = secrets.randbits(63)
-        self._process = 0  # The ID of the process that entered the block.
-        self._used = threading.Lock()  # Acquired on first use and never released.
-        self._held_until = 0.0  # A `time.monotonic` value, measured from before the last successful request.
-        # Unlike an `Event`, a `SimpleQueue` cannot be interrupted in the middle of an operation.
-        self._ended: queue.SimpleQueue[None] = queue.SimpleQueue()
-        self._stop: Callable[[], object] = lambda: None
-
-    def _begin(self) -> Deadline:
-        if not self._used.acquire(blocking=False):
-            raise RuntimeError(
-                f"cannot reuse this context manager for {self._lease.name}: call `hold` or `lead` for each block"
-            )
-        self._process = os.getpid()
-        return Deadline(self._timeout)
-
-    def _left(self, deadline: Deadline, attempt: Attempt) -> float:
-        """Return how long to wait for the other holder, or raise `LockTimeoutError` if the deadline has passed."""
-        if deadline.is_over():
-            raise LockTimeoutError(
-                f"timed out acquiring {self._lease.name}: its current holder has {attempt.left:.1f} s left"
-            )
-        return deadline.at_most(attempt.left + _RETRY_SECONDS)
-
-    def _attempt_timeout(self, deadline: Deadline) -> float | None:
-        """Start an acquisition attempt and return its timeout, which bounds the wait if there is no majority."""
-        left, self._held_until = deadline.left(), time.monotonic() + self._ttl
-        return None if left is None else max(left, self._ttl)
-
-    def _abandon(self, error: BaseException) -> None:
-        """Clean up after an error or a Ctrl-C at any point, which could otherwise leave the lock held."""
-        self._ended.put(None)
-        if not isinstance(error, LockTimeoutError):
-            with contextlib.suppress(RaftError):
-                self._lease.release._submit(self._owner)
-
-    def _check(self, was_held: bool, error: BaseException | None) -> None:
-        if not was_held and error is None:
-            raise LockLostError(
-                f"{self._lease.name} was lost during the `with` block: another holder may have acquired it"
-            )
 
     def __enter__(self) -> int:
-        deadline = self._begin()
-        try:
-            while True:
-                attempt = self._lease.take(self._owner, self._ttl, self._name, timeout=self._attempt_timeout(deadline))
-                if attempt.token:
-                    break
-
-                with contextlib.suppress(AbortedError, BootstrappingError, NotLeaderError, RequestTimeoutError):
-                    self._lease.vacant(timeout=self._left(deadline, attempt))
-
-            renewals = threading.Thread(target=self._renew, name="raft-lock", daemon=True)
-            renewals.start()
-            self._stop = renewals.join
-            return attempt.token
-        except BaseException as error:
-            self._abandon(error)
-            raise
-
-    def _renew(self) -> None:
-        while True:
-            with contextlib.suppress(queue.Empty):
-                return self._ended.get(timeout=self._ttl / RENEWALS)
-            until = time.monotonic() + self._ttl
-            with contextlib.suppress(RaftError):
-                if not self._lease.renew(self._owner, self._ttl, timeout=_RENEWAL_TTLS * self._ttl):
-                    return
-                self._held_until = until
-
-    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        if self._process != os.getpid():
-            return
-        try:
-            self._ended.put(None)
-            was_held = time.monotonic() < self._held_until
-            self._stop()
-            with contextlib.suppress(RaftError):  # If the release fails, the lock expires automatically.
-                was_held = self._lease.release(self._owner, timeout=self._ttl)
-        except BaseException as interruption:
-            self._abandon(interruption)
-            raise
-        self._check(was_held, error)
+        run_blocking(self._begin(Blocking(self._core), self._ttl))
+        return self.token
 
     async def __aenter__(self) -> int:
         running_loop()
-        deadline = self._begin()
+        await self._begin(Steps(self._core), self._ttl)
+        self._begin_guard()
+        return self.token
 
+    async def _acquire(self, steps: Steps, seconds: float, attempt: Attempt) -> None:
+        command = f"{self._field}.acquire"
         try:
-            while True:
-                attempt = await self._lease.take.aio(
-                    self._owner, self._ttl, self._name, timeout=self._attempt_timeout(deadline)
-                )
-                if attempt.token:
-                    break
+            token = await steps.call(command, self._owner, seconds, self._name, timeout=self._timeout, attempt=attempt)
+        except CannotProceedError:
+            obstacle = await steps.ask(f"{self._field}.obstacle", timeout=self._ttl)
+            raise LockTimeoutError(f"timed out acquiring {self._field}: {obstacle}") from None
+        await self._rely_on(steps, token, attempt)
 
-                with contextlib.suppress(AbortedError, BootstrappingError, NotLeaderError, RequestTimeoutError):
-                    await self._lease.vacant.aio(timeout=self._left(deadline, attempt))
-        except BaseException as error:
-            self._abandon(error)
-            raise
+    def _abandon(self) -> None:
+        self._holdings.holder.forget(self.token)
+        self._end_in_background("release")
 
-        self._stop = asyncio.create_task(self._renew_async()).cancel
-        return attempt.token
+    async def _end(self, steps: Steps, error: BaseException | None) -> bool:
+        # The next holder may begin before the answer arrives, so stop relying on the lease first.
+        was_held = self.is_held()
+        self._holdings.holder.forget(self.token)
+        has_lasted = await self._end_now(steps, "release")
+        return was_held if has_lasted is None else has_lasted
 
-    async def _renew_async(self) -> None:
-        while True:
-            await asyncio.sleep(self._ttl / RENEWALS)
-            until = time.monotonic() + self._ttl
-            with contextlib.suppress(RaftError):
-                if not await self._lease.renew.aio(self._owner, self._ttl, timeout=_RENEWAL_TTLS * self._ttl):
-                    return
-                self._held_until = until
-
-    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        if self._process != os.getpid():
-            return
-        was_held = time.monotonic() < self._held_until
-        try:
-            self._stop()
-            with contextlib.suppress(RaftError):  # If the release fails, the lock expires automatically.
-                was_held = await self._lease.release.aio(self._owner, timeout=self._ttl)
-        except BaseException as interruption:
-            self._abandon(interruption)
-            raise
-        self._check(was_held, error)
+    def _lost_error(self) -> LockLostError:
+        return LockLostError(f"{self._field} was lost during the `with` block: another holder may have acquired it")

@@ -6,6 +6,7 @@ snapshots and digests, and calls the corresponding methods here only during an i
 
 from __future__ import annotations
 
+import functools
 import io
 import logging
 import threading
@@ -19,11 +20,22 @@ from .._native import Store, View
 from ..errors import Rejected, SchemaError
 from ..evaluation import Evaluated
 from ..machine import Command, Request, SnapshotReader, Wait, applying
-from ..types import STALE, Deadline, Event, Freshness
-from . import _agenda, _locks, _timers
+from ..types import STALE, Deadline, Event, Freshness, GroupTime
+from . import _agenda, _leases, _timers
 from ._catalog import CATALOG, Catalog, merge_release, write_catalog
+from ._claims import count_data
 from ._command import FIRST_VERSION, Call, decode_call
-from ._exceptions import MISFIT, OUTDATED, PENDING, Exceptions, is_deliberate, plain_rejection
+from ._exceptions import (
+    FINISHED,
+    MISFIT,
+    MUST_WAIT,
+    OUTDATED,
+    PENDING,
+    Exceptions,
+    is_deliberate,
+    keeps_its_class,
+    plain_rejection,
+)
 from ._failure_log import FailureLog
 from ._field import Home, Waiting, topic
 from ._fit import Fit
@@ -31,6 +43,7 @@ from ._import import NOT_SWITCHED, Import
 from ._import_state import PROGRESS, UNDECLARED
 from ._release import Release, unknown_command, with_version
 from ._scope import Scope
+from ._turns import TURN, Turns, note_served
 from ._upgrade import upgrade
 from ._values import encode
 
@@ -43,7 +56,11 @@ NOT_RECORDED = "the group has not recorded the initial values and defaults of th
 _TICK_TIMERS = 1000
 _TICK_BYTES = 16 << 20
 
+# The limit on results where there is no server, which is the default of `max_entry_bytes`.
+_RESULT_BYTES = 8 << 20
+
 _new_tuple = tuple.__new__  # This takes a third of the time of a named tuple's constructor.
+_TURN_QUERY = encode((TURN, 0, [None]))[:-1]
 _record_arguments = msgspec.msgpack.Decoder(tuple[Catalog, int, int])
 
 
@@ -58,6 +75,8 @@ class Machine(StoreMachine):
         on_news: Called after an event or a change to the catalog.
         has_switched: Returns whether the group evaluates.
         record_again: Asks the member's `Keeper` to record the release. Other objects have none.
+        turns: Tells the callers of waiting commands when to propose them.
+        time: Returns the times that a command would have now, if they are known.
     """
 
     def __init__(self, store: Store, release: Release, home: Home, consistency: dict[str, Freshness]) -> None:
@@ -69,6 +88,10 @@ class Machine(StoreMachine):
         self.on_news: Callable[[], None] = lambda: None
         self.has_switched: Callable[[], bool] = lambda: True
         self.record_again: Callable[[], None] | None = None
+        self.turns = Turns(store, self._try)
+        self.time: Callable[[], GroupTime | None] = lambda: None
+        self.has_locks = any("renew" in field._commands for field in release.fields.values())
+        self._result_limit = _RESULT_BYTES
         self._release = release
         self._scopes, self._watches = home
         store.replace(self.importer.initial_state(), False)
@@ -84,6 +107,7 @@ class Machine(StoreMachine):
         if applying.keys is not None:
             applying.keys += (topic(table, key) for table, key, _, _ in changes)
         self._watches.report(changes)
+        self.turns.changed(changes)
         if any(change[0] == CATALOG for change in changes):
             self.on_news()
 
@@ -99,9 +123,10 @@ class Machine(StoreMachine):
         return outcomes
 
     def _report(self, command: Command, error: Any) -> Evaluated | Rejected:
-        if isinstance(error, Rejected):
+        if not isinstance(error, Rejected):
+            self.failures.add(f"command {decode_call(command.data).name}", command.revision, error)
+        elif not keeps_its_class(error) or decode_call(command.data).names is None:  # As from a client of 1.0.0-rc.2.
             return plain_rejection(error)
-        self.failures.add(f"command {decode_call(command.data).name}", command.revision, error)
         return Evaluated(result=self.exceptions.encode(error))
 
     def run[Failure](
@@ -119,18 +144,36 @@ class Machine(StoreMachine):
                         self._prepare(scope, command.version)
                     if call.version and call.name in self._release.commands:
                         result, is_prepared = self._call(scope, call), True
+                        if call.ticket:
+                            note_served(view, call)
                         outcomes.append(_new_tuple(Evaluated, (view.commit(stamp), result)))
                     else:
                         outcomes.append(self._run_other(scope, command, call))
                         is_prepared = False
+                except Waiting:
+                    view.roll_back()
+                    is_prepared = False
+                    outcomes.append(self._must_wait(scope, command, report))
                 except BaseException as error:
                     view.roll_back()
                     is_prepared = False
                     outcomes.append(report(command, scope.refusal or _failure_of_the_call(error)))
         return outcomes
 
+    def _must_wait[Failure](
+        self, scope: Scope, command: Command, report: Callable[[Command, BaseException], Failure]
+    ) -> Evaluated | Failure:
+        call = decode_call(command.data)
+        if not call.ticket:
+            return report(command, Rejected(f"{call.name} cannot proceed yet, and its caller's release cannot wait"))
+        self._prepare(scope, command.version)
+        note_served(scope.view, call)
+        return Evaluated(scope.view.commit(None), MUST_WAIT)
+
     def _run_other(self, scope: Scope, command: Command, call: Call) -> Evaluated:
         """Run a call that is not one of the application's commands."""
+        if (result := scope.view.renew(command.data, command._stamp)) is not None:
+            return Evaluated(scope.view.commit(None), result)
         if call.name.startswith(".") and call.version:
             has_migrated = self._keep(scope, call)
             return Evaluated(scope.view.commit(scope.stamp if has_migrated else None))
@@ -156,6 +199,9 @@ class Machine(StoreMachine):
             write_catalog(view, fit.merged)
         if view.count(UNDECLARED):
             self.importer.convert_undeclared(view)
+        if (circumstances := self.store.circumstances) is not None and scope.stamp is not None:
+            first_revision, may_have_old_holders, self._result_limit = circumstances
+            _leases.begin_lineage(view, scope.stamp, first_revision, may_have_old_holders and self.has_locks)
         scope.refit(release.fit(view))
 
     def _call(self, scope: Scope, call: Call) -> bytes:
@@ -168,10 +214,30 @@ class Machine(StoreMachine):
             )
 
         scope.method = method
-        result = method.encode_result(method.call(*arguments))
+        result = method.encode_result(method.call(*arguments), self._result_limit)
         if scope.refusal is not None:
             raise scope.refusal
+        if (
+            scope.finished
+            and call.names is not None
+            and len(result) < self._result_limit - 16 * len(scope.finished) - 16
+        ):
+            return FINISHED + encode((scope.finished, result))
         return result
+
+    def _try(self, view: View, call: Call, client: str | None) -> None:
+        """Run a call on a copy of the state, and raise only `Waiting`. The leader reports any other exception."""
+        revision, *times = view.stamp
+        log_time, wall_time = map(max, times, self.time() or times)
+        with self._scopes.enter(Scope(view, self._release.fit(view))) as scope:
+            scope.begin(stamp := (revision + 1, log_time, wall_time), client)
+            try:
+                self._call(scope, call)
+                view.commit(stamp)
+            except BaseException as error:
+                view.roll_back()
+                if isinstance(_failure_of_the_call(error), Waiting) and scope.refusal is None:
+                    raise
 
     def _keep(self, scope: Scope, call: Call) -> bool:
         """Run a command of a `Keeper`, and return whether it has run a migration."""
@@ -181,7 +247,7 @@ class Machine(StoreMachine):
 
         if call.name == RECORD:
             declared, member, allowed = _record_arguments.decode(call.values)
-            merged = merge_release(catalog, declared, view.count)
+            merged = merge_release(catalog, declared, functools.partial(count_data, view))
             if merged.misread or (merged.conflicts and declared.version <= catalog.version):
                 raise SchemaError("the release conflicts with the catalog", MISFIT)
             catalog = msgspec.structs.replace(merged.catalog, members=catalog.members | {member: allowed})
@@ -211,24 +277,24 @@ class Machine(StoreMachine):
 
     # ---- Timers ----
 
-    def tick(self, tick: Command) -> list[bytes]:
-        """Return an effect for each timer and lock that is due."""
+    def tick(self, tick: Command, has_own_clock: bool = True) -> list[bytes]:
+        """Return an effect for the leases that have expired, and one for each timer that is due."""
         view, effects, size = self.store.view(), list[bytes](), 0
         times = (tick.log_time, tick.wall_time)
         with self._scopes.enter(Scope(view, self._release.fit(view))) as scope:
+            scope.begin(tick._stamp)
             self._prepare(scope, tick.version)
             if view.writes():
                 effects.append(view.commit(None))
+            _leases.end_expired(view, tick.log_time, has_own_clock)
+            if view.writes():
+                effects.append(view.commit((tick.revision + len(effects), *times)))
 
             while len(effects) < _TICK_TIMERS and size < _TICK_BYTES:
-                subject = _agenda.next_due(view, *times)
-                if subject is None:
+                if (timer := _agenda.next_due(view, *times)) is None:
                     break
                 scope.begin(stamp := (tick.revision + len(effects), *times))
-                if isinstance(subject, str):
-                    _locks.tick(view, subject, tick.log_time)
-                else:
-                    self._fire(scope, subject, stamp)
+                self._fire(scope, timer, stamp)
                 effects.append(view.commit(stamp))
                 size += len(effects[-1])
         return effects
@@ -241,18 +307,20 @@ class Machine(StoreMachine):
 
         call = decode_call(scheduled.data)
         try:
-            _timers.remove(view, timer)
+            _timers.fired(view, timer, scheduled, stamp[1:])
             self._call(scope, call)
             return None
         except BaseException as caught:
             view.roll_back()
             error = scope.refusal or _failure_of_the_call(caught)
 
+        if isinstance(error, Waiting):
+            return _timers.postpone(view, timer, scheduled, stamp[1:])
         if isinstance(error, SchemaError):  # Another release may be able to run the timer.
             _timers.postpone(view, timer, scheduled, stamp[1:])
             return self.failures.add(f"a timer for {call.name}, which stays pending,", stamp[0], error, logging.ERROR)
 
-        _timers.remove(view, timer)
+        _timers.fired(view, timer, scheduled, stamp[1:])
         if not is_deliberate(error):
             _timers.increase(view, _timers.FAILURES)
             self.failures.add(f"a timer for {call.name}", stamp[0], error, logging.ERROR)
@@ -266,11 +334,25 @@ class Machine(StoreMachine):
 
     def query(self, request: Request) -> bytes | Wait:
         try:
+            if request.startswith(_TURN_QUERY):
+                return self._answer_turn(request)
             return self._reply(request, request.client, self.store.view())
         except Waiting as waiting:
             return Wait(waiting.prefix)
         finally:
             self.failures.flush()
+
+    def _answer_turn(self, request: Request) -> bytes:
+        """Return whether it is the turn of a call, and whether the query has waited for that."""
+        try:
+            is_turn = self.turns.ask(decode_call(request[len(_TURN_QUERY) :]), request.client, request.revision)
+        except Rejected:  # The leader reports that the call is malformed.
+            is_turn = True
+        except Waiting:
+            if request.may_wait:
+                raise
+            is_turn = False
+        return encode((is_turn, request.waited_through > 0))
 
     def _reply(self, data: bytes, client: str | None, view: View) -> bytes:
         try:
@@ -298,8 +380,12 @@ class Machine(StoreMachine):
             scope.client, scope.is_query = client, True
             try:
                 result = method.encode_result(method.call(*arguments))
-            except Rejected, Waiting:
+            except Waiting:
                 raise
+            except Rejected as rejected:
+                if not keeps_its_class(rejected) or call.names is None:
+                    raise
+                result = self.exceptions.encode(rejected)
             except BaseException as error:
                 self.failures.add(f"query {call.name}", view.stamp[0], _failure_of_the_call(error))
                 result = self.exceptions.encode(error)

@@ -28,6 +28,16 @@ if TYPE_CHECKING:
 
 _Object = TypeVar("_Object", bound="Replicated")
 
+_MIN_PERIOD_SECONDS = 0.001
+
+
+def _wall_time_of(time: float | datetime.datetime) -> int:
+    if not isinstance(time, datetime.datetime):
+        return nanoseconds(time)
+    if time.utcoffset() is None:
+        raise Rejected("a timer requires a timezone-aware datetime, because server time zones may differ")
+    return nanoseconds(time.timestamp())
+
 
 class Replicated(ProcessLocal):
     """Base class for objects whose state is replicated across servers.
@@ -166,17 +176,40 @@ class Replicated(ProcessLocal):
         self, time: float | datetime.datetime, command: BoundCommand[..., Any], /, *args: Any, **kwargs: Any
     ) -> Timer:
         """Like `after`, but fire when `wall_time` reaches `time`, a timezone-aware `datetime` or a Unix timestamp."""
-        if isinstance(time, datetime.datetime):
-            if time.utcoffset() is None:
-                raise Rejected("a timer requires a timezone-aware datetime, because server time zones may differ")
-            time = time.timestamp()
-        scope = self._core.scopes.in_command("a timer can be set")
-        return self._add_timer(scope, WALL_TIME, nanoseconds(time), command, args, kwargs)
+        due, scope = _wall_time_of(time), self._core.scopes.in_command("a timer can be set")
+        return self._add_timer(scope, WALL_TIME, due, command, args, kwargs)
 
-    def _add_timer(self, scope: Scope, clock: int, due: int, command: object, args: Any, kwargs: Any) -> Timer:
+    def every(
+        self,
+        seconds: float,
+        command: BoundCommand[..., Any],
+        /,
+        *args: Any,
+        first: float | datetime.datetime | None = None,
+        **kwargs: Any,
+    ) -> Timer:
+        """Like `after`, but fire every `seconds` until the timer is canceled, even if the command fails.
+
+            self.every(60, self.clean_up)
+            self.every(86400, self.report, first=datetime(2030, 1, 1, 3, tzinfo=UTC))
+
+        With `first`, the timer follows `wall_time`, and fires at that time and at whole periods after it. If the group
+        has missed several of them, the timer fires only once. If a timer already has the same command, arguments and
+        schedule, this returns that timer, so a process can set it at every start.
+        """
+        scope = self._core.scopes.in_command("a timer can be set")
+        if not seconds >= _MIN_PERIOD_SECONDS:
+            raise ValueError(f"the period of a timer must be at least {_MIN_PERIOD_SECONDS} seconds, not {seconds}")
+        period = nanoseconds(seconds)
+        clock, due = scope.due_after(period) if first is None else (WALL_TIME, _wall_time_of(first))
+        return self._add_timer(scope, clock, due, command, args, kwargs, period)
+
+    def _add_timer(
+        self, scope: Scope, clock: int, due: int, command: object, args: Any, kwargs: Any, period: int = 0
+    ) -> Timer:
         if not isinstance(command, BoundCommand) or command._owner is not self:
             raise TypeError(f"a timer must call a @command method of this object, not {command!r}")
-        return _timers.add(scope, clock, due, self._core.encode_for_timer(scope, command._name, args, kwargs))
+        return _timers.add(scope, clock, due, self._core.encode_for_timer(scope, command._name, args, kwargs), period)
 
     def cancel_timer(self, timer: Timer) -> bool:
         """Cancel a timer from within a command. Return False if it has already fired or been canceled."""
@@ -296,10 +329,7 @@ class AsyncReplicated:
     async def close(self) -> None:
         """Async version of `Replicated.close`."""
         self._core.scopes.refuse_wait("close")
-        if self._core.node is None:
-            self._core.close()
-        else:
-            await self._core.node.aio.close()
+        await self._core.close_async()
 
 
 def open(kind: type[_Object], config: Config, *, consistency: Freshness = LINEARIZABLE) -> Opening[_Object]:

@@ -1,45 +1,37 @@
-"""`Queue` and `PriorityQueue`."""
+"""`Queue` and `PriorityQueue`. Their consumers are in `_claim`."""
 
 from __future__ import annotations
 
 import contextlib
-import functools
-import hashlib
-import struct
 from collections import deque
 from collections.abc import Iterator
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from .._edge.deadline import Deadline
 from .._native import View
-from ..errors import SchemaError
+from ..errors import Rejected, SchemaError, StaleTokenError
+from . import _claims, _leases
+from ._claim import PIECE_BYTES, Claim, Delivery, get_item
+from ._claims import CLAIMS, Claimed
 from ._field import Home
 from ._sequences import SequenceField
-from ._values import Codec, encode, split
-
-if TYPE_CHECKING:
-    from ._command import BoundCommand
-    from ._query import BoundQuery
+from ._steps import Blocking, Steps, run_blocking
+from ._values import Codec, encode
 
 _NOW: Any = object()
-# The minimum timeout for dequeuing an item once a caller has seen it. A shorter timeout would often leave the outcome
-# unknown.
-_MIN_TAKE_SECONDS = 5.0
 
 
 class _Queue[Item](SequenceField[Any]):
-    """Base class for both queues. A consumer waits for an item with a query, then removes it with a command."""
+    """Base class for both queues."""
 
-    _commands = ("take", "take_readable")
-    _queries = ("filled",)
-    take_readable: BoundCommand[..., tuple[bool, bytes]]
-    filled: BoundQuery[..., None]
+    _commands = ("claim_next", "end_claim", "give_back", "take")
+    _waiting_commands = ("claim_next",)
+    _queries = ("piece", "filled")
 
     def __init__(self, home: Home, name: str, stored: Any, item: Any) -> None:
         super().__init__(home, name, stored)
         self._item_codec: Codec[Item] = Codec(item, name)
-        self._contents["take_readable"] = self._item_codec
+        self._contents["claim_next"] = self._item_codec
 
     def __iter__(self) -> Iterator[Item]:
         raise NotImplementedError
@@ -55,78 +47,123 @@ class _Queue[Item](SequenceField[Any]):
 
     def peek(self) -> Item:
         """Return the next item without removing it. Raises IndexError if the queue is empty."""
-        raise NotImplementedError
+        return self._decode(self._encoded_at(self._reading().view, 0))
 
-    def _encoded_head(self, view: View) -> bytes:
-        raise NotImplementedError
-
-    def _remove_head(self, view: View) -> None:
+    def _decode(self, stored: bytes) -> Item:
         raise NotImplementedError
 
     def get(self, *, timeout: float | None = _NOW) -> Item:
         """Remove and return the next item. In a command, an empty queue raises IndexError.
 
         Outside a command, you must pass a `timeout` in seconds, or None for no limit. The call then blocks until an
-        item is available and removes it with a built-in command. It raises `AbortedError` if no item arrives in time,
-        and `SchemaError` if this release cannot represent the item, which then stays in the queue.
+        item is available. It raises `AbortedError` if no item arrives in time, and `SchemaError` if this release cannot
+        represent the item. After any exception, the item is still in the queue or returns to it.
 
-        After an `UnknownOutcomeError`, or if this process dies, the item may have been removed and lost. To prevent
-        that, write a command that moves the item to a `Dict`.
+        An item that has been returned is lost if this process dies before it has dealt with it. `claim` prevents that.
         """
         if timeout is _NOW:
             self._scopes.in_command(f"`{self.name}.get` needs a `timeout` here. Without one, it works")
             view, item = self._writing(), self.peek()
-            self._remove_head(view)
+            _claims.pop(view, self.name)
             return item
-
-        self._scopes.refuse_wait(f"{self.name}.get")
-        deadline, proof = Deadline(timeout), self._fingerprint
-        while True:
-            self.filled(timeout=deadline.left())
-            is_removed, encoded = self.take_readable(proof, timeout=_take_timeout(deadline))
-            if encoded:
-                item, proof = self._item_codec.decode(encoded), _hash(encoded)
-                if is_removed:
-                    return item
+        return run_blocking(get_item(Blocking(self._core), self.name, self._decode, timeout))
 
     async def get_async(self, *, timeout: float | None = None) -> Item:
-        """Async version of `get`, for use outside commands. Canceling the task can also lose an item."""
-        deadline, proof = Deadline(timeout), self._fingerprint
-        while True:
-            await self.filled.aio(timeout=deadline.left())
-            is_removed, encoded = await self.take_readable.aio(proof, timeout=_take_timeout(deadline))
-            if encoded:
-                item, proof = self._item_codec.decode(encoded), _hash(encoded)
-                if is_removed:
-                    return item
+        """Async version of `get`, for use outside commands. If the task is canceled, the item stays in the queue."""
+        return await get_item(Steps(self._core), self.name, self._decode, timeout)
 
-    @functools.cached_property
-    def _fingerprint(self) -> bytes:
-        """Is equal in two releases only if they can represent the same items."""
-        return _hash(self._item_codec.outline())
+    def claim(self, ttl: float = 10.0, *, timeout: float | None = None) -> Claim[Item]:
+        """Take the next item for the duration of a `with` or `async with` block, which receives the `Claim`.
 
-    def apply_take_readable(self, proof: bytes) -> tuple[bool, bytes]:
-        """Return the next item, if any, and whether it was removed.
+            with jobs.pending.claim() as claim:
+                run(claim.item)
 
-        It is removed if the consumer can decode it. The proof of that is either the fingerprint of the same type as the
-        leader's, or the hash of the item itself, which the consumer has received from an earlier call.
+        The item is gone once the block ends normally, or a command has passed `claim.token` to `finish`. It returns to
+        the front of the queue if the block raises an exception or this process dies.
+
+        Args:
+            ttl: After how many seconds the item returns if this process dies. The block can run for longer, because the
+                claim is renewed in the background.
+            timeout: How many seconds to wait for an item. Pass 0 to try only once.
+
+        Raises:
+            AbortedError: No item arrived in time.
+            SchemaError: This release cannot represent the item, which stays in the queue.
+            LockLostError: The claim was lost, so another consumer may have the item. An `async with` block is canceled
+                when that happens, and a `with` block raises this at its end.
         """
-        if not len(self):
-            return False, b""
+        return Claim(self._core, self.name, self._decode, ttl, timeout)
 
-        view = self._writing()
-        encoded, proofs = self._encoded_head(view), []
+    def finish(self, token: int) -> Item:
+        """End a claim from within a command, and return its item. The item is gone exactly if the command succeeds.
+
+        Raises `StaleTokenError`, which rejects the command, if the claim has been lost.
+        """
+        view, lease = self._writing(), _leases.get(self._reading().view, token)
+        claimed = None if lease is None or lease.table != CLAIMS + self.name else self._claim_of(lease.owner)
+        if lease is None or claimed is None:
+            raise StaleTokenError(f"{self.name} no longer has a claim with token {token}")
+
+        item = self._decode(claimed.stored)
+        self._remove_claim(view, lease.owner, claimed)
+        self._reading().finished += (token,)
+        return item
+
+    def claimed(self) -> list[Item]:
+        """Return the items that are claimed at present, oldest first. They do not count toward the queue's length."""
+        return [self._decode(each.stored) for each in _claims.every(self._reading().view, self.name)]
+
+    # ---- The commands and queries of consumers ----
+
+    def _claim_of(self, owner: int) -> Claimed | None:
+        return _claims.get(self._reading().view, self.name, owner)
+
+    def _remove_claim(self, view: View, owner: int, claimed: Claimed) -> None:
+        view.end_lease(claimed.token)
+        _claims.remove(view, self.name, owner)
+
+    def apply_claim_next(self, owner: int, seconds: float) -> Delivery:
+        """Wait for an item, and claim it."""
+        _leases.require_ttl(seconds)
+        view, stamp = self._writing(), self._stamp()
+        if not view.count(self.name):  # Ticks do this too, but they are paused after a recovery.
+            _leases.end_expired(view, stamp[1])
+            self.answer_filled()
+        if self._claim_of(owner) is not None:
+            raise Rejected(f"owner {owner} already has a claim in {self.name}")
+
+        item = _claims.pop(view, self.name)
+        stored, deliveries = item.stored, item.deliveries + 1
         with contextlib.suppress(SchemaError):
             # Encoding it again fills in the recorded defaults, which a client does not know.
-            encoded, proofs = self._item_codec.encode(self.peek()), [self._fingerprint]
+            stored = self._codec.complete(stored)
+        _claims.add(view, self.name, owner, Claimed(stored, item.priority, deliveries, stamp[0]))
+        _leases.grant(view, stamp, stamp[0], CLAIMS + self.name, owner, seconds)
+        return stamp[0], deliveries, len(stored), stored[:PIECE_BYTES]
 
-        is_readable = proof in proofs or proof == _hash(encoded)
-        if is_readable:
-            self._remove_head(view)
-        return is_readable, encoded
+    def answer_piece(self, owner: int, offset: int) -> bytes:
+        """Return a part of a claimed item that is too large for a result, or nothing if the claim has been lost."""
+        claimed = self._claim_of(owner)
+        return b"" if claimed is None else claimed.stored[offset : offset + PIECE_BYTES]
+
+    def apply_end_claim(self, owner: int) -> bool:
+        """Discard a claimed item. Return whether `owner` still had it."""
+        if (claimed := self._claim_of(owner)) is not None:
+            self._remove_claim(self._writing(), owner, claimed)
+        return claimed is not None
+
+    def apply_give_back(self, owner: int, was_delivered: bool) -> bool:
+        """Return a claimed item to the queue. Return whether `owner` still had it."""
+        if (claimed := self._claim_of(owner)) is not None:
+            self._remove_claim(view := self._writing(), owner, claimed)
+            deliveries = claimed.deliveries - (not was_delivered)
+            _claims.push_back(view, self.name, Claimed(claimed.stored, claimed.priority, deliveries))
+        return claimed is not None
+
+    # The clients of 1.0.0-rc.2 call the following two themselves.
 
     def apply_take(self) -> list[bytes]:
-        """Remove the next item for a client of 1.0.0-rc.2, unless another consumer has emptied the queue."""
+        """Remove the next item, unless another consumer has emptied the queue."""
         if not len(self):
             return []
         return [encode(self._item_codec.pack(self.get(), self._codec.packing._replace(omits_added=True)))]
@@ -137,29 +174,18 @@ class _Queue[Item](SequenceField[Any]):
             self.wait_for_change()
 
 
-def _hash(data: bytes) -> bytes:
-    return hashlib.blake2b(data, digest_size=16).digest()
-
-
-def _take_timeout(deadline: Deadline) -> float | None:
-    left = deadline.left()
-    return None if left is None else max(left, _MIN_TAKE_SECONDS)
-
-
 class Queue[Item](_Queue[Item]):
     """A replicated first-in, first-out queue.
 
-        class Jobs(Replicated):
-            pending: Queue[str]
+    class Jobs(Replicated):
+        pending: Queue[str]
 
-            @command
-            def submit(self, job: str) -> None:
-                self.pending.put(job)
+        @command
+        def submit(self, job: str) -> None:
+            self.pending.put(job)
 
-        job = jobs.pending.get(timeout=30)  # blocks until an item is available
-
-    An item removed outside a command is lost if the consumer dies. To prevent that, write a command that moves the item
-    to a `Dict`.
+    with jobs.pending.claim() as claim:  # blocks until an item is available
+        print(claim.item)
     """
 
     def __init__(self, home: Home, name: str, item: Any) -> None:
@@ -174,20 +200,13 @@ class Queue[Item](_Queue[Item]):
         count = view.count(self.name)
         view.splice(self.name, count, count, [self._codec.encode(item)])
 
-    def peek(self) -> Item:
-        """Return the first item without removing it. Raises IndexError if the queue is empty."""
-        item: Item = self._codec.decode(self._encoded_head(self._reading().view))
-        return item
-
     def clear(self) -> None:
-        """Remove all items."""
-        self._writing().clear(self.name)
+        """Remove all items that are not claimed."""
+        _claims.clear(self._writing(), self.name)
 
-    def _encoded_head(self, view: View) -> bytes:
-        return self._encoded_at(view, 0)
-
-    def _remove_head(self, view: View) -> None:
-        view.splice(self.name, 0, 1, [])
+    def _decode(self, stored: bytes) -> Item:
+        item: Item = self._codec.decode(stored)
+        return item
 
 
 class PriorityQueue[Item](_Queue[Item]):
@@ -215,30 +234,9 @@ class PriorityQueue[Item](_Queue[Item]):
         view = self._writing()
         if priority != priority:
             raise ValueError(f"{self.name}: the priority must be a number, not NaN")
-        self._insert(view, float(priority), self._codec.encode((float(priority), item)))
+        stored = self._codec.encode((float(priority), item))
+        _claims.append_with_priority(view, self.name, _claims.sortable(float(priority)), stored)
 
-    def _insert(self, view: View, priority: float, encoded: bytes) -> None:
-        """Store an encoded pair of priority and item, under the priority and the next number for that priority."""
-        prefix = _sortable(priority)
-        before = view.rank(self.name, prefix + b"\xff" * 8)
-        last = view.at(self.name, before - 1) if before else None
-        number = int.from_bytes(last[0][8:]) + 1 if last is not None and last[0].startswith(prefix) else 0
-        view.put_sorted(self.name, prefix + number.to_bytes(8), encoded)
-
-    def peek(self) -> Item:
-        """Return the next item without removing it. Raises IndexError if the queue is empty."""
-        item: Item = self._codec.decode(self._encoded_at(self._reading().view, 0))[1]
+    def _decode(self, stored: bytes) -> Item:
+        item: Item = self._codec.decode(stored)[1]
         return item
-
-    def _encoded_head(self, view: View) -> bytes:
-        return bytes(split(self._encoded_at(view, 0))[1])
-
-    def _remove_head(self, view: View) -> None:
-        for key, _ in filter(None, [view.at(self.name, 0)]):
-            view.remove(self.name, key)
-
-
-def _sortable(number: float) -> bytes:
-    """Return eight bytes that sort like the number."""
-    bits = int.from_bytes(struct.pack(">d", number + 0.0))  # The addition turns -0.0 into 0.0.
-    return (bits ^ ((1 << 64) - 1 if bits >> 63 else 1 << 63)).to_bytes(8)

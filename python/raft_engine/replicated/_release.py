@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import itertools
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
@@ -12,6 +13,7 @@ from .._native import View
 from ..errors import SchemaError
 from . import _import_state
 from ._catalog import CATALOG, Catalog, Declaration, Merged, decode_catalog, merge_release, misreadings
+from ._claims import count_data
 from ._command import FIRST_VERSION, RESULT, Call, Command, Version
 from ._exceptions import MISFIT, OUTDATED
 from ._field import Field
@@ -50,10 +52,9 @@ class Release:
         for name, field in fields.items():
             for verb in field._commands:
                 function = getattr(type(field), f"apply_{verb}")
-                self.commands[f"{name}.{verb}"] = [
-                    Version(f"{name}.{verb}", field._version, function, hints_of(function), field)
-                ]
-                self.commands[f"{name}.{verb}"][0].content = field._contents.get(verb)
+                method = Version(f"{name}.{verb}", field._version, function, hints_of(function), field)
+                method.content, method.waits = field._contents.get(verb), verb in field._waiting_commands
+                self.commands[method.name] = [method]
             for verb in field._queries:
                 function = getattr(type(field), f"answer_{verb}")
                 self.queries[f"{name}.{verb}"] = Version(f"{name}.{verb}", 0, function, hints_of(function), field)
@@ -120,13 +121,13 @@ class Release:
         key = (stored or _import_state.progress(view).version, view.count(_import_state.UNDECLARED))
         if self._cached is not None:
             cached_key, depends_on, had_data, fit = self._cached
-            if cached_key == key and (not depends_on or had_data == [view.count(name) > 0 for name in depends_on]):
+            if cached_key == key and (not depends_on or had_data == _have_data(view, depends_on)):
                 return fit
 
         catalog = decode_catalog(stored) if stored else Catalog(version=_import_state.progress(view).version)
-        merged = merge_release(catalog, self.declared, view.count)
+        merged = merge_release(catalog, self.declared, functools.partial(count_data, view))
         fit = self._judge(view, catalog, merged)
-        self._cached = key, merged.depends_on, [view.count(name) > 0 for name in merged.depends_on], fit
+        self._cached = key, merged.depends_on, _have_data(view, merged.depends_on), fit
         return fit
 
     def _judge(self, view: View, catalog: Catalog, merged: Merged) -> Fit:
@@ -138,7 +139,7 @@ class Release:
         for name in self.fields.keys() - merged.conflicts.keys():
             recorded, declaration = catalog.fields.get(name), merged.catalog.fields[name]
             lacks_values |= declaration.initial != (b"" if recorded is None else recorded.initial)
-            if recorded is not None and (recorded == declaration or view.count(name) or declaration.initial):
+            if recorded is not None and (recorded == declaration or count_data(view, name) or declaration.initial):
                 lacks_values |= _defaults(recorded) != _defaults(declaration)
                 for role, codec in self.fields[name]._codecs.items():
                     codec.adopt(recorded.types.get(role, {}))
@@ -208,6 +209,10 @@ class Release:
 def unknown_command(call: Call) -> SchemaError:
     """Return the exception for a call of a command that this release lacks."""
     return SchemaError(f"the leader's release has no version {call.version} of command {call.name!r:.100}", OUTDATED)
+
+
+def _have_data(view: View, fields: list[str]) -> list[bool]:
+    return [count_data(view, name) > 0 for name in fields]
 
 
 def _defaults(declaration: Declaration) -> int:

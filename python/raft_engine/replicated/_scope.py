@@ -30,6 +30,7 @@ class Scope:
         client: The name of the client that made the call.
         timer: The timer that made the call, or 0.
         migrated: The fields in `guarded` that a migration has changed.
+        finished: The tokens of the claims that the running command has finished.
         refusal: Why the call cannot succeed, even if it has caught the exception.
     """
 
@@ -39,6 +40,7 @@ class Scope:
     method: Version | None = None
     client: str | None = None
     timer = 0
+    finished: tuple[int, ...] = ()
     refusal: SchemaError | None = None
     has_read_version = False
     _random: random.Random | None = None
@@ -58,7 +60,7 @@ class Scope:
         """Start the next transaction."""
         self.stamp, self.client, self.timer = stamp, client, timer
         self.method = self.refusal = self._random = None
-        self.has_read_version = False
+        self.has_read_version, self.finished = False, ()
 
     @property
     def random(self) -> random.Random:

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple, NewType
 import msgspec
 
 from ..errors import SchemaError
-from ..types import Deadline
+from ..types import Deadline, GroupTime
 from . import _agenda
-from ._agenda import LOG_TIME, MAX_TIME, WALL_TIME, local_time
+from ._agenda import LOG_TIME, MAX_TIME, WALL_TIME
 from ._command import decode_call
-from ._values import encode
+from ._values import encode, split
 
 if TYPE_CHECKING:
     from .._native import View
@@ -28,6 +28,7 @@ DELAY = 2
 """Stands in for the clock of a timer whose `due` is a delay from the next tick. Only 1.0.0-rc.2 has set such timers."""
 
 TIMERS = ".timers"
+_RECURRING = ".recurring"
 _COUNTS = ".counts"
 LAST_ID, FAILURES = b"timers", b"failures"
 """The keys of the two counts."""
@@ -57,12 +58,17 @@ class PendingTimer(NamedTuple):
 
 
 class Scheduled(NamedTuple):
-    """A stored timer. Times are in nanoseconds, and `pause` is how long it was last postponed."""
+    """A stored timer. Times are in nanoseconds, and `pause` is how long it was last postponed.
+
+    A recurring timer has a `period`, and is due at the times that leave the remainder `phase`.
+    """
 
     clock: int
     due: int
     data: bytes
     pause: int = 0
+    period: int = 0
+    phase: int = 0
 
     @property
     def slot(self) -> tuple[int, int]:
@@ -97,15 +103,43 @@ def put(view: View, timer: int, scheduled: Scheduled) -> None:
     remove(view, timer)
     view.put(TIMERS, encode(timer), encode(scheduled))
     _agenda.add(view, *scheduled.slot, timer)
+    if scheduled.period:
+        view.put(_RECURRING, _identity(scheduled), timer.to_bytes(8))
 
 
-def add(scope: Scope, clock: int, due: int, data: bytes) -> Timer:
+def _identity(recurring: Scheduled) -> bytes:
+    """Return what identifies a recurring timer: the command, the arguments that were passed, and the schedule."""
+    call = decode_call(recurring.data)
+    passed = sorted((name, bytes(value)) for name, value in zip(call.names or (), split(call.values)) if name[0] != "?")
+    return encode((call.name, passed, recurring.period, recurring.phase if recurring.clock == WALL_TIME else None))
+
+
+def add(scope: Scope, clock: int, due: int, data: bytes, period: int = 0) -> Timer:
     """Schedule an encoded command for when `clock` reaches `due`. It never runs during the current tick."""
     assert scope.stamp is not None, "only a command can set a timer"
     earliest = 1 if clock == DELAY else scope.stamp[1 + clock] + 1
+    scheduled = Scheduled(clock, min(max(due, earliest), MAX_TIME), data)
+    if period:
+        scheduled = _next_after(scheduled._replace(period=period, phase=due % period), scheduled.due - 1)
+        if (same := scope.view.get(_RECURRING, _identity(scheduled))) is not None:
+            return Timer(int.from_bytes(same))
+
     timer = increase(scope.view, LAST_ID)
-    put(scope.view, timer, Scheduled(clock, min(max(due, earliest), MAX_TIME), data))
+    put(scope.view, timer, scheduled)
     return Timer(timer)
+
+
+def _next_after(recurring: Scheduled, time: int) -> Scheduled:
+    due = time + recurring.period - (time - recurring.phase) % recurring.period
+    return recurring._replace(due=min(due, MAX_TIME), pause=0)
+
+
+def fired(view: View, timer: int, scheduled: Scheduled, times: tuple[int, int]) -> None:
+    """Remove a timer that is due, or move it to its next time. A recurring timer skips the times that it has missed."""
+    if scheduled.period:
+        put(view, timer, _next_after(scheduled, times[scheduled.clock]))
+    else:
+        remove(view, timer)
 
 
 def remove(view: View, timer: int) -> bool:
@@ -114,6 +148,8 @@ def remove(view: View, timer: int) -> bool:
     if scheduled is not None:
         view.remove(TIMERS, encode(int(timer)))
         _agenda.remove(view, *scheduled.slot, timer)
+        if scheduled.period:
+            view.remove(_RECURRING, _identity(scheduled))
     return scheduled is not None
 
 
@@ -123,7 +159,7 @@ def start_delay(view: View, timer: int, scheduled: Scheduled, log_time: int) -> 
 
 
 def postpone(view: View, timer: int, scheduled: Scheduled, times: tuple[int, int]) -> None:
-    """Keep a timer that the leader cannot run. The pause doubles from a second to a minute."""
+    """Keep a timer that cannot run yet. The pause doubles from a second to a minute."""
     pause = min(max(2 * scheduled.pause, _FIRST_PAUSE), _MAX_PAUSE)
     put(view, timer, scheduled._replace(due=times[scheduled.clock] + pause, pause=pause))
 
@@ -146,11 +182,17 @@ def pending(scope: Scope, release: Release) -> list[PendingTimer]:
     return timers
 
 
+def time_until(deadline: Deadline, now: GroupTime) -> int:
+    """Return the nanoseconds until the first of a deadline's times."""
+    return min(due - time for due, time in zip(deadline, now) if due is not None)
+
+
 class Ticker:
     """Generates ticks for an in-memory object, on a thread that exists only while there is a deadline."""
 
-    def __init__(self, tick: Callable[[], None]) -> None:
+    def __init__(self, tick: Callable[[], None], now: Callable[[], GroupTime]) -> None:
         self._tick = tick
+        self._now = now
         self._deadline: Deadline | None = None
         self._thread: threading.Timer | None = None
 
@@ -162,7 +204,7 @@ class Ticker:
             self._thread.cancel()
         self._deadline, self._thread = deadline, None
         if deadline is not None:
-            left = min(due - now for due, now in zip(deadline, local_time()) if due is not None) / 1e9
+            left = time_until(deadline, self._now()) / 1e9
             self._thread = threading.Timer(min(max(left, 0.001), threading.TIMEOUT_MAX), self._tick)
             self._thread.name, self._thread.daemon = "raft-tick", True
             self._thread.start()

@@ -9,6 +9,7 @@ import msgspec
 
 from .._native import View
 from ..errors import SchemaError
+from . import _claims, _leases
 from ._catalog import Catalog, Declaration, write_catalog
 from ._import_state import UNDECLARED
 from ._keys import ONLY_KEY
@@ -36,13 +37,15 @@ def _migrate(release: Release, scope: Scope, migration: Migration) -> None:
     converted = {
         name for name in fit.conflicts if name in catalog.fields and migration.takes_old and migration.names(name)
     }
+    # Claimed items return to their queues, so that the migration sees them.
+    _leases.end_all_in(view, converted | {_claims.CLAIMS + name for name in catalog.fields if migration.names(name)})
     old = Previous(view.copy(), catalog, frozenset(own.keys() - converted))
 
     fields = {
         name: msgspec.structs.replace(field, is_shelved=name not in own) for name, field in catalog.fields.items()
     }
     for name in converted:
-        view.clear(name)
+        _claims.clear(view, name)
         fields[name] = own[name]
     write_catalog(view, with_version(msgspec.structs.replace(catalog, fields=fields), migration.version))
     write_catalog(view, release.fit(view).merged)  # Now that the omitted fields are shelved, others can be added.
@@ -58,8 +61,9 @@ def _migrate(release: Release, scope: Scope, migration: Migration) -> None:
             f"{quoted(emptied)} has a new type, but migration {migration.name} has neither filled it nor deleted it in "
             "`old`. If a later migration converts it, deploy the releases one at a time"
         )
+    _leases.end_all_in(view, old._discarded - own.keys())
     for name in old._discarded - own.keys():
-        view.clear(name)
+        _claims.clear(view, name)
         view.remove(UNDECLARED, name.encode())
     fields = {name: field for name, field in fit.merged.fields.items() if name in own or name not in old._discarded}
     migrated = catalog.migrated | dict.fromkeys(sorted(scope.migrated), migration.version)

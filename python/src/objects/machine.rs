@@ -7,7 +7,7 @@ use raft_engine::{
     ApplyBatch, ApplyFailure, Command, Completion, Deadline, EvaluateBatch, Event, HostDigest, LogTime, Query,
     Revision, SnapshotReader, SnapshotSource, SnapshotStep, StateMachine, ValidateBatch, Version, WallTime,
 };
-use raft_objects::{Change, MAGIC, Observer, Snapshot, Stamp, State};
+use raft_objects::{Change, Draft, MAGIC, Observer, Renewal, Snapshot, Stamp, State};
 
 use super::now;
 use super::store::{Current, Store, key_of, rows};
@@ -30,6 +30,17 @@ impl ObjectMachine {
         self.store.lock().state.table(IMPORT).is_some()
     }
 
+    /// Evaluates a batch of renewals, which must not wait for the GIL.
+    fn renew(&self, renewals: &[Renewal], batch: &mut EvaluateBatch<'_>) -> Result<(), String> {
+        let mut draft = Draft::new(self.store.lock().state.clone(), now());
+        for (position, renewal) in renewals.iter().enumerate() {
+            let result = draft.renew(renewal, stamp_of(&batch.command(position)));
+            batch.set_effect(position, draft.commit(None))?;
+            batch.set_result(position, &result)?;
+        }
+        Ok(())
+    }
+
     /// Tells Python about changes to the tables that it watches.
     fn report(&self, changes: &[Change]) -> Result<(), String> {
         if changes.is_empty() {
@@ -41,6 +52,10 @@ impl ObjectMachine {
     }
 }
 
+fn stamp_of(command: &Command<'_>) -> Stamp {
+    Stamp { revision: command.revision, log_time: command.log_time.0, wall_time: command.wall_time.0 }
+}
+
 impl StateMachine for ObjectMachine {
     fn apply(&mut self, batch: &mut ApplyBatch<'_>) -> Result<(), ApplyFailure> {
         if self.is_importing() {
@@ -48,12 +63,11 @@ impl StateMachine for ObjectMachine {
         }
 
         let mut current = self.store.lock();
-        let Current { state, watched } = &mut *current;
+        let Current { state, watched, .. } = &mut *current;
         let (now, has_waits) = (now(), batch.has_waiting_queries());
         let mut observer = Observer::of((!has_waits).then_some(&*watched));
-        for (position, Command { data, revision, log_time, wall_time, .. }) in batch.commands().enumerate() {
-            let stamp = Stamp { revision, log_time: log_time.0, wall_time: wall_time.0 };
-            let applied = state.apply(data, stamp, now, &mut observer);
+        for (position, command) in batch.commands().enumerate() {
+            let applied = state.apply(command.data, stamp_of(&command), now, &mut observer);
             applied.map_err(|error| ApplyFailure::new(position, error.to_string()))?;
         }
 
@@ -113,6 +127,14 @@ impl StateMachine for ObjectMachine {
     }
 
     fn evaluate(&mut self, batch: &mut EvaluateBatch<'_>) -> Result<(), String> {
+        let renewals = (0..batch.len()).map(|position| Renewal::decode(batch.command(position).data));
+        if let Some(renewals) = renewals.collect::<Option<Vec<_>>>().filter(|_| !self.is_importing()) {
+            return self.renew(&renewals, batch);
+        }
+
+        let known = batch.circumstances();
+        self.store.lock().circumstances =
+            Some((known.first_revision, known.may_have_old_holders, known.result_limit_bytes));
         self.python.evaluate(batch)
     }
 

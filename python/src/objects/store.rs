@@ -31,6 +31,8 @@ pub(super) struct Current {
     pub(super) state: State,
     /// The tables whose changes Python wants to know of.
     pub(super) watched: BTreeSet<String>,
+    /// As of the last evaluation on a server.
+    pub(super) circumstances: Option<(u64, bool, usize)>,
 }
 
 impl Current {
@@ -71,6 +73,11 @@ impl Store {
         View::of(self.with(py, |current| current.state.clone()))
     }
 
+    #[getter]
+    fn circumstances(&self, py: Python<'_>) -> Option<(u64, bool, usize)> {
+        self.with(py, |current| current.circumstances)
+    }
+
     fn set_watched(&self, py: Python<'_>, table: &str, is_watched: bool) {
         self.with(
             py,
@@ -86,7 +93,7 @@ impl Store {
         reports_all: bool,
     ) -> PyResult<Vec<ChangeRow<'py>>> {
         let (revision, log_time, wall_time) = stamp;
-        let changes = self.with(py, |Current { state, watched }| {
+        let changes = self.with(py, |Current { state, watched, .. }| {
             let mut observer = Observer::of((!reports_all).then_some(&*watched));
             state
                 .apply(effect, Stamp { revision, log_time, wall_time }, now(), &mut observer)

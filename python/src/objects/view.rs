@@ -4,10 +4,17 @@ use std::io::Read;
 
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyTuple};
-use raft_objects::{Draft, Entry, Observer, Raw, Snapshot, Stamp, State, Table, Write};
+use raft_objects::{Draft, Entry, Lease, Observer, Raw, Renewal, Snapshot, Stamp, State, Table, Write};
 
 use super::store::{ChangeRow, rows};
 use super::{now, raise};
+
+/// The fields of a [`Lease`].
+type LeaseRow = (String, u64, u64, u64, u64, u64);
+
+fn row_of(Lease { table, owner, ttl, renewed, until, due }: Lease) -> LeaseRow {
+    (table, owner, ttl, renewed, until, due)
+}
 
 /// A state that later commands do not affect. Writes affect only this copy, until its effects are applied to the store.
 #[pyclass(module = "raft_engine._native")]
@@ -84,10 +91,6 @@ impl View {
         self.array(table, start, stop, Entry::value)
     }
 
-    fn age(&self, table: &str) -> u128 {
-        self.state().table(table).map_or(0, |table| now().duration_since(table.changed_at).as_nanos())
-    }
-
     fn changes_since<'py>(&self, py: Python<'py>, earlier: &Self, table: &str) -> Vec<ChangeRow<'py>> {
         let mut observer = Observer::of(None);
         observer.compare(table, earlier.state().table(table), self.state().table(table));
@@ -112,6 +115,34 @@ impl View {
     fn restore(snapshot: &[u8]) -> PyResult<Option<Self>> {
         let state = snapshot.strip_prefix(&raft_objects::MAGIC).map(|rest| State::restore(rest, now()));
         Ok(state.transpose().map_err(raise)?.map(Self::of))
+    }
+
+    // ---- Leases ----
+
+    fn lease(&self, token: u64) -> Option<LeaseRow> {
+        self.state().lease(token).map(row_of)
+    }
+
+    fn tokens(&self) -> Vec<u64> {
+        self.state().leases().map(|(token, _)| token).collect()
+    }
+
+    fn put_lease(&mut self, token: u64, row: LeaseRow) {
+        let (table, owner, ttl, renewed, until, due) = row;
+        self.0.put_lease(token, &Lease { table, owner, ttl, renewed, until, due });
+    }
+
+    fn end_lease(&mut self, token: u64) {
+        self.0.end_lease(token);
+    }
+
+    fn renew(&mut self, command: &[u8], stamp: (u64, u64, u64)) -> Option<Vec<u8>> {
+        let (revision, log_time, wall_time) = stamp;
+        Some(self.0.renew(&Renewal::decode(command)?, Stamp { revision, log_time, wall_time }))
+    }
+
+    fn next_expired(&mut self, log_time: u64, has_own_clock: bool) -> Option<u64> {
+        self.0.next_expired(log_time, has_own_clock.then(now))
     }
 
     // ---- Writes ----

@@ -120,7 +120,7 @@ def test_stored_values_before_and_after_a_restore(kind, value, expected):
 @pytest.mark.parametrize(("kind", "value", "expected"), RESULTS)
 def test_results(kind, value, expected):
     version = Version("call", 1, lambda self: value, {"return": kind}, None)
-    assert version.encode_result(value, _CANONICAL._replace(sorts_dicts=True)) == expected
+    assert version.encode_result(value, packing=_CANONICAL._replace(sorts_dicts=True)) == expected
 
 
 def test_the_hash_seed_has_no_effect():

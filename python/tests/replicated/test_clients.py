@@ -144,11 +144,11 @@ def test_waiters_do_not_write_or_wake_for_other_keys(cluster):
             started(lambda: client.arrived("a", timeout=SECONDS)),
         ]
         lock = started(lambda: cluster.enter_context(client.nightly.hold(timeout=SECONDS)))
-        until(lambda: ASKED and member.revision > first, "all callers to wait")
+        until(lambda: ASKED and client._core._habits["nightly.acquire"].streak == 0, "all callers to wait")
 
-        before = member.revision
+        before = member.node.read_barrier()
         member.deliver("b", 1)
-        assert client.left("b") == 1 and ASKED == ["a"] and member.revision == before + 1
+        assert client.left("b") == 1 and ASKED == ["a"] and member.node.read_barrier() == before + 1
     assert lock.result(SECONDS) > first and not any(wait.done() for wait in waits)
 
 

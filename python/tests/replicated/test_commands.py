@@ -125,8 +125,8 @@ def test_a_missing_item_rejects_the_command():
 
 def test_an_oversized_result_rejects_the_command():
     race = Race()
-    for _ in range(5):
-        race.write(bytes(250_000))
+    for _ in range(9):
+        race.write(bytes(1_000_000))
     with pytest.raises(Rejected, match="export.*bytes"):
         race.export()
 

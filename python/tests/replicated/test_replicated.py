@@ -9,7 +9,6 @@ import threading
 from collections import deque
 from dataclasses import dataclass
 from typing import Optional, Union
-from unittest.mock import Mock
 
 import pytest
 import raft_engine
@@ -368,28 +367,25 @@ async def test_two_blocks_cannot_share_a_lock_context():
             await hold.__aenter__()
 
 
-def test_ctrl_c_at_the_end_of_a_block_releases_the_lock(monkeypatch):
+@pytest.mark.parametrize("step", ["acquire", "release"])
+@pytest.mark.parametrize("has_run", [False, True])
+def test_ctrl_c_at_either_end_of_a_block_releases_the_lock(monkeypatch, step, has_run):
     shop = Shop()
-    monkeypatch.setattr(threading.Thread, "join", Mock(side_effect=KeyboardInterrupt))
-    with pytest.raises(KeyboardInterrupt), shop.nightly.hold():
-        pass
-    assert shop.nightly.holder is None
+    propose = shop._core._propose
 
-
-def test_ctrl_c_at_the_start_of_a_block_releases_the_lock(monkeypatch):
-    shop, start, threads = Shop(), threading.Thread.start, []
-
-    def interrupted(thread):
-        threads.append(thread)
-        start(thread)
+    def interrupted(data, timeout):
+        if step.encode() not in data:
+            return propose(data, timeout)
+        monkeypatch.undo()
+        if has_run:
+            propose(data, timeout)
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(threading.Thread, "start", interrupted)
-    with pytest.raises(KeyboardInterrupt), shop.nightly.hold():
+    monkeypatch.setattr(shop._core, "_propose", interrupted)
+    hold = shop.nightly.hold()
+    with pytest.raises(KeyboardInterrupt), hold:
         pass
-    assert shop.nightly.holder is None
-    threads[0].join(SECONDS)
-    assert not threads[0].is_alive()
+    assert shop.nightly.holder is None and not hold.is_held()
 
 
 @pytest.mark.parametrize("iterations", range(6))

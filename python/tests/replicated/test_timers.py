@@ -1,4 +1,4 @@
-"""`after`, `at`, and the expiry of locks."""
+"""`after`, `at`, `every`, and the expiry of locks."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ import pytest
 import raft_engine
 from cluster import SECONDS, until
 from raft_engine import List, Lock, Rejected, Replicated, Timer, command
-from raft_engine.testing import simulate
+from raft_engine.testing import advance, simulate
 from support import undo
 
-from .roundtrip import leap, restored, snapshot_of
+from .roundtrip import leap, restore, restored, snapshot_of
 from .test_replicated import open_shop, open_shops
 
 HOUR = 3600
@@ -51,6 +51,22 @@ class Kitchen(Replicated):
     def set_together(self, count: int) -> None:
         for _ in range(count):
             self.after(0, self.note_revision)
+
+    @command
+    def repeat(self, seconds: float, name: str, first: datetime.datetime | None = None) -> Timer:
+        return self.every(seconds, self.ring_or_fail, name, first=first)
+
+    @command
+    def ring_or_fail(self, name: str) -> None:
+        if "broken" in names(self):
+            raise Rejected("not now") if name == "rejects" else KeyError(name)
+        self.rung.append((name, self.now, self.wall_time))
+        if name == "once":
+            self.cancel_timer(self.pending_timers()[0].timer)
+
+    @command
+    def forget(self) -> None:
+        self.rung.clear()
 
     @command
     def cancel(self, timer: Timer) -> bool:
@@ -137,6 +153,80 @@ def test_the_simulator_runs_timers():
     report = simulate(Kitchen, commands, seeds=range(5))
     assert "no difference" in str(report)
     assert "ticks" in str(report)
+
+
+def test_advancing_the_clock_fires_each_timer_at_its_own_time():
+    with Kitchen() as kitchen:
+        (_, second), (_, first) = kitchen.set(24 * HOUR, "second"), kitchen.set(HOUR, "first")
+        kitchen.set(49 * HOUR, "too late")
+        with kitchen.oven.hold(ttl=1):
+            advance(kitchen, 48 * HOUR)
+        assert names(kitchen) == ["first", "second"]
+        assert first <= kitchen.rung[0][1] < first + SECONDS and second <= kitchen.rung[1][1] < second + SECONDS
+
+        kitchen.set(0, "still ticks")
+        until(lambda: "still ticks" in names(kitchen), "the timer")
+        assert kitchen.wall_time > time.time() + 47 * HOUR
+
+
+def test_only_an_in_memory_clock_can_be_advanced_and_only_forward(cluster):
+    with pytest.raises(TypeError, match="in-memory"):
+        advance(open_shop(cluster, Kitchen, 1, cluster.addresses(1)), 1)
+    with pytest.raises(ValueError, match="at least 0"):
+        advance(Kitchen(), -1)
+
+
+@pytest.mark.parametrize("name", ["rejects", "raises"])
+def test_a_recurring_timer_survives_failures_and_restarts(name):
+    with Kitchen() as kitchen:
+        timer = kitchen.repeat(HOUR, name)
+        kitchen.ring("broken")
+        advance(kitchen, 3.5 * HOUR)
+        assert kitchen.timer_failures == (3 if name == "raises" else 0)
+
+        kitchen.forget()
+        restore(kitchen, snapshot_of(kitchen))
+        advance(kitchen, 2 * HOUR)
+        assert names(kitchen) == [name] * 2 and kitchen.cancel(timer)
+        advance(kitchen, 2 * HOUR)
+        assert names(kitchen) == [name] * 2
+
+
+def test_a_recurring_timer_keeps_its_schedule_through_a_release_that_cannot_run_it():
+    class Without(Kitchen):
+        ring_or_fail = None
+
+    first = datetime.datetime(2020, 1, 1, 0, 20, tzinfo=datetime.UTC)
+    with Kitchen() as old:
+        old.repeat(HOUR, "hourly", first)
+        assert old.pending_timers()[0].due % HOUR == 1200 and old.pending_timers()[0].due > time.time() - SECONDS
+        with restored(old, Without) as new:
+            advance(new, 5 * HOUR)
+            restore(old, snapshot_of(new))
+        advance(old, 5 * HOUR + 61)
+        assert names(old) in (["hourly"], ["hourly"] * 2) and old.pending_timers()[0].due % HOUR == 1200
+
+
+def test_a_recurring_timer_is_set_once_and_can_cancel_itself(kitchen):
+    timers = [kitchen.repeat(seconds, name) for seconds, name in ((HOUR, "a"), (HOUR, "a"), (HOUR, "b"), (600, "a"))]
+    assert timers[0] == timers[1] and len(set(timers)) == 3
+    assert all(map(kitchen.cancel, timers[1:]))
+    with pytest.raises(ValueError, match="period"):
+        kitchen.repeat(0, "a")
+
+    kitchen.repeat(0.01, "once")
+    until(lambda: names(kitchen), "the timer")
+    assert kitchen.pending_timers() == [] and kitchen.repeat(HOUR, "a") not in timers
+
+
+def test_a_class_can_have_its_own_every():
+    class Counted(Replicated):
+        every: int = 3
+
+    class Listed(Replicated):
+        every: List[int]
+
+    assert (Counted().every, list(Listed().every)) == (3, [])
 
 
 def test_a_time_jump_does_not_expire_a_lock():

@@ -154,6 +154,10 @@ class Codec[Value](Format):
             ) from None
         return value
 
+    def complete(self, encoded: bytes) -> bytes:
+        """Return a stored value with all of its attributes, including those that were added later."""
+        return encoded if self.plain_class or encoded[0] == self._header else self.encode(self.decode(encoded))
+
     def decode_many(self, array: bytes, reverse: bool = False) -> Iterable[Value]:
         """Decode an array of stored values. A `SchemaError` is raised only when the iteration reaches that value."""
         if self._native_many is not None:

@@ -1,0 +1,121 @@
+"""The consumer's side of a queue. `get` is a claim that ends as soon as its item has been delivered."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Self
+
+from .._edge.deadline import Deadline
+from .._edge.requests import running_loop
+from ..errors import AbortedError, LockLostError, RequestTimeoutError
+from ._holding import Held
+from ._steps import Blocking, Steps, run_blocking
+from ._waiting import Attempt, CannotProceedError
+
+if TYPE_CHECKING:
+    from ._core import Core
+
+PIECE_BYTES = 512 << 10
+"""An item arrives in pieces of this size, which every server can send whatever its settings."""
+
+Delivery = tuple[int, int, int, bytes]
+"""A claim's token, the number of deliveries, the size of the stored item and its first piece."""
+
+# The item of a `get` is delivered again only if its consumer cannot reach the group for this long right afterward.
+_GET_TTL = 60.0
+_PATIENCE_SECONDS = 1.0
+
+
+class Claim[Item](Held):
+    """An item of a queue for the duration of a `with` or `async with` block. See `Queue.claim`.
+
+    Attributes:
+        item: The item.
+        deliveries: How often the item has been claimed, including this time.
+        token: Identifies this claim to the queue's `finish`, and is higher than that of every earlier claim.
+    """
+
+    item: Item
+    deliveries: int
+
+    def __init__(
+        self, core: Core, queue: str, decode: Callable[[bytes], Item], ttl: float, timeout: float | None
+    ) -> None:
+        super().__init__(core, queue, ttl, timeout)
+        self._decode = decode
+        self._is_finished = False
+
+    def __enter__(self) -> Self:
+        run_blocking(self._begin(Blocking(self._core), _PATIENCE_SECONDS))
+        self._holdings.claims[self.token] = self._finished
+        return self
+
+    async def __aenter__(self) -> Self:
+        running_loop()
+        await self._begin(Steps(self._core), _PATIENCE_SECONDS)
+        self._holdings.claims[self.token] = self._finished
+        self._begin_guard()
+        return self
+
+    async def _acquire(self, steps: Steps, seconds: float, attempt: Attempt) -> None:
+        try:
+            delivery: Delivery = await steps.call(
+                f"{self._field}.claim_next", self._owner, seconds, timeout=self._timeout, attempt=attempt
+            )
+        except CannotProceedError:
+            raise AbortedError(f"no item arrived in {self._field} before the timeout") from None
+        except RequestTimeoutError as error:  # The caller gives back any item that it has claimed.
+            raise AbortedError(f"timed out waiting for {self._field}, whose items stay in the queue") from error
+
+        token, self.deliveries, size, first = delivery
+        await self._rely_on(steps, token, attempt)
+        stored = bytearray(first)
+        while len(stored) < size:
+            if not (piece := await steps.ask(f"{self._field}.piece", self._owner, len(stored), timeout=self._ttl)):
+                raise self._lost_error()
+            stored += piece
+        self.item = self._decode(bytes(stored))
+
+    def _abandon(self) -> None:
+        self._end_in_background("give_back", False)
+
+    def _finished(self) -> None:
+        self._is_finished = True
+        self._holdings.holder.forget(self.token)
+
+    def _is_lost(self) -> bool:
+        return not self._is_finished and not self.is_held()
+
+    async def _end(self, steps: Steps, error: BaseException | None) -> bool:
+        self._holdings.claims.pop(self.token, None)
+        if self._is_finished:
+            return True
+        was_held = self.is_held()
+        if error is not None:
+            self._holdings.holder.forget(self.token)
+        has_lasted = await (
+            self._end_now(steps, "end_claim") if error is None else self._end_now(steps, "give_back", True)
+        )
+        return was_held if has_lasted is None else has_lasted
+
+    def _lost_error(self) -> LockLostError:
+        return LockLostError(f"a claim in {self._field} was lost: another consumer may have received its item")
+
+
+async def get_item[Item](steps: Steps, queue: str, decode: Callable[[bytes], Item], timeout: float | None) -> Item:
+    """Wait for an item and remove it."""
+    deadline = Deadline(timeout)
+    while True:
+        claim = Claim(steps.core, queue, decode, _GET_TTL, deadline.left())
+        try:
+            await claim._begin(steps, _PATIENCE_SECONDS)
+        except LockLostError:  # This process was suspended, and the item is back in the queue.
+            continue
+
+        if not isinstance(steps, Blocking):
+            # A task could be canceled while it waited for this command, and the item would be lost.
+            claim._end_in_background("end_claim")
+            return claim.item
+        seconds = max(deadline.at_most(_GET_TTL), _PATIENCE_SECONDS)
+        if await claim._end_now(steps, "end_claim", timeout=seconds) is not False:
+            return claim.item

@@ -1,0 +1,111 @@
+"""`Turns`, with which a member tells the callers of a waiting command when to propose it.
+
+The member tries the call on a copy of its state. If the call would succeed, the member *promises* it its writes, and
+tries later calls on top of them, so that one new job wakes one of a hundred workers. All of this is only advice,
+because the leader runs the command like any other.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import NamedTuple
+
+from .._edge.bridge import Change
+from .._native import Store, View
+from ._command import Call
+from ._field import Waiting
+from ._keys import ONLY_KEY
+
+TURN = ".turn"
+"""The name of the query, whose only argument is the call."""
+
+SERVED = ".served"
+"""The table to which a call writes its ticket, which tells the member that its promise has been kept."""
+
+NO_TURN = 1
+"""The ticket of a call that can wait, but has not asked for its turn."""
+
+ROUND_SECONDS = 2.0
+"""A caller asks again after this time, which covers broken promises and conditions that depend on the time."""
+
+_PROMISE_SECONDS = 0.5
+
+
+class _Promise(NamedTuple):
+    call: Call
+    client: str | None
+    until: float
+
+
+def note_served(view: View, call: Call) -> None:
+    """Record that the leader has run a call."""
+    if call.ticket != NO_TURN:
+        view.put(SERVED, ONLY_KEY, call.ticket.to_bytes(8))
+
+
+class Turns:
+    """The promises of one member. Only `withdraw` may be called concurrently with the other methods."""
+
+    def __init__(self, store: Store, try_call: Callable[[View, Call, str | None], None]) -> None:
+        """`try_call` commits the writes of a call to a view, or raises `Waiting`."""
+        self._store = store
+        self._try_call = try_call
+        self._promised: dict[int, _Promise] = {}
+        self._withdrawn: dict[int, float] = {}
+        # The state with the promised writes, and the revision that it started from.
+        self._draft: tuple[View, int] | None = None
+
+    def ask(self, call: Call, client: str | None, revision: int) -> bool:
+        """Promise a call its turn, or raise `Waiting`. Return False if its caller has left."""
+        now = time.monotonic()
+        broken = [
+            ticket
+            for ticket, promise in self._promised.items()
+            if ticket == call.ticket or promise.until < now or ticket in self._withdrawn
+        ]
+        self._drop(broken)
+        if self._withdrawn and self._is_withdrawn(call.ticket, now):
+            return False
+
+        if self._draft is None or self._draft[1] != revision:
+            view = self._store.view()
+            self._drop([ticket for ticket, promise in self._promised.items() if not self._keeps(view, promise)])
+            self._draft = view, revision
+        try:
+            self._try_call(self._draft[0], call, client)
+        except Waiting:
+            if not self._promised:
+                self._draft = None  # Do not keep an old state in memory.
+            raise
+
+        self._promised[call.ticket] = _Promise(call, client, now + _PROMISE_SECONDS)
+        self._store.set_watched(SERVED, True)
+        return True
+
+    def _keeps(self, view: View, promise: _Promise) -> bool:
+        try:
+            self._try_call(view, promise.call, promise.client)
+        except Waiting:
+            return False
+        return True
+
+    def _drop(self, tickets: list[int]) -> None:
+        for ticket in tickets:
+            if self._promised.pop(ticket, None) is not None:
+                self._draft = None
+        if tickets and not self._promised:
+            self._store.set_watched(SERVED, False)
+
+    def changed(self, changes: list[Change]) -> None:
+        """Forget the promises that have been kept."""
+        self._drop([int.from_bytes(new) for table, _, _, new in changes if table == SERVED and new])
+
+    def withdraw(self, ticket: int) -> None:
+        """Note that a caller in this process has left. The engine still runs its query until the round ends."""
+        self._withdrawn[ticket] = time.monotonic() + 2 * ROUND_SECONDS
+
+    def _is_withdrawn(self, ticket: int, now: float) -> bool:
+        for other in [other for other, until in self._withdrawn.copy().items() if until < now]:
+            del self._withdrawn[other]
+        return self._withdrawn.pop(ticket, None) is not None
