@@ -5,12 +5,13 @@ from __future__ import annotations
 import functools
 import inspect
 import math
-from collections.abc import Callable, Coroutine
-from typing import Annotated, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Annotated, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
 
 import msgspec
 
 from ..errors import Rejected, SchemaError, UnreadableResultError
+from ._bound import Bound
 from ._names import names_in
 from ._values import Arguments, Description, Format, Json, Packing, encode, has_positions, hints_of
 
@@ -143,7 +144,7 @@ def checked_version(version: int) -> int:
     return version
 
 
-class BoundCommand(Generic[_Arguments, _Result]):
+class BoundCommand(Bound[_Arguments, _Result]):
     """A command bound to an object. Call it directly to block, or await its `aio` method."""
 
     __slots__ = ("_name", "_owner")
@@ -156,30 +157,24 @@ class BoundCommand(Generic[_Arguments, _Result]):
     def __repr__(self) -> str:
         return f"<command {self._name} of {type(self._owner).__name__}>"
 
-    @overload
-    def aio(self, *args: _Arguments.args, **kwargs: _Arguments.kwargs) -> Coroutine[Any, Any, _Result]: ...
-    @overload
-    def aio(self, *args: Any, timeout: float | None, **kwargs: Any) -> Coroutine[Any, Any, _Result]: ...
-    def aio(self, *args: Any, **kwargs: Any) -> Any:
-        """Run the command from asyncio.
+    if not TYPE_CHECKING:  # `Bound` has the signatures.
 
-        Canceling the task only stops the wait, so the command may still be applied.
-        """
-        timeout: float | None = kwargs.pop("timeout", None)
-        core = self._owner._core
-        core.scopes.refuse_wait(self._name)
-        return core.call_async(self._name, args, kwargs, timeout)
+        def aio(self, *args: Any, **kwargs: Any) -> Any:
+            """Run the command from asyncio.
 
-    @overload
-    def __call__(self, *args: _Arguments.args, **kwargs: _Arguments.kwargs) -> _Result: ...
-    @overload
-    def __call__(self, *args: Any, timeout: float | None, **kwargs: Any) -> _Result: ...
-    def __call__(self, *args: Any, **kwargs: Any) -> Any:
-        """Run the command and return its result. Raises a `RequestError` after `timeout` seconds."""
-        timeout: float | None = kwargs.pop("timeout", None)
-        core = self._owner._core
-        core.scopes.refuse_wait(self._name)
-        return core.call(self._name, args, kwargs, timeout)
+            Canceling the task only stops the wait, so the command may still be applied.
+            """
+            timeout: float | None = kwargs.pop("timeout", None)
+            core = self._owner._core
+            core.scopes.refuse_wait(self._name)
+            return core.call_async(self._name, args, kwargs, timeout)
+
+        def __call__(self, *args: Any, **kwargs: Any) -> Any:
+            """Run the command and return its result. Raises a `RequestError` after `timeout` seconds."""
+            timeout: float | None = kwargs.pop("timeout", None)
+            core = self._owner._core
+            core.scopes.refuse_wait(self._name)
+            return core.call(self._name, args, kwargs, timeout)
 
 
 class Call(msgspec.Struct, array_like=True, forbid_unknown_fields=True, gc=False):

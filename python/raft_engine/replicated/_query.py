@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import functools
 import inspect
-from collections.abc import Callable, Coroutine
-from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, overload
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
 
 from ..types import LINEARIZABLE, Freshness
+from ._bound import Bound
 
 _Arguments = ParamSpec("_Arguments")
 _Result = TypeVar("_Result")
@@ -82,7 +83,7 @@ class Query(Generic[_Arguments, _Result]):
         return self if owner is None else BoundQuery(owner, self.name, self.waits, self.consistency)
 
 
-class BoundQuery(Generic[_Arguments, _Result]):
+class BoundQuery(Bound[_Arguments, _Result]):
     """A query bound to an object. Call it directly to block, or await its `aio` method."""
 
     __slots__ = ("_consistency", "_name", "_owner", "_waits")
@@ -97,27 +98,21 @@ class BoundQuery(Generic[_Arguments, _Result]):
     def __repr__(self) -> str:
         return f"<query {self._name} of {type(self._owner).__name__}>"
 
-    @overload
-    def aio(self, *args: _Arguments.args, **kwargs: _Arguments.kwargs) -> Coroutine[Any, Any, _Result]: ...
-    @overload
-    def aio(self, *args: Any, timeout: float | None, **kwargs: Any) -> Coroutine[Any, Any, _Result]: ...
-    def aio(self, *args: Any, **kwargs: Any) -> Any:
-        """Run the query from asyncio."""
-        timeout: float | None = kwargs.pop("timeout", None)
-        core = self._owner._core
-        core.scopes.refuse_wait(self._name)
-        return core.ask_async(self._name, args, kwargs, self._waits, timeout, self._consistency)
+    if not TYPE_CHECKING:  # `Bound` has the signatures.
 
-    @overload
-    def __call__(self, *args: _Arguments.args, **kwargs: _Arguments.kwargs) -> _Result: ...
-    @overload
-    def __call__(self, *args: Any, timeout: float | None, **kwargs: Any) -> _Result: ...
-    def __call__(self, *args: Any, **kwargs: Any) -> Any:
-        """Run the query on one member and return its result. Raises a `RequestError` after `timeout` seconds."""
-        timeout: float | None = kwargs.pop("timeout", None)
-        core = self._owner._core
-        scope = core.scopes.open()
-        # A `frozen` block cannot see the change that a waiting query is waiting for.
-        if scope is not None and (not self._waits or scope.is_query or scope.stamp is not None):
-            return core.release.queries[self._name].call_directly(args, kwargs)
-        return core.ask(self._name, args, kwargs, self._waits, timeout, self._consistency)
+        def aio(self, *args: Any, **kwargs: Any) -> Any:
+            """Run the query from asyncio."""
+            timeout: float | None = kwargs.pop("timeout", None)
+            core = self._owner._core
+            core.scopes.refuse_wait(self._name)
+            return core.ask_async(self._name, args, kwargs, self._waits, timeout, self._consistency)
+
+        def __call__(self, *args: Any, **kwargs: Any) -> Any:
+            """Run the query on one member and return its result. Raises a `RequestError` after `timeout` seconds."""
+            timeout: float | None = kwargs.pop("timeout", None)
+            core = self._owner._core
+            scope = core.scopes.open()
+            # A `frozen` block cannot see the change that a waiting query is waiting for.
+            if scope is not None and (not self._waits or scope.is_query or scope.stamp is not None):
+                return core.release.queries[self._name].call_directly(args, kwargs)
+            return core.ask(self._name, args, kwargs, self._waits, timeout, self._consistency)
