@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import random
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 
-from .testing import NotDeterministicError, _CommandGenerator, determinism_check, simulate
+from .testing import NotDeterministicError, _sample_log, determinism_check, simulate
 
 _SEEDS = 100
 _COMMANDS = 200
@@ -41,9 +40,9 @@ def raft_sim(request: pytest.FixtureRequest) -> Callable[..., None]:
             again = f"Run it again: pytest '{request.node.nodeid}' --raft-seed={report.seed}"
             pytest.fail(f"{report.text}\n{again}", pytrace=False)
 
-        generate = _CommandGenerator(create, commands)
         try:
-            determinism_check(create, [generate(random.Random(number)) for number in range(_COMMANDS)])
+            if log := _sample_log(create, commands, _COMMANDS):
+                determinism_check(create, log)
         except NotDeterministicError as error:
             pytest.fail(str(error), pytrace=False)
 

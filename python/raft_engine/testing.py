@@ -35,13 +35,13 @@ from . import _native, recover
 from ._edge.bridge import Bridge, refuse_in_callback
 from ._edge.methods import call_for_effect, refuse_lazy_methods
 from ._snapshots import take_snapshot
+from ._workload import Feed, Generator, Workload, placeholder
 from .config import Config
 from .errors import ClosedError, Rejected, SchemaError, StoppedError, StoppedWhilePendingError
 from .evaluation import Evaluated, EvaluatingStateMachine
 from .machine import Command, Request, SnapshotReader, StateMachine, StreamedSnapshot, Wait
 from .replicated import Replicated
-from .replicated._command import Version, encode_call
-from .replicated._cores import MemoryCore
+from .replicated._command import encode_call
 from .replicated._machine import UPGRADE, Machine
 from .replicated._values import encode
 from .server import Node
@@ -50,9 +50,6 @@ from .types import Deadline
 __all__ = ["NotDeterministicError", "Report", "advance", "determinism_check", "replay", "simulate"]
 
 _Instance = TypeVar("_Instance", bound=StateMachine | Replicated)
-
-_Generator = Callable[[Any, random.Random], object]
-"""Generates a random command, either by returning its bytes or by calling a command of a replicated object."""
 
 _EXPECTED_FACTORY = "a class, or a function without arguments that returns a StateMachine or a Replicated"
 
@@ -85,7 +82,7 @@ class Report:
 
 def simulate(
     create: Callable[[], StateMachine | Replicated],
-    commands: _Generator,
+    commands: Generator,
     *,
     queries: Callable[[random.Random], bytes] | None = None,
     model: Callable[[], StateMachine] | None = None,
@@ -100,8 +97,9 @@ def simulate(
         create: Returns a new, empty state machine or replicated object. This is typically the class itself.
         commands: Called with an object from `create` and a `random.Random`. For a state machine, it returns the bytes
             of a command. For a replicated object, it calls one command, as in
-            `lambda shop, random: shop.reserve("a", 2)`. The same random numbers must always produce the same command.
-            Use a small set of keys and values so that commands interact.
+            `lambda shop, random: shop.reserve("a", 2)`, and the call returns None. The object has the simulated group's
+            current state, which the generator may read but must not modify. The same state and random numbers must
+            always produce the same command. Use a small set of keys and values so that commands interact.
         queries: Generates requests for `StateMachine.query`, whose responses are also compared.
         model: Returns a minimal reference implementation of the state machine to compare results against.
         invariant: Called with the state machine or object after each command. It should raise an exception, for example
@@ -114,21 +112,35 @@ def simulate(
         raise ValueError("seeds must not be empty")
 
     interrupts: list[BaseException] = []
-    generate = _CommandGenerator(create, commands)
+    workload = Workload(_Subject(create).instance, commands)
+
+    def new_replica() -> _Simulated:
+        if workload.error is not None:
+            raise workload.error
+        subject = _Subject(create)
+        feed = Feed(workload, subject.machine, invariant, is_model=False)
+        return _Simulated(_checked(subject, feed, invariant, shows_state=model is None), interrupts)
+
+    def new_model(model: Callable[[], StateMachine]) -> _Simulated:
+        subject = _Subject(model)
+        return _Simulated(_checked(subject, Feed(workload, subject.machine, None, is_model=True)), interrupts)
+
     text = ""
     for first, end in _ranges(chosen):
         text, difference = _native.simulate(
-            lambda: _Simulated(_checked(_Subject(create), invariant, shows_state=model is None), interrupts),
-            lambda bits: generate(random.Random(bits)),
+            new_replica,
+            workload.next_placeholder,
             None if queries is None else lambda bits: queries(random.Random(bits)),
-            None if model is None else lambda: _Simulated(_Subject(model).machine, interrupts),
+            None if model is None else functools.partial(new_model, model),
             (first, end),
         )
 
         if interrupts:
             raise interrupts[0]
+        if workload.error is not None:
+            raise workload.error
         if difference is not None:
-            return Report(text, difference[0], difference[1])
+            return Report(workload.explain(text), difference[0], difference[1])
     return Report(text, None, 0)
 
 
@@ -163,41 +175,6 @@ class _Simulated(Bridge):
         except KeyboardInterrupt as interrupt:
             self._interrupts.append(interrupt)
             raise
-
-
-class _CommandGenerator:
-    """Generates encoded commands."""
-
-    def __init__(self, create: Callable[[], Any], commands: _Generator) -> None:
-        self._instance = _Subject(create).instance
-        self._commands = commands
-        self._called: list[bytes] = []
-        if isinstance(self._instance, Replicated):
-            self._instance._begin(_Recorder).record = self._called.append
-
-    def __call__(self, numbers: random.Random) -> bytes:
-        self._called.clear()
-        returned = self._commands(self._instance, numbers)
-        if len(self._called) == 1:
-            return self._called[0]
-        if self._called or not isinstance(returned, (bytes, bytearray)):
-            raise TypeError(
-                f"the command generator must return bytes or call one command, but it returned {returned!r}"
-            )
-        return bytes(returned)
-
-
-class _Recorder(MemoryCore):
-    """A `Core` that records encoded commands instead of running them."""
-
-    record: Callable[[bytes], None]
-
-    def _propose(self, data: bytes, timeout: float | None) -> bytes:
-        self.record(data)
-        return b""
-
-    def result(self, version: Version, encoded: bytes) -> None:
-        return None
 
 
 class _Subject:
@@ -236,20 +213,33 @@ class _Checked(StateMachine):
     """Wraps a state machine and checks the invariant after each command.
 
     With `shows_state`, a prefix of the state's digest is appended to each result. This detects divergence immediately,
-    instead of only once it affects a result.
+    instead of only once it affects a result. In a simulation, the commands pass through `feed`.
     """
 
     def __init__(
-        self, subject: _Subject, invariant: Callable[[Any], None] | None = None, shows_state: bool = False
+        self,
+        subject: _Subject,
+        feed: Feed | None = None,
+        invariant: Callable[[Any], None] | None = None,
+        shows_state: bool = False,
     ) -> None:
         self._subject = subject
+        self._feed = feed
         self._shows_state = shows_state
         self._invariant = invariant
         if isinstance(subject.machine, Machine):
             subject.machine.failures.is_enabled = False  # An exception in a command is an ordinary outcome.
 
     def apply(self, commands: Sequence[Command]) -> Iterable[bytes | Rejected | None]:
-        for result in self._subject.machine.apply(commands):
+        try:
+            yield from self._apply(commands)
+        except Exception:
+            if self._feed is not None:
+                self._feed.trace.has_failed = True
+            raise
+
+    def _apply(self, commands: Sequence[Command]) -> Iterator[bytes | Rejected | None]:
+        for result in (self._feed or self._subject.machine).apply(commands):
             if self._invariant is not None:
                 self._invariant(self._subject.instance)
             digest = self._subject.digest() if self._shows_state else None
@@ -291,12 +281,14 @@ class _Checked(StateMachine):
 class _CheckedEvaluating(_Checked, EvaluatingStateMachine):
     def evaluate(self, commands: Sequence[Command]) -> Iterable[Evaluated | Rejected]:
         assert isinstance(self._subject.machine, EvaluatingStateMachine)
-        return self._subject.machine.evaluate(commands)
+        return (self._feed or self._subject.machine).evaluate(commands)
 
 
-def _checked(subject: _Subject, invariant: Callable[[Any], None] | None, shows_state: bool) -> _Checked:
+def _checked(
+    subject: _Subject, feed: Feed, invariant: Callable[[Any], None] | None = None, shows_state: bool = False
+) -> _Checked:
     evaluates = isinstance(subject.machine, EvaluatingStateMachine)
-    return (_CheckedEvaluating if evaluates else _Checked)(subject, invariant, shows_state)
+    return (_CheckedEvaluating if evaluates else _Checked)(subject, feed, invariant, shows_state)
 
 
 def advance(instance: Replicated, seconds: float) -> None:
@@ -450,6 +442,27 @@ def determinism_check(
             )
 
 
+def _sample_log(create: Callable[[], Any], commands: Generator, count: int) -> list[bytes]:
+    """Generate commands for `determinism_check`. There are none if only the effects have to be deterministic."""
+    machine = _Subject(create).machine
+    if isinstance(machine, EvaluatingStateMachine):
+        return []
+    if machine.version() > 0:
+        machine.set_group_version(machine.version())
+
+    workload, log = Workload(machine, commands), list[bytes]()
+    for bits in range(count):
+        log.append(workload.generate(machine, placeholder(bits)))
+        list(machine.apply([_numbered(len(log), log[-1], machine.version())]))
+    return log
+
+
+def _numbered(number: int, data: bytes, version: int) -> Command:
+    """Return a command of a log that no server has recorded."""
+    passed = number * 1_000_000
+    return Command(number, 1, passed, data, 1_900_000_000 * 10**9 + passed, version=version)
+
+
 def _short(text: str) -> str:
     return text if len(text) <= 60 else f"{text[:60]}..."
 
@@ -468,13 +481,7 @@ def _work() -> None:
         if machine.version() > 0:
             machine.set_group_version(machine.version())
         for number, command in enumerate(commands, 1):
-            passed = number * 1_000_000
-            wall_time = 1_900_000_000 * 10**9 + passed
-            list(
-                machine.apply(
-                    [Command(number, 1, passed, bytes.fromhex(command), wall_time, version=machine.version())]
-                )
-            )
+            list(machine.apply([_numbered(number, bytes.fromhex(command), machine.version())]))
     else:
         _replay(directory, machine, subject)
 
