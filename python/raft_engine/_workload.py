@@ -11,6 +11,7 @@ only its random bits. The generator replaces each one just before the command ru
 from __future__ import annotations
 
 import collections
+import contextlib
 import random
 import re
 from collections.abc import Callable, Iterable, Sequence
@@ -26,6 +27,7 @@ from .replicated import Replicated
 from .replicated._command import Version, decode_call
 from .replicated._cores import MemoryCore
 from .replicated._machine import Machine
+from .replicated._steps import Steps
 from .types import Freshness
 
 Generator = Callable[[Any, random.Random], object]
@@ -41,6 +43,10 @@ _LISTED = re.compile(r'^(  command \d+ is )"(#[0-9a-f]{16})"$', re.MULTILINE)
 def placeholder(bits: int) -> bytes:
     """Return what stands for the command with these random bits."""
     return b"#%016x" % bits
+
+
+class _Entered(BaseException):
+    """Ends a generator that begins a block for a lock or a claim, whose holder then never renews or releases it."""
 
 
 @dataclass
@@ -94,7 +100,9 @@ class Workload:
     def _call(self, instance: object, bits: int) -> bytes:
         called = [] if self.recorder is None else self.recorder.called
         called.clear()
-        returned = self._generator(instance, random.Random(bits))
+        returned = None
+        with contextlib.suppress(_Entered):
+            returned = self._generator(instance, random.Random(bits))
         if len(called) == 1:
             return called[0]
         if called or not isinstance(returned, (bytes, bytearray)):
@@ -213,6 +221,14 @@ class Recorder(MemoryCore):
     def _propose(self, data: bytes, timeout: float | None) -> bytes:
         self.called.append(data)
         return b""
+
+    async def _call_when_ready(self, steps: Steps, version: Version, data: bytes, *timing: Any) -> None:
+        self.called.append(data)
+        if "." in version.name:
+            raise _Entered
+
+    def new_lease(self, ttl: float) -> tuple[int, float]:
+        return self.machine.store.view().stamp[0] + 1, ttl
 
     def _query(self, data: bytes, waits: bool, level: Freshness, timeout: float | None) -> bytes:
         answer = self.machine.query(Request(data))

@@ -42,6 +42,7 @@ from .evaluation import Evaluated, EvaluatingStateMachine
 from .machine import Command, Request, SnapshotReader, StateMachine, StreamedSnapshot, Wait
 from .replicated import Replicated
 from .replicated._command import encode_call
+from .replicated._cores import MemoryCore
 from .replicated._machine import UPGRADE, Machine
 from .replicated._values import encode
 from .server import Node
@@ -229,6 +230,7 @@ class _Checked(StateMachine):
         self._invariant = invariant
         if isinstance(subject.machine, Machine):
             subject.machine.failures.is_enabled = False  # An exception in a command is an ordinary outcome.
+            subject.machine.has_own_clock = False
 
     def apply(self, commands: Sequence[Command]) -> Iterable[bytes | Rejected | None]:
         try:

@@ -57,10 +57,10 @@ class Claim[Item](Held):
         self._begin_guard()
         return self
 
-    async def _acquire(self, steps: Steps, seconds: float, attempt: Attempt) -> None:
+    async def _acquire(self, steps: Steps, attempt: Attempt) -> None:
         try:
             delivery: Delivery = await steps.call(
-                f"{self._field}.claim_next", self._owner, seconds, timeout=self._timeout, attempt=attempt
+                f"{self._field}.claim_next", self._owner, self._seconds, timeout=self._timeout, attempt=attempt
             )
         except CannotProceedError:
             raise AbortedError(f"no item arrived in {self._field} before the timeout") from None

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import functools
 import os
+import secrets
 import time
 import weakref
 from collections.abc import Awaitable, Callable, Mapping, MutableMapping
@@ -174,6 +175,10 @@ class Core:
         """Return the leases of this process."""
         process = os.getpid()
         return self._holdings.get(process) or self._holdings.setdefault(process, Holdings(self._connection()))
+
+    def new_lease(self, ttl: float) -> tuple[int, float]:
+        """Return the owner of a new lease, and the TTL to ask for."""
+        return secrets.randbits(63), ttl
 
     def close_holdings(self) -> None:
         """Wait briefly for the commands that end leases, and stop renewing the others."""

@@ -13,7 +13,7 @@ from ..errors import AbortedError, ClosedError, RaftError, Rejected
 from ..evaluation import Evaluated
 from ..machine import Command, Request, Wait
 from ..types import Applied, Freshness, GroupTime
-from ._agenda import local_time, nanoseconds
+from ._agenda import MAX_TIME, local_time, nanoseconds
 from ._core import Core
 from ._exceptions import keeps_its_class, plain_rejection
 from ._member import MemberNode
@@ -129,6 +129,10 @@ class MemoryCore(Core):
 
     def _now(self) -> GroupTime:
         return GroupTime(*(time + self._advanced for time in local_time()))
+
+    def new_lease(self, ttl: float) -> tuple[int, float]:
+        """Ask for a lease that never expires, because its holder cannot die without the object."""
+        return super().new_lease(MAX_TIME / 1e9)
 
     def advance(self, seconds: float) -> None:
         """Move the clock forward, and stop at each deadline on the way."""

@@ -10,7 +10,6 @@ import asyncio
 import concurrent.futures
 import contextlib
 import os
-import secrets
 import threading
 import weakref
 from collections.abc import Callable
@@ -21,7 +20,6 @@ from .._edge.requests import running_loop
 from .._native import Holder
 from .._process import ProcessLocal
 from ..errors import LockLostError, RaftError
-from ._agenda import MAX_TIME
 from ._steps import Blocking, Steps, run_blocking
 from ._waiting import Attempt
 
@@ -117,7 +115,7 @@ class Held(ProcessLocal):
         self._field = field
         self._ttl = ttl
         self._timeout = timeout
-        self._owner = secrets.randbits(63)
+        self._owner, self._seconds = core.new_lease(ttl)
         self._process = 0  # The ID of the process that entered the block.
         self._used = threading.Lock()  # Acquired on first use and never released.
         self._guard: _Guard | None = None
@@ -148,8 +146,8 @@ class Held(ProcessLocal):
 
     # ---- Implemented by subclasses ----
 
-    async def _acquire(self, steps: Steps, seconds: float, attempt: Attempt) -> None:
-        """Run the command that grants a lease for `seconds`, and call `_rely_on`."""
+    async def _acquire(self, steps: Steps, attempt: Attempt) -> None:
+        """Run the command that grants the lease, and call `_rely_on`."""
         raise NotImplementedError
 
     def _abandon(self) -> None:
@@ -174,9 +172,8 @@ class Held(ProcessLocal):
         self._core.scopes.refuse_wait(self._field)
         self._process, self._holdings, attempt = os.getpid(), self._core.holdings(), Attempt(patience)
 
-        is_in_memory = isinstance(self._holdings.holder, _MemoryHolder)
         try:
-            await self._acquire(steps, MAX_TIME / 1e9 if is_in_memory else self._ttl, attempt)
+            await self._acquire(steps, attempt)
         except BaseException:
             if attempt.proposed_at is not None:
                 self._abandon()

@@ -253,10 +253,12 @@ class Hold(Held):
         self._begin_guard()
         return self.token
 
-    async def _acquire(self, steps: Steps, seconds: float, attempt: Attempt) -> None:
+    async def _acquire(self, steps: Steps, attempt: Attempt) -> None:
         command = f"{self._field}.acquire"
         try:
-            token = await steps.call(command, self._owner, seconds, self._name, timeout=self._timeout, attempt=attempt)
+            token = await steps.call(
+                command, self._owner, self._seconds, self._name, timeout=self._timeout, attempt=attempt
+            )
         except CannotProceedError:
             obstacle = await steps.ask(f"{self._field}.obstacle", timeout=self._ttl)
             raise LockTimeoutError(f"timed out acquiring {self._field}: {obstacle}") from None

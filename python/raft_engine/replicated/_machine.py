@@ -77,6 +77,8 @@ class Machine(StoreMachine):
         record_again: Asks the member's `Keeper` to record the release. Other objects have none.
         turns: Tells the callers of waiting commands when to propose them.
         time: Returns the times that a command would have now, if they are known.
+        has_locks: Whether the class has a lock or an election.
+        has_own_clock: False in a simulation, where leases expire by the log time alone.
     """
 
     def __init__(self, store: Store, release: Release, home: Home, consistency: dict[str, Freshness]) -> None:
@@ -91,6 +93,7 @@ class Machine(StoreMachine):
         self.turns = Turns(store, self._try)
         self.time: Callable[[], GroupTime | None] = lambda: None
         self.has_locks = any("renew" in field._commands for field in release.fields.values())
+        self.has_own_clock = True
         self._result_limit = _RESULT_BYTES
         self._release = release
         self._scopes, self._watches = home
@@ -116,7 +119,7 @@ class Machine(StoreMachine):
     def evaluate(self, commands: Sequence[Command]) -> list[Evaluated | Rejected]:
         outcomes: list[Evaluated | Rejected]
         if commands[0].is_tick:
-            outcomes = list(map(Evaluated, self.tick(commands[0])))
+            outcomes = list(map(Evaluated, self.tick(commands[0], self.has_own_clock)))
         else:
             outcomes = self.run(commands, self._report)
         self.failures.flush()

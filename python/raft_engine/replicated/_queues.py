@@ -109,9 +109,9 @@ class _Queue[Item](SequenceField[Any]):
         self._reading().finished += (token,)
         return item
 
-    def claimed(self) -> list[Item]:
-        """Return the items that are claimed at present, oldest first. They do not count toward the queue's length."""
-        return [self._decode(each.stored) for each in _claims.every(self._reading().view, self.name)]
+    def claimed(self) -> dict[int, Item]:
+        """Return the claimed items by their token, oldest first. They do not count toward the queue's length."""
+        return {each.token: self._decode(each.stored) for each in _claims.every(self._reading().view, self.name)}
 
     # ---- The commands and queries of consumers ----
 

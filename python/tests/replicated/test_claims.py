@@ -26,7 +26,7 @@ from raft_engine import (
     migration,
     query,
 )
-from raft_engine.testing import advance
+from raft_engine.testing import advance, simulate
 
 from .roundtrip import restore, restored, snapshot_of, upgraded
 from .test_replicated import open_shop, open_shops
@@ -67,7 +67,7 @@ class Jobs(Replicated):
 
     @query
     def left(self) -> tuple[list[int], list[int]]:
-        return list(self.plain), self.plain.claimed()
+        return list(self.plain), list(self.plain.claimed().values())
 
 
 def client_of(cluster, **settings):
@@ -212,7 +212,28 @@ def test_a_release_does_not_overlook_claimed_items():
         with pytest.raises(SchemaError, match="changes the type"):
             len(restored(old, Retyped).plain)
         new = upgraded(old, Converted)
-    assert (list(new.plain), new.plain.claimed()) == (["job 1", "job 2"], [])
+    assert (list(new.plain), new.plain.claimed()) == (["job 1", "job 2"], {})
+
+
+def test_the_simulator_claims_and_finishes_items_and_lets_claims_expire():
+    def step(jobs, random):
+        if (claimed := jobs.plain.claimed()) and random.random() < 0.3:
+            jobs.complete(random.choice(list(claimed)))
+        elif random.random() < 0.5:
+            jobs.submit(jobs.revision)
+        else:
+            with jobs.plain.claim(ttl=0.001 if random.random() < 0.5 else 3600):
+                pytest.fail("the simulated consumer does not run its block")
+
+    seen = set()
+
+    def invariant(jobs):
+        everywhere = [*jobs.plain, *jobs.plain.claimed().values(), *jobs.done]
+        assert len(everywhere) == len(set(everywhere))
+        seen.update(["done"] * bool(jobs.done) + ["returned"] * jobs._core.context().view.count(".returned.plain"))
+
+    assert simulate(Jobs, step, invariant=invariant, seeds=range(5)).difference is None
+    assert seen == {"done", "returned"}
 
 
 @dataclasses.dataclass
@@ -300,7 +321,7 @@ class Model(RuleBasedStateMachine):
     @invariant()
     def agrees(self):
         assert list(self.field) == [item.job for item in self.waiting]
-        assert self.field.claimed() == [item.job for _, item in self.claimed.values()]
+        assert self.field.claimed() == {token: item.job for token, (_, item) in self.claimed.items()}
         for token in self.stale[-1:]:
             with pytest.raises(StaleTokenError):
                 self.jobs.complete(token, self.queue)

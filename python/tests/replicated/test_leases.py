@@ -133,7 +133,15 @@ def test_a_recovered_group_waits_for_holders_that_it_does_not_know(cluster, are_
         token = works.lock.hold(ttl=3600).__enter__()
 
     [group] = raft_engine.recover.inspect(cluster.directory / "1").groups
-    words = ["--cluster", "shop", "--id", 1, "--last", f"{group.last_term}:{group.last_index}", *["--holders-gone"] * are_gone]
+    words = [
+        "--cluster",
+        "shop",
+        "--id",
+        1,
+        "--last",
+        f"{group.last_term}:{group.last_index}",
+        *["--holders-gone"] * are_gone,
+    ]
     words += ["--accept-replayed-state"] * (not are_gone)  # A single voter needs a reason to recover.
     raftctl(cluster, "recover", cluster.directory / "1", *words, "--i-accept-that-data-may-be-lost")
     for _ in range(2):
